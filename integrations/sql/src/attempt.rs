@@ -86,6 +86,13 @@ async fn in_transaction<DB: SqlDatabase, A: SqlApply<DB>>(
 ) -> Result<(), Attempt> {
     let (Some(first), Some(last)) = (batch.first(), batch.last()) else { return Ok(()) };
     let (partition, first, last) = (first.partition(), first.id(), last.id());
+    if DB::ONE_WRITER {
+        // A busy instance may never let this one write, and needs not: it applies the same transactions.
+        let mark = shared.marks.read::<DB>(sql, partition).await.map_err(mark_failed::<DB>)?;
+        if mark != Some(Mark::before(first)) {
+            return Err(Attempt::Elsewhere(mark));
+        }
+    }
     let log = shared.followed(partition);
     let advanced = shared.marks.advance::<DB>(sql, partition, (first, last), log).await;
     if !advanced.map_err(mark_failed::<DB>)? {

@@ -12,23 +12,31 @@ use crate::marks::MarkError;
 /// with the third.
 const FIRST_PAUSE: Duration = Duration::from_millis(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// The longest pause of an instance that waits for its turn to write.
+const LONGEST_POLL: Duration = Duration::from_millis(50);
 
 /// The tries of one piece of work.
 #[derive(Debug)]
 pub(crate) struct Backoff {
     patience: Duration,
+    longest: Duration,
     failing_since: Option<Instant>,
     failures: u32,
 }
 
 impl Backoff {
     pub(crate) fn new(patience: Duration) -> Self {
-        Self { patience, failing_since: None, failures: 0 }
+        Self { patience, longest: LONGEST_PAUSE, failing_since: None, failures: 0 }
+    }
+
+    /// For work that fails whenever another connection writes.
+    pub(crate) fn polling(patience: Duration) -> Self {
+        Self { longest: LONGEST_POLL, ..Self::new(patience) }
     }
 
     /// It succeeded in part.
     pub(crate) fn reset(&mut self) {
-        *self = Self::new(self.patience);
+        (self.failing_since, self.failures) = (None, 0);
     }
 
     /// Waits before the next try; `false` if there shall be none.
@@ -40,7 +48,7 @@ impl Backoff {
         }
         self.failures += 1;
         if let Some(pause) = longest_pause(self.failures) {
-            sleep(pause.mul_f64(0.5 + random_fraction() / 2.0)).await;
+            sleep(pause.min(self.longest).mul_f64(0.5 + random_fraction() / 2.0)).await;
         }
         true
     }

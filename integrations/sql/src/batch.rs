@@ -80,7 +80,10 @@ async fn apply_part<DB: SqlDatabase, A: SqlApply<DB>>(
     part: &[Transaction],
 ) -> Result<(), (usize, CallbackError)> {
     let mut progress = Progress::new(part.len());
-    let mut backoff = Backoff::new(shared.options.patience);
+    let mut backoff = match DB::ONE_WRITER {
+        true => Backoff::polling(shared.options.patience),
+        false => Backoff::new(shared.options.patience),
+    };
     while let Some(range) = progress.next() {
         let before = range.start;
         let now = &part[range];

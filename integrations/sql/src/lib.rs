@@ -156,8 +156,8 @@
 //! ```
 //!
 //! [`SqlCallbacks::migrate`] switches the file to a write-ahead log, so that reading does not wait
-//! for writing. There is one writer at a time: partitions of one process take turns, instances wait
-//! up to the `busy_timeout` of the pool's options (5 s by default) and try again. SQLite's write-ahead log
+//! for writing. There is one writer at a time: partitions of one process take turns. Other instances
+//! look again every 50 ms or sooner, and pass over what was applied meanwhile. SQLite's write-ahead log
 //! [does not work over a network file system](https://sqlite.org/wal.html): the file has to be on a disk of the
 //! machine on which all its instances run.
 

@@ -13,8 +13,8 @@ use crate::table::TableName;
 const TRANSIENT: [u32; 6] = [5, 6, 10, 13, 14, 15];
 
 impl Dialect for Sqlite {
-    // A deferred transaction that finds out late that it writes can fail where waiting would do.
-    const BEGIN: &'static str = "BEGIN IMMEDIATE";
+    // It reads the mark first. After that, its first write fails at once while another connection writes.
+    const BEGIN: &'static str = "BEGIN DEFERRED";
 
     // The first thing read, the mark, decides which state it is.
     const BEGIN_READING: &'static str = "BEGIN DEFERRED";

@@ -1,14 +1,15 @@
 //! Tests partitions of one database that apply at the same time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-use sqlx::{MySql, Postgres};
+use sqlx::{MySql, Postgres, Sqlite};
 use tokio::sync::Barrier;
 use waltz_client::{CallbackError, ClientCallbacks, PartitionId, Transaction};
-use waltz_sql::{Connection, SqlApply, SqlCallbacks};
+use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlOptions};
 
-use crate::ledger::Books;
-use crate::support::{TestDatabase, transaction};
+use crate::ledger::{Books, follow};
+use crate::support::{P, TestDatabase, transaction, transactions};
 
 /// Has both partitions in the middle of their database transactions at the same time.
 struct Meeting {
@@ -85,4 +86,24 @@ async fn postgres_applications_have_their_settings() {
         let transaction = transaction(PartitionId(0), id, "");
         callbacks.apply_transaction(&transaction).await.expect("the settings are as they were");
     }
+}
+
+/// An instance that applies one partition after the other hardly ever leaves the one writer's place.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sqlite_instance_passes_over_what_is_applied_while_another_one_writes() {
+    let books = Books::<Sqlite>::new().await;
+    let busy = books.instance(1).await;
+    let other = books.instance_with(2, SqlOptions::default().patience(Duration::ZERO)).await;
+    let (applied, next) = (transactions(P, 0..3), transaction(P, 3, "wait"));
+    follow(&busy, &applied, 3).await;
+    let meanwhile = async {
+        busy.application().waits.notified().await;
+        let (_, passed) = other.apply_batch(&applied).await;
+        busy.application().go_on.send_replace(true);
+        passed
+    };
+    let (written, passed) = tokio::join!(busy.apply_transaction(&next), meanwhile);
+    written.expect("it is applied");
+    passed.expect("it needs no lock");
+    books.assert_applied(P, 4).await;
 }
