@@ -15,7 +15,7 @@ use waltz_core::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId, Tra
 use waltz_core::locks::HotLock;
 use waltz_core::membership::{Log, Recollection, Terms};
 use waltz_core::wire::{
-    ClusterView, ConsumerStatus, NodeInspection, NodeStatus, OperatorRequest, Version,
+    ClusterView, ConsumerStatus, NodeInspection, NodeStanding, NodeStatus, OperatorRequest, Version,
 };
 use waltz_runtime::Runtime;
 
@@ -405,6 +405,17 @@ impl Client {
         match self.ask_node(Some(node), NodeQuestion::Recollection).await? {
             Answer::Recollection(recollection) => Ok(*recollection),
             other => unreachable!("a recollection is told, not {other:?}"),
+        }
+    }
+
+    /// Which release a node runs, and which nodes keep the cluster's record as far as it knows.
+    ///
+    /// # Errors
+    /// When it does not answer in time, or is of a release that does not tell.
+    pub async fn standing(&self, node: NodeId) -> Result<NodeStanding, ClientError> {
+        match self.ask_node(Some(node), NodeQuestion::Standing).await? {
+            Answer::Standing(standing) => Ok(*standing),
+            other => unreachable!("a standing is told, not {other:?}"),
         }
     }
 

@@ -123,7 +123,8 @@ pub use waltz_core::record::RecordError;
 pub use waltz_core::tls::{CertificateFiles, TlsFiles};
 pub use waltz_core::wire::{
     AppendRefusal, ClusterView, ConsumerLag, ConsumerStatus, FeedMode, KnownPartition,
-    NodeInspection, NodeRegistration, NodeStatus, NodeView, OperatorRefusal, OperatorRequest,
-    PartitionStatus, PartitionView, Refusal, ReplicaInspection, ReplicaStatus, TooLong, Version,
+    NodeInspection, NodeRegistration, NodeStanding, NodeStatus, NodeView, OperatorRefusal,
+    OperatorRequest, PartitionStatus, PartitionView, Refusal, ReplicaInspection, ReplicaStatus,
+    TooLong, Version,
 };
 pub use waltz_runtime::Runtime;

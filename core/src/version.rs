@@ -43,10 +43,13 @@ impl Version {
     /// Also the identities of logs that were recovered by force, and of archives, and the terms on which
     /// logs are kept.
     pub const IDENTITIES: Self = Self(11);
+    /// Also which release a node runs, and who keeps the cluster's record, for operators; and trims of
+    /// replicas that have not joined.
+    pub const STANDING: Self = Self(12);
     /// The oldest version this program speaks.
     pub const OLDEST: Self = Self::RELEASED;
     /// The newest.
-    pub const NEWEST: Self = Self::IDENTITIES;
+    pub const NEWEST: Self = Self::STANDING;
 
     /// Whether this program speaks it.
     pub fn is_spoken(self) -> bool {

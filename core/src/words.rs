@@ -13,7 +13,7 @@ use crate::membership::DEFAULT_LOG;
 const MOST_NAMED: usize = 8;
 
 /// `a`, `a and b`, `a, b and c`.
-pub(crate) fn listed(things: impl IntoIterator<Item = impl Display>) -> String {
+pub fn listed(things: impl IntoIterator<Item = impl Display>) -> String {
     let mut words: Vec<_> = things.into_iter().map(|thing| thing.to_string()).collect();
     let last = words.pop().unwrap_or_default();
     match words.is_empty() {

@@ -2,7 +2,8 @@
 
 use serde::Serialize;
 use waltz_client::{
-    Client, ClusterView, Mark, NodeView, PartitionId, PartitionStatus, PartitionView, ReplicaStatus,
+    Client, ClusterView, Mark, NodeId, NodeView, PartitionId, PartitionStatus, PartitionView,
+    ReplicaStatus,
 };
 use waltz_core::id::{Member, ReplicaSet};
 
@@ -33,6 +34,10 @@ pub struct NodeLine {
     pub coordinator: Option<bool>,
     /// The newest version of the protocol that it and whoever asked speak; `None` when it did not answer.
     pub protocol: Option<u16>,
+    /// The version of its program; `None` when it did not answer, or is of a release that does not tell.
+    pub release: Option<String>,
+    /// What it does for the cluster's record: `keeps`, `joins`, `leaves` or `no`; `None` when no node tells.
+    pub record: Option<&'static str>,
 }
 
 /// One partition.
@@ -183,7 +188,19 @@ fn node_line(node: &NodeView, survey: &Survey) -> NodeLine {
         live: survey.is_up(node.node),
         coordinator: survey.status(node.node).map(|status| status.coordinator),
         protocol: survey.versions.get(&node.node).map(|version| version.0),
+        release: survey.standings.get(&node.node).map(|standing| standing.release.clone()),
+        record: part_in_record(node.node, survey),
     }
+}
+
+fn part_in_record(node: NodeId, survey: &Survey) -> Option<&'static str> {
+    let keeps = survey.standings.values().map(|standing| standing.keepers.contains(&node)).max()?;
+    Some(match (keeps, survey.next_keepers().map_or(keeps, |next| next.contains(&node))) {
+        (true, true) => "keeps",
+        (false, true) => "joins",
+        (true, false) => "leaves",
+        (false, false) => "no",
+    })
 }
 
 fn partition_line(

@@ -1,14 +1,14 @@
 //! A survey of a cluster: every node is asked at once what it knows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use waltz_client::{
-    Client, ClientError, ClusterView, ConsumerLag, LogId, NodeId, NodeInspection, NodeStatus,
-    PartitionId, PartitionStatus, Terms,
+    Client, ClientError, ClusterView, ConsumerLag, LogId, NodeId, NodeInspection, NodeStanding,
+    NodeStatus, PartitionId, PartitionStatus, Terms,
 };
 use waltz_core::wire::Version;
 use waltz_core::words::LogNames;
@@ -29,6 +29,8 @@ pub struct Survey {
     pub answers: BTreeMap<NodeId, Result<NodeStatus, ClientError>>,
     /// The protocol that is spoken with those that answered.
     pub versions: BTreeMap<NodeId, Version>,
+    /// Their releases, and where they know the cluster's record to be. Former releases don't tell.
+    pub standings: BTreeMap<NodeId, NodeStanding>,
     /// What its logs are called.
     pub names: LogNames,
 }
@@ -40,24 +42,35 @@ impl Survey {
     /// When no node describes the cluster.
     pub async fn take(client: &Client) -> anyhow::Result<Self> {
         let view = describe(client).await?;
-        let ask =
-            |client: Client, node| async move { client.status_with_version(Some(node)).await };
-        let told = ask_all(client, &view, ask).await?;
-        let version = |(node, told): (&NodeId, &Result<(_, Version), _>)| {
-            Some((*node, told.as_ref().ok()?.1))
+        let ask = |client: Client, node| async move {
+            let (status, standing) =
+                tokio::join!(client.status_with_version(Some(node)), client.standing(node));
+            Ok((status?, standing.ok()))
         };
-        let versions = told.iter().filter_map(version).collect();
-        let answers = told.into_iter().map(|(node, told)| (node, told.map(|(status, _)| status)));
-        let answers = answers.collect();
+        let (mut answers, mut versions, mut standings) =
+            (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        for (node, told) in ask_all(client, &view, ask).await? {
+            let status = told.map(|((status, version), standing)| {
+                versions.insert(node, version);
+                standings.extend(standing.map(|standing| (node, standing)));
+                status
+            });
+            answers.insert(node, status);
+        }
         let logs: Vec<_> = view.partitions.iter().map(|one| one.partition.log()).collect();
         let names = names(client, &logs).await;
-        Ok(Self { view, answers, versions, names })
+        Ok(Self { view, answers, versions, standings, names })
     }
 
     /// Whether a node is there: nobody has seen it go, and it answers when it is asked.
     pub fn is_up(&self, node: NodeId) -> bool {
         let is_live = self.view.nodes.iter().any(|view| view.node == node && view.live);
         is_live && !matches!(self.answers.get(&node), Some(Err(ClientError::TimedOut(_))))
+    }
+
+    /// The nodes that the cluster's record moves to, while any node knows it to move.
+    pub fn next_keepers(&self) -> Option<&BTreeSet<NodeId>> {
+        self.standings.values().find_map(|standing| standing.next_keepers.as_ref())
     }
 
     /// What a node said of itself, if it answered.

@@ -149,6 +149,7 @@ impl Server {
             | ClientRequest::Logs { .. }
             | ClientRequest::HotLocks { .. }
             | ClientRequest::Terms { .. }
+            | ClientRequest::Standing { .. }
             | ClientRequest::Recollect { .. }
             | ClientRequest::Authenticate { .. } => {}
         }

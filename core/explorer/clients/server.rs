@@ -139,6 +139,7 @@ impl Server {
             | ClientRequest::Logs { .. }
             | ClientRequest::HotLocks { .. }
             | ClientRequest::Terms { .. }
+            | ClientRequest::Standing { .. }
             | ClientRequest::Recollect { .. }
             | ClientRequest::Operate { .. } => {}
         }

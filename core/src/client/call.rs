@@ -13,8 +13,8 @@ use crate::locks::HotLock;
 use crate::membership::{Log, Recollection, Terms};
 use crate::record::{Labels, RecordError};
 use crate::wire::{
-    AppendRefusal, ClusterView, ConsumerStatus, FetchRefusal, NodeInspection, NodeStatus,
-    OperatorRefusal, Refusal, TooLong, Version,
+    AppendRefusal, ClusterView, ConsumerStatus, FetchRefusal, NodeInspection, NodeStanding,
+    NodeStatus, OperatorRefusal, Refusal, TooLong, Version,
 };
 
 /// Numbers the calls of one client; ascending in the order they were made.
@@ -286,6 +286,8 @@ pub enum Answer {
     Terms(Terms),
     /// What one node's disk remembers of the record's logs.
     Recollection(Box<Recollection>),
+    /// Which release one node runs, and who keeps the cluster's record.
+    Standing(Box<NodeStanding>),
     /// What became of an attempt.
     Resolved(Resolution),
 }

@@ -209,6 +209,8 @@ pub enum NodeQuestion {
     Terms,
     /// What its disk remembers of the record's logs.
     Recollection,
+    /// Which release it runs, and who keeps the cluster's record.
+    Standing,
 }
 
 /// Something a client wants done.

@@ -195,6 +195,7 @@ impl Requests {
                 | (NodeQuestion::HotLocks, Answer::HotLocks(_))
                 | (NodeQuestion::Terms, Answer::Terms(_))
                 | (NodeQuestion::Recollection, Answer::Recollection(_))
+                | (NodeQuestion::Standing, Answer::Standing(_))
         );
         if answers_it {
             self.end(base, number, Ok(answer));
@@ -358,6 +359,9 @@ impl What {
             Self::AskNode { question: NodeQuestion::Terms, .. } => ClientRequest::Terms { call },
             Self::AskNode { question: NodeQuestion::Recollection, .. } => {
                 ClientRequest::Recollect { call }
+            }
+            Self::AskNode { question: NodeQuestion::Standing, .. } => {
+                ClientRequest::Standing { call }
             }
             Self::Mark { partition, .. } => ClientRequest::Current { partition: *partition, call },
             Self::Operate { request, .. } => {

@@ -129,13 +129,14 @@ impl Council {
         }
     }
 
-    /// The cluster is another: the record's members should be, too, or listen elsewhere. They are
-    /// spread over other nodes once all of those can ask for the coordinator wherever it is.
+    /// The cluster is another: the record's members should be, too, or listen elsewhere. Nobody waits for those
+    /// that were `removed`.
     pub fn arrange(
         &mut self,
         cx: &mut Context<'_>,
         directory: &Directory,
-        oldest: Version,
+        may_move: bool,
+        removed: BTreeSet<NodeId>,
         out: &mut CouncilOutputs,
     ) {
         let (Role::Hosting(hosting), Some(seats)) = (&mut self.role, &self.seats) else { return };
@@ -153,12 +154,10 @@ impl Council {
         let ends = hosting.absent.values().map(|since| *since + PATIENCE);
         hosting.reviews_at = ends.filter(|time| *time > cx.now).min();
         let gone = hosting.absent.iter().filter(|(_, since)| cx.now.since(**since) >= PATIENCE);
-        let gone: BTreeSet<_> = gone.map(|(node, _)| *node).collect();
+        let gone: BTreeSet<_> = gone.map(|(node, _)| *node).chain(removed).collect();
         if located != *seats {
             self.publish(cx, located, out);
         }
-        // Until there is a cluster, only this node may know how many partitions it is to have.
-        let may_move = oldest >= Version::COUNCIL && directory.cluster().is_some();
         let target = seating(directory, &current, &gone).filter(|_| may_move);
         if let Some(target) = target {
             self.with_sequencer(cx, out, |sequencer, said| sequencer.aim(Some(target), said));

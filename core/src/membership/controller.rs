@@ -202,6 +202,10 @@ impl Controller {
             true => Processes::default(),
             false => mirror.directory.processes(),
         };
+        if mirror.directory.cluster().is_none() {
+            // Names are kept back anew if the cluster is restored.
+            self.freed_at.clear();
+        }
         if !is_formed {
             let facts = match holds_off {
                 true => Vec::new(),
@@ -437,7 +441,10 @@ fn create_partitions(
     let default = (LogId::DEFAULT, cluster.partitions, cluster.replicas);
     let named = directory.logs().iter().map(|(id, log)| (id, log.partitions, log.replicas));
     let partitions = [default].into_iter().chain(named).flat_map(|(log, partitions, replicas)| {
-        (0..partitions).map(move |number| (PartitionId::of(log, number), replicas))
+        let all = (0..partitions).map(move |number| PartitionId::of(log, number));
+        let sets = all.clone().filter_map(|partition| directory.partition(partition));
+        let replicas = growth::replicas_beside(replicas, sets.map(|meta| &meta.replicas));
+        all.map(move |partition| (partition, replicas))
     });
     let missing: BTreeMap<_, _> = partitions.filter(|(partition, _)| missing(partition)).collect();
     let mut storages = directory.placement();

@@ -27,6 +27,13 @@ pub(super) fn at_first(wanted: u32, nodes: usize) -> u32 {
     if nodes >= wanted { wanted } else { nodes.saturating_sub(1) | 1 }
 }
 
+/// How many replicas a new partition gets beside others with these sets: as many as was `recorded` when they were
+/// made, or more if all of them have got more since. A set that moves has one more for a while, which does not count.
+pub fn replicas_beside<'a>(recorded: u32, sets: impl Iterator<Item = &'a ReplicaSet>) -> u32 {
+    let fewest = sets.map(size).min().filter(|fewest| *fewest > recorded + 1);
+    fewest.map_or(recorded, |fewest| (fewest - 1) | 1)
+}
+
 /// The next step, if there is one. While a replica is being copied, for whatever reason, no partition grows.
 pub(super) fn next(directory: &Directory, processes: &Processes) -> Option<Step> {
     let growing = directory.facts.growths.iter().filter_map(|(partition, count)| {

@@ -74,6 +74,19 @@ impl Mirror {
                 self.learn(cx, name, Some(versioned));
             }
         }
+        self.forget_removed();
+    }
+
+    /// Forgets the nodes that were removed between two snapshots. A record without a cluster has removed nobody: it
+    /// may have lost everything.
+    fn forget_removed(&mut self) {
+        if self.directory.cluster().is_some() {
+            let (named, entries) = (self.directory.replicas_on_nodes(), &self.entries);
+            self.directory.addresses.retain(|&node, _| {
+                let names = [Name::Node(node), Name::Storage(node), Name::Locality(node)];
+                named.contains_key(&node) || names.iter().any(|name| entries.contains_key(name))
+            });
+        }
     }
 
     /// Takes in a key as it is now.

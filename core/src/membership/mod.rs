@@ -51,6 +51,7 @@ pub use controller::{Control, ControllerConfig, ControllerConfigError, USUAL_REP
 pub use directory::Directory;
 pub use edit::{Edit, Operation};
 pub use edits::EditId;
+pub use growth::replicas_beside;
 pub use healing::{HEAL_AFTER, MissingReplicas};
 pub(crate) use leap::leap;
 pub use logs::{

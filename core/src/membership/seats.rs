@@ -118,7 +118,17 @@ pub(crate) fn seating(
     // come back. Those that an operator has removed don't, and of an even number one is of no use.
     let is_removed =
         |one: &&Member| gone.contains(&one.node) && directory.storage(one.node).is_none();
-    let enough = match current.0.iter().filter(is_removed).count() {
+    // Emptied nodes may be stopped at any time. They count as removed if the others could not go on without them.
+    let is_emptied = |one: &&Member| {
+        let is_drained = directory.operations(one.node).is_some_and(|of| of.storage_drained);
+        is_drained && !load.contains_key(&one.node)
+    };
+    let leaving = current.0.iter().filter(|one| is_removed(one) || is_emptied(one)).count();
+    let removed = match current.0.len() - leaving < current.quorum() {
+        true => leaving,
+        false => current.0.iter().filter(is_removed).count(),
+    };
+    let enough = match removed {
         0 => current.0.len(),
         removed => (current.0.len() - removed).saturating_sub(1) | 1,
     };

@@ -68,6 +68,11 @@ impl Body {
                 self.links.send(cx, conn, &Message::Server(reply));
                 return;
             }
+            ClientRequest::Standing { call } => {
+                let reply = ServerReply::Standing { call: *call, standing: self.standing() };
+                self.links.send(cx, conn, &Message::Server(reply));
+                return;
+            }
             ClientRequest::Terms { call } => {
                 let (call, directory) = (*call, self.agent.directory());
                 let reply = match directory.cluster() {

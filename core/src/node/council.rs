@@ -1,6 +1,8 @@
 //! The node's services to its council: it carries the council's messages, connects it to members,
 //! and lets the agent ask the coordinating node.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::links::Peer;
@@ -10,7 +12,7 @@ use crate::council::{Council, CouncilOutput, CouncilOutputs, kept_outside, needl
 use crate::id::NodeId;
 use crate::io::{Address, ConnectionId, Context, Effect, Level};
 use crate::membership::Seats;
-use crate::wire::{FromCoordinator, Message, OperatorRefusal, OperatorRequest};
+use crate::wire::{FromCoordinator, Message, OperatorRefusal, OperatorRequest, Version};
 
 impl Body {
     /// Whether the nodes keep the cluster's record themselves.
@@ -64,15 +66,32 @@ impl Body {
 
     /// The record's members are those that the directory's nodes make the best of.
     pub(super) fn arrange_council(&mut self, cx: &mut Context<'_>) {
-        let newest = self.config.newest;
-        let oldest = self.links.oldest_agreed().map_or(newest, |oldest| oldest.min(newest));
+        let (may_move, removed) = (self.may_move_record(), self.removed_keepers());
         let directory = self.agent.directory().clone();
         self.with_council(cx, |council, cx, out| {
             if let Some(seats) = directory.council() {
                 council.on_recorded_seats(cx, seats);
             }
-            council.arrange(cx, &directory, oldest, out);
+            council.arrange(cx, &directory, may_move, removed, out);
         });
+    }
+
+    /// The record is spread over other nodes once all of those can ask for the coordinator wherever it is. Until
+    /// there is a cluster, only this node may know how many partitions it is to have.
+    pub(super) fn may_move_record(&self) -> bool {
+        let newest = self.config.newest;
+        let oldest = self.links.oldest_agreed().map_or(newest, |oldest| oldest.min(newest));
+        oldest >= Version::COUNCIL && self.agent.directory().cluster().is_some()
+    }
+
+    /// The record's members that an operator has removed for good. A record that is not read yet tells of none.
+    pub(super) fn removed_keepers(&self) -> BTreeSet<NodeId> {
+        let directory = self.agent.directory();
+        let (seats, known) =
+            (directory.council().filter(|_| self.agent.is_synced()), directory.known_nodes());
+        let keepers =
+            seats.into_iter().flat_map(|seats| &seats.members).map(|seat| seat.member.node);
+        keepers.filter(|node| !known.contains(node)).collect()
     }
 
     /// What came from whoever was asked for the coordinator.
@@ -160,13 +179,15 @@ impl Body {
         cx: &mut Context<'_>,
         request: &OperatorRequest,
     ) -> Result<(), OperatorRefusal> {
+        // Shards are lost and survive together, and the first one keeps the record.
+        let first_shard = |node| self.agent.directory().processes().of(node);
         let (survivors, lost) = match request {
             OperatorRequest::RecoverCluster { survivors } => (survivors, None),
             OperatorRequest::Recover { partition, survivors, .. } => {
                 let Some(meta) = self.agent.directory().partition(*partition) else {
                     return Ok(());
                 };
-                (survivors, Some(meta.replicas.nodes().collect()))
+                (survivors, Some(meta.replicas.nodes().map(first_shard).collect()))
             }
             _ => return Ok(()),
         };
@@ -178,9 +199,10 @@ impl Body {
             let refusal = if self.has_council() { needless() } else { kept_outside() };
             return if lost.is_some() { Ok(()) } else { Err(refusal) };
         }
+        let survivors: Vec<_> = survivors.iter().copied().map(first_shard).collect();
         let mut result = Ok(());
         self.with_council(cx, |council, cx, out| {
-            result = council.recover(cx, survivors, lost.as_ref(), out);
+            result = council.recover(cx, &survivors, lost.as_ref(), out);
         });
         result
     }

@@ -1,9 +1,10 @@
 //! The node's answers to an operator's tools.
 
 use super::Body;
-use crate::id::{NodeId, PartitionId};
+use crate::id::{NodeId, PartitionId, ReplicaSet};
+use crate::membership::{Seats, seating};
 use crate::storage::Replica;
-use crate::wire::{NodeInspection, NodeRegistration, ReplicaInspection};
+use crate::wire::{NodeInspection, NodeRegistration, NodeStanding, ReplicaInspection};
 
 impl Body {
     /// The cluster's record as this node knows it, and the replicas that it keeps.
@@ -25,6 +26,19 @@ impl Body {
                 .collect(),
             generations: directory.generations().collect(),
             replicas: self.partition_replicas().map(replica).collect(),
+        }
+    }
+
+    /// This node's release, and where the cluster's record is and goes.
+    pub(super) fn standing(&self) -> NodeStanding {
+        let directory = self.agent.directory();
+        let current = directory.council().map(Seats::replicas);
+        let next = current.as_ref().filter(|_| self.may_move_record());
+        let next = next.and_then(|current| seating(directory, current, &self.removed_keepers()));
+        NodeStanding {
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+            keepers: current.iter().flat_map(ReplicaSet::nodes).collect(),
+            next_keepers: next.map(|next| next.nodes().collect()),
         }
     }
 

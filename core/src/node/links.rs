@@ -36,7 +36,7 @@ use crate::wire::{
 
 pub(super) use access::Shown;
 pub(super) use watch::Loss;
-use watch::Pulse;
+use watch::{Pulse, WatchTimes};
 
 /// Whom this node keeps a connection to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -81,7 +81,7 @@ pub(super) enum LinkEvent {
 /// How connections are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkConfig {
-    /// Silence after which a ping is sent.
+    /// Silence after which a ping is sent. Other nodes are pinged and missed sooner, in proportion to it.
     pub ping_after: Duration,
     /// Silence after which the connection is given up.
     pub give_up_after: Duration,
@@ -192,6 +192,7 @@ pub(super) struct Links {
     /// The oldest version that other nodes have to speak.
     oldest: Version,
     config: LinkConfig,
+    times: WatchTimes,
     access: AccessConfig,
     /// What those at the other ends have shown, if they have: rules may change.
     shown: BTreeMap<ConnectionId, Shown>,
@@ -230,6 +231,7 @@ impl Links {
             newest,
             oldest: Version::OLDEST,
             config,
+            times: WatchTimes::of(&config),
             access,
             shown: BTreeMap::new(),
             insisted: BTreeMap::new(),

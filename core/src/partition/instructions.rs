@@ -114,6 +114,12 @@ impl PartitionServer {
             OperatorRequest::Trim { start, .. } if *start > committed => {
                 Err(OperatorRefusal::BeyondLog { committed })
             }
+            // Replicas rest for a moment after they had no room for records; the client asks again.
+            OperatorRequest::Trim { .. }
+                if !self.can_trim() && self.sequencer().is_some_and(Sequencer::is_full) =>
+            {
+                Err(OperatorRefusal::NotOwner)
+            }
             OperatorRequest::Trim { .. } if !self.can_trim() => {
                 let reason = "too many of the partition's replicas are away";
                 Err(OperatorRefusal::Refused { reason: reason.to_owned() })

@@ -44,6 +44,7 @@ pub(crate) fn refuse(
         | ClientRequest::Logs { .. }
         | ClientRequest::HotLocks { .. }
         | ClientRequest::Terms { .. }
+        | ClientRequest::Standing { .. }
         | ClientRequest::Recollect { .. }
         | ClientRequest::Authenticate { .. } => {}
     }

@@ -294,6 +294,7 @@ impl PartitionServer {
             | ClientRequest::Logs { .. }
             | ClientRequest::HotLocks { .. }
             | ClientRequest::Terms { .. }
+            | ClientRequest::Standing { .. }
             | ClientRequest::Recollect { .. }
             | ClientRequest::Authenticate { .. } => {}
         }

@@ -1,7 +1,7 @@
 //! The choice of the log that a new session continues: the one rule that keeps committed
 //! transactions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -189,6 +189,52 @@ fn first_unreadable(
     }
     let last = best.damaged.last().map(|range| range.last.next());
     last.filter(|id| best.damaged.len() >= MAX_RANGES && log.last.includes(*id))
+}
+
+/// Chooses as [`choose`] does, but a log that a quorum can join although the `full` replicas take no records: only an
+/// open session can trim, and so give them room.
+///
+/// The answers of any majority hold every committed transaction. So the greatest log may be passed over, as if its
+/// answer had come late, and another answer may be worth waiting for.
+pub(super) fn choose_within_room(
+    votes: &Votes,
+    suspects: &Suspects,
+    hint: &ReplicaSet,
+    full: &BTreeSet<NodeId>,
+    planted: Planted,
+) -> Choice {
+    let agreed =
+        |log: &LogSummary, vote: &Vote| log.common(&vote.log).map_or(log.start, |at| at.last);
+    let fits = |log: &LogSummary| {
+        let set = &log.set().replicas;
+        let voters =
+            set.0.iter().filter(|member| has_voted(votes, member)).map(|member| member.node);
+        let can_join =
+            |node: &NodeId| !full.contains(node) || agreed(log, &votes[node]) == log.last;
+        voters.filter(can_join).count() >= quorum(set, planted)
+    };
+    let greatest = choose(votes, suspects, hint, planted);
+    let (mut passed_over, ask) = match &greatest {
+        Choice::Log { source, log } if !full.is_empty() && !fits(log) => {
+            (*source, log.set().replicas.clone())
+        }
+        _ => return greatest,
+    };
+    let mut others = votes.clone();
+    while others.remove(&passed_over).is_some()
+        && let Choice::Log { source, mut log } = choose(&others, suspects, hint, planted)
+        && votes.values().all(|vote| vote.low_water <= agreed(&log, vote))
+    {
+        trim(&mut log, votes);
+        if fits(&log) {
+            return Choice::Log { source, log };
+        }
+        passed_over = source;
+    }
+    match ask.0.iter().all(|member| has_voted(votes, member)) {
+        true => greatest,
+        false => Choice::Undecided { ask },
+    }
 }
 
 /// Forgets what any replica has trimmed.

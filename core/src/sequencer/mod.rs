@@ -309,7 +309,7 @@ impl Sequencer {
             ReplicaAnswer::Weighed { surplus } => {
                 outputs.push(SequencerOutput::Weighed { surplus });
             }
-            ReplicaAnswer::Space { is_full } => self.on_space(node, is_full, outputs),
+            ReplicaAnswer::Space { is_full } => self.on_space(now, node, is_full, outputs),
             ReplicaAnswer::Quota { is_over } => self.progress(node).is_over_quota = is_over,
         }
         self.drop_strangers(outputs);

@@ -6,7 +6,9 @@
 
 use std::collections::btree_map::Entry;
 
-use super::choose::{Choice, Suspects, Vote, Votes, choose, choose_by_force, known_up_to};
+use super::choose::{
+    Choice, Suspects, Vote, Votes, choose, choose_by_force, choose_within_room, known_up_to,
+};
 use super::{Phase, Progress, Sequencer, SequencerOutput, SequencerOutputs, Stage};
 use crate::hash::stable_hash;
 use crate::id::{Mark, Member, NodeId, ReplicaSet, SetVersion};
@@ -73,7 +75,9 @@ impl Sequencer {
             }
             return;
         }
-        match choose(votes, &self.suspects(), &self.hint.replicas, self.config.planted) {
+        let full = self.replicas.iter().filter(|(_, progress)| progress.is_full);
+        let (full, planted) = (full.map(|(node, _)| *node).collect(), self.config.planted);
+        match choose_within_room(votes, &self.suspects(), &self.hint.replicas, &full, planted) {
             Choice::Undecided { ask } => {
                 for node in ask.nodes() {
                     self.deal_with(node, outputs);

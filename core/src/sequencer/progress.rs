@@ -211,6 +211,11 @@ impl Progress {
             && !self.repairing
     }
 
+    /// Whether it can't join before its disk has room for the records that it lacks.
+    pub(super) fn waits_for_room(&self) -> bool {
+        self.is_full && self.stage == Stage::Copying
+    }
+
     /// What is under way for it is void.
     pub(super) fn forget_reads(&mut self) {
         self.reading = false;

@@ -114,6 +114,7 @@ impl Sequencer {
         progress.stands_at(at);
         progress.agreed = progress.agreed.min(at.last);
         progress.stage = Stage::Repairing;
+        progress.trimmed = Mark::NONE;
         self.on_damaged(now, node, damaged, outputs);
         // What it has of the chosen log may be read from it.
         self.assign_waiting_reads(outputs);
@@ -150,7 +151,7 @@ impl Sequencer {
         if idle && !self.start_over(node, outputs) && !self.send_change(node, outputs) {
             let to = self.boundary(node, end.last);
             if self.progress(node).is_full {
-                return;
+                return self.tell_start(node, outputs);
             }
             // It may have come to a change that it can't be told: that is as far as it gets.
             if to > at.last {

@@ -1,6 +1,6 @@
 //! Handles replicas whose disks are full: they are sent no records until they have room again. The
 //! others go on, as long as they are a quorum. Afterwards a full one gets the missing records like
-//! any laggard.
+//! any laggard. It hears of trims even if it can't join, as they give it that room.
 //!
 //! A replica at its quota still gets every record, so that a quota never makes it fall behind.
 //! Instead, no new records are numbered while too few others may have more.
@@ -8,6 +8,7 @@
 use super::progress::Progress;
 use super::{Sequencer, SequencerOutputs, Stage};
 use crate::id::NodeId;
+use crate::time::Time;
 
 impl Sequencer {
     /// Whether too few replicas have room for what might be appended now, or may have it. It would
@@ -20,13 +21,20 @@ impl Sequencer {
     }
 
     /// A replica has no room for records, or has again.
-    pub(super) fn on_space(&mut self, node: NodeId, is_full: bool, outputs: &mut SequencerOutputs) {
+    pub(super) fn on_space(
+        &mut self,
+        now: Time,
+        node: NodeId,
+        is_full: bool,
+        outputs: &mut SequencerOutputs,
+    ) {
         let progress = self.progress(node);
         progress.is_full = is_full;
         if is_full {
             return;
         }
         match progress.stage {
+            Stage::Answered => self.decide(now, outputs),
             Stage::Copying => self.copy_or_join(node, outputs),
             Stage::Joined => self.supply(node, outputs),
             _ => {}

@@ -38,7 +38,9 @@ impl Sequencer {
         let start = start.min(log.last);
         if start > log.start {
             log.trim(start);
-            for node in self.joined() {
+            let waiting = self.replicas.iter().filter(|(_, progress)| progress.waits_for_room());
+            let waiting: Vec<_> = waiting.map(|(node, _)| *node).collect();
+            for node in self.joined().into_iter().chain(waiting) {
                 self.tell_start(node, outputs);
                 self.start_over(node, outputs);
             }
@@ -70,14 +72,16 @@ impl Sequencer {
 
     /// Tells a joined replica how far the log is trimmed, and before that, if it does not know, that so
     /// much is committed: it trims no more than it knows to be. One that can't be told now, or lacks
-    /// some of it, is when it comes back or has it.
+    /// some of it, is when it comes back or has it. One that waits for room trims by what it knows.
     pub(super) fn tell_start(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
         let (start, committed) = (self.start(), self.committed());
         let progress = self.progress(node);
         let is_behind = progress.trimmed < start && progress.last >= start;
-        if is_behind && progress.stage == Stage::Joined {
+        let has_joined = progress.stage == Stage::Joined;
+        let needs_room = progress.waits_for_room() && progress.speaks >= Version::STANDING;
+        if is_behind && (has_joined || needs_room) {
             progress.trimmed = start;
-            if progress.told < start {
+            if has_joined && progress.told < start {
                 let committed = committed.min(progress.last);
                 progress.told = committed;
                 self.ask(node, ReplicaRequest::Commit { committed }, Bytes::new(), outputs);

@@ -43,7 +43,8 @@ use crate::lock::LockId;
 use crate::locks::HotLock;
 use crate::membership::{Log, LogRefusal, Recollection, Terms};
 use crate::wire::{
-    ClusterView, ConsumerStatus, NodeInspection, NodeStatus, OperatorRefusal, OperatorRequest,
+    ClusterView, ConsumerStatus, NodeInspection, NodeStanding, NodeStatus, OperatorRefusal,
+    OperatorRequest,
 };
 
 /// A client asks.
@@ -186,6 +187,11 @@ pub enum ClientRequest {
     },
     /// What this node's disk remembers of the record's logs. Answered by `Recollection`.
     Recollect {
+        /// Numbers the call.
+        call: u64,
+    },
+    /// Which release this node runs, and who keeps the cluster's record. Answered by `Standing`.
+    Standing {
         /// Numbers the call.
         call: u64,
     },
@@ -374,6 +380,13 @@ pub enum ServerReply {
         call: u64,
         /// That.
         recollection: Recollection,
+    },
+    /// Which release a node runs, and who keeps the cluster's record.
+    Standing {
+        /// The call.
+        call: u64,
+        /// That.
+        standing: NodeStanding,
     },
 }
 

@@ -136,7 +136,8 @@ mod tests {
         assert_eq!(Version::try_from(9), Ok(Version::LABELS));
         assert_eq!(Version::try_from(10), Ok(Version::BUNDLES));
         assert_eq!(Version::try_from(11), Ok(Version::IDENTITIES));
-        for number in [0, 4, 12] {
+        assert_eq!(Version::try_from(12), Ok(Version::STANDING));
+        for number in [0, 4, 13] {
             assert!(Version::try_from(number).is_err(), "{number}");
         }
     }

@@ -41,6 +41,17 @@ pub struct NodeInspection {
     pub replicas: Vec<ReplicaInspection>,
 }
 
+/// Which release a node runs, and who keeps the cluster's record as far as it knows.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeStanding {
+    /// The version of its program, such as `0.1.1`.
+    pub release: String,
+    /// The nodes that keep the record; none where etcd or ZooKeeper does.
+    pub keepers: BTreeSet<NodeId>,
+    /// The nodes that the record moves to, while it does. It may move to another disk of the same node.
+    pub next_keepers: Option<BTreeSet<NodeId>>,
+}
+
 /// One node, as the coordinator knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRegistration {

@@ -46,7 +46,7 @@ pub use crate::version::{Unspoken, Version};
 pub use client::{AppendRefusal, ClientRequest, FeedMode, FetchRefusal, MountRefusal, ServerReply};
 pub use frame::{FRAME_HEADER_BYTES, Frame, FrameError, announced_frame_bytes, split_frame};
 pub use hello::{Hello, Refusal, Welcome, Who, agree};
-pub use inspection::{NodeInspection, NodeRegistration, ReplicaInspection};
+pub use inspection::{NodeInspection, NodeRegistration, NodeStanding, ReplicaInspection};
 pub use preface::{PREFACE_BYTES, may_be_preface, preface, shard_of};
 pub use replica::{FromReplica, MAX_RANGES, ReplicaAnswer, ReplicaRequest, ToReplica};
 pub use status::{ConsumerLag, ConsumerStatus, NodeStatus, PartitionStatus, ReplicaStatus};

@@ -31,7 +31,8 @@ impl ClientRequest {
             | Self::Logs { .. }
             | Self::HotLocks { .. }
             | Self::Terms { .. }
-            | Self::Recollect { .. } => {}
+            | Self::Recollect { .. }
+            | Self::Standing { .. } => {}
         }
         request
     }
@@ -77,7 +78,8 @@ impl ServerReply {
             | Self::Log { .. }
             | Self::Logs { .. }
             | Self::Terms { .. }
-            | Self::Recollection { .. } => {}
+            | Self::Recollection { .. }
+            | Self::Standing { .. } => {}
         }
         self
     }

@@ -102,6 +102,7 @@ impl ClientRequest {
             Self::UseLog { .. } | Self::Logs { .. } => Version::LOGS,
             Self::HotLocks { .. } => Version::LABELS,
             Self::Terms { .. } | Self::Recollect { .. } => Version::IDENTITIES,
+            Self::Standing { .. } => Version::STANDING,
             _ => Version::RELEASED,
         }
     }
@@ -118,6 +119,7 @@ impl ServerReply {
             | Self::Terms { .. }
             | Self::Recollection { .. }
             | Self::Unmounted { reason: MountRefusal::Forked { .. }, .. } => Version::IDENTITIES,
+            Self::Standing { .. } => Version::STANDING,
             Self::Log { .. } | Self::Logs { .. } => Version::LOGS,
             Self::HotLocks { .. } => Version::LABELS,
             _ => Version::RELEASED,
@@ -186,8 +188,8 @@ mod tests {
 
     use super::*;
     use crate::coordinator::{CoordinatorRefusal, ToCoordinator};
-    use crate::id::{CreationId, Mark, MountId, PartitionId};
-    use crate::wire::{AppendRefusal, FetchRefusal, Refusal};
+    use crate::id::{CreationId, Mark, MountId, NodeId, PartitionId};
+    use crate::wire::{AppendRefusal, FetchRefusal, NodeStanding, Refusal};
 
     /// How many messages of a kind there are.
     fn count<T: DeserializeOwned>() -> usize {
@@ -202,8 +204,8 @@ mod tests {
     fn who_adds_a_message_says_which_version_brings_it() {
         let counts = [
             ("Message", count::<Message>(), 17),
-            ("ClientRequest", count::<ClientRequest>(), 18),
-            ("ServerReply", count::<ServerReply>(), 21),
+            ("ClientRequest", count::<ClientRequest>(), 19),
+            ("ServerReply", count::<ServerReply>(), 22),
             ("MountRefusal", count::<MountRefusal>(), 10),
             ("AppendRefusal", count::<AppendRefusal>(), 6),
             ("FetchRefusal", count::<FetchRefusal>(), 4),
@@ -237,6 +239,19 @@ mod tests {
         }
         let old = Message::Server(ServerReply::Operated { call: 1, result: Ok(()) });
         assert_eq!(old.clone().within(agreed), Ok(old));
+    }
+
+    #[test]
+    fn the_messages_of_version_12_keep_their_bytes_and_reach_no_older_peer() {
+        let (keepers, next_keepers) = ([NodeId(1), NodeId(2)].into(), Some([NodeId(1)].into()));
+        let standing = NodeStanding { release: "1".to_owned(), keepers, next_keepers };
+        let (request, reply) =
+            (ClientRequest::Standing { call: 7 }, ServerReply::Standing { call: 7, standing });
+        assert_eq!(postcard::to_stdvec(&request).unwrap(), [18, 7]);
+        assert_eq!(postcard::to_stdvec(&reply).unwrap(), [21, 7, 1, b'1', 2, 1, 2, 1, 1, 1]);
+        for message in [Message::Client(request), Message::Server(reply)] {
+            assert_eq!(message.in_words_of(Version::IDENTITIES), None);
+        }
     }
 
     #[test]

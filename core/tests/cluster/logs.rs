@@ -1,7 +1,8 @@
-//! Tests named logs where a node does not know them.
+//! Tests named logs where a node does not know them, or the cluster no longer does.
 
 use std::time::Duration;
 
+use waltz_core::id::LogId;
 use waltz_core::membership::{Log, LogSettings};
 use waltz_core::wire::{OperatorRequest, Version};
 
@@ -23,4 +24,22 @@ fn a_node_that_knows_no_logs_stays_out_of_a_cluster_that_has_one() {
     let turned_away = "turned node 3 away";
     assert!(rig.reports.iter().any(|text| text.starts_with(turned_away)), "{:?}", rig.reports);
     assert_eq!(rig.status(2).cluster.partitions, [], "it was told nothing");
+}
+
+/// The node asserts that no deadline stays due.
+#[test]
+fn a_node_rests_when_its_cluster_is_deleted_while_a_name_is_kept_back() {
+    let mut rig = Rig::new(3);
+    rig.run(Duration::from_secs(5));
+    let (name, settings) = ("orders".to_owned(), LogSettings::default());
+    let log = Log { name: name.clone(), partitions: 1, replicas: 3, settings };
+    for request in [
+        OperatorRequest::CreateLog { log },
+        OperatorRequest::DeleteLog { name, id: LogId(1) },
+        OperatorRequest::DeleteCluster,
+    ] {
+        assert_eq!(rig.operate(0, request), Ok(()));
+    }
+    rig.run(Duration::from_secs(10));
+    assert_eq!(rig.inspect(0).cluster, None);
 }

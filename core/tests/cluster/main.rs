@@ -5,6 +5,7 @@ mod access;
 mod appends;
 mod bundles;
 mod forks;
+mod full_disks;
 mod healing;
 mod history;
 mod labels;

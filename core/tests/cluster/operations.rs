@@ -239,7 +239,30 @@ fn remove(rig: &mut Rig, index: usize) {
     rig.kill(index);
     rig.run(Duration::from_secs(5));
     assert_eq!(rig.operate(0, OperatorRequest::ForgetNode { node }), Ok(()));
-    rig.run(Duration::from_secs(15));
+    rig.run(Duration::from_secs(1));
+}
+
+#[test]
+fn two_of_three_nodes_that_were_emptied_may_stop_together() {
+    let mut rig = Rig::with(3, 3, |_| {});
+    rig.run(Duration::from_secs(3));
+    assert_eq!(rig.operate(0, set_replicas(&[1])), Ok(()));
+    run_until_settled(&mut rig, &[1]);
+    for node in [NodeId(2), NodeId(3)] {
+        assert_eq!(rig.operate(0, OperatorRequest::DrainStorage { node, drained: true }), Ok(()));
+    }
+    rig.run(Duration::from_secs(1));
+    rig.kill(1);
+    rig.kill(2);
+    rig.run(Duration::from_secs(10));
+    for node in [NodeId(2), NodeId(3)] {
+        assert_eq!(
+            rig.operate(0, OperatorRequest::ForgetNode { node }),
+            Ok(()),
+            "{:?}",
+            rig.reports
+        );
+    }
 }
 
 #[test]
@@ -267,4 +290,15 @@ fn a_cluster_that_has_shrunk_bears_as_many_losses_as_one_that_was_always_small()
     rig.restart(0);
     rig.run(Duration::from_secs(5));
     assert_eq!(rig.operate(0, prefer(false)), Ok(()), "{:?}", rig.reports);
+}
+
+#[test]
+fn a_new_partition_gets_as_many_replicas_as_the_others_have_got() {
+    let mut rig = Rig::with(3, 1, |_| {});
+    rig.run(Duration::from_secs(3));
+    assert_eq!(rig.operate(0, set_replicas(&[1, 2, 3])), Ok(()));
+    run_until_settled(&mut rig, &[1, 2, 3]);
+    assert_eq!(rig.operate(0, OperatorRequest::AddPartitions { partitions: 2 }), Ok(()));
+    rig.run(Duration::from_secs(3));
+    assert_eq!(rig.status(0).cluster.partitions[1].replicas.0.len(), 3);
 }

@@ -181,6 +181,12 @@ impl Rig {
         self.labels = labels;
     }
 
+    /// A node's journal finds its disk full.
+    pub(crate) fn fill_disk(&mut self, index: usize) {
+        self.hosts[index].inputs.push_back(Input::Space { is_full: true });
+        self.run(Duration::from_millis(1));
+    }
+
     /// A node's clock shows this now.
     pub(crate) fn set_clock(&mut self, index: usize, time: WallTime) {
         self.hosts[index].inputs.push_back(Input::Clock { time });
@@ -347,6 +353,8 @@ impl Rig {
             Effect::Report(report) => self.reports.push(report.text),
             Effect::ReadArchive { read, .. } => self.archive_reads.push(read),
             Effect::LiftBounds { .. } => {}
+            // Its journals are replayed whole.
+            Effect::ReplayFrom { .. } => {}
             other => panic!("unexpected {other:?}"),
         }
     }

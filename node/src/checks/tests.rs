@@ -75,7 +75,7 @@ fn healthy() -> Survey {
         coordinator: true,
     };
     let answers = (1..=4).map(|number| (NodeId(number), Ok(status(number)))).collect();
-    Survey { view, answers, versions: [].into(), names: LogNames::default() }
+    Survey { view, answers, versions: [].into(), standings: [].into(), names: LogNames::default() }
 }
 
 fn status(survey: &mut Survey, node: u32) -> &mut NodeStatus {

@@ -8,12 +8,12 @@ use anyhow::{Context, bail};
 use serde::Serialize;
 use waltz_client::{Client, OperateError, OperatorRefusal, OperatorRequest};
 use waltz_core::membership::Cluster;
-use waltz_core::words::{LogNames, number};
+use waltz_core::words::{LogNames, listed, number};
 
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::silence::unanswered;
-use crate::survey::names;
+use crate::survey::{Survey, names};
 
 /// How long after one the next try comes, where something comes true by itself.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -145,14 +145,41 @@ impl Operator {
         Ok(())
     }
 
-    /// Makes a request, again and again while the name that it gives to a log is kept back.
+    /// Waits until the cluster's record is on the nodes that are to keep it: only then may the next node stop.
+    ///
+    /// # Errors
+    /// When it does not get there in time.
+    pub async fn record_at_rest(&self) -> anyhow::Result<()> {
+        let begun = Instant::now();
+        while !self.dry_run
+            && let Some(next) = Survey::take(&self.client).await?.next_keepers()
+        {
+            if begun.elapsed() >= self.timeout {
+                bail!(
+                    "the cluster's record is still on its way to nodes {}; stop no node while `waltz status` \
+                     shows one that joins or leaves it",
+                    listed(next.iter().map(|node| node.0))
+                );
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Makes a request, again and again while only time stands in its way: a name that a log gave up is kept back,
+    /// and the lease of a node lives on after the node.
     async fn operate(&self, request: &OperatorRequest) -> Result<(), OperateError> {
         let begun = Instant::now();
         loop {
             let result = self.client.operate(request.clone()).await;
-            let is_kept_back =
-                matches!(result, Err(OperateError::Refused(OperatorRefusal::FormerLogName { .. })));
-            if !is_kept_back || begun.elapsed() >= self.timeout {
+            let is_early = match &result {
+                Err(OperateError::Refused(OperatorRefusal::FormerLogName { .. })) => true,
+                Err(OperateError::Refused(OperatorRefusal::StillLive { node })) => {
+                    Survey::take(&self.client).await.is_ok_and(|survey| !survey.is_up(*node))
+                }
+                _ => false,
+            };
+            if !is_early || begun.elapsed() >= self.timeout {
                 return result;
             }
             tokio::time::sleep(PAUSE).await;

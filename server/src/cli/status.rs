@@ -55,7 +55,7 @@ fn print_tables(status: &ClusterStatus, output: &mut Output) -> std::io::Result<
     if let Some(cluster) = &status.cluster {
         output.line(format_args!("cluster {cluster}\n"))?;
     }
-    let mut nodes = Table::new("node, address, live, coordinator, protocol");
+    let mut nodes = Table::new("node, address, live, coordinator, protocol, release, record");
     for node in &status.nodes {
         let coordinator = match node.coordinator {
             Some(true) => "reached",
@@ -71,6 +71,8 @@ fn print_tables(status: &ClusterStatus, output: &mut Output) -> std::io::Result<
             live.into(),
             coordinator.into(),
             protocol,
+            node.release.as_deref().unwrap_or(UNKNOWN).into(),
+            node.record.unwrap_or(UNKNOWN).into(),
         ]);
     }
     output.line(nodes)?;

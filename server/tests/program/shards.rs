@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
@@ -185,4 +186,28 @@ fn a_node_that_can_have_no_shards_says_why() {
         let output = waltz(["serve", "--listen=127.0.0.1:0", &data, flags[0], flags[1]]);
         assert_fails(&output, 2, expected);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_on_further_shards_is_recovered_with_the_record_that_first_ones_kept() {
+    let directory = tempfile::tempdir().unwrap();
+    let arguments = vec!["--shards=2".to_owned()];
+    let plan = ClusterPlan { arguments, ..load::plan(directory.path(), 3, 1) };
+    let mut cluster = LocalCluster::start(&plan).await.unwrap();
+    load::until_said(directory.path(), 1, "nodes 1, 2 and 3 keep the cluster's record").await;
+    let server = format!("--server={}", cluster.addresses()[0]);
+    let succeeds = |words: &str| {
+        let mut command = Command::new(WALTZ);
+        let output =
+            command.args(words.split(' ')).args([&server, "--timeout=60s"]).output().unwrap();
+        assert!(output.status.success(), "{words}: {output:?}");
+    };
+    succeeds("append --partition=0 --data=before");
+    [1001, 1002, 1003].iter().for_each(|shard| succeeds(&format!("admin storage add {shard}")));
+    succeeds("admin partition assign --partition=0 --set=1001,1002,1003");
+    cluster.kill(1).await.unwrap();
+    cluster.kill(2).await.unwrap();
+    succeeds("admin partition recover --partition=0 --survivors=1001 --yes");
+    succeeds("append --partition=0 --data=after");
+    cluster.stop(PATIENCE).await.unwrap();
 }

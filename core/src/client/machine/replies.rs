@@ -106,6 +106,10 @@ impl ClientMachine {
                 self.requests.on_told(base, conn, call, answer);
                 self.stirred = true;
             }
+            ServerReply::Standing { call, standing } => {
+                self.requests.on_told(base, conn, call, Answer::Standing(Box::new(standing)));
+                self.stirred = true;
+            }
             ServerReply::Operated { call, result } => {
                 self.requests.on_operated(base, conn, call, result);
                 self.stirred = true;
@@ -171,6 +175,7 @@ impl ClientMachine {
             | ServerReply::Logs { .. }
             | ServerReply::HotLocks { .. }
             | ServerReply::Terms { .. }
+            | ServerReply::Standing { .. }
             | ServerReply::Recollection { .. }
             | ServerReply::Denied { .. } => Ok(()),
         }
@@ -198,6 +203,7 @@ fn partition_of(reply: &ServerReply) -> Option<PartitionId> {
         | ServerReply::Logs { .. }
         | ServerReply::HotLocks { .. }
         | ServerReply::Terms { .. }
+        | ServerReply::Standing { .. }
         | ServerReply::Recollection { .. }
         | ServerReply::Denied { .. } => None,
     }

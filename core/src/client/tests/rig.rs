@@ -319,6 +319,7 @@ fn message_words(message: &Message, payload: &Bytes) -> String {
             ClientRequest::Inspect { call } => format!("inspect {call}"),
             ClientRequest::Consumers { call } => format!("consumers {call}"),
             ClientRequest::Recollect { call } => format!("recollect {call}"),
+            ClientRequest::Standing { call } => format!("standing {call}"),
             ClientRequest::Terms { call } => format!("terms {call}"),
             ClientRequest::HotLocks { call } => format!("hot locks {call}"),
             ClientRequest::Operate { call, request } => format!("operate {call} {request:?}"),

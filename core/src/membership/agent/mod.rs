@@ -512,6 +512,8 @@ impl Agent {
             && std::mem::take(&mut self.is_plan_stale)
         {
             let mut planned = controller.plan(cx, &self.mirror, heal_after, self.planted);
+            let is_ahead = controller.deadline().is_none_or(|deadline| deadline > cx.now);
+            assert!(is_ahead, "a plan leaves nothing due, or the node would never sleep");
             planned.retain(|write| {
                 self.mirror.is_readable(write.name()) && !self.paused.contains_key(&write.name())
             });

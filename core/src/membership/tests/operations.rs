@@ -184,7 +184,10 @@ fn a_dead_node_without_replicas_is_forgotten_and_new_when_it_returns() {
         network.run(Duration::from_millis(500));
     }
     network.may_delete(|name| matches!(name, Name::Storage(_) | Name::Locality(_)));
+    // Node 3 learns it from a snapshot.
+    network.part(NodeId(3), Duration::from_secs(1));
     operate(&mut network, 1, forget(4)).expect("nothing names it");
+    network.run(SOON);
     for node in [1, 2, 3].map(NodeId) {
         let directory = network.agent(node).directory();
         assert!(!directory.known_nodes().contains(&NodeId(4)), "{node}");

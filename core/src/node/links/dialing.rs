@@ -53,7 +53,7 @@ impl Links {
                     since: cx.now,
                     has_answered: false,
                     is_broken: true,
-                    pulse: Pulse::new(cx.now),
+                    pulse: Pulse::new(cx.now, self.times),
                 };
                 self.wanted.insert(peer, wanted);
             }

@@ -9,24 +9,37 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{LinkEvent, Links, Peer, State, Wanted};
+use super::{LinkConfig, LinkEvent, Links, Peer, State, Wanted};
 use crate::id::NodeId;
 use crate::io::{ConnectionId, Context};
 use crate::time::Time;
 use crate::wire::Message;
 
-/// Silence after which a node is asked whether it is there.
-const PING_AFTER: Duration = Duration::from_millis(150);
-/// How often it is looked at who is silent.
-const LOOK_EVERY: Duration = Duration::from_millis(75);
-/// The least silence that is held against a node.
-const SHORTEST: Duration = Duration::from_millis(450);
-/// The most that is borne, whatever is usual.
-const LONGEST: Duration = Duration::from_secs(2);
 /// How much later than this one another node may start and not be missed.
 const LATE_START: Duration = Duration::from_secs(1);
 /// In how many microseconds an unusual silence is forgotten.
 const MEMORY: u32 = 30_000_000;
+
+/// The times of the watch. They are in proportion to [`LinkConfig::ping_after`]; the figures are for its default.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct WatchTimes {
+    /// Silence after which a node is asked whether it is there: 150 ms.
+    ping_after: Duration,
+    /// How often it is looked at who is silent: 75 ms.
+    look_every: Duration,
+    /// The least silence that is held against a node: 450 ms.
+    shortest: Duration,
+    /// The most that is borne, whatever is usual: 2 s.
+    longest: Duration,
+}
+
+impl WatchTimes {
+    pub(super) fn of(config: &LinkConfig) -> Self {
+        let (ping_after, longest) =
+            (config.ping_after / 10 * 3, config.ping_after.saturating_mul(4));
+        Self { ping_after, look_every: ping_after / 2, shortest: ping_after * 3, longest }
+    }
+}
 
 /// How a node was lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,8 +55,8 @@ pub(in crate::node) enum Loss {
 /// What is usual on a connection, and what is unusual about it now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Pulse {
-    /// The longest silence of late; it is forgotten little by little. Never more than [`LONGEST`], which is
-    /// all that is borne.
+    times: WatchTimes,
+    /// The longest silence of late; it is forgotten little by little. Never more than is borne.
     usual: Duration,
     /// Silence counts from here on, at the earliest.
     since: Time,
@@ -58,18 +71,26 @@ pub(super) struct Pulse {
 }
 
 impl Pulse {
-    pub(super) fn new(now: Time) -> Self {
-        Self { usual: PING_AFTER, since: now, doubted: None, asked: 0, asked_at: now, needed: 0 }
+    pub(super) fn new(now: Time, times: WatchTimes) -> Self {
+        Self {
+            times,
+            usual: times.ping_after,
+            since: now,
+            doubted: None,
+            asked: 0,
+            asked_at: now,
+            needed: 0,
+        }
     }
 
     /// A connection on which silences as long as `usual` are nothing special.
-    fn patient(now: Time, usual: Duration) -> Self {
-        Self { usual: usual.min(LONGEST), ..Self::new(now) }
+    fn patient(self, now: Time, usual: Duration) -> Self {
+        Self { usual: usual.min(self.times.longest), ..Self::new(now, self.times) }
     }
 
     /// Another connection: what was usual on the last one still is.
     pub(super) fn begin_anew(&mut self, now: Time) {
-        *self = Self::patient(now, self.usual);
+        *self = self.patient(now, self.usual);
     }
 
     /// Something came, at last. One silence alone is not usual: it doubles what is, at most.
@@ -77,13 +98,13 @@ impl Pulse {
         let silence = silence.min(now.since(self.since)).min(self.usual * 2);
         let passed = u32::try_from(silence.as_micros()).unwrap_or(MEMORY).min(MEMORY);
         let forgotten = self.usual * passed / MEMORY;
-        self.usual = silence.max(self.usual.saturating_sub(forgotten)).min(LONGEST);
+        self.usual = silence.max(self.usual.saturating_sub(forgotten)).min(self.times.longest);
         (self.doubted, self.asked, self.needed) = (None, 0, 0);
     }
 
     fn limit(&self) -> Duration {
-        assert!(self.usual <= LONGEST, "more silence is usual than is borne");
-        (self.usual * 2).clamp(SHORTEST, LONGEST)
+        assert!(self.usual <= self.times.longest, "more silence is usual than is borne");
+        (self.usual * 2).clamp(self.times.shortest, self.times.longest)
     }
 }
 
@@ -106,11 +127,11 @@ impl Links {
     pub(super) fn hear(&mut self, now: Time, peer: Peer, silence: Duration) {
         if matches!(peer, Peer::Node(node) if node != self.node) {
             let nobody_since = std::mem::replace(&mut self.heard_at, now);
-            if now.since(nobody_since) >= SHORTEST {
+            if now.since(nobody_since) >= self.times.shortest {
                 self.hears_again_since = now;
             }
         }
-        let stood_still = now.since(self.watch_at) >= PING_AFTER;
+        let stood_still = now.since(self.watch_at) >= self.times.ping_after;
         let silence = silence.min(now.since(self.hears_again_since));
         if let Some(wanted) = self.wanted.get_mut(&peer) {
             wanted.pulse.beats(now, if stood_still { Duration::ZERO } else { silence });
@@ -136,8 +157,9 @@ impl Links {
             return;
         }
         // Who stood still itself has not heard what came meanwhile: that time does not count.
-        let stood_still = Some(cx.now.since(self.watch_at)).filter(|time| *time >= PING_AFTER);
-        self.watch_at = cx.now + LOOK_EVERY;
+        let stood_still =
+            Some(cx.now.since(self.watch_at)).filter(|time| *time >= self.times.ping_after);
+        self.watch_at = cx.now + self.times.look_every;
         let (mut quiet, mut silent) = (Vec::new(), Vec::new());
         for (peer, wanted) in &mut self.wanted {
             let Peer::Node(node) = *peer else { continue };
@@ -150,10 +172,10 @@ impl Links {
             if let Some(time) = stood_still {
                 wanted.pulse.since = cx.now.min(heard.max(wanted.pulse.since) + time);
             }
-            quiet.extend(up.filter(|_| cx.now.since(heard) >= PING_AFTER));
+            quiet.extend(up.filter(|_| cx.now.since(heard) >= self.times.ping_after));
             let silence = cx.now.since(heard.max(wanted.pulse.since));
             let Pulse { asked, asked_at, .. } = wanted.pulse;
-            let is_due = asked == 0 || cx.now.since(asked_at) >= SHORTEST;
+            let is_due = asked == 0 || cx.now.since(asked_at) >= self.times.shortest;
             if silence >= wanted.pulse.limit() && is_due {
                 silent.push(node);
             }
@@ -220,7 +242,7 @@ impl Links {
                 wanted.pulse.doubted.is_some_and(|doubted| silence < cx.now.since(doubted));
             if is_heard {
                 // Only the way between the two is bad: it is no reason to move anything.
-                wanted.pulse = Pulse::patient(cx.now, wanted.pulse.limit());
+                wanted.pulse = wanted.pulse.patient(cx.now, wanted.pulse.limit());
             } else {
                 // The other one has heard it last before it was silent here, and is asked again.
                 wanted.pulse.asked = 0;
@@ -237,7 +259,7 @@ impl Links {
             return;
         }
         // Should it come back, more patience is shown.
-        wanted.pulse = Pulse::patient(cx.now, wanted.pulse.usual * 3 / 2);
+        wanted.pulse = wanted.pulse.patient(cx.now, wanted.pulse.usual * 3 / 2);
         let (conn, broke) = (wanted.link, wanted.since);
         let up = conn.filter(|_| wanted.up.is_some()).and_then(|conn| self.links.get(&conn));
         let since = up.map_or(broke, |link| link.heard);

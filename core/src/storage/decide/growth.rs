@@ -66,14 +66,16 @@ impl Hosted {
         Ok(Decision::Durably { entry, answer: None })
     }
 
-    /// Trims as far as this replica knows its log to be committed.
+    /// Trims as far as this replica knows its log to be committed, once that log is a part of the session's.
     pub(super) fn on_trim(
         &self,
         session: SessionId,
         start: Mark,
         planted: Planted,
     ) -> Result<Decision, Refusal> {
-        self.check_joined(session)?;
+        if self.adopted.is_none() {
+            self.check_joined(session)?;
+        }
         let start = start.min(self.replica.trimmable(planted));
         let head = EntryHead::Trim { partition: self.replica.partition(), start };
         let entry = (start > self.replica.summary().start).then_some(head);

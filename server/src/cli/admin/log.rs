@@ -6,11 +6,12 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use serde::Serialize;
+use tokio::time::{sleep, timeout};
 use waltz_client::{
     Log, LogChange, LogId, LogSettings, OperatorRefusal, OperatorRequest, Terms, TermsChange,
 };
 use waltz_core::duration::parse_duration;
-use waltz_core::membership::{DEFAULT_LOG, MAX_PARTITIONS, MAX_REPLICAS};
+use waltz_core::membership::{DEFAULT_LOG, MAX_PARTITIONS, MAX_REPLICAS, replicas_beside};
 use waltz_node::connect::ServerArgs;
 use waltz_node::exit::Exit;
 use waltz_node::logs::{LogLine, default_log, list};
@@ -21,6 +22,9 @@ use waltz_node::survey::terms;
 use waltz_node::values::parse_bytes;
 
 use super::operator::ChangeArgs;
+
+/// How often to look whether a new log has its partitions.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
@@ -173,12 +177,46 @@ async fn create(args: CreateArgs) -> anyhow::Result<Exit> {
             require_nodes(&operator, replicas).await?;
             replicas
         }
-        None => operator.cluster().await?.replicas,
+        None => usual_replicas(&operator).await?,
     };
     let settings = args.settings.over(LogSettings::default());
-    let log = Log { name: args.name, partitions: args.partitions, replicas, settings };
+    let log = Log { name: args.name.clone(), partitions: args.partitions, replicas, settings };
     let granted = operator.ask(OperatorRequest::CreateLog { log }).await?;
+    if granted && !operator.dry_run {
+        let made = timeout(operator.timeout, until_made(&operator, &args.name)).await;
+        if !made.is_ok_and(|made| made.is_ok()) {
+            tracing::warn!("the log has no partitions yet; `waltz status` shows when it has");
+        }
+    }
     operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
+}
+
+/// As many as the log `default` has now, if there are nodes for them; otherwise as many as it was made with.
+async fn usual_replicas(operator: &Operator) -> anyhow::Result<u32> {
+    let (recorded, view) = (operator.cluster().await?.replicas, operator.client.cluster().await?);
+    let default = view.partitions.iter().filter(|one| one.partition.log() == LogId::DEFAULT);
+    let replicas = replicas_beside(recorded, default.map(|one| &one.replicas));
+    if replicas > recorded
+        && let Err(error) = require_nodes(operator, replicas).await
+    {
+        tracing::warn!(
+            "the log gets {recorded} replicas, fewer than the log `default` has: {error}"
+        );
+        return Ok(recorded);
+    }
+    Ok(replicas)
+}
+
+/// Waits until a log has its partitions, which the next command needs. A new coordinator takes seconds for them.
+async fn until_made(operator: &Operator, name: &str) -> anyhow::Result<()> {
+    loop {
+        let (logs, view) = (operator.client.logs().await?, operator.client.cluster().await?);
+        let made = |id| view.partitions.iter().filter(|one| one.partition.log() == id).count();
+        if logs.iter().any(|(id, log)| log.name == name && made(*id) >= log.partitions as usize) {
+            return Ok(());
+        }
+        sleep(LOOK_EVERY).await;
+    }
 }
 
 /// Makes sure that a log gets as many replicas at once as somebody has asked for.

@@ -4,12 +4,13 @@
 //! time, whether anyone watches or not. So a watch that ends early loses nothing: the same command
 //! again finds what is left.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::Args;
-use waltz_client::PartitionId;
+use waltz_client::{Member, PartitionId, ReplicaSet};
+use waltz_core::membership::Processes;
 use waltz_node::exit::Exit;
 use waltz_node::operate::operator::Operator;
 use waltz_node::operate::plan::Move;
@@ -33,7 +34,7 @@ pub(super) struct MovesArgs {
 
     /// Request all moves at once and don't wait for them
     #[arg(long, conflicts_with = "parallel")]
-    detach: bool,
+    pub(super) detach: bool,
 }
 
 /// Carries moves out, one after another or some at a time. [`Exit::Failure`]: one was refused.
@@ -95,13 +96,17 @@ impl Watch {
     async fn look(&mut self, operator: &mut Operator) -> anyhow::Result<()> {
         let survey = Survey::take(&operator.client).await?;
         let status = ClusterStatus::of(&survey);
-        let mut done = Vec::new();
+        let processes = Processes::at(survey.view.nodes.iter().map(|it| (it.node, &it.address)));
+        let (served, mut done) = (survey.served(), Vec::new());
         for (partition, active) in &mut self.active {
             let line = status.partitions.iter().find(|line| line.partition == partition.0);
             let view = survey.view.partitions.iter().find(|view| view.partition == *partition);
             let (Some(line), Some(view)) = (line, view) else {
                 bail!("partition {} is gone", survey.names.partition(*partition))
             };
+            if let Some(target) = served.get(partition).and_then(|status| status.target.as_ref()) {
+                active.follow_leveling(target, &processes);
+            }
             let recorded = members_of(&view.replicas);
             let progress = Progress::of(&active.planned, line, &recorded, active.since.elapsed());
             if progress.done {
@@ -117,6 +122,19 @@ impl Watch {
 }
 
 impl Active {
+    /// As soon as a replica has arrived, the cluster may pass it on to another shard of its process. The move ends
+    /// there, then.
+    fn follow_leveling(&mut self, target: &ReplicaSet, processes: &Processes) {
+        let target: BTreeSet<_> = target.0.iter().copied().collect();
+        let of = |set: &BTreeSet<Member>| -> BTreeSet<_> {
+            set.iter().map(|member| processes.of(member.node)).collect()
+        };
+        let is_new = self.is_known || target != self.planned.from;
+        if is_new && of(&target) == of(&self.planned.to) {
+            self.planned.to = target;
+        }
+    }
+
     /// Another operator may want something else meanwhile. What the partition's server has not
     /// heard of yet is not that.
     fn check_target(&mut self, line: &PartitionLine) -> anyhow::Result<()> {
@@ -131,5 +149,26 @@ impl Active {
             _ => {}
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use waltz_core::id::{NodeId, StorageId};
+    use waltz_core::io::Address;
+
+    use super::*;
+
+    #[test]
+    fn a_move_follows_its_replica_to_another_shard_and_nowhere_else() {
+        let on = |node: u32| [Member { node: NodeId(node), storage: StorageId(node.into()) }];
+        let processes = Processes::at([(NodeId(1002), &Address("a:7400/1".to_owned()))]);
+        for (from, target, ends_on) in [(1, 1002, 1002), (1, 3, 2), (1, 1, 2), (1002, 1002, 2)] {
+            let planned =
+                Move { partition: PartitionId(0), from: on(from).into(), to: on(2).into() };
+            let mut active = Active { planned, since: Instant::now(), is_known: false };
+            active.follow_leveling(&ReplicaSet(on(target).into()), &processes);
+            assert_eq!(active.planned.to, on(ends_on).into(), "from {from}, target {target}");
+        }
     }
 }

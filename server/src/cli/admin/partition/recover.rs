@@ -1,7 +1,7 @@
 //! `waltz admin partition recover`
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::Args;
@@ -10,6 +10,7 @@ use waltz_client::{Client, LogId, Mark, NodeId, NodeInspection, OperatorRequest,
 use waltz_core::id::SetVersion;
 use waltz_node::connect::require_partition;
 use waltz_node::exit::Exit;
+use waltz_node::operate::operator::Operator;
 use waltz_node::output::Output;
 use waltz_node::status::{MemberLine, PartitionLine, ReplicaLine, gather};
 use waltz_node::survey::{describe, inspect_all};
@@ -60,17 +61,32 @@ struct Loss {
     damaged: u64,
 }
 
+/// The partition once it is closed or has a majority: a session stays open for seconds after it has lost that.
+async fn settled_line(
+    operator: &Operator,
+    partition: PartitionId,
+) -> anyhow::Result<PartitionLine> {
+    let begun = Instant::now();
+    loop {
+        let line = line(&operator.client, partition).await?;
+        let joined = line.replicas.iter().filter(|replica| replica.has_joined()).count();
+        if !line.open || 2 * joined > line.members.len() || begun.elapsed() >= operator.timeout {
+            return Ok(line);
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
 pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<Exit> {
     let partition = PartitionId(args.partition);
     let mut of_all = args.change.of_all_logs().operator().await?;
-    let is_coordinated = of_all.is_coordinated().await?;
-    if is_coordinated {
+    if of_all.is_coordinated().await? {
         // The record may not know where the partition's replicas are by now.
         recall(&mut of_all).await?;
     }
     let mut operator = args.change.of_one_log().operator().await?;
     require_partition(&operator.client, partition).await?;
-    let mut line = line(&operator.client, partition).await?;
+    let mut line = settled_line(&operator, partition).await?;
     if line.open {
         bail!(
             "partition {} is open: a majority of its replicas is there, and nothing has to be \
@@ -92,6 +108,7 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<Exit> {
     let survivors = args.survivors.iter().copied().map(NodeId).collect();
     let version = SetVersion(line.version);
     let request = OperatorRequest::Recover { partition, survivors, version };
+    let is_coordinated = of_all.is_coordinated().await?;
     if !operator.ask(request).await? {
         return operator.leave(Exit::Failure).await;
     }

@@ -34,5 +34,8 @@ pub(super) async fn run(args: &DrainArgs) -> anyhow::Result<Exit> {
         ControlFlow::Break(exit) => exit,
         ControlFlow::Continue(moves) => carry_out(&mut operator, moves, &args.moves).await?,
     };
+    if exit == Exit::Success && !args.undo && !args.moves.detach {
+        operator.record_at_rest().await?;
+    }
     operator.leave(exit).await
 }

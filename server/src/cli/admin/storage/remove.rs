@@ -22,5 +22,8 @@ pub(super) async fn run(args: &RemoveArgs) -> anyhow::Result<Exit> {
     operator.confirm(&format!("forget node {}?", args.node))?;
     let forget = OperatorRequest::ForgetNode { node: NodeId(args.node) };
     let exit = if operator.ask(forget).await? { Exit::Success } else { Exit::Failure };
+    if exit == Exit::Success {
+        operator.record_at_rest().await?;
+    }
     operator.leave(exit).await
 }
