@@ -15,14 +15,18 @@ use crate::calm::Calm;
 use crate::plan::Plan;
 use crate::record::RecordHistory;
 use crate::scribe::Scribe;
+use crate::upheaval::Pace;
 
 /// The whole state is looked at after every so many turns: it would take longer than the turns.
 const EVERY: u64 = 16;
+/// The same in a run of hours, in which nearly all turns are pings.
+const EVERY_IN_HOURS: u64 = 4096;
 
 /// Watches one life of a node. What it finds is a panic, which names the seed.
 #[derive(Debug)]
 pub(crate) struct Auditor {
     turns: u64,
+    every: u64,
     /// How long leases live, where nothing keeps them from being prolonged in time.
     calm_lease: Option<Duration>,
     node: u32,
@@ -46,7 +50,9 @@ impl Auditor {
             plan.calm.filter(|calm| *calm != Calm::Lossy).map(|_| plan.lease),
             Revision::default(),
         );
-        Self { turns: 0, calm_lease, node, coordinates, record, recorded, scribe }
+        let every =
+            if matches!(plan.upheaval, Some(Pace::Hours(_))) { EVERY_IN_HOURS } else { EVERY };
+        Self { turns: 0, every, calm_lease, node, coordinates, record, recorded, scribe }
     }
 }
 
@@ -57,13 +63,13 @@ impl Observer for Auditor {
         // First, so that readers have the state that a check may panic on.
         self.scribe.turned(now, node);
         self.turns += 1;
-        if self.turns.is_multiple_of(EVERY) {
+        if self.turns.is_multiple_of(self.every) {
             node.assert_sound();
             if node.coordinator().is_some() {
                 self.coordinates.store(self.node, Ordering::Relaxed);
             }
         }
-        if let Some(coordinator) = node.coordinator() {
+        if let Some(coordinator) = node.coordinator().filter(|it| it.recorded() != self.recorded) {
             let recorded = coordinator.recorded();
             // Another coordinator may have recorded more since this node did last.
             self.record.take(coordinator, self.recorded.min(recorded));

@@ -463,6 +463,9 @@ impl Cluster {
             config.partition.patience = SHORT_PATIENCE;
         }
         config.storage = self.storage_config();
+        if let Some(pace) = self.plan.upheaval {
+            pace.quieten(&mut config);
+        }
         if self.plan.archive {
             Arc::make_mut(&mut config.partition.mounts).archive_reads = ARCHIVE_READS;
         }

@@ -160,8 +160,9 @@ pub fn run(request: Request) -> Outcome {
     let remains = Remains::new(request.is_recorded);
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         let remains = remains.clone();
-        let lasts = request.plan().upheaval.map_or(Time::ZERO, Pace::end).since(Time::ZERO);
-        let limit = lasts + LIMIT;
+        let pace = request.plan().upheaval;
+        let lasts = pace.map_or(Time::ZERO, Pace::end).since(Time::ZERO);
+        let limit = lasts + LIMIT * pace.map_or(1, Pace::slowness);
         simulate(request.seed ^ luck, limit, move |world| scenario(world, request, remains))
     }));
     let (summary, violations) = outcome.unwrap_or_else(|panic| {

@@ -166,6 +166,17 @@ fn whatever_an_operator_does_nobody_takes_one_history_for_another() {
 }
 
 #[test]
+fn hours_of_operations_lose_nothing_and_leave_nothing() {
+    let with_hours = |seed| {
+        let overrides = Overrides { hours: Some(3), ..Overrides::default() };
+        Request { overrides, ..Request::new(seed) }
+    };
+    if let Some((seed, violations)) = first_broken_of(4, with_hours) {
+        panic!("seed {seed}: {violations:#?}\nreplay with: {}", with_hours(seed).replay());
+    }
+}
+
+#[test]
 fn shards_of_a_process_die_together_and_keep_one_replica_of_a_partition() {
     let with_shards = |planted| {
         move |seed| {

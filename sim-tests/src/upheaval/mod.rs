@@ -48,6 +48,10 @@ pub(crate) fn prepare(plan: &mut Plan, pace: Pace) {
     (shape.nodes, shape.storages, shape.servers) = (NODES, NODES, NODES);
     (shape.replicas, shape.partitions) = (3, 1);
     plan.faults.clear();
+    if pace != Pace::Seconds {
+        // In smaller segments, a journal would move all its records every few minutes.
+        plan.segment_bytes = 1 << 20;
+    }
     (plan.upheaval, plan.old, plan.archive, plan.calm) = (Some(pace), false, false, None);
     plan.retention = RetentionConfig::default();
 }
@@ -92,7 +96,7 @@ pub(crate) async fn happen(
     // Nobody listens any more if every service has failed.
     let _ = over.send(true);
     for service in services {
-        match timeout(PATIENCE, service).await {
+        match timeout(PATIENCE + 3 * pace.decisions(), service).await {
             Ok(ended) => violations.extend(ended.expect("nobody ends its process").err()),
             Err(_) => violations.push("a service does not come to an end".to_owned()),
         }

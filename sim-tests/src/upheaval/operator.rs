@@ -150,7 +150,7 @@ impl Operator {
                 Upheaval::Rename => self.rename().await,
                 Upheaval::Delete => self.delete().await,
                 Upheaval::FoundAgain => self.found_again().await,
-                Upheaval::Recover => self.recover().await,
+                Upheaval::Recover => self.recover(pace).await,
                 Upheaval::Restore => self.restore().await,
                 Upheaval::Leave => self.leave(pace).await,
                 Upheaval::Waste => self.waste().await,
@@ -160,10 +160,17 @@ impl Operator {
                 Err(error) => Err(error),
             };
             settled.map_err(|error| format!("{upheaval:?}: {error}"))?;
-            let rest = pace.rest(&mut self.random);
-            sleep(rest).await;
+            self.rest(pace).await;
         }
         Ok(())
+    }
+
+    /// Does nothing for a while. In hours its last command ends, whose pings would go on.
+    async fn rest(&mut self, pace: Pace) {
+        if pace != Pace::Seconds {
+            self.world.crash(&Address("operator".to_owned()), Crash::Power);
+        }
+        sleep(pace.rest(self.world.now(), &mut self.random)).await;
     }
 
     async fn restart(&mut self) -> Result<(), String> {
@@ -244,7 +251,7 @@ impl Operator {
     }
 
     /// A majority is lost, and comes back in some way.
-    async fn recover(&mut self) -> Result<(), String> {
+    async fn recover(&mut self, pace: Pace) -> Result<(), String> {
         let client = self.connect(0..self.nodes).await;
         let view = client.cluster().await.map_err(|error| error.to_string())?;
         let survivors = self.some_nodes(self.nodes / 2);
@@ -259,7 +266,7 @@ impl Operator {
         }
         let lost: Vec<_> = (0..self.nodes).filter(|index| !survivors.contains(index)).collect();
         lost.iter().for_each(|index| self.cluster.crash(*index, Crash::Power));
-        sleep(LEASES).await;
+        sleep(LEASES * pace.slowness()).await;
         if self.outside || self.recover_record(&survivors).await {
             let client = self.connect(survivors.iter().copied()).await;
             self.recall(&client).await?;

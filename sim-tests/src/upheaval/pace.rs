@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use waltz_core::membership::LEASE_TTL;
+use waltz_core::node::NodeConfig;
 use waltz_core::time::{Random, Time};
 
 /// How soon upheavals follow each other.
@@ -13,8 +15,8 @@ pub(crate) enum Pace {
     Hours(u32),
 }
 
-/// The longest pause between two upheavals is two to the power of so many seconds: more than two hours.
-const LONGEST_REST: u64 = 13;
+/// In hours, a pause between two upheavals takes up to one of these, in seconds.
+const RESTS: [u64; 4] = [5, 300, 3600, 7200];
 
 impl Pace {
     /// When the last one begins at the latest.
@@ -25,20 +27,40 @@ impl Pace {
         }
     }
 
-    /// How long it is quiet before the next one. Short pauses are as frequent as long ones.
-    pub(super) fn rest(self, random: &mut Random) -> Duration {
+    /// How long it is quiet before the next one. Short pauses are as frequent as long ones, and none
+    /// goes beyond the last hour.
+    pub(super) fn rest(self, now: Time, random: &mut Random) -> Duration {
         let longest = match self {
             Self::Seconds => Duration::from_secs(3),
-            Self::Hours(_) => Duration::from_secs(1 << (random.bits() % (LONGEST_REST + 1))),
+            Self::Hours(_) => Duration::from_secs(RESTS[random.bits() as usize % RESTS.len()])
+                .min(self.end().since(now)),
         };
         random.between(Duration::ZERO, longest)
+    }
+
+    /// Nodes ping each other so many times less often than usual, and miss each other as much later.
+    pub(crate) fn slowness(self) -> u32 {
+        match self {
+            Self::Seconds => 1,
+            Self::Hours(_) => 8,
+        }
+    }
+
+    /// Has a node do less while nothing happens: pings and scrubs would be nearly all that hours cost.
+    pub(crate) fn quieten(self, config: &mut NodeConfig) {
+        if self != Self::Seconds {
+            config.links.ping_after *= self.slowness();
+            config.links.give_up_after *= self.slowness();
+            config.lease = LEASE_TTL * 2;
+            config.storage.scrub.interval = Duration::from_secs(3600);
+        }
     }
 
     /// The longest pause between two decisions of a service.
     pub(super) fn decisions(self) -> Duration {
         match self {
             Self::Seconds => Duration::from_millis(400),
-            Self::Hours(_) => Duration::from_secs(60),
+            Self::Hours(_) => Duration::from_secs(600),
         }
     }
 }

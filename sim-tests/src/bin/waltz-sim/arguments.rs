@@ -158,12 +158,14 @@ fn transaction(text: &str) -> Result<(PartitionId, TransactionId), String> {
 
 impl Arguments {
     pub(crate) fn request(&self, seed: u64) -> Request {
+        // The notes of hours take gigabytes, so only who reads them gets them.
+        let is_read = self.set.hours.is_none() || self.trace || self.html.is_some();
         Request {
             seed,
             size: if self.long { Size::Long } else { Size::Short },
             planted: self.planted.map_or(Planted::NONE, Planted::bug),
             overrides: self.set.clone(),
-            is_told: self.seed.is_some() && !self.shrink,
+            is_told: self.seed.is_some() && !self.shrink && is_read,
             is_recorded: self.recordings.is_some(),
         }
     }

@@ -15,13 +15,18 @@ const RECORD_BYTES: u64 = 2 * 600;
 const SEGMENTS: u64 = 12;
 
 impl Operator {
-    /// How many events a minute has in which nobody does anything.
+    /// How many events a minute has in which nobody does anything. It is the quietest of three: a scrub or
+    /// a journal that moves its records may fall into any one.
     pub(in crate::upheaval) async fn quiet_minute(&self) -> u64 {
         // What was begun comes to its end.
         sleep(MINUTE).await;
-        let before = self.world.trace().events();
-        sleep(MINUTE).await;
-        self.world.trace().events() - before
+        let mut fewest = u64::MAX;
+        for _ in 0..3 {
+            let before = self.world.trace().events();
+            sleep(MINUTE).await;
+            fewest = fewest.min(self.world.trace().events() - before);
+        }
+        fewest
     }
 
     /// Says what has grown since the first quiet minute. So many records are kept.

@@ -18,8 +18,7 @@ impl Operator {
         self.forget(leaving).await?;
         // Nobody misses it.
         self.settle().await?;
-        let rest = pace.rest(&mut self.random);
-        sleep(rest).await;
+        self.rest(pace).await;
         self.cluster.replace_disk(index);
         Ok(())
     }
