@@ -211,7 +211,7 @@ impl LocalCluster {
         index: usize,
         shards: u32,
     ) -> Result<(), ClusterError> {
-        self.nodes[index].set_shards(shards);
+        self.nodes[index].set("shards", shards);
         self.nodes[index].restart().await
     }
 
@@ -220,8 +220,7 @@ impl LocalCluster {
     /// # Errors
     /// When the process can't be asked or watched.
     pub async fn stop_one(&mut self, index: usize, patience: Duration) -> Result<(), ClusterError> {
-        self.nodes[index].signal(Signal::TERM)?;
-        self.nodes[index].wait_or_kill(patience).await
+        self.nodes[index].stop(patience).await
     }
 
     /// Sends a node's process a signal, if it runs.

@@ -1,6 +1,7 @@
 //! The process of one node.
 
 use std::ffi::OsStr;
+use std::fmt::Display;
 use std::fs::File;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -36,9 +37,23 @@ pub struct NodeProcess {
 }
 
 impl NodeProcess {
-    /// Starts a node and waits until it listens. Without a coordinator's address it is the
-    /// coordinator itself.
+    /// Starts a node and waits until it listens.
     pub(super) async fn start(
+        plan: &ClusterPlan,
+        number: u32,
+        coordinator: Option<String>,
+    ) -> Result<Self, ClusterError> {
+        let mut node = Self::new(plan, number, coordinator)?;
+        node.restart().await?;
+        Ok(node)
+    }
+
+    /// A node that has its ports and does not run yet. Without a coordinator's address it is the
+    /// coordinator itself.
+    ///
+    /// # Errors
+    /// When there is no port for it.
+    pub fn new(
         plan: &ClusterPlan,
         number: u32,
         coordinator: Option<String>,
@@ -70,7 +85,7 @@ impl NodeProcess {
         let http = plan.http.then(|| hold(Ipv4Addr::LOCALHOST.into())).transpose()?;
         arguments.extend(http.as_ref().map(|port| format!("--http={}", port.number())));
         let listen = SocketAddr::new(place.host, port.as_ref().map_or(0, Held::number));
-        let mut node = Self {
+        Ok(Self {
             number,
             program: plan.program.clone(),
             arguments,
@@ -81,9 +96,7 @@ impl NodeProcess {
             _port: port,
             http,
             child: None,
-        };
-        node.restart().await?;
-        Ok(node)
+        })
     }
 
     /// The node's number.
@@ -116,13 +129,23 @@ impl NodeProcess {
         self.child.as_ref().and_then(Child::id)
     }
 
-    /// It has so many shards when it starts next.
-    pub(super) fn set_shards(&mut self, shards: u32) {
-        self.arguments.retain(|argument| !argument.starts_with("--shards="));
-        self.arguments.push(format!("--shards={shards}"));
+    /// Gives a flag of `waltz serve`, such as `shards`, this value from the next start on.
+    pub fn set(&mut self, flag: &str, value: impl Display) {
+        self.unset(flag);
+        self.arguments.push(format!("--{flag}={value}"));
     }
 
-    pub(super) async fn restart(&mut self) -> Result<(), ClusterError> {
+    /// Leaves a flag out from the next start on.
+    pub fn unset(&mut self, flag: &str) {
+        let prefix = format!("--{flag}=");
+        self.arguments.retain(|argument| !argument.starts_with(&prefix));
+    }
+
+    /// Starts its process, and waits until it listens.
+    ///
+    /// # Errors
+    /// When it can't be started or does not become ready.
+    pub async fn restart(&mut self) -> Result<(), ClusterError> {
         let mut child = self.spawn().map_err(|source| self.error("start", source))?;
         let stdout = child.stdout.take().expect("standard output is piped");
         let mut line = String::new();
@@ -162,7 +185,20 @@ impl NodeProcess {
             .spawn()
     }
 
-    pub(super) async fn kill(&mut self) -> Result<(), ClusterError> {
+    /// Asks it to stop, as an operator would, and waits; kills it if it does not stop in time.
+    ///
+    /// # Errors
+    /// When the process can't be asked or watched.
+    pub async fn stop(&mut self, patience: Duration) -> Result<(), ClusterError> {
+        self.signal(Signal::TERM)?;
+        self.wait_or_kill(patience).await
+    }
+
+    /// Kills it at once, as a crash would.
+    ///
+    /// # Errors
+    /// When the process can't be killed.
+    pub async fn kill(&mut self) -> Result<(), ClusterError> {
         let Some(mut child) = self.child.take() else { return Ok(()) };
         child.kill().await.map_err(|source| self.error("kill", source))
     }

@@ -146,7 +146,9 @@ impl ClientProcess {
     pub(super) async fn ended(&mut self) -> anyhow::Result<()> {
         let Some((mut child, hearing)) = self.running.take() else { return Ok(()) };
         let ended = timeout(PATIENCE, child.wait()).await;
-        let status = ended.with_context(|| format!("client {} does not end", self.number))??;
+        let status = ended.with_context(|| {
+            format!("client {} does not end, at {:?}:\n{}", self.number, self.total(), self.said())
+        })??;
         if !status.success() {
             bail!("client {} failed, {status}:\n{}", self.number, self.said());
         }

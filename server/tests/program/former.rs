@@ -2,42 +2,18 @@
 //! archive, and the directories of three nodes, the first of which alone kept the record. All of it
 //! opens whole.
 
-use std::fs::{self, File};
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use super::first_release::{data, sample};
 use super::load;
 use super::support::{Node, fed, json_lines, stdout, waltz};
 
-/// The blocks that pieces of files are named by, in bytes.
-const BLOCK: u64 = 4096;
-
-fn sample(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/program/former").join(name)
-}
-
 fn text(path: &Path) -> &str {
     path.to_str().expect("a name")
-}
-
-fn entries(directory: &Path) -> Vec<PathBuf> {
-    fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect()
-}
-
-/// A data directory, put together from its pieces: its files end with the last one.
-fn data(from: &str, to: &Path) {
-    let journal = to.join("journal");
-    fs::create_dir_all(&journal).unwrap();
-    for pieces in entries(&sample(from).join("journal")) {
-        let file = File::create(journal.join(pieces.file_name().unwrap())).unwrap();
-        for piece in entries(&pieces) {
-            let block: u64 = text(&piece).rsplit('/').next().unwrap().parse().unwrap();
-            file.write_all_at(&fs::read(&piece).unwrap(), block * BLOCK).unwrap();
-        }
-    }
 }
 
 /// What the first release fed of a partition.

@@ -4,8 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
@@ -16,38 +15,12 @@ use waltz_client::{
 use waltz_lab::cluster::LocalCluster;
 
 use super::load;
+use crate::small_disk::SmallDisk;
 use crate::support::{Node, fed, json_lines};
 
 const P: PartitionId = PartitionId(0);
 const RECORD_BYTES: usize = 200_000;
 const AT_ONCE: usize = 32;
-
-/// A file system in memory; unmounted when dropped.
-struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    fn mount(path: PathBuf, mebibytes: u32) -> Option<Self> {
-        std::fs::create_dir_all(&path).unwrap();
-        let options = format!("size={mebibytes}m");
-        let arguments = ["-t", "tmpfs", "-o", &options, "waltz-test"];
-        run(Command::new("mount").args(arguments).arg(&path)).then_some(Self(path))
-    }
-
-    fn grow(&self, mebibytes: u32) {
-        let options = format!("remount,size={mebibytes}m");
-        assert!(run(Command::new("mount").args(["-o", &options]).arg(&self.0)));
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        run(Command::new("umount").arg("--lazy").arg(&self.0));
-    }
-}
-
-fn run(command: &mut Command) -> bool {
-    command.output().is_ok_and(|output| output.status.success())
-}
 
 /// Three nodes' directories; node 3 has the least room.
 fn disks(directory: &Path) -> Option<Vec<SmallDisk>> {
@@ -106,7 +79,7 @@ impl Appends {
 async fn appends_are_refused_while_disks_are_full_and_go_on_once_they_have_room() {
     let directory = tempfile::tempdir().unwrap();
     let Some(disks) = disks(directory.path()) else {
-        writeln!(std::io::stderr(), "no file system can be mounted: nothing was tested").unwrap();
+        writeln!(std::io::stderr(), "SKIPPED: only root can mount a small disk").unwrap();
         return;
     };
     let mut cluster = load::start(directory.path(), 3, 1).await;
@@ -128,8 +101,8 @@ async fn appends_are_refused_while_disks_are_full_and_go_on_once_they_have_room(
     }
 
     // A majority has room: what was under way ends, and more is taken.
-    disks[1].grow(900);
-    disks[2].grow(900);
+    disks[1].resize(900);
+    disks[2].resize(900);
     while !appends.under_way.is_empty() {
         appends.one_ends().await;
     }
@@ -191,16 +164,16 @@ fn until_taken(node: &Node) {
 fn a_full_disk_is_emptied_by_the_commands_that_free_space_after_restarts_too() {
     let directory = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(directory.path().join("data"), 300) else {
-        writeln!(std::io::stderr(), "no file system can be mounted: nothing was tested").unwrap();
+        writeln!(std::io::stderr(), "SKIPPED: only root can mount a small disk").unwrap();
         return;
     };
-    let mut node = Node::start(&disk.0, &["--partitions=1"]);
+    let mut node = Node::start(disk.path(), &["--partitions=1"]);
     assert!(node.run(["admin", "log", "create", "orders", "--partitions=1"]).status.success());
     let most = fill(&node, "default");
     assert!(most * RECORD_BYTES > 100 << 20, "{most} transactions");
     for _ in 0..3 {
         node.kill();
-        node = Node::start(&disk.0, &[]);
+        node = Node::start(disk.path(), &[]);
         let read = node.run(["feed", "--partition=0", "--count=1", "--json"]);
         assert_eq!(fed(&read)[0]["id"], 0);
     }

@@ -17,6 +17,8 @@ mod demo;
 mod disk;
 mod failover;
 mod feeds;
+#[path = "../shared/first_release.rs"]
+mod first_release;
 mod former;
 mod full_disk;
 mod health;
@@ -38,5 +40,7 @@ mod security;
 mod services;
 mod set_back;
 mod shards;
+#[path = "../shared/small_disk.rs"]
+mod small_disk;
 mod strangers;
 mod support;

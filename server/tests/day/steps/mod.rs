@@ -1,0 +1,154 @@
+//! The steps of a day. A feature that operators use gets one here.
+
+mod disasters;
+mod logs;
+mod nodes;
+mod space;
+
+use anyhow::ensure;
+use clap::ValueEnum;
+
+use crate::Day;
+
+const MOST_NODES: usize = 5;
+const MOST_LOGS: usize = 4;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Step {
+    /// Two nodes join.
+    Grow,
+    /// Two nodes leave for good.
+    Shrink,
+    /// Each node in turn is killed, and the others go on.
+    Crash,
+    /// All nodes are killed at once.
+    Blackout,
+    /// A node is drained, and restarted with one shard or two.
+    Maintain,
+    /// A node comes back with an empty disk.
+    Wipe,
+    /// A node is lost for good, and a new one takes its place.
+    Replace,
+    /// All nodes come back at new addresses.
+    Readdress,
+    /// A log's replicas move to other nodes.
+    Move,
+    /// A log is made, with a service.
+    CreateLog,
+    /// A log gives its name to a new one.
+    RenameLog,
+    /// A log is deleted.
+    DeleteLog,
+    /// A log gets one more partition.
+    AddPartition,
+    /// A log is archived and trimmed, and its service builds its database anew.
+    Archive,
+    /// A log is backed up, deleted, and made anew from the backups.
+    Backup,
+    /// A log of many partitions is made and deleted.
+    Sprawl,
+    /// Logs are made, filled and deleted, beside one that is trimmed.
+    Churn,
+    /// Disks fill up, and are emptied.
+    FillDisks,
+    /// The cluster's record is deleted, and restored from the disks.
+    RestoreRecord,
+    /// Two of three nodes are lost, and the third goes on by force.
+    Recover,
+    /// All logs are read back.
+    Audit,
+}
+
+impl Day {
+    /// Any step that can be taken now. Most of them need several nodes, so a single one soon grows.
+    pub(crate) fn draw(&mut self) -> Step {
+        let possible = Step::value_variants().iter().copied().filter(|step| self.allows(*step));
+        let mut steps: Vec<_> = possible.collect();
+        if self.site.machines.len() == 1 {
+            steps.extend([Step::Grow; 4]);
+        }
+        self.any(&steps)
+    }
+
+    fn allows(&self, step: Step) -> bool {
+        let (nodes, logs) = (self.site.machines.len(), self.services.len());
+        match step {
+            Step::Grow => nodes < MOST_NODES,
+            Step::Shrink | Step::Crash | Step::Maintain | Step::Wipe | Step::Replace => nodes > 1,
+            Step::Move => nodes > 3,
+            Step::Recover => nodes == 3,
+            Step::CreateLog | Step::Backup => logs < MOST_LOGS,
+            Step::RenameLog => (2..MOST_LOGS).contains(&logs),
+            Step::DeleteLog | Step::AddPartition => logs > 1,
+            Step::FillDisks => self.site.machines.values().all(|machine| machine.disk.is_some()),
+            Step::Blackout | Step::Readdress | Step::RestoreRecord => true,
+            Step::Archive | Step::Sprawl | Step::Churn | Step::Audit => true,
+        }
+    }
+
+    /// Takes a step, and waits until the cluster is whole and at work.
+    pub(crate) async fn take(&mut self, step: Step) -> anyhow::Result<()> {
+        ensure!(self.allows(step), "the cluster lacks the nodes, logs or disks for it");
+        match step {
+            Step::Grow => self.grow().await,
+            Step::Shrink => self.shrink().await,
+            Step::Crash => self.crash().await,
+            Step::Blackout => self.blackout().await,
+            Step::Maintain => self.maintain().await,
+            Step::Wipe => self.wipe().await,
+            Step::Replace => self.replace().await,
+            Step::Readdress => self.readdress().await,
+            Step::Move => self.move_replicas().await,
+            Step::CreateLog => self.create_log().await.map(drop),
+            Step::RenameLog => self.rename_log().await,
+            Step::DeleteLog => self.delete_log().await,
+            Step::AddPartition => self.add_partition().await,
+            Step::Archive => self.archive().await,
+            Step::Backup => self.backup().await,
+            Step::Sprawl => self.sprawl().await,
+            Step::Churn => self.churn().await,
+            Step::FillDisks => self.fill_disks().await,
+            Step::RestoreRecord => self.restore_record().await,
+            Step::Recover => self.recover().await,
+            Step::Audit => self.audit().await.map(drop),
+        }?;
+        self.until_whole().await?;
+        self.until_at_work().await
+    }
+
+    fn any<T: Clone>(&mut self, among: &[T]) -> T {
+        among[(self.random.bits() % among.len() as u64) as usize].clone()
+    }
+
+    /// So many nodes, and all others.
+    fn split_nodes(&mut self, count: usize) -> (Vec<u32>, Vec<u32>) {
+        let mut nodes = self.site.numbers();
+        nodes.sort_by_cached_key(|_| self.random.bits());
+        let others = nodes.split_off(count);
+        (nodes, others)
+    }
+
+    fn any_node(&mut self) -> u32 {
+        self.any(&self.site.numbers())
+    }
+
+    fn logs(&self) -> Vec<String> {
+        self.services.keys().cloned().collect()
+    }
+
+    /// A name that no log has had.
+    fn new_name(&mut self) -> String {
+        self.names += 1;
+        format!("log-{}", self.names)
+    }
+
+    /// Chooses the replicas of a log's partitions.
+    async fn assign(&self, log: &str, choice: &str) -> anyhow::Result<()> {
+        self.site.admin(&format!("partition assign --log={log} --partition=all {choice}")).await
+    }
+}
+
+/// The flag that names these nodes as a replica set.
+fn set_of(nodes: &[u32]) -> String {
+    format!("--set={}", nodes.iter().map(u32::to_string).collect::<Vec<_>>().join(","))
+}
