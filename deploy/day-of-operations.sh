@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# A day of operations on this machine: a cluster is made, grows, is moved about, drained, upgraded
-# and repaired while a client submits all the time. No submission may fail.
+# A day of operations on this machine: a cluster grows from one node to five, is moved about, drained,
+# upgraded and repaired, and shrinks to one node, while a client submits all the time. No submission may fail.
 #
 #   deploy/day-of-operations.sh [WALTZ]
 #
-# WALTZ is the program (target/release/waltz). It takes etcd, openssl, and about a minute.
+# WALTZ is the program (target/release/waltz). It takes etcd, openssl, and about two minutes.
+# The step with a full disk needs root, to mount a small one.
 # Everything it starts it ends, and what it writes is in one directory, which stays if it fails.
 set -euo pipefail
 waltz=$(realpath "${1:-target/release/waltz}")
@@ -15,12 +16,14 @@ day=$(mktemp -d "${TMPDIR:-/tmp}/waltz-day.XXXXXX")
 mkdir "$day/load"
 declare -A process address
 load=''
+small_disk=''
 
 finish() {
   local status=$?
   exec 9>&- 2> /dev/null || true
   for id in "${process[@]}" $load; do kill "$id" 2> /dev/null || true; done
   wait 2> /dev/null || true
+  if [ -n "$small_disk" ]; then umount --lazy "$small_disk"; fi
   if [ "$status" = 0 ]; then rm -rf "$day"; else echo "FAILED; logs are in $day" >&2; fi
 }
 trap finish EXIT
@@ -109,21 +112,30 @@ start() { # NODE [ARGUMENT...]
   process[$node]=$!
   until [ -s "$ready" ]; do kill -0 "${process[$node]}"; sleep 0.05; done
   address[$node]=$(values listen < "$ready")
+  name_servers
 }
 
-stop() { kill -TERM "${process[$1]}" && wait "${process[$1]}"; }
+name_servers() {
+  local IFS=,
+  export WALTZ_SERVER="${address[*]}"
+}
+
+stop() { kill -TERM "${process[$1]}" && wait "${process[$1]}" && unset "process[$1]"; }
 
 restart() { stop "$1" && start "$@"; }
 
-# The operator waits until everything is well before the next node.
-until_well() {
-  for _ in $(seq 60); do
-    if admin cluster verify > "$day/verify.log" 2>&1; then return; fi
+eventually() { # COMMAND...
+  for _ in $(seq 120); do
+    if "$@" > "$day/look.log" 2>&1; then return; fi
     sleep 0.5
   done
-  cat "$day/verify.log"
+  echo "not after a minute: $*"
+  cat "$day/look.log"
   return 1
 }
+
+# The operator waits until everything is well before the next node.
+until_well() { eventually admin cluster verify; }
 
 start_load() {
   mkfifo "$day/stop"
@@ -138,14 +150,24 @@ start_load() {
 # --- the day ------------------------------------------------------------------------------------
 
 create() {
-  for node in 1 2 3; do start "$node"; done
-  export WALTZ_SERVER="${address[1]},${address[2]},${address[3]}"
-  for node in 1 2 3; do admin storage add "$node"; done # It waits until the node has registered.
-  admin cluster create --partitions 6 --replicas 3
+  start 1
+  admin storage add 1 # It waits until the node has registered.
+  admin cluster create --partitions 6 --replicas 1
+  until_well
+}
+
+grow() {
+  for node in 2 3; do
+    start "$node"
+    admin storage add "$node"
+  done
+  admin partition assign --partition all --auto --replicas 3
   until_well
 }
 
 add_nodes() {
+  mkdir "$day/node-5"
+  if mount -t tmpfs -o size=1g waltz-day "$day/node-5" 2> /dev/null; then small_disk="$day/node-5"; fi
   for node in 4 5; do
     start "$node"
     admin storage add "$node" --rebalance
@@ -196,10 +218,65 @@ lose_coordinator() {
   wait "${process[etcd]}" || true
   rm -rf "$day/etcd"
   start_coordinator
-  for _ in $(seq 60); do
-    if admin cluster restore --yes; then break; fi
-    sleep 0.5 # Nodes have to find it, and to register.
+  eventually admin cluster restore --yes # Nodes have to find it, and to register.
+  until_well
+}
+
+readdress() {
+  for node in 1 2 3 4 5; do
+    stop "$node"
+    unset "address[$node]"
+    start "$node"
+    until_well
   done
+}
+
+has_full_disk() { [[ $("$waltz" status) = *'disk full'* ]]; }
+
+has_room() { ! has_full_disk; }
+
+# A log fills the disk of node 5, and is deleted. The other replicas go on meanwhile.
+fill_disk() {
+  if [ -z "$small_disk" ]; then echo 'SKIPPED: only root can mount a small disk' && return; fi
+  mount -o "remount,size=$(($(du -sm "$small_disk" | cut -f1) + 200))m" "$small_disk"
+  admin log create bulk --partitions 1 --replicas 1
+  admin partition assign --log bulk --partition 0 --set 5
+  for _ in $(seq 32); do printf '%0250000d\n' 0; done > "$day/bulk"
+  while ! has_full_disk; do
+    # Records that are on their way when the disk fills up wait for room.
+    timeout 10 "$waltz" append --log bulk --partition 0 - < "$day/bulk" > /dev/null || has_full_disk
+  done
+  admin log delete bulk --yes
+  eventually has_room
+  until_well
+}
+
+# A log is deleted by mistake, and made anew from its backup.
+restore_backup() {
+  admin log create orders --partitions 1
+  seq 1000 | "$waltz" append --log orders --partition 0 - > /dev/null
+  "$waltz" backup create --log orders --partition 0 --to "$day/orders.waltz"
+  admin log delete orders --yes
+  admin log create orders --partitions 1 --timeout 30s
+  "$waltz" backup restore --log orders --partition 0 --from "$day/orders.waltz"
+  [ "$("$waltz" feed --log orders --partition 0 --data --json | values data)" = "$(seq 1000)" ]
+}
+
+remove() { # NODE
+  admin storage drain "$1" --parallel 4
+  admin server drain "$1"
+  stop "$1"
+  unset "address[$1]"
+  name_servers
+  admin storage remove "$1" --yes
+  until_well
+}
+
+shrink() {
+  for node in 5 1; do remove "$node"; done
+  for log in default orders; do admin partition assign --log "$log" --partition all --set 4; done
+  for node in 2 3; do remove "$node"; done
+  restart 4
   until_well
 }
 
@@ -216,9 +293,10 @@ etcd_peers="127.0.0.1:$(free_port)"
 make_certificates
 export WALTZ_TLS_CA="$day/ca.pem" WALTZ_TLS_CERT="$day/operator.pem" WALTZ_TLS_KEY="$day/operator.key"
 start_coordinator
-step 'create a cluster' create
+step 'create a cluster of one node' create
 step 'put it to work' start_load
-step 'add two nodes' add_nodes
+step 'grow to three nodes' grow
+step 'add two more' add_nodes
 step 'move replicas' move
 step 'drain a node, and take it back' drain
 step 'replace a node that lost its disk' replace_wiped
@@ -227,6 +305,10 @@ step 'roll back to the former version of the protocol' roll_version 2
 step 'roll forward again' roll_version ''
 step 'trim a log' trim
 step 'recover from a lost coordinator' lose_coordinator
+step 'give every node a new address' readdress
+step 'fill a disk, and empty it' fill_disk
+step 'back a partition up, and restore it' restore_backup
+step 'shrink to one node' shrink
 step 'end the work: every submission is committed' end_load
 admin cluster verify
 printf '\n%s submissions committed, none failed; longest pause %s ms\n' \
