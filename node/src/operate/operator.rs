@@ -13,7 +13,7 @@ use waltz_core::words::{LogNames, listed, number};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::silence::unanswered;
-use crate::survey::{Survey, names};
+use crate::survey::{Survey, describe, names};
 
 /// How long after one the next try comes, where something comes true by itself.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -167,7 +167,7 @@ impl Operator {
     }
 
     /// Makes a request, again and again while only time stands in its way: a name that a log gave up is kept back,
-    /// and the lease of a node lives on after the node.
+    /// the lease of a node lives on after the node, and a node that has just started has not read the record.
     async fn operate(&self, request: &OperatorRequest) -> Result<(), OperateError> {
         let begun = Instant::now();
         loop {
@@ -176,6 +176,10 @@ impl Operator {
                 Err(OperateError::Refused(OperatorRefusal::FormerLogName { .. })) => true,
                 Err(OperateError::Refused(OperatorRefusal::StillLive { node })) => {
                     Survey::take(&self.client).await.is_ok_and(|survey| !survey.is_up(*node))
+                }
+                Err(OperateError::Refused(OperatorRefusal::UnknownNode { node })) => {
+                    let view = describe(&self.client).await;
+                    view.is_ok_and(|view| view.nodes.iter().any(|known| known.node == *node))
                 }
                 _ => false,
             };

@@ -1,11 +1,12 @@
 //! Steps that take space, and have to give it back.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use tokio::time::timeout;
 use waltz_client::{
     AppendError, AppendRefusal, AppendRequest, Client, Mark, NoDatabase, PartitionId, RefusedAppend,
 };
@@ -18,6 +19,8 @@ const RECORD_BYTES: usize = 256 << 10;
 static RECORD: [u8; RECORD_BYTES] = [7; RECORD_BYTES];
 const RECORDS_IN_MEBIBYTE: u64 = 4;
 const AT_ONCE: usize = 16;
+/// When no append ends for so long, one more begins.
+const STALLED: Duration = Duration::from_secs(1);
 const MANY_PARTITIONS: u32 = 1000;
 /// What the logs of a churn get in all, and each at least one.
 const CHURN_MEBIBYTES: u64 = 600;
@@ -143,8 +146,15 @@ impl Day {
             |_| client.append(PartitionId(0), AppendRequest::new(Bytes::from_static(&RECORD)));
         let mut appends = (0..mebibytes * RECORDS_IN_MEBIBYTE).map(append);
         let mut under_way: FuturesUnordered<_> = appends.by_ref().take(AT_ONCE).collect();
-        let mut last = Mark::NONE;
-        while let Some(ended) = tokio::time::timeout(PATIENCE, under_way.next()).await? {
+        let (mut last, mut heard) = (Mark::NONE, Instant::now());
+        while !under_way.is_empty() {
+            let Ok(Some(ended)) = timeout(STALLED, under_way.next()).await else {
+                ensure!(heard.elapsed() < PATIENCE, "appends to {log} don't end");
+                // Records that had their ids when the disks filled up wait for room. The next one is refused.
+                under_way.extend(appends.next());
+                continue;
+            };
+            heard = Instant::now();
             match ended {
                 Ok(id) => last = last.max(id.mark()),
                 Err(AppendError::Refused(RefusedAppend::Server(AppendRefusal::Full))) => {
