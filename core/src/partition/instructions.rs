@@ -47,7 +47,12 @@ impl PartitionServer {
     ) {
         if hint.version > self.hint.version {
             self.with_sequencer(cx, outputs, |sequencer, said| sequencer.on_newer_set(&hint, said));
+            let fork = hint.version.fork();
             self.hint = hint;
+            if self.sequencer().is_some_and(|sequencer| sequencer.set().version.fork() < fork) {
+                let reason = "its log was given up in a recovery by force".to_owned();
+                self.over(cx, None, reason, outputs);
+            }
         }
         if self.instructions == instructions {
             return;

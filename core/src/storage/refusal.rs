@@ -37,6 +37,8 @@ pub(super) enum Refusal {
     Late,
     #[error("another log was chosen before in this session")]
     OtherChoice,
+    #[error("the chosen log was given up when this one was recovered by force")]
+    GivenUp,
     #[error("the chosen log agrees up to {keep}, and {low_water} is known to be committed")]
     BelowLowWater { keep: Mark, low_water: Mark },
     #[error("records from {first} are not the chosen log's")]
@@ -73,6 +75,7 @@ impl Refusal {
             Self::OtherSession { .. }
             | Self::Unsound
             | Self::OtherChoice
+            | Self::GivenUp
             | Self::BelowLowWater { .. }
             | Self::OtherChange { .. }
             | Self::NotChosenChange { .. }

@@ -76,3 +76,13 @@ transcripts! {
     full_disks
     overtaken_while_full
 }
+
+/// The survivor does not know yet that its last record is committed, so no low-water mark protects that.
+#[test]
+fn a_session_of_replicas_that_were_given_up_cuts_nothing_from_the_survivor() {
+    let recovery = include_str!("transcripts/recovered_by_force.txt");
+    let comeback = "> stop s2\n> open s3 n2 n3\n> settle\n> link s3 n1\n> run\n> show\n";
+    let played = rewritten(&format!("{recovery}{comeback}"));
+    assert!(played.contains("the chosen log was given up"), "{played}");
+    assert!(played.contains("n1: promise s3, normal s2, log s1@0 s2@3 to 3"), "{played}");
+}

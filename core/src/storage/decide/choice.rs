@@ -29,6 +29,9 @@ impl Hosted {
         if self.adopted.as_ref().is_some_and(|before| goal < before.position()) {
             return Err(Refusal::Late);
         }
+        if self.has_given_up(&chosen) {
+            return Err(Refusal::GivenUp);
+        }
         let own = self.replica.summary();
         let Some(keep) = own.common(&chosen) else {
             return self.on_other_start(session, chosen);
@@ -88,6 +91,14 @@ impl Hosted {
     /// Whether the chosen log was recovered by force since it was what this replica has.
     fn is_given_up(&self, chosen: &LogSummary) -> bool {
         chosen.set().version.fork() > self.replica.summary().set().version.fork()
+    }
+
+    /// Whether this replica has joined a log that was recovered by force since it was the chosen one. Lost nodes
+    /// that come back may open higher sessions among themselves, and know nothing of what was committed here.
+    fn has_given_up(&self, chosen: &LogSummary) -> bool {
+        let (fork, normal) = (chosen.set().version.fork(), self.replica.normal());
+        let later = self.replica.summary().sets.iter().find(|set| set.version.fork() > fork);
+        later.is_some_and(|set| set.session.is_some() && set.session <= normal)
     }
 
     /// Keeps nothing, and begins where the chosen log does.
