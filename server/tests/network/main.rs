@@ -111,7 +111,14 @@ fn main() -> anyhow::Result<ExitCode> {
         return steady::measure(duration);
     }
     let all = vec![Coordinator::Inside, Coordinator::Zookeeper, Coordinator::Etcd];
-    for coordinator in arguments.coordinator.map_or(all, |coordinator| vec![coordinator]) {
+    let mut coordinators = arguments.coordinator.map_or(all, |coordinator| vec![coordinator]);
+    // Nothing can be installed once this process is in a network of its own.
+    coordinators.retain(|coordinator| match coordinator {
+        Coordinator::Inside => true,
+        Coordinator::Zookeeper => waltz_databases::has(CoordinatorKind::ZooKeeper.programs()),
+        Coordinator::Etcd => waltz_databases::has(CoordinatorKind::Etcd.programs()),
+    });
+    for coordinator in coordinators {
         let seed = arguments.seed.unwrap_or_else(waltz_runtime_tokio::runtime::random);
         say(format_args!("{coordinator:?}, seed {seed}, {:?}", arguments.duration));
         let is_sound = run(coordinator, seed, &arguments)

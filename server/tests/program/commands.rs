@@ -104,7 +104,8 @@ fn status_tells_partitions_sessions_and_replicas() {
     let status = &json_lines(&status)[0];
     let protocol = Version::NEWEST.0;
     let expected = json!([{
-        "node": 5, "address": node.address, "live": true, "coordinator": true, "protocol": protocol
+        "node": 5, "address": node.address, "live": true, "coordinator": true, "protocol": protocol,
+        "release": env!("CARGO_PKG_VERSION"), "record": "keeps"
     }]);
     assert_eq!(status["nodes"], expected);
     let partition = &status["partitions"][1];

@@ -4,6 +4,8 @@ use std::fs::File;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
+
 use super::load;
 use super::support::{Node, json_lines, stdout};
 
@@ -53,18 +55,22 @@ async fn nodes_that_were_given_up_do_not_go_on_by_themselves() {
     let join = format!("--coordinator={}", first.address);
     let [second, third] = [2, 3].map(|node| start(directory.path(), node, &[&join]));
     load::until_said(directory.path(), 1, "nodes 1, 2 and 3 keep the cluster's record").await;
-    let _fourth = start(directory.path(), 4, &[&join]);
+    let fourth = start(directory.path(), 4, &[&join]);
     run_soon(&first, ["admin", "partition", "assign", "--partition=0", "--set=1,4"]);
     let [one, two, three] =
         [&first, &second, &third].map(|node| format!("--listen={}", node.address));
     drop((second, third));
     run(&first, ["admin", "cluster", "recover", "--survivors=1", "--yes"]);
     run(&first, ["admin", "log", "create", "orders", "--partitions=1"]);
+    run_soon(&fourth, ["admin", "log", "describe", "orders"]);
 
-    // They are a majority of those that kept the record, and the survivor is away.
+    // They are a majority of those that kept the record, and nobody is there who knows better.
+    fourth.signal(Signal::STOP);
     drop(first);
     let second = start(directory.path(), 2, &[&two, &join]);
     let _third = start(directory.path(), 3, &[&three, &join]);
+    run_soon(&second, ["admin", "partition", "region", "--partition=0", "--to=elsewhere"]);
+    fourth.signal(Signal::CONT);
     let told = "recovered the cluster's record by force without";
     let begun = Instant::now();
     while !(2..=3).any(|node| said(directory.path(), node, told)) {
