@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
-use rustix::process::{Pid, Signal};
+use rustix::process::{Pid, Signal, WaitOptions};
 use serde_json::Value;
 
 /// The program under test.
@@ -48,6 +48,10 @@ pub(crate) fn assert_fails(output: &Output, code: i32, expected: &str) {
 pub(crate) fn signal(child: &Child, signal: Signal) {
     let id = i32::try_from(child.id()).ok().and_then(Pid::from_raw).expect("a process id");
     rustix::process::kill_process(id, signal).expect("it can be told");
+    if signal == Signal::STOP {
+        // Its threads stop one by one, and may answer until then.
+        rustix::process::waitpid(Some(id), WaitOptions::UNTRACED).expect("it stops");
+    }
 }
 
 /// A single node, killed when dropped.
