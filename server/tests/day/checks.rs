@@ -1,4 +1,4 @@
-//! What has to hold between the steps of a day, and at its end.
+//! The checks between the steps of a day, and at its end.
 
 use std::collections::BTreeSet;
 
