@@ -22,7 +22,7 @@ use waltz_runtime::Runtime;
 use crate::call::{self, Appended, Call, Permit, Question, Shared, Submitted, ask};
 use crate::callbacks::ClientCallbacks;
 use crate::context::{AppendRequest, SubmitOptions, TransactionContext};
-use crate::driver;
+use crate::driver::{self, erased::AnyCallbacks};
 use crate::error::{
     AppendError, ClientError, ConnectError, FeedError, FetchError, OperateError, Outcome,
     RefusedAppend, SubmitError,
@@ -86,8 +86,17 @@ impl Client {
         config: ClientConfig,
         callbacks: impl ClientCallbacks,
     ) -> Result<Self, ConnectError> {
+        Self::connect_on_tokio(config, Arc::new(callbacks)).await
+    }
+
+    /// Neither generic nor `async`, so this crate compiles the driver and its callers don't.
+    #[cfg(feature = "plain")]
+    fn connect_on_tokio(
+        config: ClientConfig,
+        callbacks: Arc<dyn AnyCallbacks>,
+    ) -> driver::erased::Boxed<'static, Result<Self, ConnectError>> {
         let runtime = waltz_runtime_tokio::TokioRuntime::current();
-        Self::connect_with(runtime, config, callbacks, Telemetry::register(true)).await
+        Box::pin(Self::connect_with(runtime, config, callbacks, Telemetry::register(true)))
     }
 
     /// Connects on a runtime of the caller's choice, and begins to mount.
@@ -99,13 +108,13 @@ impl Client {
         config: ClientConfig,
         callbacks: impl ClientCallbacks,
     ) -> Result<Self, ConnectError> {
-        Self::connect_with(runtime, config, callbacks, Telemetry::register(false)).await
+        Self::connect_with(runtime, config, Arc::new(callbacks), Telemetry::register(false)).await
     }
 
     async fn connect_with<R: Runtime>(
         runtime: R,
         config: ClientConfig,
-        callbacks: impl ClientCallbacks,
+        callbacks: Arc<dyn AnyCallbacks>,
         telemetry: Telemetry,
     ) -> Result<Self, ConnectError> {
         if config.bootstrap.is_empty() {
@@ -128,7 +137,7 @@ impl Client {
             shared: client.shared.clone(),
         };
         let machine = ClientMachine::new(id, config.clone(), runtime.random());
-        driver::start(runtime, machine, config, Arc::new(callbacks), handles);
+        driver::start(runtime, machine, config, callbacks, handles);
         match ask(&client.calls, Question::Describe { formed }).await {
             Ok(_) => Ok(client),
             Err(Unanswered::Hello(refusal)) => Err(ConnectError::Refused(refusal)),

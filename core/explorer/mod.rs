@@ -3,7 +3,7 @@
 //! [start](Start), sessions are seen in every order of events, too.
 //!
 //! They are part of what is built with `planted-bugs`, so that a program can say of each broken rule
-//! how many runs notice it; the tests of this crate run them with every rule unbroken.
+//! how many runs notice it; `core/tests/simulations.rs` runs them with every rule unbroken.
 
 mod clients;
 mod draw;
@@ -12,14 +12,12 @@ mod journal;
 mod locks;
 mod mounts;
 pub(crate) mod sessions;
-#[cfg(test)]
-mod tests;
 
 use std::fmt;
 
 use crate::planted::{Planted, PlantedBug};
 pub use explore::Violation;
-pub use sessions::{Counterexample, Exploration, Start};
+pub use sessions::{Counterexample, Exploration, Start, sessions_story};
 
 /// Which machines run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -167,7 +167,7 @@ impl LogSummary {
 
     /// Notes that `session` wrote records from `first` up to `last`.
     pub fn extend(&mut self, session: SessionId, first: TransactionId, last: Mark) {
-        debug_assert_eq!(self.last.next(), first);
+        assert_eq!(self.last.next(), first);
         if self.sessions.last().is_none_or(|(latest, _)| *latest != session) {
             self.sessions.push((session, first));
         }
@@ -176,13 +176,13 @@ impl LogSummary {
 
     /// Notes a change of the replica set at the log's end.
     pub fn change(&mut self, change: SetChange) {
-        debug_assert!(change.at == self.last && change.version.follows(self.set().version));
+        assert!(change.at == self.last && change.version.follows(self.set().version));
         self.sets.push(change);
     }
 
     /// Forgets everything after `keep`, which is not before the start.
     pub fn cut(&mut self, keep: Position) {
-        debug_assert!(keep.last >= self.start);
+        assert!(keep.last >= self.start);
         self.last = self.last.min(keep.last);
         let last = self.last;
         self.sessions.retain(|(_, first)| last.includes(*first));
@@ -192,7 +192,7 @@ impl LogSummary {
     /// Forgets what comes before `start`, but for the session of the last record trimmed. Only
     /// what is committed may be trimmed, and so a set that a trimmed record was written under.
     pub fn trim(&mut self, start: Mark) {
-        debug_assert!(self.start <= start && start <= self.last);
+        assert!(self.start <= start && start <= self.last);
         self.start = start;
         let stale = self.sessions.partition_point(|(_, first)| start.includes(*first));
         self.sessions.drain(..stale.saturating_sub(1));

@@ -1,7 +1,6 @@
 //! Deliberate faults that the test suite must catch. They exist only with the `planted-bugs`
 //! feature, which nothing but the simulation turns on; without it [`Planted::has`] is `false` at
-//! compile time. `cargo test --workspace` builds with the feature, `cargo test -p waltz-core` does
-//! not.
+//! compile time.
 //!
 //! A check that no broken rule can fail proves little. So rules are broken at several levels:
 //!

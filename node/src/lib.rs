@@ -14,6 +14,7 @@
 pub mod checks;
 pub mod config;
 pub mod connect;
+mod door;
 pub mod endpoint;
 pub mod exit;
 pub mod health;

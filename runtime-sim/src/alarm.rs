@@ -36,7 +36,7 @@ impl VirtualTime {
         Pin::new(&mut sleep).reset(self.0.now_instant() + delay);
         // Polling registers the waker for good: a dropped sleep still wakes.
         let pending = Pin::new(&mut sleep).poll(&mut Context::from_waker(waker)).is_pending();
-        debug_assert!(pending, "the deadline is ahead");
+        assert!(pending, "the deadline is ahead");
     }
 }
 

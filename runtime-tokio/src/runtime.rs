@@ -1,6 +1,7 @@
 //! The client's runtime on tokio.
 
 use std::future::Future;
+use std::pin::Pin;
 
 use tokio::runtime::Handle;
 use waltz_core::tls::TlsFiles;
@@ -30,6 +31,11 @@ impl TokioRuntime {
     pub fn new(handle: Handle, net: NetConfig) -> Self {
         Self { handle, net }
     }
+
+    /// Tokio compiles its tasks four times for each type of future. Here they have one type.
+    fn spawn_boxed(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        self.handle.spawn(task);
+    }
 }
 
 impl Runtime for TokioRuntime {
@@ -45,7 +51,7 @@ impl Runtime for TokioRuntime {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.handle.spawn(task);
+        self.spawn_boxed(Box::pin(task));
     }
 
     fn net(&self) -> TcpNet {

@@ -42,6 +42,7 @@ mod scribe;
 mod shards;
 pub mod shrink;
 mod story;
+mod sweep;
 #[cfg(test)]
 mod testing;
 mod upheaval;
@@ -53,4 +54,5 @@ pub use calm::Calm;
 pub use operations::Doubts;
 pub use plan::{FaultKind, Overrides, Plan, Shape, Size, Strength};
 pub use run::{Outcome, PINNED, Request, Summary, run};
+pub use sweep::{assert_all_hold, sweep};
 pub use workloads::WorkloadKind;

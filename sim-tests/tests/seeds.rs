@@ -1,15 +1,14 @@
 //! Tests seeds that must hold, seeds that once did not, and rules whose breaking must show.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
 
 use waltz_core::explorer::Simulation;
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::planted::{Planted, PlantedBug};
 use waltz_sim_tests::{
-    ArchiveUse, FaultKind, Outcome, Overrides, PINNED, Request, WorkloadKind, run,
+    ArchiveUse, FaultKind, Outcome, Overrides, PINNED, Request, WorkloadKind, assert_all_hold, run,
+    sweep,
 };
 
 /// Seeds that found a bug, put back for the purpose, when they were kept; and which.
@@ -37,42 +36,25 @@ const FOUND_SINCE: [(u64, &str); 5] = [
     (121_089, "an operator took one of the two disks away that the record was on for a moment"),
 ];
 
-fn request(seed: u64, planted: Planted) -> Request {
-    Request { planted, ..Request::new(seed) }
+/// The request for each seed, with the overrides that `--set` would give.
+fn with(overrides: &str) -> impl Fn(u64) -> Request + Sync {
+    let overrides: Overrides = overrides.parse().expect("the overrides are known");
+    move |seed| Request { overrides: overrides.clone(), ..Request::new(seed) }
 }
 
-/// The first seed below `to` that breaks a promise, and how.
-fn first_broken(to: u64, planted: Planted) -> Option<(u64, Vec<String>)> {
-    first_broken_of(to, |seed| request(seed, planted))
-}
-
-fn first_broken_of(to: u64, request: impl Fn(u64) -> Request + Sync) -> Option<(u64, Vec<String>)> {
-    let (next, broken) = (AtomicU64::new(0), AtomicU64::new(u64::MAX));
-    let workers = thread::available_parallelism().map_or(1, usize::from);
-    thread::scope(|scope| {
-        for _ in 0..workers {
-            scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= to || broken.load(Ordering::Relaxed) != u64::MAX {
-                        return;
-                    }
-                    if !run(request(seed)).violations.is_empty() {
-                        broken.fetch_min(seed, Ordering::Relaxed);
-                    }
-                }
-            });
-        }
-    });
-    let seed = broken.into_inner();
-    (seed != u64::MAX).then(|| (seed, run(request(seed)).violations))
+#[track_caller]
+fn assert_caught(bug: PlantedBug, seeds: u64, request: impl Fn(u64) -> Request + Sync) {
+    let planted = Planted::bug(bug);
+    let notices = |seed| !run(Request { planted, ..request(seed) }).violations.is_empty();
+    let is_caught = sweep(0..seeds, notices, |noticed| *noticed).values().any(|noticed| *noticed);
+    assert!(is_caught, "{seeds} seeds did not notice {bug:?}");
 }
 
 #[test]
 fn two_thousand_seeds_keep_every_promise() {
-    if let Some((seed, violations)) = first_broken(2_000, Planted::NONE) {
-        panic!("seed {seed}: {violations:#?}\nreplay with: {}", Request::new(seed).replay());
-    }
+    let outcomes = assert_all_hold(0..2_000, Request::new);
+    assert_archives_are_read_and_fail(&outcomes);
+    assert_servers_trim_and_wait_for_consumers(&outcomes);
 }
 
 #[test]
@@ -84,12 +66,12 @@ fn seeds_that_find_a_bug_keep_every_promise() {
         let heal_ms = Some(0);
         let overrides =
             Overrides { outside, archive, retention, calm, heal_ms, ..Overrides::default() };
-        let request = Request { overrides, ..request(seed, Planted::NONE) };
+        let request = Request { overrides, ..Request::new(seed) };
         let violations = run(request).violations;
         assert!(violations.is_empty(), "seed {seed} ({story}): {violations:#?}");
     }
     for (seed, story) in FOUND_SINCE {
-        let violations = run(request(seed, Planted::NONE)).violations;
+        let violations = run(Request::new(seed)).violations;
         assert!(violations.is_empty(), "seed {seed} ({story}): {violations:#?}");
     }
 }
@@ -107,8 +89,7 @@ fn each_planted_bug_is_caught_within_two_hundred_seeds() {
         PlantedBug::ResolveUndecided,
         PlantedBug::WithdrawSent,
     ] {
-        let caught = first_broken(200, Planted::bug(bug));
-        assert!(caught.is_some(), "200 seeds did not notice {bug:?}");
+        assert_caught(bug, 200, Request::new);
     }
 }
 
@@ -125,72 +106,33 @@ fn rules_without_a_smaller_simulation_show_in_clusters() {
     ];
     let shown = |bug: &PlantedBug| Simulation::of(*bug).is_none() && !elsewhere.contains(bug);
     for bug in PlantedBug::ALL.into_iter().filter(shown) {
-        let caught = first_broken(200, Planted::bug(bug));
-        assert!(caught.is_some(), "200 seeds did not notice {bug:?}");
+        assert_caught(bug, 200, Request::new);
     }
 }
 
 #[test]
 fn named_logs_come_and_go_and_none_is_taken_for_another() {
-    let with_logs = |planted| {
-        move |seed| {
-            let (logs, calm) = (Some(1), Some(0));
-            let overrides = Overrides { logs, calm, ..Overrides::default() };
-            Request { overrides, ..request(seed, planted) }
-        }
-    };
-    if let Some((seed, violations)) = first_broken_of(300, with_logs(Planted::NONE)) {
-        let replay = with_logs(Planted::NONE)(seed).replay();
-        panic!("seed {seed}: {violations:#?}\nreplay with: {replay}");
-    }
-    let caught = first_broken_of(300, with_logs(Planted::bug(PlantedBug::ReuseLogName)));
-    assert!(caught.is_some(), "300 seeds did not notice names that are used again at once");
+    assert_all_hold(0..300, with("logs=1,calm=0"));
+    assert_caught(PlantedBug::ReuseLogName, 300, with("logs=1,calm=0"));
 }
 
 #[test]
 fn whatever_an_operator_does_nobody_takes_one_history_for_another() {
-    let with_upheaval = |planted| {
-        move |seed| {
-            let overrides = Overrides { upheaval: Some(1), ..Overrides::default() };
-            Request { overrides, ..request(seed, planted) }
-        }
-    };
-    if let Some((seed, violations)) = first_broken_of(40, with_upheaval(Planted::NONE)) {
-        let replay = with_upheaval(Planted::NONE)(seed).replay();
-        panic!("seed {seed}: {violations:#?}\nreplay with: {replay}");
-    }
+    assert_all_hold(0..40, with("upheaval=1"));
     for bug in [PlantedBug::JoinStrangers, PlantedBug::KeepLogName] {
-        let caught = first_broken_of(100, with_upheaval(Planted::bug(bug)));
-        assert!(caught.is_some(), "100 seeds did not notice {bug:?}");
+        assert_caught(bug, 100, with("upheaval=1"));
     }
 }
 
 #[test]
 fn hours_of_operations_lose_nothing_and_leave_nothing() {
-    let with_hours = |seed| {
-        let overrides = Overrides { hours: Some(3), ..Overrides::default() };
-        Request { overrides, ..Request::new(seed) }
-    };
-    if let Some((seed, violations)) = first_broken_of(4, with_hours) {
-        panic!("seed {seed}: {violations:#?}\nreplay with: {}", with_hours(seed).replay());
-    }
+    assert_all_hold(0..4, with("hours=3"));
 }
 
 #[test]
 fn shards_of_a_process_die_together_and_keep_one_replica_of_a_partition() {
-    let with_shards = |planted| {
-        move |seed| {
-            let (shards, calm) = (Some(1), Some(0));
-            let overrides = Overrides { shards, calm, ..Overrides::default() };
-            Request { overrides, ..request(seed, planted) }
-        }
-    };
-    if let Some((seed, violations)) = first_broken_of(300, with_shards(Planted::NONE)) {
-        let replay = with_shards(Planted::NONE)(seed).replay();
-        panic!("seed {seed}: {violations:#?}\nreplay with: {replay}");
-    }
-    let caught = first_broken_of(300, with_shards(Planted::bug(PlantedBug::ShareProcess)));
-    assert!(caught.is_some(), "300 seeds did not notice two replicas in one process");
+    assert_all_hold(0..300, with("shards=1,calm=0"));
+    assert_caught(PlantedBug::ShareProcess, 300, with("shards=1,calm=0"));
 }
 
 #[test]
@@ -210,15 +152,11 @@ fn every_workload_does_real_work() {
 }
 
 /// Reads of an archive that nobody makes, or that never fail, would prove nothing.
-#[test]
-fn archives_are_read_and_fail_under_faults_of_every_kind() {
+fn assert_archives_are_read_and_fail(outcomes: &BTreeMap<u64, Outcome>) {
     let (mut used, mut faults, mut runs) = (ArchiveUse::default(), BTreeSet::new(), 0);
-    for seed in 400..800 {
-        let request = Request::new(seed);
-        let plan = request.plan();
+    for (seed, outcome) in outcomes.range(400..800) {
+        let plan = Request::new(*seed).plan();
         if plan.archive {
-            let outcome = run(request.clone());
-            assert_eq!(outcome.violations, [""; 0], "replay with: {}", request.replay());
             if outcome.summary.archive.records > 0 {
                 faults.extend(plan.faults.into_keys());
                 runs += 1;
@@ -234,14 +172,10 @@ fn archives_are_read_and_fail_under_faults_of_every_kind() {
 }
 
 /// Servers that trim nothing, or consumers that never hold them back, would prove nothing.
-#[test]
-fn servers_trim_logs_and_wait_for_consumers() {
+fn assert_servers_trim_and_wait_for_consumers(outcomes: &BTreeMap<u64, Outcome>) {
     let (mut trimmed, mut committed, mut runs) = (0, 0, 0);
-    for request in (0..120).map(Request::new) {
-        let plan = request.plan();
-        if plan.retention != RetentionConfig::default() {
-            let Outcome { summary, violations, .. } = run(request.clone());
-            assert_eq!(violations, [""; 0], "replay with: {}", request.replay());
+    for (seed, Outcome { summary, .. }) in outcomes.range(0..120) {
+        if Request::new(*seed).plan().retention != RetentionConfig::default() {
             (trimmed, committed) = (trimmed + summary.trimmed, committed + summary.committed);
             runs += usize::from(summary.trimmed > 0);
         }
@@ -296,11 +230,7 @@ fn pinned_seeds_give_the_traces_they_gave() {
 #[test]
 fn five_replicas_lose_two_for_good_are_five_again_and_lose_two_more() {
     let mut committed = 0;
-    for seed in 0..100 {
-        let overrides = Overrides { story: Some(1), ..Overrides::default() };
-        let request = Request { overrides, ..Request::new(seed) };
-        let Outcome { summary, violations, .. } = run(request.clone());
-        assert!(violations.is_empty(), "{violations:#?}\nreplay with: {}", request.replay());
+    for (seed, Outcome { summary, .. }) in assert_all_hold(0..100, with("story=1")) {
         assert!(summary.committed > 0, "seed {seed}: {summary}");
         committed += summary.committed;
     }

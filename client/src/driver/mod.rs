@@ -4,6 +4,7 @@
 //!
 //! It decides nothing about the protocol.
 
+pub(crate) mod erased;
 mod execution;
 mod seat;
 mod seeker;
@@ -32,11 +33,11 @@ use waltz_core::wire::FeedMode;
 use waltz_runtime::{Net, NetEvent, Runtime, Timer};
 
 use crate::call::{AnyContext, Appended, Call, Question, Shared};
-use crate::callbacks::ClientCallbacks;
 use crate::error::{AppendError, CallbackError, FeedError};
 use crate::feed::Begun;
 use crate::telemetry::{Count, Tally, Telemetry};
 use crate::transaction::Loader;
+use erased::AnyCallbacks;
 use execution::{Due, Executed};
 use seat::Seat;
 use slots::Slots;
@@ -53,11 +54,11 @@ pub(crate) struct Handles {
 }
 
 /// Starts a client's driver.
-pub(crate) fn start<R: Runtime, C: ClientCallbacks>(
+pub(crate) fn start<R: Runtime>(
     runtime: R,
     machine: ClientMachine,
     config: ClientConfig,
-    callbacks: Arc<C>,
+    callbacks: Arc<dyn AnyCallbacks>,
     handles: Handles,
 ) {
     let loader = match config.feed {
@@ -104,9 +105,9 @@ enum Slot {
     Ask(oneshot::Sender<Result<Answer, Unanswered>>),
 }
 
-struct Driver<R: Runtime, C> {
+struct Driver<R: Runtime> {
     runtime: R,
-    callbacks: Arc<C>,
+    callbacks: Arc<dyn AnyCallbacks>,
     machine: ClientMachine,
     config: ClientConfig,
     net: R::Net,
@@ -142,7 +143,7 @@ struct Turn {
     ended: bool,
 }
 
-impl<R: Runtime, C: ClientCallbacks> Driver<R, C> {
+impl<R: Runtime> Driver<R> {
     async fn run(mut self) {
         let mut turn = Turn::default();
         let mut effects = Vec::new();

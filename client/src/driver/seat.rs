@@ -12,7 +12,6 @@ use super::execution::{self, Due, Executed};
 use super::worker::{Committed, Owned};
 use super::{Driver, Event, Slot, in_words};
 use crate::call::{AnyContext, Ran, Submitted, tell};
-use crate::callbacks::ClientCallbacks;
 use crate::error::{CallbackError, Outcome, SubmitError};
 use crate::standstill::{DatabaseWentBack, is_caused_by};
 use crate::telemetry::Count;
@@ -102,7 +101,7 @@ fn told(context: &mut Option<Box<dyn AnyContext>>, what: impl FnOnce(&mut dyn An
     }
 }
 
-impl<R: Runtime, C: ClientCallbacks> Driver<R, C> {
+impl<R: Runtime> Driver<R> {
     pub(super) fn execute(&mut self, call: CallId, at: Mark) {
         if self.sender.is_none() {
             return;

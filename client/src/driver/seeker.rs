@@ -11,35 +11,13 @@ use std::sync::Arc;
 
 use tokio::sync::{mpsc, oneshot};
 use waltz_core::client::{Answer, ClientConfig, ClientMachine, InDoubt, Partitions, Unanswered};
-use waltz_core::id::{Mark, PartitionId};
 use waltz_core::wire::{FeedMode, Refusal};
 use waltz_runtime::Runtime;
 
 use super::{Handles, start};
 use crate::call::{Call, Question, Shared};
-use crate::callbacks::ClientCallbacks;
-use crate::error::CallbackError;
+use crate::callbacks::NoDatabase;
 use crate::telemetry::Telemetry;
-use crate::transaction::Transaction;
-
-/// Looks through the log after a mark.
-struct Seeker {
-    after: Mark,
-}
-
-impl ClientCallbacks for Seeker {
-    async fn high_water_mark(&self, _: PartitionId) -> Result<Mark, CallbackError> {
-        Ok(self.after)
-    }
-
-    async fn apply_transaction(&self, _: &Transaction) -> Result<(), CallbackError> {
-        Ok(())
-    }
-
-    async fn apply_batch(&self, batch: &[Transaction]) -> (usize, Result<(), CallbackError>) {
-        (batch.len(), Ok(()))
-    }
-}
 
 /// What became of an attempt.
 pub(super) async fn seek<R: Runtime>(
@@ -58,7 +36,7 @@ pub(super) async fn seek<R: Runtime>(
     let handles = Handles { calls: receiver, weak: calls.downgrade(), shared };
     let client = in_doubt.req_id.client;
     let machine = ClientMachine::succeeding(client, config.clone(), runtime.random());
-    start(runtime, machine, config, Arc::new(Seeker { after: in_doubt.mark }), handles);
+    start(runtime, machine, config, Arc::new(NoDatabase::after(in_doubt.mark)), handles);
     match answer.await.unwrap_or(Err(Unanswered::Closed)) {
         Err(Unanswered::Hello(Refusal::Cluster(client))) => {
             Err(Unanswered::OtherCluster { attempt, client })
@@ -69,7 +47,7 @@ pub(super) async fn seek<R: Runtime>(
 
 #[cfg(test)]
 mod tests {
-    use waltz_core::id::{ClientId, ClusterKey, Generation, ReqId};
+    use waltz_core::id::{ClientId, ClusterKey, Generation, Mark, ReqId};
 
     use super::*;
     use crate::tests::loopback::{CLUSTER, Loopback, P};

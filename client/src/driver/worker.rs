@@ -14,10 +14,10 @@ use waltz_core::record::Run;
 use waltz_core::time::Time;
 use waltz_runtime::Timer;
 
+use super::erased::AnyCallbacks;
 use super::seat::Seat;
 use super::{Event, in_words};
 use crate::call::{Appended, Shared};
-use crate::callbacks::ClientCallbacks;
 use crate::error::{FeedError, Outcome};
 use crate::standstill::not_applied;
 use crate::telemetry::{Count, PartitionTelemetry, Telemetry};
@@ -62,9 +62,9 @@ pub(crate) enum Owned {
     Context(Box<Seat>),
 }
 
-pub(crate) struct Worker<C, T: Timer> {
+pub(crate) struct Worker<T: Timer> {
     partition: PartitionId,
-    callbacks: Arc<C>,
+    callbacks: Arc<dyn AnyCallbacks>,
     shared: Arc<Shared>,
     loader: Option<Loader>,
     events: UnboundedSender<Event>,
@@ -77,10 +77,10 @@ pub(crate) struct Worker<C, T: Timer> {
     timer: T,
 }
 
-impl<C: ClientCallbacks, T: Timer> Worker<C, T> {
+impl<T: Timer> Worker<T> {
     pub(crate) fn new(
         partition: PartitionId,
-        callbacks: Arc<C>,
+        callbacks: Arc<dyn AnyCallbacks>,
         shared: Arc<Shared>,
         loader: Option<Loader>,
         events: UnboundedSender<Event>,
@@ -225,7 +225,7 @@ impl<C: ClientCallbacks, T: Timer> Worker<C, T> {
 }
 
 /// Callbacks that panic end the worker; what is committed is told all the same.
-impl<C, T: Timer> Drop for Worker<C, T> {
+impl<T: Timer> Drop for Worker<T> {
     fn drop(&mut self) {
         // Nothing is measured: the runtime may be going, and its clock with it.
         self.committed.iter_mut().for_each(Committed::tell);

@@ -16,9 +16,9 @@ mod outages;
 mod run;
 mod script;
 mod shared;
-#[cfg(test)]
-mod tests;
 mod wear;
+
+use std::collections::BTreeMap;
 
 use super::Violation;
 use super::explore::explore;
@@ -33,4 +33,11 @@ pub(crate) use {cluster::Cluster, event::Event, script::play};
 /// One run.
 pub(super) fn run(seed: u64, planted: Planted) -> Result<(), Violation> {
     explore(seed, &mut Run::new(seed, planted))
+}
+
+/// All that happens in a run of sessions, and how often each kind of thing does.
+pub fn sessions_story(seed: u64) -> (Vec<String>, BTreeMap<&'static str, u64>) {
+    let mut run = Run::told(seed);
+    let broken = explore(seed, &mut run).err().map(|violation| violation.to_string());
+    (run.story.into_iter().flatten().chain(broken).collect(), run.tally)
 }

@@ -118,7 +118,6 @@ impl Run {
     }
 
     /// A run that is written down.
-    #[cfg(test)]
     pub(super) fn told(seed: u64) -> Self {
         Self { story: Some(Vec::new()), ..Self::new(seed, Planted::NONE) }
     }

@@ -324,9 +324,9 @@ impl Serving {
         }
         // A full run leaves at once.
         let news = outputs.pass_on(sent);
-        debug_assert!(news.is_empty(), "an append has nothing to say but to replicas");
+        assert!(news.is_empty(), "an append has nothing to say but to replicas");
         let news = outputs.pass_on(said);
-        debug_assert!(news.is_empty(), "a conflict has nothing to say but to its client");
+        assert!(news.is_empty(), "a conflict has nothing to say but to its client");
     }
 }
 

@@ -368,7 +368,7 @@ impl Sequencer {
         payload: Bytes,
         outputs: &mut SequencerOutputs,
     ) {
-        debug_assert!(request.since() <= self.replicas[&node].speaks, "{node}: {request:?}");
+        assert!(request.since() <= self.replicas[&node].speaks, "{node}: {request:?}");
         let (partition, creation, session) = (self.partition, self.creation, self.session);
         let request = ToReplica { partition, creation, session, request };
         outputs.send(Letter::ToReplica { node, request, payload });

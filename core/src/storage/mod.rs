@@ -449,12 +449,13 @@ impl Storage {
         self.checkpoints.assert_sound();
     }
 
+    /// Only in tests and simulations, as it goes over all sessions of a log.
     fn check(&self, partition: PartitionId) {
-        debug_assert!(
-            self.hosted.get(&partition).is_none_or(|hosted| hosted.replica.is_consistent()),
-            "{:?}",
-            self.hosted.get(&partition)
-        );
+        if cfg!(feature = "planted-bugs")
+            && let Some(hosted) = self.hosted.get(&partition)
+        {
+            assert!(hosted.replica.is_consistent(), "{hosted:?}");
+        }
     }
 }
 

@@ -173,7 +173,7 @@ impl Storage {
         live: &BTreeMap<u32, u64>,
         newest: u32,
     ) {
-        debug_assert!(!self.moves.is_under_way(), "a round begins after the one before it");
+        assert!(!self.moves.is_under_way(), "a round begins after the one before it");
         let config = self.moves.config;
         let goal = match self.moves.reserve {
             Some(reserve) => config.goal_within(live, newest, reserve),

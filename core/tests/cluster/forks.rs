@@ -201,7 +201,6 @@ fn nodes_of_former_releases_recover_as_they_did() {
     assert_eq!(mount(&mut rig, mark(49), Some(former)), Ok(former));
 }
 
-#[cfg(feature = "planted-bugs")]
 #[test]
 fn a_log_that_kept_its_name_would_take_marks_of_what_is_lost() {
     use waltz_core::planted::PlantedBug;

@@ -58,7 +58,6 @@ fn a_majority_follows_no_cluster_that_took_its_place() {
     assert!(majority_goes_on(Planted::NONE));
 }
 
-#[cfg(feature = "planted-bugs")]
 #[test]
 fn nodes_that_follow_every_record_lose_theirs() {
     assert!(!majority_goes_on(Planted::bug(waltz_core::planted::PlantedBug::JoinStrangers)));

@@ -7,6 +7,8 @@
 
 #[cfg(feature = "store")]
 mod error;
+#[cfg(feature = "store")]
+mod inventory;
 mod piece;
 #[cfg(feature = "store")]
 mod port;
@@ -27,6 +29,8 @@ mod testing;
 
 #[cfg(feature = "store")]
 pub use error::ArchiveError;
+#[cfg(feature = "store")]
+pub use inventory::{Inventory, LogLine};
 pub use piece::{LogName, PIECE_BYTES, Piece, PieceWriter, SoundPiece};
 #[cfg(feature = "store")]
 pub use port::StorePort;

@@ -14,13 +14,13 @@
 //! between two turns; otherwise it costs the loop nothing, and if the loop hangs, the endpoint can
 //! still say so. It knows no secrets and changes nothing.
 
-mod places;
 mod port;
 mod routes;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use waltz_archive::ArchiveStatistics;
 use waltz_runtime_tokio::JournalStatistics;
@@ -28,8 +28,11 @@ use waltz_runtime_tokio::tls::{Tls, Validity};
 
 use crate::config::Settings;
 use crate::endpoint::Endpoint;
-use places::Places;
+use crate::door::Door;
 pub use port::{ObserverPort, Watcher, observer};
+
+/// How long a connection may say nothing.
+const SILENCE: Duration = Duration::from_secs(30);
 
 /// A socket on which the endpoint will answer.
 #[derive(Debug)]
@@ -90,8 +93,8 @@ impl HealthListener {
         certificates: Vec<Tls>,
     ) -> anyhow::Result<()> {
         let told = Told { cluster: settings.cluster.name.clone(), shards, certificates };
-        self.0.serve("health", move |listener| {
-            routes::serve(Places::new(listener, connections), told)
+        self.0.serve("health", move |listener| async move {
+            routes::serve(Door::open(listener, connections, SILENCE, None)?, told).await
         })
     }
 }

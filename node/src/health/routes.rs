@@ -12,12 +12,12 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use waltz_core::measure::Measurements;
 
-use super::places::Places;
+use crate::door::Door;
 use super::port::Silent;
 use super::{Told, Watched};
 use crate::metrics::{self, Partitions, Snapshot};
 
-pub(super) async fn serve(listener: Places, told: Told) -> io::Result<()> {
+pub(super) async fn serve(listener: Door, told: Told) -> io::Result<()> {
     let router = Router::new()
         .route("/livez", get(lives))
         .route("/readyz", get(is_ready))

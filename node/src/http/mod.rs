@@ -20,7 +20,6 @@ mod attempt;
 mod callers;
 mod console;
 mod consumers;
-mod door;
 mod feed;
 mod filter;
 mod guard;
@@ -49,7 +48,7 @@ use waltz_runtime_tokio::Tls;
 use crate::config::{Settings, cluster_key};
 use crate::endpoint::Endpoint;
 use callers::Callers;
-use door::Door;
+use crate::door::Door;
 use guard::Guard;
 use routes::{Front, router};
 
@@ -59,6 +58,10 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// How much of each partition a feed holds in memory before its reader takes it, and about as much again is
 /// on its way there.
 const FEED_BYTES: u32 = 256 << 10;
+
+/// How long a connection may be silent: longer than any answer is waited for, and than load balancers keep one
+/// that they may use again, usually a minute.
+const SILENCE: Duration = Duration::from_secs(75);
 
 /// Answers from now on, so many connections at once.
 ///
@@ -82,7 +85,7 @@ pub(crate) fn start(
     endpoint.serve("http", move |listener| async move {
         let feeds = places as usize * 3 / 4;
         let front = Front::new(Callers::new(config), guard, longest, feeds);
-        let door = Door::open(listener, places, tls)?;
+        let door = Door::open(listener, places, SILENCE, tls)?;
         axum::serve(door, router(Arc::new(front))).await
     })
 }

@@ -13,7 +13,8 @@ use crate::cli::{
 
 /// A quorum-replicated, partitioned write-ahead log with optimistic locking.
 #[derive(Debug, Parser)]
-#[command(name = "waltz", version, max_term_width = 100, help_template = overview::template())]
+#[command(name = "waltz", bin_name = "waltz", version)]
+#[command(max_term_width = 100, help_template = overview::template())]
 pub struct Cli {
     /// What to do.
     #[command(subcommand)]

@@ -20,7 +20,7 @@ mod row;
 pub mod status;
 pub mod token;
 
-use std::future::Future;
+use std::pin::Pin;
 
 use anyhow::{Context, bail};
 use clap::CommandFactory;
@@ -109,7 +109,7 @@ async fn told_to_end() -> anyhow::Result<&'static str> {
 
 /// One thread: the least there can be between a client and its socket.
 fn on_this_thread(command: impl Future<Output = anyhow::Result<Exit>>) -> anyhow::Result<Exit> {
-    to_its_end(Builder::new_current_thread(), command)
+    to_its_end(Builder::new_current_thread(), Box::pin(command))
 }
 
 /// This thread for the command, and one for its client: the command stands still while nobody reads what it
@@ -117,12 +117,13 @@ fn on_this_thread(command: impl Future<Output = anyhow::Result<Exit>>) -> anyhow
 fn beside_its_client(command: impl Future<Output = anyhow::Result<Exit>>) -> anyhow::Result<Exit> {
     let mut threads = Builder::new_multi_thread();
     threads.worker_threads(1);
-    to_its_end(threads, command)
+    to_its_end(threads, Box::pin(command))
 }
 
+/// The command is boxed, as tokio would compile it once for each way to run it.
 fn to_its_end(
     mut threads: Builder,
-    command: impl Future<Output = anyhow::Result<Exit>>,
+    command: Pin<Box<dyn Future<Output = anyhow::Result<Exit>> + '_>>,
 ) -> anyhow::Result<Exit> {
     waltz_node::logging::start("warn");
     let runtime = threads.enable_all().build().context("could not start")?;

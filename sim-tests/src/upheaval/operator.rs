@@ -358,6 +358,7 @@ impl Operator {
 
     /// Has the record know all that is on the disks of live nodes.
     async fn recall(&mut self, client: &Client) -> Result<(), String> {
+        let mut lacks = "nobody coordinates".to_owned();
         for _ in 0..LOOKS {
             sleep(PAUSE).await;
             let Some(survey) = Survey::take(client, self.nodes).await else { continue };
@@ -376,10 +377,11 @@ impl Operator {
                 return Ok(());
             }
             let recollection = survey.recollection;
+            lacks = format!("it has {known:?}; they have {recollection:?} and {partitions:?}");
             let answer = client.operate(OperatorRequest::Recall { recollection, partitions }).await;
             self.note(format_args!("has the record recall what it lacks: {answer:?}"));
         }
-        Err("the record lacks what disks know".to_owned())
+        Err(format!("the record lacks what disks know: {lacks}"))
     }
 
     /// Waits until every partition is open, with all its replicas on disks that are there.

@@ -2,18 +2,16 @@
 
 mod claim;
 mod follow;
-mod inventory;
 mod logs;
 mod upload;
 
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
-use waltz_archive::Archive;
+use waltz_archive::{Archive, Inventory};
 use waltz_node::exit::Exit;
 use waltz_node::output::{Output, Table};
 
 pub use claim::check;
-use inventory::Inventory;
 pub use logs::{Logs, wait_until_served};
 pub use upload::{Archived, ArchivedLine, Upload};
 

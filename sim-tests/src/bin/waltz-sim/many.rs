@@ -2,14 +2,12 @@
 
 use std::fmt;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
 use std::time::{Duration, Instant};
 
-use waltz_sim_tests::{ArchiveUse, Doubts, Outcome, Request, run};
+use waltz_sim_tests::{ArchiveUse, Doubts, Outcome, Request, run, sweep};
 
 /// What many runs came to.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Totals {
     pub(crate) seeds: u64,
     pub(crate) failed: Vec<u64>,
@@ -46,44 +44,24 @@ pub(crate) fn run_all(
     report: impl Fn(&Request, &Outcome) + Sync,
 ) -> Totals {
     let started = Instant::now();
-    let (next, failed) = (AtomicU64::new(from), Mutex::new(Vec::new()));
-    let sums = Mutex::new((Doubts::default(), ArchiveUse::default()));
-    let (committed, simulated_ms) = (AtomicU64::new(0), AtomicU64::new(0));
-    let workers = thread::available_parallelism().map_or(1, usize::from);
-    thread::scope(|scope| {
-        for _ in 0..workers {
-            scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= to {
-                        return;
-                    }
-                    let request = request(seed);
-                    let outcome = run(request.clone());
-                    committed.fetch_add(outcome.summary.committed, Ordering::Relaxed);
-                    {
-                        let mut sums = sums.lock().expect("adding does not panic");
-                        sums.0 += outcome.summary.doubts;
-                        sums.1 += outcome.summary.archive;
-                    }
-                    simulated_ms.fetch_add(outcome.summary.virtual_ms, Ordering::Relaxed);
-                    if !outcome.violations.is_empty() {
-                        let mut failed = failed.lock().expect("reporting does not panic");
-                        report(&request, &outcome);
-                        failed.push(seed);
-                    }
-                }
-            });
+    let reporting = Mutex::new(());
+    let run_one = |seed| {
+        let request = request(seed);
+        let outcome = run(request.clone());
+        let has_failed = !outcome.violations.is_empty();
+        if has_failed {
+            let _alone = reporting.lock();
+            report(&request, &outcome);
         }
-    });
-    let (doubts, archive) = sums.into_inner().expect("adding does not panic");
-    Totals {
-        seeds: to - from,
-        failed: failed.into_inner().expect("reporting does not panic"),
-        committed: committed.into_inner(),
-        doubts,
-        archive,
-        simulated: Duration::from_millis(simulated_ms.into_inner()),
-        elapsed: started.elapsed(),
+        (outcome.summary, has_failed)
+    };
+    let mut totals = Totals { seeds: to - from, ..Totals::default() };
+    for (seed, (summary, has_failed)) in sweep(from..to, run_one, |_| false) {
+        totals.failed.extend(has_failed.then_some(seed));
+        totals.committed += summary.committed;
+        totals.doubts += summary.doubts;
+        totals.archive += summary.archive;
+        totals.simulated += Duration::from_millis(summary.virtual_ms);
     }
+    Totals { elapsed: started.elapsed(), ..totals }
 }

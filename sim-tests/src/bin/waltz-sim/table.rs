@@ -4,13 +4,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
 
 use serde_json::{Value, json};
 use waltz_core::explorer::Simulation;
 use waltz_core::planted::{Planted, PlantedBug};
-use waltz_sim_tests::Request;
+use waltz_sim_tests::{Request, sweep};
 
 use crate::arguments::name_of;
 use crate::many::run_all;
@@ -154,22 +152,7 @@ fn row(bug: PlantedBug, range: (u64, u64)) -> Row {
 
 /// Runs a smaller simulation on all cores.
 fn looked_at(simulation: Simulation, bug: PlantedBug) -> Noticed {
-    let (next, noticed) = (AtomicU64::new(0), Mutex::new(Vec::new()));
-    let workers = thread::available_parallelism().map_or(1, usize::from);
-    thread::scope(|scope| {
-        for _ in 0..workers {
-            scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= RUNS {
-                        return;
-                    }
-                    if simulation.run(seed, Planted::bug(bug)).is_err() {
-                        noticed.lock().expect("counting does not panic").push(seed);
-                    }
-                }
-            });
-        }
-    });
-    Noticed::new((0, RUNS), noticed.into_inner().expect("counting does not panic"))
+    let mut runs = sweep(0..RUNS, |seed| simulation.run(seed, Planted::bug(bug)), |_| false);
+    runs.retain(|_, run| run.is_err());
+    Noticed::new((0, RUNS), runs.into_keys().collect())
 }

@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, WaitOptions};
 use serde_json::Value;
 
 /// The program under test.
-pub(crate) const WALTZ: &str = env!("CARGO_BIN_EXE_waltz");
+pub(crate) const WALTZ: &str = env!("CARGO_BIN_EXE_waltz-tested");
 
 /// Runs the program to its end.
 pub(crate) fn waltz<const N: usize>(args: [&str; N]) -> Output {

@@ -3,7 +3,7 @@
 //! the cluster has to be whole and every service has to commit. At the end everything that was acknowledged is read
 //! back under its log's name, and the nodes keep no more than they need.
 //!
-//! `cargo test` runs a minute of it. An hour: `cargo test -p waltz-server --test day -- --duration 1h --seed 7`
+//! `cargo test` runs a minute of it. An hour: `cargo test -p waltz-program-tests --test day -- --duration 1h --seed 7`
 
 mod checks;
 mod database;

@@ -4,7 +4,7 @@
 //! once, in order, and everything that was told to be committed must be there.
 //!
 //! `cargo test` runs a short one on each database. A long one:
-//! `cargo test --release -p waltz-server --test storm -- --database postgres --transactions 1000000`
+//! `cargo test --release -p waltz-program-tests --test storm -- --database postgres --transactions 1000000`
 
 mod instance;
 mod ledger;
@@ -26,7 +26,7 @@ use instance::InstanceArgs;
 use ledger::{Book, PARTITIONS};
 
 /// The program under test.
-const WALTZ: &str = env!("CARGO_BIN_EXE_waltz");
+const WALTZ: &str = env!("CARGO_BIN_EXE_waltz-tested");
 /// How often it is looked how far the storm is.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 

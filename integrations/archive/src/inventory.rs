@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use waltz_archive::{Archive, ArchiveError, LogName, Piece};
+
+use crate::{Archive, ArchiveError, LogName, Piece};
 
 /// All pieces of an archive, log by log.
 #[derive(Debug)]
-pub(super) struct Inventory {
+pub struct Inventory {
     logs: BTreeMap<LogName, BTreeMap<Piece, u64>>,
     /// Those that are not sound, once all were read.
     unsound: Option<BTreeSet<(LogName, Piece)>>,
@@ -15,29 +16,36 @@ pub(super) struct Inventory {
 
 /// One log of an archive.
 #[derive(Debug, Serialize)]
-pub(super) struct LogLine {
-    pub(super) partition: u32,
-    pub(super) creation: String,
+pub struct LogLine {
+    /// Its partition.
+    pub partition: u32,
+    /// Its identity.
+    pub creation: String,
     /// The first id.
-    pub(super) first: u64,
+    pub first: u64,
     /// The last one.
-    pub(super) last: u64,
-    pub(super) objects: usize,
-    pub(super) bytes: u64,
+    pub last: u64,
+    /// How many objects it has.
+    pub objects: usize,
+    /// How many bytes they have.
+    pub bytes: u64,
     /// How many of the objects are not sound, if they were read.
-    pub(super) unsound: Option<usize>,
+    pub unsound: Option<usize>,
     /// The ids between first and last that no object has, or no sound one if they were read.
-    pub(super) missing: Vec<(u64, u64)>,
+    pub missing: Vec<(u64, u64)>,
 }
 
 impl Inventory {
     /// Lists an archive.
-    pub(super) async fn take(archive: &Archive) -> Result<Self, ArchiveError> {
+    ///
+    /// # Errors
+    /// When the store can't be asked.
+    pub async fn take(archive: &Archive) -> Result<Self, ArchiveError> {
         Ok(Self { logs: archive.logs().await?, unsound: None })
     }
 
     /// How many objects there are.
-    pub(super) fn pieces(&self) -> u64 {
+    pub fn pieces(&self) -> u64 {
         self.logs.values().map(|pieces| pieces.len() as u64).sum()
     }
 
@@ -45,7 +53,7 @@ impl Inventory {
     ///
     /// # Errors
     /// When the store can't be asked: that says nothing of its pieces.
-    pub(super) async fn verify(
+    pub async fn verify(
         &mut self,
         archive: &Archive,
         checked: impl Fn(),
@@ -69,7 +77,7 @@ impl Inventory {
     }
 
     /// The logs, for people and programs.
-    pub(super) fn lines(&self) -> Vec<LogLine> {
+    pub fn lines(&self) -> Vec<LogLine> {
         self.logs.iter().filter_map(|(log, pieces)| self.line(*log, pieces)).collect()
     }
 
@@ -110,7 +118,7 @@ fn missing(first: u64, last: u64, ranges: impl Iterator<Item = (u64, u64)>) -> V
     missing
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "s3"))]
 mod tests {
     use waltz_s3_server::S3Server;
 

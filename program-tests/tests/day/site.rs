@@ -20,7 +20,7 @@ use waltz_lab::cluster::{ClusterPlan, NodeProcess};
 use crate::small_disk::SmallDisk;
 use crate::{PATIENCE, first_release};
 
-const WALTZ: &str = env!("CARGO_BIN_EXE_waltz");
+const WALTZ: &str = env!("CARGO_BIN_EXE_waltz-tested");
 /// How large a disk is while nobody fills it on purpose.
 pub(crate) const DISK_MEBIBYTES: u64 = 3000;
 /// What would take days takes seconds with these.

@@ -1,35 +1,50 @@
-//! With every rule unbroken, random runs and explorations keep every promise and get somewhere; with
-//! a rule broken, a short story shows it.
+//! Runs the explorers and some simulated clusters. They keep every promise, unless a rule is broken on purpose.
 
 use std::collections::BTreeMap;
 
-use super::exhaustive::Start;
-use super::run;
-use super::run::Run;
-use crate::explorer::explore::explore;
-use crate::planted::Planted;
+use waltz_core::explorer::{Simulation, Start, Violation, sessions_story};
+use waltz_core::planted::{Planted, PlantedBug};
+use waltz_sim_tests::{Request, assert_all_hold};
 
-/// How many runs the test makes. More of them find rarer things.
-const RUNS: u64 = 1_000;
+/// `sim-tests` runs the seeds below these.
+#[test]
+fn fifty_clusters_keep_every_promise() {
+    assert_all_hold(2_000..2_050, Request::new);
+}
+
+/// The first violation of so many runs.
+fn first_violation(simulation: Simulation, runs: u64, planted: Planted) -> Option<Violation> {
+    (0..runs).find_map(|seed| simulation.run(seed, planted).err())
+}
+
+fn assert_nothing_is_broken(times: u64) {
+    if let Some(violation) = first_violation(Simulation::Sessions, 1_000 * times, Planted::NONE) {
+        panic!("{}\n{violation}", sessions_story(violation.seed).0.join("\n"));
+    }
+    for simulation in Simulation::ALL.into_iter().filter(|it| *it != Simulation::Sessions) {
+        assert_eq!(first_violation(simulation, 400 * times, Planted::NONE), None, "{simulation}");
+    }
+}
 
 #[test]
-fn nothing_promised_is_broken_and_all_ends_well() {
-    nothing_is_broken_in(RUNS);
+fn nothing_promised_is_broken() {
+    assert_nothing_is_broken(1);
 }
 
 #[test]
 #[ignore = "minutes: for a change of the protocol"]
 fn nothing_promised_is_broken_in_many_more_runs() {
-    nothing_is_broken_in(300 * RUNS);
+    assert_nothing_is_broken(300);
 }
 
-fn nothing_is_broken_in(runs: u64) {
-    let mut violations = (0..runs).filter_map(|seed| run(seed, Planted::NONE).err());
-    let Some(violation) = violations.next() else { return };
-    let mut run = Run::told(violation.seed);
-    let again = explore(violation.seed, &mut run);
-    let story = run.story.unwrap_or_default().join("\n");
-    panic!("{story}\n{violation:?}\nand once more: {again:?}");
+/// A rule without an explorer has to show in whole clusters: `sim-tests` demands it.
+#[test]
+fn every_broken_rule_shows() {
+    for bug in PlantedBug::ALL {
+        let Some(simulation) = Simulation::of(bug) else { continue };
+        let violation = first_violation(simulation, 5_000, Planted::bug(bug));
+        assert!(violation.is_some(), "5000 runs of {simulation} did not notice {bug:?}");
+    }
 }
 
 /// All kinds of things happened, and often: what never gets there proves nothing.
@@ -45,11 +60,7 @@ fn assert_reached(tallies: impl IntoIterator<Item = BTreeMap<&'static str, u64>>
 
 #[test]
 fn the_runs_reach_what_they_are_for() {
-    assert_reached((0..50).map(|seed| {
-        let mut run = Run::new(seed, Planted::NONE);
-        explore(seed, &mut run).expect("nothing is broken");
-        run.tally
-    }));
+    assert_reached((0..50).map(|seed| sessions_story(seed).1));
 }
 
 /// How far an exploration goes: the more may fail, the more states there are.
@@ -93,9 +104,8 @@ fn an_exploration_says_how_far_it_left_nothing_out() {
 }
 
 /// What shows a broken rule, after so many steps from a start.
-#[cfg(feature = "planted-bugs")]
 #[track_caller]
-fn assert_caught(bug: crate::planted::PlantedBug, name: &str, steps: usize, what: &str) {
+fn assert_caught(bug: PlantedBug, name: &str, steps: usize, what: &str) {
     let found = start(name).explore(Planted::bug(bug), 14, |_| true);
     let shown = found.counterexample.expect("the broken rule shows");
     assert_eq!(shown.steps, steps, "{}", shown.transcript);
@@ -103,10 +113,9 @@ fn assert_caught(bug: crate::planted::PlantedBug, name: &str, steps: usize, what
     assert!(shown.what.starts_with(what), "{}", shown.transcript);
 }
 
-#[cfg(feature = "planted-bugs")]
 #[test]
 fn the_shortest_story_shows_a_broken_rule() {
-    use crate::planted::PlantedBug::{AcknowledgeBeforeSync, QuorumMinusOne, SkipPromiseCheck};
+    use PlantedBug::{AcknowledgeBeforeSync, QuorumMinusOne, SkipPromiseCheck};
 
     assert_caught(AcknowledgeBeforeSync, "open", 5, "committed record 0 is on []");
     assert_caught(QuorumMinusOne, "open", 4, "committed record 0 is on [NodeId(1)]");

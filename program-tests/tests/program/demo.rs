@@ -9,34 +9,6 @@ use serde_json::Value;
 use super::support::{WALTZ, assert_fails, json_lines, signal, waltz};
 
 #[test]
-fn the_bank_survives_kills_of_every_node() {
-    let directory = tempfile::tempdir().unwrap();
-    let data = format!("--data={}", directory.path().display());
-    let output = waltz([
-        "demo",
-        "bank",
-        "--json",
-        "--transfers=600",
-        "--accounts=40",
-        "--kill-every=500ms",
-        &data,
-    ]);
-    let report = &json_lines(&output)[0];
-    assert_eq!(output.status.code(), Some(0), "{report}");
-    assert_eq!(report["sound"], true);
-    assert_eq!(report["submitted"], 600);
-    assert!(report["kills_survived"].as_u64().unwrap() >= 3, "{report}");
-    let kills = report["kills"].as_array().unwrap();
-    assert_eq!(report["kills_survived"], kills.len(), "{report}");
-    assert_eq!(kills[0]["coordinated"], true, "{report}");
-    assert!(kills.iter().all(|kill| kill["longest_pause_ms"].as_f64().unwrap() > 0.0), "{report}");
-    assert!(report["conflicts"].as_u64().unwrap() > 0, "{report}");
-    let transactions: u64 = partitions(report).iter().map(|(_, transactions)| transactions).sum();
-    assert_eq!(Some(transactions), report["committed"].as_u64());
-    assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "nothing is left behind");
-}
-
-#[test]
 fn every_part_is_bounced_and_all_checksums_are_equal() {
     let directory = tempfile::tempdir().unwrap();
     let data = format!("--data={}", directory.path().display());

@@ -1,4 +1,4 @@
-//! Lets connections in: so many at once, secured as the node's others are.
+//! Accepts HTTP connections: so many at once, with TLS or without.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,15 +9,12 @@ use axum::serve::Listener;
 use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 use waltz_runtime_tokio::Tls;
 
 use crate::endpoint::Placed;
 
-/// How long a connection may be silent: longer than any answer is waited for, and than load balancers keep one
-/// that they may use again, usually a minute.
-const SILENCE: Duration = Duration::from_secs(75);
 /// How long a client's machine may leave bytes unacknowledged: it has gone without a word.
 const UNHEARD: Duration = Duration::from_secs(30);
 /// How long a TLS handshake may take.
@@ -26,27 +23,27 @@ const HANDSHAKE: Duration = Duration::from_secs(5);
 const WAITING: usize = 16;
 
 /// A connection, secured or not.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 type Guest = Placed<Box<dyn Stream>>;
 
 /// A listener that waits for no handshake.
-pub(super) struct Door {
+pub(crate) struct Door {
     guests: mpsc::Receiver<(Guest, SocketAddr)>,
     address: SocketAddr,
 }
 
 impl Door {
-    /// Lets so many in at once.
+    /// Lets so many in at once, and closes each after such a silence.
     ///
     /// # Errors
     /// When the socket does not know its address.
-    pub(super) fn open(listener: TcpListener, places: u32, tls: Option<Tls>) -> io::Result<Self> {
+    pub(crate) fn open(listener: TcpListener, places: u32, silence: Duration, tls: Option<Tls>) -> io::Result<Self> {
         let address = listener.local_addr()?;
         let (let_in, guests) = mpsc::channel(WAITING);
-        tokio::spawn(welcome(listener, Arc::new(Semaphore::new(places as usize)), tls, let_in));
+        tokio::spawn(welcome(listener, Arc::new(Semaphore::new(places as usize)), silence, tls, let_in));
         Ok(Self { guests, address })
     }
 }
@@ -54,6 +51,7 @@ impl Door {
 async fn welcome(
     mut listener: TcpListener,
     free: Arc<Semaphore>,
+    silence: Duration,
     tls: Option<Tls>,
     let_in: mpsc::Sender<(Guest, SocketAddr)>,
 ) {
@@ -67,9 +65,9 @@ async fn welcome(
         let _ = sockopt::set_tcp_user_timeout(&stream, UNHEARD.as_millis() as u32);
         let (tls, let_in) = (tls.clone(), let_in.clone());
         tokio::spawn(async move {
-            if let Some(guest) = greet(stream, place, tls, from).await {
+            if let Some(stream) = greet(stream, tls, from).await {
                 // A door that is gone lets nobody in.
-                let _ = let_in.send((guest, from)).await;
+                let _ = let_in.send((Placed::new(stream, place, silence), from)).await;
             }
         });
     }
@@ -77,10 +75,9 @@ async fn welcome(
 
 async fn greet(
     stream: TcpStream,
-    place: OwnedSemaphorePermit,
     tls: Option<Tls>,
     from: SocketAddr,
-) -> Option<Guest> {
+) -> Option<Box<dyn Stream>> {
     let stream: Box<dyn Stream> = match tls {
         None => Box::new(stream),
         Some(tls) => match timeout(HANDSHAKE, tls.accept(stream)).await {
@@ -92,7 +89,7 @@ async fn greet(
             Err(_) => return None,
         },
     };
-    Some(Placed::new(stream, place, SILENCE))
+    Some(stream)
 }
 
 impl Listener for Door {

@@ -10,14 +10,14 @@
 //! loopback, which cut and slow down whole nodes only.
 //!
 //! `cargo test` takes five minutes for it. An hour with each coordinator, and one of them alone:
-//! `cargo test --release -p waltz-server --test network -- --duration 1h`
-//! `cargo test --release -p waltz-server --test network -- --duration 1h --coordinator etcd --seed 7`
+//! `cargo test --release -p waltz-program-tests --test network -- --duration 1h`
+//! `cargo test --release -p waltz-program-tests --test network -- --duration 1h --coordinator etcd --seed 7`
 //!
 //! Measure the pauses of appends while their server is cut off, fifty times:
-//! `cargo test -p waltz-server --test network -- --cuts 50`
+//! `cargo test -p waltz-program-tests --test network -- --cuts 50`
 //!
 //! Count how often partitions move while links lose packets, and while the machine is overloaded:
-//! `cargo test -p waltz-server --test network -- --steady 30s`
+//! `cargo test -p waltz-program-tests --test network -- --steady 30s`
 
 mod cuts;
 mod faults;
@@ -51,7 +51,7 @@ use proxy::Proxy;
 use scene::Scene;
 
 /// The program under test.
-const WALTZ: &str = env!("CARGO_BIN_EXE_waltz");
+const WALTZ: &str = env!("CARGO_BIN_EXE_waltz-tested");
 const NODES: usize = 5;
 const MEMBERS: usize = 3;
 /// The machine of the services.
