@@ -22,8 +22,8 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(3);
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How many znodes are read at once.
-const READS: usize = 64;
+/// How many znodes are read or removed at once.
+const AT_ONCE: usize = 64;
 
 /// Checks only that a znode is there.
 const ANY_VERSION: i32 = -1;
@@ -164,7 +164,7 @@ impl Calls {
             let entry = self.read(&key).await?;
             Ok(entry.map(|entry| (key, entry)))
         });
-        let found: Vec<_> = stream::iter(reads).buffer_unordered(READS).try_collect().await?;
+        let found: Vec<_> = stream::iter(reads).buffer_unordered(AT_ONCE).try_collect().await?;
         Ok(found.into_iter().flatten().collect())
     }
 
@@ -184,6 +184,17 @@ impl Calls {
             }
         }
         Ok(())
+    }
+
+    /// Removes the znodes of deleted keys, each if it still has this version.
+    pub(super) async fn remove(&self, keys: Vec<(Key, i32)>) -> Result<(), Fault> {
+        let removals = keys.into_iter().map(|(key, version)| async move {
+            match self.in_time(self.client.delete(&self.place.key(&key), Some(version))).await {
+                Err(Fault::Missing | Fault::Unexpected) => Ok(()),
+                removed => removed,
+            }
+        });
+        stream::iter(removals).buffer_unordered(AT_ONCE).try_collect().await
     }
 
     /// Writes a key's znode of a version, or makes it, while leases are alive.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use tokio::task::JoinSet;
 use waltz_core::coordinator::{Key, LeaseId};
 use waltz_core::wire::{FromCoordinator, ToCoordinator};
 use zookeeper_client::{EventType, PersistentWatcher, WatchedEvent};
@@ -12,6 +13,7 @@ use super::calls::{Calls, Fault, Written};
 use super::envelope::{Content, Entry, Envelope};
 use super::leases::Leases;
 use super::place::{LeaseName, Spot};
+use super::remains::Remains;
 use super::sets::{Set, Verdict, Write};
 use super::view::{Current, Moment, View};
 use crate::session::{Call, Service};
@@ -41,6 +43,8 @@ pub(super) struct ZooKeeperSession<'a> {
     leases: &'a mut Leases,
     /// Keys that changed and are read.
     reads: FuturesUnordered<Call<Found>>,
+    /// Removals of znodes. No request waits for them, and the next session makes up for those that fail.
+    removals: JoinSet<Result<(), Fault>>,
 }
 
 /// A key that was read.
@@ -81,7 +85,30 @@ pub(super) enum News {
 impl<'a> ZooKeeperSession<'a> {
     pub(super) fn new(opened: Opened, leases: &'a mut Leases) -> Self {
         let Opened { calls, watcher, leases: alive } = opened;
-        Self { calls, watcher, view: View::new(alive), leases, reads: FuturesUnordered::new() }
+        let (reads, removals) = (FuturesUnordered::new(), JoinSet::new());
+        Self { calls, watcher, view: View::new(alive), leases, reads, removals }
+    }
+
+    /// Takes in znodes that were loaded or written, and removes those that deleted logs have left.
+    fn learn(
+        &mut self,
+        found: Vec<(Key, Entry)>,
+        asked_at: Moment,
+        told: &mut Vec<FromCoordinator>,
+    ) {
+        let mut deleted = Vec::new();
+        for (key, entry) in found {
+            if matches!(entry.content, Content::Envelope(Envelope { value: None, .. })) {
+                deleted.push((key.clone(), entry.version));
+            }
+            self.view.learn(&key, entry, asked_at, told);
+        }
+        if !deleted.is_empty() {
+            let (remains, calls) = (Remains::of(&self.view), self.calls.clone());
+            deleted.retain(|(key, _)| remains.contains(key));
+            while self.removals.try_join_next().is_some() {}
+            self.removals.spawn(async move { calls.remove(deleted).await });
+        }
     }
 
     /// Takes in everything that the member told before its last answer.
@@ -241,7 +268,7 @@ impl Service for ZooKeeperSession<'_> {
             Step::Wrote(set, envelope, asked_at, Some(Written { revision, version })) => {
                 let content = Content::Envelope(envelope);
                 let entry = Entry { revision, version, content };
-                self.view.learn(&set.key, entry, asked_at, told);
+                self.learn(vec![(set.key, entry)], asked_at, told);
                 told.push(FromCoordinator::Set { request: set.request, revision });
                 None
             }
@@ -250,9 +277,7 @@ impl Service for ZooKeeperSession<'_> {
                 Some(self.read_for(Purpose::Set(set), key))
             }
             Step::Loaded { prefix, found, asked_at } => {
-                for (key, entry) in found {
-                    self.view.learn(&key, entry, asked_at, told);
-                }
+                self.learn(found, asked_at, told);
                 match self.view.watch(&prefix) {
                     Some(entries) => {
                         told.push(FromCoordinator::Snapshot { prefix, entries });

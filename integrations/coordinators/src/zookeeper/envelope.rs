@@ -1,7 +1,7 @@
 //! The envelope of a key's value, which is what its znode holds.
 //!
 //! A deleted key stays as a znode that says so: its version only grows, so a write that names an
-//! expected version never overwrites another value.
+//! expected version never overwrites another value. `remains.rs` has the exception.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

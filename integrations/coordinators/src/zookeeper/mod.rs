@@ -18,6 +18,7 @@ mod lease_session;
 mod leases;
 mod peer;
 mod place;
+mod remains;
 mod route;
 mod sets;
 mod tunnel;

@@ -123,7 +123,11 @@ impl View {
         }
         let Some(known) = self.keys.get_mut(key) else { return false };
         known.is_being_read = asked_at < known.changed_at;
-        known.is_being_read
+        let is_being_read = known.is_being_read;
+        if !is_being_read && known.entry.is_none() {
+            self.keys.remove(key);
+        }
+        is_being_read
     }
 
     /// A key's znode was read or written.
@@ -147,7 +151,7 @@ impl View {
         self.tell(key, told);
     }
 
-    /// A key's znode is gone: not by one of us.
+    /// A key's znode is gone.
     fn forget(&mut self, key: &Key, told: &mut Vec<FromCoordinator>) {
         if let Some(known) = self.keys.get_mut(key) {
             known.entry = None;

@@ -43,6 +43,10 @@ impl Node {
                 let request = self.number();
                 self.port.ask(ToCoordinator::Get { request, key: key.to_owned() });
                 let is_lost = |event: &CoordinatorEvent| match event {
+                    // A server that is too slow for one attempt has refused nothing.
+                    CoordinatorEvent::Lost { reason } if reason.ends_with("no available hosts") => {
+                        None
+                    }
                     CoordinatorEvent::Lost { reason } => Some(reason.clone()),
                     _ => None,
                 };
@@ -86,8 +90,18 @@ impl Node {
         expected: Option<Revision>,
         lease: Option<LeaseId>,
     ) -> Result<Revision, Option<Versioned>> {
+        self.write(key, expected, Some(Bytes::from_static(b"value")), lease).await
+    }
+
+    /// The same with this value, or deletes it.
+    pub(crate) async fn write(
+        &mut self,
+        key: &str,
+        expected: Option<Revision>,
+        value: Option<Bytes>,
+        lease: Option<LeaseId>,
+    ) -> Result<Revision, Option<Versioned>> {
         let (number, key) = (self.number(), key.to_owned());
-        let value = Some(Bytes::from_static(b"value"));
         let set = ToCoordinator::CompareAndSet { request: number, key, expected, value, lease };
         self.port.ask(set);
         self.told(|told| match told {

@@ -1,0 +1,29 @@
+//! The znodes that deleted logs leave behind.
+//!
+//! Other deleted keys keep their znodes, as a znode that is made again begins at version 0, and a late write could hit
+//! it. No log gets the number of a deleted one, so nothing depends on the keys of its partitions any more.
+
+use waltz_core::membership::{Fact, Logs, Name};
+
+use super::view::{Current, View};
+
+/// Tells the keys whose znodes may go.
+pub(super) struct Remains(Logs);
+
+impl Remains {
+    /// By the logs that the view knows to be deleted.
+    pub(super) fn of(view: &View) -> Self {
+        let key = Name::Logs.key();
+        let (entry, asked_at) = view.entry(&key);
+        if let Current::Is(Some(logs)) = view.current(&key, entry, asked_at)
+            && let Ok(Fact::Logs(logs)) = Fact::decode(Name::Logs, &logs.value)
+        {
+            return Self(logs);
+        }
+        Self(Logs::default())
+    }
+
+    pub(super) fn contains(&self, key: &str) -> bool {
+        Name::parse(key).and_then(Name::partition).is_some_and(|one| self.0.is_deleted(one.log()))
+    }
+}
