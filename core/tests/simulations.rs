@@ -4,12 +4,26 @@ use std::collections::BTreeMap;
 
 use waltz_core::explorer::{Simulation, Start, Violation, sessions_story};
 use waltz_core::planted::{Planted, PlantedBug};
-use waltz_sim_tests::{Request, assert_all_hold};
+use waltz_core::recorder::Recording;
+use waltz_sim_tests::{Request, assert_all_hold, run};
 
 /// `sim-tests` runs the seeds below these.
 #[test]
 fn fifty_clusters_keep_every_promise() {
     assert_all_hold(2_000..2_050, Request::new);
+}
+
+#[test]
+fn recorded_nodes_do_what_others_do() {
+    let recorded = run(Request { is_recorded: true, ..Request::new(3) });
+    let plain = run(Request::new(3));
+    assert_eq!(recorded.summary, plain.summary);
+    assert!(plain.recordings.is_empty() && plain.chronicle.is_none());
+    assert!(!recorded.recordings.is_empty());
+    for (name, bytes) in recorded.recordings {
+        let recording = Recording::decode(&bytes).expect("it is whole");
+        assert!(!recording.replay().any(|played| played.differs()), "{name}");
+    }
 }
 
 /// The first violation of so many runs.
@@ -76,7 +90,7 @@ fn depth_with(faults: &str) -> usize {
 fn every_state_near_a_start_keeps_every_promise() {
     assert_reached(Start::all().into_iter().map(|start| {
         let depth = depth_with(start.faults);
-        let found = start.explore(Planted::NONE, depth, |_| true);
+        let found = start.explore(Planted::NONE, depth, &|_| true);
         let about = format!("{} with {}", start.name, start.faults);
         if let Some(counterexample) = found.counterexample {
             panic!("{about}:\n{}", counterexample.transcript);
@@ -93,20 +107,20 @@ fn start(name: &str) -> Start {
 
 #[test]
 fn an_exploration_says_how_far_it_left_nothing_out() {
-    let found = start("open").explore(Planted::NONE, 0, |_| true);
+    let found = start("open").explore(Planted::NONE, 0, &|_| true);
     assert_eq!((found.depth, found.states, found.is_complete), (0, 1, false));
     // s2 to each node, and an append of s1, lead on from there.
-    let found = start("open").explore(Planted::NONE, 1, |_| true);
+    let found = start("open").explore(Planted::NONE, 1, &|_| true);
     assert_eq!((found.depth, found.states, found.is_complete), (1, 1 + 4, false));
     // It ends among the states that are two steps away.
-    let found = start("open").explore(Planted::NONE, 9, |states| states <= 6);
+    let found = start("open").explore(Planted::NONE, 9, &|states| states <= 6);
     assert_eq!((found.depth, found.is_complete), (1, false));
 }
 
 /// What shows a broken rule, after so many steps from a start.
 #[track_caller]
 fn assert_caught(bug: PlantedBug, name: &str, steps: usize, what: &str) {
-    let found = start(name).explore(Planted::bug(bug), 14, |_| true);
+    let found = start(name).explore(Planted::bug(bug), 14, &|_| true);
     let shown = found.counterexample.expect("the broken rule shows");
     assert_eq!(shown.steps, steps, "{}", shown.transcript);
     assert!(shown.transcript.starts_with("> open s1\n"), "{}", shown.transcript);

@@ -40,10 +40,21 @@ impl Door {
     ///
     /// # Errors
     /// When the socket does not know its address.
-    pub(crate) fn open(listener: TcpListener, places: u32, silence: Duration, tls: Option<Tls>) -> io::Result<Self> {
+    pub(crate) fn open(
+        listener: TcpListener,
+        places: u32,
+        silence: Duration,
+        tls: Option<Tls>,
+    ) -> io::Result<Self> {
         let address = listener.local_addr()?;
         let (let_in, guests) = mpsc::channel(WAITING);
-        tokio::spawn(welcome(listener, Arc::new(Semaphore::new(places as usize)), silence, tls, let_in));
+        tokio::spawn(welcome(
+            listener,
+            Arc::new(Semaphore::new(places as usize)),
+            silence,
+            tls,
+            let_in,
+        ));
         Ok(Self { guests, address })
     }
 }
@@ -73,11 +84,7 @@ async fn welcome(
     }
 }
 
-async fn greet(
-    stream: TcpStream,
-    tls: Option<Tls>,
-    from: SocketAddr,
-) -> Option<Box<dyn Stream>> {
+async fn greet(stream: TcpStream, tls: Option<Tls>, from: SocketAddr) -> Option<Box<dyn Stream>> {
     let stream: Box<dyn Stream> = match tls {
         None => Box::new(stream),
         Some(tls) => match timeout(HANDSHAKE, tls.accept(stream)).await {

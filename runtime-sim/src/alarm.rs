@@ -72,10 +72,10 @@ impl Timer for TrueTimer {
 pub(crate) struct Alarm(Option<(Time, Waker)>);
 
 impl Alarm {
-    /// Makes sure that the task polling now is woken at `at`.
+    /// Makes sure that the task polling now is woken at `at`, or earlier: it sets the alarm again then.
     pub(crate) fn set(&mut self, time: &VirtualTime, at: Time, cx: &Context<'_>) {
         let armed = self.0.as_ref().is_some_and(|(armed, waker)| {
-            *armed == at && at > time.now() && waker.will_wake(cx.waker())
+            *armed <= at && *armed > time.now() && waker.will_wake(cx.waker())
         });
         if !armed {
             time.wake_at(at, cx.waker());

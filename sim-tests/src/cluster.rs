@@ -1,29 +1,28 @@
 //! The nodes of a run: how they boot, crash and come back.
 
+mod settings;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use bytes::Bytes;
 use waltz_core::id::{ClusterKey, Member, NodeId, PartitionId, SHARD_NUMBERS};
 use waltz_core::io::{Address, Report};
 use waltz_core::journal::{Place, segment_name};
 use waltz_core::limits::Limits;
-use waltz_core::membership::{ControllerConfig, PartitionMeta};
-use waltz_core::node::{CoordinatorAt, Node, NodeConfig, Recovered, Roles};
-use waltz_core::storage::{CheckpointConfig, ScrubConfig, SpaceConfig, StorageConfig};
+use waltz_core::membership::PartitionMeta;
+use waltz_core::node::{Node, Recovered};
 use waltz_core::wire::Version;
 use waltz_core::words::LogNames;
 use waltz_runtime::journal::{JournalConfig, JournalError};
 use waltz_runtime::node::{World, run_recorded_node};
-use waltz_runtime::{ArchivePort, CoordinatorPort};
+use waltz_runtime::{ArchivePort, CoordinatorPort, JournalPort};
 use waltz_runtime_sim::{Crash, DiskCopy, Event, SimHost, SimWorld};
 
 use crate::archive::Archive;
 use crate::auditor::Auditor;
-use crate::calm::{Calm, SHORT_PATIENCE};
 use crate::coordinator::Outside;
 use crate::copies::Copies;
 use crate::disk_log::DiskLog;
@@ -42,7 +41,8 @@ pub(crate) const LIMITS: Limits =
     Limits { frame_head: 8 << 10, frame_payload: 32 << 10, record: 8 << 10, locks: 64 };
 
 /// Why a life of a node ended, if nobody ended it.
-enum Failure {
+#[derive(Debug)]
+pub(crate) enum Failure {
     /// Its disk failed: it must stop then.
     Disk(String),
     /// Nothing may lead to this.
@@ -124,8 +124,12 @@ impl Cluster {
 
     /// Where the nodes listen.
     pub(crate) fn addresses(&self) -> Vec<Address> {
-        let nodes = 0..self.plan.shape.nodes;
-        nodes.flat_map(|index| of_process(&self.plan, index)).map(address).collect()
+        self.shards().map(address).collect()
+    }
+
+    /// The shards of all processes.
+    pub(crate) fn shards(&self) -> impl Iterator<Item = u32> {
+        (0..self.plan.shape.nodes).flat_map(|index| of_process(&self.plan, index))
     }
 
     /// The records of replicas that are damaged, in words.
@@ -228,7 +232,7 @@ impl Cluster {
     /// A node gets an empty disk, and is booted with it.
     pub(crate) fn replace_disk(&self, index: u32) {
         self.lose_disk(index);
-        self.world.disks().replace(&address(index));
+        of_process(&self.plan, index).for_each(|shard| self.world.disks().replace(&address(shard)));
         self.boot(index);
     }
 
@@ -241,8 +245,10 @@ impl Cluster {
     /// A node ends, and its disk is gone.
     pub(crate) fn lose_disk(&self, index: u32) {
         self.crash(index, Crash::Power);
-        let disk = self.lock().disks.remove(&index);
-        disk.into_iter().for_each(|disk| self.history.lose(disk));
+        let shards = of_process(&self.plan, index);
+        shards
+            .filter_map(|shard| self.lock().disks.remove(&shard))
+            .for_each(|disk| self.history.lose(disk));
     }
 
     /// Boots a node's process on what its disks hold; one that still runs is killed first.
@@ -280,10 +286,15 @@ impl Cluster {
         (index, Version::OLDEST)
     }
 
-    /// Boots the nodes that speak an old version of the protocol with the newest.
-    pub(crate) fn upgrade(&self) {
-        let old = std::mem::take(&mut self.lock().old);
-        old.into_iter().for_each(|index| self.boot(index));
+    /// The nodes that speak an old version of the protocol.
+    pub(crate) fn held_back(&self) -> Vec<u32> {
+        self.lock().old.iter().copied().collect()
+    }
+
+    /// Boots a node with the newest version.
+    pub(crate) fn upgrade(&self, index: u32) {
+        self.lock().old.remove(&index);
+        self.boot(index);
     }
 
     /// Boots a node if it stopped itself.
@@ -350,8 +361,12 @@ impl Cluster {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One life of a node.
-    async fn live(&self, index: u32, host: &SimHost) -> Result<Infallible, Failure> {
+    /// Opens a node's journal, and reads it back.
+    pub(crate) fn open(
+        &self,
+        index: u32,
+        host: &SimHost,
+    ) -> Result<(impl JournalPort + use<>, Recovered, Member), Failure> {
         let config = self.config(index);
         let journal_config = JournalConfig {
             cluster: CLUSTER,
@@ -373,11 +388,19 @@ impl Cluster {
         }
         let disk = Member { node: config.node, storage: recovery.storage };
         self.opened(index, disk, &found.opened).map_err(Failure::Broken)?;
-        let node = Node::new(config, found.recovered, recovery.storage, host.random().bits());
+        Ok((Watched::new(journal, disk, self.history.clone()), found.recovered, disk))
+    }
+
+    /// One life of a node.
+    async fn live(&self, index: u32, host: &SimHost) -> Result<Infallible, Failure> {
+        if self.plan.upheaval.is_some() {
+            self.world.clocks().jump(host.address(), self.plan.past.uptime());
+        }
+        let (journal, recovered, disk) = self.open(index, host)?;
+        let node = Node::new(self.config(index), recovered, disk.storage, host.random().bits());
         let (name, booted_ms) = (disk.node.short(), self.world.now().0 / 1_000_000);
         let name = format!("{name}-from-{booted_ms}ms.recording");
         let recorder = self.remains.recordings.recorder(&node, name);
-        let journal = Watched::new(journal, disk, self.history.clone());
         let coordinator = self.outside.as_ref().map(|outside| {
             let port: Box<dyn CoordinatorPort> = Box::new(outside.port(index));
             port
@@ -411,94 +434,7 @@ impl Cluster {
         self.lock().disks.insert(index, disk);
         self.history.recovered(disk, opened)
     }
-
-    /// Rot is looked for all the time, and small segments are given back soon.
-    fn storage_config(&self) -> StorageConfig {
-        let scrub =
-            ScrubConfig { bytes_per_second: SCRUB_BYTES, interval: Duration::from_millis(500) };
-        let every_bytes = self.plan.segment_bytes.into();
-        let checkpoints = CheckpointConfig { every_bytes, runs_per_part: 64, bytes_at_once: 400 };
-        let segment_bytes = self.plan.segment_bytes;
-        let slack_bytes = 4 * u64::from(segment_bytes);
-        let quota_bytes = self.plan.quota_bytes().unwrap_or(u64::MAX);
-        let space =
-            SpaceConfig { segment_bytes, slack_bytes, bytes_per_second: 1 << 20, quota_bytes };
-        StorageConfig { scrub, checkpoints, space }
-    }
-
-    fn config(&self, index: u32) -> NodeConfig {
-        let shape = self.plan.shape;
-        // Whoever comes back as a founder must not have to wait for others.
-        let (replicas, storages) =
-            if self.plan.upheaval.is_some() { (1, 1) } else { (shape.replicas, shape.storages) };
-        let cluster = ControllerConfig::new(shape.partitions, replicas, storages);
-        let cluster = cluster.expect("a plan's cluster can be");
-        let cluster = cluster.with_shards(of_process(&self.plan, index).count() as u32);
-        let coordinator = match index {
-            _ if self.plan.outside => {
-                let bootstrap = (index < SHARD_NUMBERS).then_some(cluster);
-                CoordinatorAt::Outside { bootstrap }
-            }
-            0 if self.lock().founder_joins => {
-                CoordinatorAt::Remote((1..shape.nodes).map(address).collect())
-            }
-            0 => CoordinatorAt::Here(cluster),
-            _ => CoordinatorAt::Remote(vec![address(0)]),
-        };
-        let (node, index) = (NodeId(index + 1), index % SHARD_NUMBERS);
-        let mut config = NodeConfig::new(node, CLUSTER, host_of(node), coordinator)
-            .with_limits(LIMITS)
-            .with_planted(self.plan.planted);
-        config.roles =
-            Roles { storage: index < shape.storages, server: index >= shape.nodes - shape.servers };
-        if self.lock().old.contains(&index) {
-            config.newest = Version::OLDEST;
-        }
-        config.locality.zone = Some(format!("zone-{}", index % ZONES));
-        config.lease = self.plan.lease;
-        config.heal_after = self.plan.heal_after;
-        config.partition.locks = self.plan.locks;
-        config.partition.retention = self.plan.retention;
-        if self.plan.calm == Some(Calm::Busy) {
-            config.partition.patience = SHORT_PATIENCE;
-        }
-        config.storage = self.storage_config();
-        if let Some(pace) = self.plan.upheaval {
-            pace.quieten(&mut config);
-        }
-        if self.plan.archive {
-            Arc::make_mut(&mut config.partition.mounts).archive_reads = ARCHIVE_READS;
-        }
-        if self.plan.tight {
-            let partition = &mut config.partition;
-            let sequencer = Arc::make_mut(&mut partition.sequencer);
-            sequencer.window_bytes = WINDOW_BYTES;
-            sequencer.in_flight_bytes = 2 * WINDOW_BYTES;
-            sequencer.keep_bytes = WINDOW_BYTES;
-            sequencer.run_bytes = WINDOW_BYTES / 2;
-            // As much for all partitions as each may have, so that some have to give theirs up.
-            config.recent_bytes = WINDOW_BYTES;
-            let mounts = Arc::make_mut(&mut partition.mounts);
-            mounts.tail_bytes = WINDOW_BYTES;
-            mounts.header_tail_bytes = WINDOW_BYTES;
-            mounts.read_bytes = WINDOW_BYTES as u32 / 2;
-            mounts.reads = 2;
-        }
-        config
-    }
 }
-
-/// How many reads of the archive a partition has under way at most.
-const ARCHIVE_READS: usize = 2;
-
-/// In how many zones the nodes stand, by turns.
-const ZONES: u32 = 3;
-
-/// How much each node's scrub reads in a second: enough for all of a run's records.
-const SCRUB_BYTES: u32 = 16 << 20;
-
-/// What a tight plan allows to be under way to one replica: two of the largest records.
-const WINDOW_BYTES: usize = 2 * LIMITS.record as usize;
 
 /// Where a node listens: at a host that has its name.
 pub(crate) fn address(index: u32) -> Address {

@@ -35,6 +35,8 @@ struct Slot {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct DiskLog {
     start: Mark,
+    /// The id of the first slot.
+    first: u64,
     /// By id; none for what was trimmed.
     slots: Vec<Option<Slot>>,
     sets: Vec<SetChange>,
@@ -48,7 +50,7 @@ impl DiskLog {
 
     /// The last id.
     pub(crate) fn last(&self) -> Mark {
-        Mark::before(TransactionId(self.slots.len() as u64))
+        Mark::before(TransactionId(self.first + self.slots.len() as u64))
     }
 
     /// The record of this id, if it is kept.
@@ -73,8 +75,8 @@ impl DiskLog {
 
     /// The records that are kept, by place in the log.
     pub(crate) fn records(&self) -> impl Iterator<Item = (TransactionId, &Stored)> {
-        let slots = self.slots.iter().enumerate();
-        slots.filter_map(|(id, slot)| Some((TransactionId(id as u64), &slot.as_ref()?.stored)))
+        let slots = (self.first..).zip(&self.slots);
+        slots.filter_map(|(id, slot)| Some((TransactionId(id), &slot.as_ref()?.stored)))
     }
 
     /// The replica sets it tells of, ascending.
@@ -95,7 +97,7 @@ impl DiskLog {
             }
             EntryHead::Cut { keep, .. } => {
                 assert!(keep.last >= self.start, "what was trimmed can't be cut");
-                self.slots.truncate(keep.last.count() as usize);
+                self.slots.truncate((keep.last.count() - self.first) as usize);
                 self.sets.retain(|set| set.version <= keep.version);
             }
             EntryHead::Records { session, first, count, .. } => {
@@ -109,8 +111,8 @@ impl DiskLog {
             EntryHead::Change { change, .. } => self.sets.push(change.clone()),
             EntryHead::Trim { start, .. } => return self.trim(*start),
             EntryHead::Reset { base, .. } => {
-                let trimmed = vec![None; base.start.count() as usize];
-                *self = Self { start: base.start, slots: trimmed, sets: base.sets.clone() };
+                let (start, sets) = (base.start, base.sets.clone());
+                *self = Self { start, first: start.count(), slots: Vec::new(), sets };
             }
             EntryHead::Promise { .. }
             | EntryHead::Join { .. }
@@ -126,8 +128,8 @@ impl DiskLog {
     /// A copy stands for the records that the log has of its session.
     fn repair(&mut self, copies: Vec<Stored>, place: Option<Place>) {
         for copy in copies {
-            let id = copy.record().id();
-            let slot = self.slots.get_mut(id.0 as usize).and_then(Option::as_mut);
+            let index = copy.record().id().0.checked_sub(self.first);
+            let slot = index.and_then(|index| self.slots.get_mut(index as usize)?.as_mut());
             if let Some(slot) = slot.filter(|slot| slot.stored.session == copy.session) {
                 *slot = Slot { stored: copy, place };
             }
@@ -136,12 +138,12 @@ impl DiskLog {
 
     fn trim(&mut self, start: Mark) -> Vec<Stored> {
         self.start = self.start.max(start);
-        let trimmed = self.slots.iter_mut().take(start.count() as usize);
+        let trimmed = self.slots.iter_mut().take(start.count().saturating_sub(self.first) as usize);
         trimmed.filter_map(|slot| slot.take().map(|slot| slot.stored)).collect()
     }
 
     fn slot(&self, id: TransactionId) -> Option<&Slot> {
-        self.slots.get(id.0 as usize)?.as_ref()
+        self.slots.get(id.0.checked_sub(self.first)? as usize)?.as_ref()
     }
 }
 

@@ -205,7 +205,8 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         violations.extend(history.violations());
         violations.extend(aftermath.violations);
         let (committed, operations) = (aftermath.acknowledged, aftermath.acknowledged);
-        let summary = Summary { committed, operations, ..Summary::of(&world, &cluster) };
+        let archive = cluster.archive().map(Archive::used).unwrap_or_default();
+        let summary = Summary { committed, operations, archive, ..Summary::of(&world, &cluster) };
         remains.recordings.gather().await;
         return (summary, violations);
     }

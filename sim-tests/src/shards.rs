@@ -17,15 +17,16 @@ const SHIFT_SECONDS: u32 = 60;
 
 /// The shards of a node's process.
 pub(crate) fn of_process(plan: &Plan, index: u32) -> impl Iterator<Item = u32> + use<> {
-    let (first, shards) = (index % SHARD_NUMBERS, if plan.shards { 2 } else { 1 });
+    let first = index % SHARD_NUMBERS;
+    // In upheavals, processes with one shard and with two work together.
+    let shards = if plan.shards && (plan.upheaval.is_none() || first < 2) { 2 } else { 1 };
     (0..shards).map(move |shard| first + shard * SHARD_NUMBERS)
 }
 
 /// The partitions with two replicas in one process, if they stay so.
 pub(crate) async fn shared(cluster: &Cluster, plan: &Plan) -> Vec<String> {
-    let nodes = (0..plan.shape.nodes).flat_map(|index| of_process(plan, index));
     let addresses: Vec<(NodeId, Address)> =
-        nodes.map(|index| NodeId(index + 1)).map(|node| (node, host_of(node))).collect();
+        cluster.shards().map(|index| NodeId(index + 1)).map(|node| (node, host_of(node))).collect();
     let processes = Processes::at(addresses.iter().map(|(node, address)| (*node, address)));
     let mut found = Vec::new();
     for _ in 0..SHIFT_SECONDS {

@@ -126,7 +126,7 @@ fn whatever_an_operator_does_nobody_takes_one_history_for_another() {
 
 #[test]
 fn hours_of_operations_lose_nothing_and_leave_nothing() {
-    assert_all_hold(0..4, with("hours=3"));
+    assert_all_hold(0..5, with("hours=3"));
 }
 
 #[test]

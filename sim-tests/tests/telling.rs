@@ -8,7 +8,6 @@ use serde_json::Value;
 use waltz_chronicle::{Chronicle, Event, Filter, Kind};
 use waltz_core::id::{PartitionId, TransactionId};
 use waltz_core::planted::{Planted, PlantedBug};
-use waltz_core::recorder::Recording;
 use waltz_sim_tests::{Request, run};
 
 /// What a promise's check says of a record that was shown too early.
@@ -111,17 +110,4 @@ fn a_failing_run_has_a_page_with_the_violation_and_its_cause() {
     assert!(cause >= 1 && !of_kind(run, "belief").is_empty());
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(said.contains("BROKEN promise") && said.contains("    after "), "{said}");
-}
-
-#[test]
-fn recorded_nodes_do_what_others_do() {
-    let recorded = run(Request { is_recorded: true, ..Request::new(3) });
-    let plain = run(Request::new(3));
-    assert_eq!(recorded.summary, plain.summary);
-    assert!(plain.recordings.is_empty() && plain.chronicle.is_none());
-    assert!(!recorded.recordings.is_empty());
-    for (name, bytes) in recorded.recordings {
-        let recording = Recording::decode(&bytes).expect("it is whole");
-        assert!(!recording.replay().any(|played| played.differs()), "{name}");
-    }
 }

@@ -21,7 +21,7 @@ use crate::partition::server::{
     PartitionConfig, PartitionOutput, PartitionOutputs, PartitionServer,
 };
 use crate::planted::Planted;
-use crate::sequencer::SequencerConfig;
+use crate::sequencer::{Driver, SequencerConfig};
 use crate::storage::StorageReply;
 use crate::storage::testing::{CREATION, PARTITION, Rig, member};
 use crate::time::{Random, Time};
@@ -225,7 +225,7 @@ impl World {
     fn perform(&mut self, output: PartitionOutput) -> Result<(), Broken> {
         match output {
             PartitionOutput::Reach { node } => self.with_server(|server, cx, outputs| {
-                server.on_reachable(cx, node, Version::NEWEST, outputs);
+                server.on_link(cx, node, Some(Version::NEWEST), outputs);
             }),
             PartitionOutput::SetCommitted(_)
             | PartitionOutput::Forked(_)

@@ -121,7 +121,7 @@ impl Start {
         &self,
         planted: Planted,
         depth: usize,
-        mut goes_on: impl FnMut(usize) -> bool,
+        goes_on: &dyn Fn(usize) -> bool,
     ) -> Exploration {
         let mut found = Exploration::default();
         let first = State::new(self, planted);

@@ -14,7 +14,7 @@ use crate::log::SetChange;
 use crate::membership::{Directory, Fact, Name, Seats, leap, seating};
 use crate::planted::PlantedBug;
 use crate::record::Run;
-use crate::sequencer::{Sequencer, SequencerOutputs};
+use crate::sequencer::{Driver, Sequencer, SequencerOutputs};
 use crate::time::Time;
 use crate::wire::{FromCoordinator, ToCoordinator, Version};
 use crate::words::listed;

@@ -1,6 +1,6 @@
 //! The council: the nodes that keep the cluster's record, and the one among them that coordinates.
 //!
-//! The record is a log like those of partitions ([`PartitionId::RECORD`]), with replicas on one,
+//! The record is a log like those of partitions (`PartitionId::RECORD`), with replicas on one,
 //! three or five nodes, its members. The node that has opened the highest session over them hosts
 //! the [`Coordinator`]: it folds the log, and appends what it decides. So nothing else has to be
 //! agreed on, and no node matters more than others.
@@ -28,6 +28,7 @@ mod ledger;
 mod notes;
 mod recovery;
 mod search;
+mod session;
 mod strangers;
 #[cfg(test)]
 mod tests;
@@ -36,20 +37,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::coordinator::Coordinator;
-use crate::id::{CreationId, Epoch, Mark, Member, NodeId, PartitionId, SessionId};
+use crate::id::{CreationId, Epoch, Member, NodeId, SessionId};
 use crate::io::{Address, Caller, Context, Level, Ticket};
 use crate::log::SetChange;
 use crate::membership::{Fact, Name, Recollection, Seats};
 use crate::outputs::Outputs;
 use crate::planted::{Planted, PlantedBug};
-use crate::record::Run;
-use crate::sequencer::{Sequencer, SequencerConfig, SequencerOutput, SequencerOutputs};
+use crate::sequencer::{Driver, Sequencer, SequencerConfig};
 use crate::time::Time;
-use crate::wire::{FromCoordinator, FromReplica, Version};
+use crate::wire::{FromCoordinator, Version};
 use absence::Absence;
 use entries::Fold;
 pub use entries::{EntryError, changes_in};
@@ -64,9 +63,6 @@ use strangers::seats_of;
 /// How much longer each member waits than the one before it until it opens a session: who waits less
 /// has usually opened one by then.
 const TURN: Duration = Duration::from_millis(100);
-
-/// How many bytes of the log are read at once.
-const READ_BYTES: u32 = 1 << 20;
 
 /// The configuration of a node's council.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -365,43 +361,19 @@ impl Council {
         }
     }
 
-    /// A node can be asked, in this version of the protocol.
+    /// A node can be asked in this version of the protocol, or no more.
     pub fn on_reachable(
         &mut self,
         cx: &mut Context<'_>,
         node: NodeId,
-        version: Version,
+        version: Option<Version>,
         out: &mut CouncilOutputs,
     ) {
-        self.reachable.insert(node, version);
-        self.with_sequencer(cx, out, |sequencer, said| {
-            sequencer.on_reachable(node, version, said);
-        });
-    }
-
-    /// A node can't be asked any more.
-    pub fn on_unreachable(&mut self, cx: &mut Context<'_>, node: NodeId, out: &mut CouncilOutputs) {
-        self.reachable.remove(&node);
-        let now = cx.now;
-        self.with_sequencer(cx, out, |sequencer, said| sequencer.on_unreachable(now, node, said));
-    }
-
-    /// A replica of the record answered.
-    pub fn on_answer(
-        &mut self,
-        cx: &mut Context<'_>,
-        node: NodeId,
-        message: FromReplica,
-        payload: Bytes,
-        out: &mut CouncilOutputs,
-    ) {
-        if self.sequencer().is_none_or(|sequencer| sequencer.session() != message.session) {
-            return;
-        }
-        let now = cx.now;
-        self.with_sequencer(cx, out, |sequencer, said| {
-            sequencer.on_answer(now, node, message.answer, payload, said);
-        });
+        match version {
+            Some(version) => self.reachable.insert(node, version),
+            None => self.reachable.remove(&node),
+        };
+        self.on_link(cx, node, version, out);
     }
 
     /// Everything up to a ticket is durable in this node's journal.
@@ -476,174 +448,6 @@ impl Council {
                 }
             }
         }
-    }
-
-    /// Opens a session over the record's members, or by force over those that an operator has left.
-    fn stand(&mut self, cx: &mut Context<'_>, out: &mut CouncilOutputs) {
-        let Some(seats) = &self.seats else { return };
-        let (log, hint) = (seats.log, SetChange::initial(seats.version, seats.replicas()));
-        let mut sequencer = self.sequence(cx, log, hint);
-        if let Some(survivors) = &self.survivors {
-            sequencer.force(survivors.clone());
-        }
-        self.role = Role::Opening(Box::new(sequencer));
-        self.reach_members(cx, out);
-    }
-
-    /// A session of its own, higher than all that are known.
-    fn sequence(&mut self, cx: &mut Context<'_>, log: CreationId, hint: SetChange) -> Sequencer {
-        let epoch = Epoch(self.highest.map_or(1, |highest| highest.0.saturating_add(1)));
-        self.highest = Some(epoch);
-        let session = self.config.sequencer.session(epoch, cx.random.bits());
-        let config = Arc::clone(&self.config.sequencer);
-        Sequencer::new(config, PartitionId::RECORD, log, session, hint)
-    }
-
-    fn reach_members(&mut self, cx: &mut Context<'_>, out: &mut CouncilOutputs) {
-        let reachable = self.reachable.clone();
-        let members = self.sequencer().into_iter().flat_map(Sequencer::nodes);
-        let others = members.filter(|node| !reachable.contains_key(node));
-        out.extend(others.map(|node| CouncilOutput::Reach { node }));
-        self.with_sequencer(cx, out, |sequencer, said| {
-            for (node, version) in reachable {
-                sequencer.on_reachable(node, version, said);
-            }
-        });
-    }
-
-    fn sequencer(&self) -> Option<&Sequencer> {
-        match &self.role {
-            Role::Follower => None,
-            Role::Opening(sequencer) | Role::Loading { sequencer, .. } => Some(sequencer),
-            Role::Hosting(hosting) => hosting.sequencer(),
-        }
-    }
-
-    fn with_sequencer(
-        &mut self,
-        cx: &mut Context<'_>,
-        out: &mut CouncilOutputs,
-        act: impl FnOnce(&mut Sequencer, &mut SequencerOutputs),
-    ) {
-        let sequencer = match &mut self.role {
-            Role::Follower => None,
-            Role::Opening(sequencer) | Role::Loading { sequencer, .. } => Some(&mut **sequencer),
-            Role::Hosting(hosting) => hosting.sequencer_mut(),
-        };
-        if let Some(sequencer) = sequencer {
-            let mut said = SequencerOutputs::new();
-            act(sequencer, &mut said);
-            self.settle(cx, said, out);
-        }
-    }
-
-    fn settle(&mut self, cx: &mut Context<'_>, said: SequencerOutputs, out: &mut CouncilOutputs) {
-        let mut said = out.pass_on(said);
-        while !said.is_empty() {
-            let mut next = SequencerOutputs::new();
-            for output in said {
-                self.on_said(cx, output, &mut next, out);
-            }
-            said = out.pass_on(next);
-        }
-    }
-
-    fn on_said(
-        &mut self,
-        cx: &mut Context<'_>,
-        output: SequencerOutput,
-        next: &mut SequencerOutputs,
-        out: &mut CouncilOutputs,
-    ) {
-        match output {
-            SequencerOutput::Reach { node } => out.push(CouncilOutput::Reach { node }),
-            SequencerOutput::Notice(text) => {
-                cx.report(Level::Warning, None, format!("the cluster's record: {text}"));
-            }
-            SequencerOutput::Opened { .. } => self.on_opened(cx, next, out),
-            SequencerOutput::Records { run, done, .. } => {
-                self.on_records(cx, &run, done, next, out)
-            }
-            SequencerOutput::ReadFailed { reason, .. } => {
-                self.give_up(cx, &format!("it can't be read: {reason}"), out);
-            }
-            SequencerOutput::Committed(run) => self.on_committed(cx, &run, next, out),
-            SequencerOutput::SetCommitted(change) => self.on_set_committed(cx, &change, out),
-            SequencerOutput::Over { promise, reason } => {
-                self.highest = self.highest.max(promise.map(|promise| promise.epoch));
-                self.give_up(cx, &reason, out);
-                if self.survivors.is_some() {
-                    // The operator was told that it is done. Survivors had only promised more to somebody else.
-                    self.stands_at = Some(cx.now + cx.random.between(TURN / 4, TURN));
-                }
-            }
-            // Nobody outside follows the record's log.
-            SequencerOutput::Forked(_)
-            | SequencerOutput::Confirmed { .. }
-            | SequencerOutput::Weighed { .. } => {}
-        }
-    }
-
-    /// The session is open: the log is read, unless this node has just begun it.
-    fn on_opened(
-        &mut self,
-        cx: &mut Context<'_>,
-        next: &mut SequencerOutputs,
-        out: &mut CouncilOutputs,
-    ) {
-        match std::mem::replace(&mut self.role, Role::Follower) {
-            Role::Opening(sequencer) => {
-                self.role = Role::Loading { sequencer, fold: Fold::default() };
-                self.read_on(cx, None, next, out);
-            }
-            role => {
-                self.role = role;
-                let set = self.sequencer().map(|sequencer| sequencer.set().clone());
-                if let Some(set) = set {
-                    self.on_set_committed(cx, &set, out);
-                }
-                self.keep(cx, next, out);
-            }
-        }
-    }
-
-    fn on_records(
-        &mut self,
-        cx: &mut Context<'_>,
-        run: &Run,
-        done: bool,
-        next: &mut SequencerOutputs,
-        out: &mut CouncilOutputs,
-    ) {
-        let Role::Loading { fold, .. } = &mut self.role else { return };
-        let taken = run.records().try_for_each(|record| fold.take(record.data()));
-        match taken {
-            Err(error) => self.give_up(cx, &format!("it holds {error}"), out),
-            Ok(()) if done => self.read_on(cx, Some(run.last()), next, out),
-            Ok(()) => {}
-        }
-    }
-
-    /// Reads what comes after a mark, or from the log's start on; at its end this node coordinates.
-    fn read_on(
-        &mut self,
-        cx: &mut Context<'_>,
-        after: Option<Mark>,
-        next: &mut SequencerOutputs,
-        out: &mut CouncilOutputs,
-    ) {
-        let Role::Loading { sequencer, .. } = &mut self.role else { return };
-        let first = after.unwrap_or(sequencer.start()).next();
-        let committed = sequencer.committed();
-        if committed.includes(first) {
-            sequencer.read(0, first, committed, READ_BYTES, next);
-            return;
-        }
-        let Role::Loading { sequencer, fold } = std::mem::replace(&mut self.role, Role::Follower)
-        else {
-            unreachable!("checked above");
-        };
-        self.host(cx, *sequencer, fold.finish(), next, out);
     }
 
     /// Keeps in mind who keeps the record, beyond this life of the node.

@@ -54,8 +54,14 @@ impl Seals {
     /// Whether anything is there of a batch that would have been the segment's next and last.
     pub(super) fn is_left_over(&self, start: SegmentEnd, contents: Contents<'_>) -> bool {
         let data = &contents.bytes[start.offset as usize..contents.layout.data().end as usize];
-        data.iter().any(|&byte| byte != 0) || self.0.contains_key(&start.next_batch)
+        !are_zeros(data) || self.0.contains_key(&start.next_batch)
     }
+}
+
+/// Whether nothing was written here. A node that starts asks this of whole segments, so it compares pages.
+pub fn are_zeros(bytes: &[u8]) -> bool {
+    static PAGE: [u8; 4096] = [0; 4096];
+    bytes.chunks(PAGE.len()).all(|part| *part == PAGE[..part.len()])
 }
 
 /// The number of a batch that was written after the one that belongs at this point.
@@ -76,7 +82,7 @@ fn is_torn(seal: &Seal<'_>, contents: Contents<'_>) -> bool {
     let explained = bytes.chunks(SECTOR_BYTES).zip(seal.sectors()).all(|(sector, checksum)| {
         let is_lost = crc32c::crc32c(sector) != checksum;
         lost += usize::from(is_lost);
-        !is_lost || sector.iter().all(|&byte| byte == 0)
+        !is_lost || are_zeros(sector)
     });
     explained && lost > 0
 }

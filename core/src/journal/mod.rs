@@ -36,6 +36,7 @@ mod tests;
 pub use batch::{Batch, EncodedBatch};
 pub use damage::{BatchFault, Damage, Evidence, Fault, Lost, Torn};
 pub use entry::{Entry, EntryHead, Place};
+pub use evidence::are_zeros;
 pub use found::{Fold, FoundBatch, FoundEntry};
 pub use header_error::HeaderError;
 pub use layout::{

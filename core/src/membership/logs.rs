@@ -144,7 +144,10 @@ impl Logs {
     /// When it can't be, or there is one of its name.
     pub fn create(&mut self, log: Log) -> Result<LogId, OperatorRefusal> {
         self.check_name(&log.name)?;
-        if self.logs.len() >= MAX_LOGS || self.last >= LogId::LAST {
+        if self.last >= LogId::LAST {
+            return Err(OperatorRefusal::TooManyLogs { most: LogId::LAST.0 });
+        }
+        if self.logs.len() >= MAX_LOGS {
             return Err(OperatorRefusal::TooManyLogs { most: MAX_LOGS as u32 });
         }
         self.last = LogId(self.last.0 + 1);
@@ -365,6 +368,14 @@ mod tests {
             assert_eq!(logs.deleted, deleted, "after {id}");
             assert!(logs.is_deleted(LogId(id)));
         }
+    }
+
+    #[test]
+    fn a_cluster_without_numbers_is_not_told_to_delete_a_log() {
+        let mut logs = Logs { last: LogId(LogId::LAST.0 - 1), ..Logs::default() };
+        assert_eq!(logs.create(log("a")), Ok(LogId::LAST));
+        let refusal = logs.create(log("b")).unwrap_err().to_string();
+        assert!(refusal.contains("has used all 262142 numbers"), "{refusal}");
     }
 
     #[test]

@@ -44,11 +44,14 @@ impl Recollection {
         self
     }
 
-    /// Whether all logs that are remembered are among these, by the same names.
-    pub fn is_in(&self, known: &[(LogId, Log)]) -> bool {
-        self.logs.iter().all(|(id, log)| {
-            known.iter().any(|(other, named)| *other == id && named.name == log.name)
-        })
+    /// Whether a record with these logs and terms has all that is remembered. The terms tell of deleted logs,
+    /// too: these gave up their names.
+    pub fn is_in(&self, known: &[(LogId, Log)], terms: &Terms) -> bool {
+        let recorded = Self { terms: terms.clone(), ..Self::default() };
+        recorded.with(self).terms == *terms
+            && self.logs.iter().all(|(id, log)| {
+                known.iter().any(|(other, named)| *other == id && named.name == log.name)
+            })
     }
 
     /// Whether a log was deleted, as far as is remembered.

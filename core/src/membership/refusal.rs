@@ -3,9 +3,21 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::id::{ArchiveId, CreationId, Mark, NodeId, PartitionId, SetVersion};
+use crate::id::{ArchiveId, CreationId, LogId, Mark, NodeId, PartitionId, SetVersion};
 use crate::version::Version;
 use crate::words::number;
+
+fn too_many_logs(most: u32) -> String {
+    match LogId(most) {
+        LogId::LAST => format!(
+            "the cluster has used all {most} numbers of logs, and deleted logs keep theirs: \
+             trim and rename a log that it has, or make another cluster"
+        ),
+        _ => format!(
+            "the cluster has {most} logs, as many as it can have: delete one that is not needed"
+        ),
+    }
+}
 
 /// Why an operator's wish is not granted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Error)]
@@ -252,8 +264,8 @@ pub enum OperatorRefusal {
         /// The name.
         name: String,
     },
-    /// There are as many logs as may be.
-    #[error("the cluster has {most} logs, as many as it can have: delete one that is not needed")]
+    /// There are as many logs as may be at a time, or in a cluster's life.
+    #[error("{}", too_many_logs(*most))]
     TooManyLogs {
         /// How many there may be.
         most: u32,

@@ -9,15 +9,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thiserror::Error;
 
-use super::{KnownPartition, PartitionMeta, Recollection};
-use crate::id::{Generation, LogId, Member, NodeId, PartitionId, ReplicaSet, SetVersion};
+use super::{KnownPartition, PartitionMeta, Recollection, USUAL_REPLICAS};
+use crate::id::{
+    Generation, LogId, Member, NodeId, PartitionId, ReplicaSet, SHARD_NUMBERS, SetVersion,
+};
 use crate::wire::{NodeInspection, PartitionStatus, ReplicaInspection};
 use crate::words::{self, number};
 
 /// A cluster that can be restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restoration {
-    /// How many replicas new partitions get: as many as most partitions have.
+    /// How many replicas new partitions get: as many as most partitions have. A cluster that is too small for
+    /// more than one may not have chosen that, so it gets the usual number when it grows.
     pub replicas: u32,
     /// All partitions, ascending.
     pub partitions: Vec<KnownPartition>,
@@ -33,6 +36,18 @@ pub enum RestorationError {
     Known {
         /// How many it has.
         partitions: u32,
+    },
+    /// Some node has not heard of the last deletion or restoration yet.
+    #[error(
+        "node {knowing} knows a cluster, and node {other} knows none; try again, and if that stays so, \
+         see whether both reach the coordinator",
+        knowing = knowing.0, other = other.0
+    )]
+    Disputed {
+        /// A node that knows a cluster.
+        knowing: NodeId,
+        /// A node that reaches the coordinator, and knows none.
+        other: NodeId,
     },
     /// No disk keeps anything.
     #[error("no node that answered keeps a replica; start the storage nodes first")]
@@ -96,8 +111,16 @@ pub fn restoration(
         inspection.generations.retain(|(partition, _)| is_left(*partition));
     }
     let inspections = &inspections[..];
-    if let Some(cluster) = inspections.iter().find_map(|inspection| inspection.cluster) {
-        return Err(RestorationError::Known { partitions: cluster.partitions });
+    // Nodes without the coordinator tell what it had when they lost it. That counts if no node knows better.
+    let is_reached = inspections.iter().any(|one| one.coordinator);
+    let mut informed = inspections.iter().filter(|one| one.coordinator == is_reached);
+    if let Some((knowing, cluster)) =
+        informed.clone().find_map(|one| Some((one.node, one.cluster?)))
+    {
+        return Err(match informed.find(|one| one.coordinator && one.cluster.is_none()) {
+            Some(other) => RestorationError::Disputed { knowing, other: other.node },
+            None => RestorationError::Known { partitions: cluster.partitions },
+        });
     }
     let found = replicas(inspections);
     let seen = inspections.iter().flat_map(|inspection| &inspection.generations);
@@ -117,7 +140,13 @@ pub fn restoration(
         let replicas = found.get(&partition).ok_or(RestorationError::Missing(partition))?;
         partitions.push(known(partition, replicas, inspections)?);
     }
-    Ok(Restoration { replicas: usual_count(&partitions), partitions })
+    let disks = inspections.iter().filter(|one| one.storage.is_some());
+    let processes: BTreeSet<_> = disks.map(|one| one.node.0 % SHARD_NUMBERS).collect();
+    let replicas = match usual_count(&partitions) {
+        1 if processes.len() < USUAL_REPLICAS as usize => USUAL_REPLICAS,
+        count => count,
+    };
+    Ok(Restoration { replicas, partitions })
 }
 
 /// The partitions that disks keep and the record lacks, or has with older replicas; and why others that it
@@ -341,9 +370,21 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_is_known_is_not_restored() {
+    fn a_node_that_has_not_heard_of_a_deletion_does_not_deny_it() {
         let mut inspections = moved();
         inspections[0].cluster = Some(Cluster { partitions: 4, replicas: 3 });
+        let disputed = Err(RestorationError::Disputed { knowing: NodeId(1), other: NodeId(2) });
+        assert_eq!(restoration(inspections.clone(), &Recollection::default()), disputed);
+        inspections[0].coordinator = false;
+        assert!(restoration(inspections, &Recollection::default()).is_ok());
+    }
+
+    #[test]
+    fn a_cluster_that_is_known_is_not_restored() {
+        let mut inspections = moved();
+        for inspection in &mut inspections {
+            inspection.cluster = Some(Cluster { partitions: 4, replicas: 3 });
+        }
         let known = Err(RestorationError::Known { partitions: 4 });
         assert_eq!(restoration(inspections, &Recollection::default()), known);
     }

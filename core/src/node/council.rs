@@ -228,7 +228,9 @@ impl Body {
 
     fn reach_member(&mut self, cx: &mut Context<'_>, node: NodeId) {
         if let Some(version) = self.reachable(node) {
-            self.with_council(cx, |council, cx, out| council.on_reachable(cx, node, version, out));
+            self.with_council(cx, |council, cx, out| {
+                council.on_reachable(cx, node, Some(version), out)
+            });
             return;
         }
         let address = self.agent.directory().address(node).or(self.council.address(node));

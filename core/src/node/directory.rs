@@ -14,6 +14,7 @@ use crate::log::SetChange;
 use crate::membership::{Edit, PartitionMeta};
 use crate::partition::instructions::Instructions;
 use crate::partition::server::{PartitionOutputs, PartitionServer};
+use crate::sequencer::Driver;
 use crate::wire::MountRefusal;
 
 impl Body {
@@ -152,7 +153,7 @@ impl Body {
     pub(super) fn reach(&mut self, cx: &mut Context<'_>, partition: PartitionId, node: NodeId) {
         if let Some(version) = self.reachable(node) {
             self.with_partition(cx, partition, |server, cx, out| {
-                server.on_reachable(cx, node, version, out);
+                server.on_link(cx, node, Some(version), out);
             });
         } else if let Some(address) = self.agent.directory().address(node).cloned() {
             self.want_node(cx, node, &address);

@@ -11,6 +11,7 @@ use crate::io::{Caller, ConnectionId, Context, CoordinatorEvent, Effect, Level};
 use crate::membership::AgentEvent;
 use crate::outputs::Letter;
 use crate::partition::server::{PartitionOutput, PartitionOutputs, PartitionServer};
+use crate::sequencer::Driver;
 use crate::wire::{
     ClientRequest, FromCoordinator, FromReplica, Message, ReplicaRequest, ServerReply,
     ToCoordinator, Version,
@@ -319,15 +320,11 @@ impl Body {
 
     fn on_reachable(&mut self, cx: &mut Context<'_>, node: NodeId, version: Option<Version>) {
         self.watch_majorities(cx);
-        self.with_council(cx, |council, cx, out| match version {
-            Some(version) => council.on_reachable(cx, node, version, out),
-            None => council.on_unreachable(cx, node, out),
-        });
+        self.with_council(cx, |council, cx, out| council.on_reachable(cx, node, version, out));
         let partitions: Vec<_> = self.partitions.keys().copied().collect();
         for partition in partitions {
-            self.with_partition(cx, partition, |server, cx, out| match version {
-                Some(version) => server.on_reachable(cx, node, version, out),
-                None => server.on_unreachable(cx, node, out),
+            self.with_partition(cx, partition, |server, cx, out| {
+                server.on_link(cx, node, version, out)
             });
         }
     }

@@ -17,7 +17,7 @@ use crate::log::SetChange;
 use crate::membership::{LogSettings, Target};
 use crate::outputs::Letter;
 use crate::planted::PlantedBug;
-use crate::sequencer::Sequencer;
+use crate::sequencer::{Driver, Sequencer};
 use crate::wire::{OperatorRefusal, OperatorRequest, PartitionStatus, ServerReply};
 
 /// What the cluster's record says of a partition beside who serves it.

@@ -35,9 +35,9 @@ use crate::log::SetChange;
 use crate::measure::PartitionCounts;
 use crate::outputs::{Letter, Outputs};
 use crate::planted::{Planted, PlantedBug};
-use crate::sequencer::{Sequencer, SequencerConfig, SequencerOutput, SequencerOutputs};
+use crate::sequencer::{Driver, Sequencer, SequencerConfig, SequencerOutput, SequencerOutputs};
 use crate::time::Time;
-use crate::wire::{ClientRequest, FromReplica, MountRefusal, ReplicaRequest, Version};
+use crate::wire::{ClientRequest, MountRefusal, ReplicaRequest, Version};
 
 /// How a partition is served.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -193,50 +193,6 @@ impl PartitionServer {
         self.settle(cx, said, outputs);
     }
 
-    /// A replica's node can be reached, in this version of the protocol.
-    pub fn on_reachable(
-        &mut self,
-        cx: &mut Context<'_>,
-        node: NodeId,
-        version: Version,
-        outputs: &mut PartitionOutputs,
-    ) {
-        self.with_sequencer(cx, outputs, |sequencer, said| {
-            sequencer.on_reachable(node, version, said);
-        });
-    }
-
-    /// A replica's node can't be reached.
-    pub fn on_unreachable(
-        &mut self,
-        cx: &mut Context<'_>,
-        node: NodeId,
-        outputs: &mut PartitionOutputs,
-    ) {
-        let now = cx.now;
-        self.with_sequencer(cx, outputs, |sequencer, said| {
-            sequencer.on_unreachable(now, node, said);
-        });
-    }
-
-    /// A replica answered. Answers to former sessions are nobody's.
-    pub fn on_answer(
-        &mut self,
-        cx: &mut Context<'_>,
-        node: NodeId,
-        message: FromReplica,
-        payload: Bytes,
-        outputs: &mut PartitionOutputs,
-    ) {
-        if self.sequencer().is_none_or(|sequencer| sequencer.session() != message.session) {
-            return;
-        }
-        let now = cx.now;
-        self.with_sequencer(cx, outputs, |sequencer, said| {
-            sequencer.on_answer(now, node, message.answer, payload, said);
-        });
-    }
-
     /// A client asks something of this partition.
     pub fn on_request(
         &mut self,
@@ -325,7 +281,7 @@ impl PartitionServer {
     pub fn recent(&self) -> (usize, Mark) {
         match &self.state {
             State::Serving(serving) => {
-                let bytes = serving.sequencer.kept_bytes() + serving.mounts.recent_bytes();
+                let bytes = serving.mounts.recent_bytes(serving.sequencer.kept_bytes());
                 (bytes, serving.sequencer.committed())
             }
             _ => (0, Mark::NONE),
@@ -434,37 +390,51 @@ impl PartitionServer {
         forks.lineage(self.creation, fork)
     }
 
-    pub(super) fn with_sequencer(
+    pub(super) fn over(
         &mut self,
         cx: &mut Context<'_>,
+        promise: Option<SessionId>,
+        reason: String,
         outputs: &mut PartitionOutputs,
-        action: impl FnOnce(&mut Sequencer, &mut SequencerOutputs),
     ) {
-        let mut said = SequencerOutputs::new();
-        match &mut self.state {
-            State::Resting { .. } | State::Seeking => return,
-            State::Opening(sequencer) | State::Rebuilding { sequencer, .. } => {
-                action(sequencer, &mut said);
-            }
-            State::Serving(serving) => action(&mut serving.sequencer, &mut said),
+        let session = self.sequencer().map(Sequencer::session);
+        let text = match session {
+            Some(session) => format!("session {session} is over: {reason}"),
+            None => reason,
+        };
+        cx.report(Level::Info, Some(self.partition), text);
+        self.stop(MountRefusal::SessionEnded, outputs);
+        self.counted().sessions_ended += 1;
+        self.highest = self.highest.max(promise.map(|promise| promise.epoch));
+        if let Some(by) = promise.filter(|by| by.server != self.config.sequencer.node) {
+            outputs.push(PartitionOutput::Overtaken { by });
         }
-        self.settle(cx, said, outputs);
+        let pause = cx.random.between(self.config.retry_min, self.config.retry_max);
+        self.state = State::Resting { until: cx.now + pause };
     }
 
-    /// Carries out what the session said, and whatever that makes it say.
-    fn settle(
+    pub(super) fn settle_mounts(
         &mut self,
         cx: &mut Context<'_>,
-        said: SequencerOutputs,
+        said: MountsOutputs,
         outputs: &mut PartitionOutputs,
     ) {
-        let mut said = self.pass_on(said, outputs);
-        while !said.is_empty() {
-            let mut next = SequencerOutputs::new();
-            for output in said {
-                self.on_said(cx, output, &mut next, outputs);
-            }
-            said = self.pass_on(next, outputs);
+        let mut next = SequencerOutputs::new();
+        if let State::Serving(serving) = &mut self.state {
+            serving.on_mounts(said, &mut next, outputs);
+        }
+        self.settle(cx, next, outputs);
+    }
+}
+
+impl Driver for PartitionServer {
+    type News = PartitionOutput;
+
+    fn sequencer_mut(&mut self) -> Option<&mut Sequencer> {
+        match &mut self.state {
+            State::Resting { .. } | State::Seeking => None,
+            State::Opening(sequencer) | State::Rebuilding { sequencer, .. } => Some(sequencer),
+            State::Serving(serving) => Some(&mut serving.sequencer),
         }
     }
 
@@ -525,41 +495,5 @@ impl PartitionServer {
                 }
             }
         }
-    }
-
-    pub(super) fn over(
-        &mut self,
-        cx: &mut Context<'_>,
-        promise: Option<SessionId>,
-        reason: String,
-        outputs: &mut PartitionOutputs,
-    ) {
-        let session = self.sequencer().map(Sequencer::session);
-        let text = match session {
-            Some(session) => format!("session {session} is over: {reason}"),
-            None => reason,
-        };
-        cx.report(Level::Info, Some(self.partition), text);
-        self.stop(MountRefusal::SessionEnded, outputs);
-        self.counted().sessions_ended += 1;
-        self.highest = self.highest.max(promise.map(|promise| promise.epoch));
-        if let Some(by) = promise.filter(|by| by.server != self.config.sequencer.node) {
-            outputs.push(PartitionOutput::Overtaken { by });
-        }
-        let pause = cx.random.between(self.config.retry_min, self.config.retry_max);
-        self.state = State::Resting { until: cx.now + pause };
-    }
-
-    pub(super) fn settle_mounts(
-        &mut self,
-        cx: &mut Context<'_>,
-        said: MountsOutputs,
-        outputs: &mut PartitionOutputs,
-    ) {
-        let mut next = SequencerOutputs::new();
-        if let State::Serving(serving) = &mut self.state {
-            serving.on_mounts(said, &mut next, outputs);
-        }
-        self.settle(cx, next, outputs);
     }
 }

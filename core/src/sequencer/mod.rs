@@ -26,6 +26,7 @@
 mod changes;
 mod choose;
 mod config;
+mod driver;
 mod opening;
 mod output;
 mod pipeline;
@@ -60,6 +61,7 @@ use quorums::Round;
 use reads::{ReadPurpose, ReplicaReads};
 
 pub use config::SequencerConfig;
+pub(crate) use driver::Driver;
 pub use output::{SequencerOutput, SequencerOutputs};
 
 /// The phase of a session.

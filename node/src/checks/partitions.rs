@@ -67,13 +67,11 @@ pub(super) fn sets(survey: &Survey) -> Check {
             && status.members.0.iter().all(|member| view.replicas.contains(*member));
         if known > recorded {
             check.warn(format!(
-                "partition {partition}: its server has replica set v{}, and v{} is recorded",
-                known.0, recorded.0
+                "partition {partition}: its server has replica set {known}, and {recorded} is recorded"
             ));
         } else if known < recorded || !is_same {
             check.fail(format!(
-                "partition {partition}: its server has replica set v{}, which is not the recorded v{}",
-                known.0, recorded.0
+                "partition {partition}: its server has replica set {known}, which is not the recorded {recorded}"
             ));
         }
     }

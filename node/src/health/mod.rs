@@ -27,8 +27,8 @@ use waltz_runtime_tokio::JournalStatistics;
 use waltz_runtime_tokio::tls::{Tls, Validity};
 
 use crate::config::Settings;
-use crate::endpoint::Endpoint;
 use crate::door::Door;
+use crate::endpoint::Endpoint;
 pub use port::{ObserverPort, Watcher, observer};
 
 /// How long a connection may say nothing.

@@ -12,9 +12,9 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use waltz_core::measure::Measurements;
 
-use crate::door::Door;
 use super::port::Silent;
 use super::{Told, Watched};
+use crate::door::Door;
 use crate::metrics::{self, Partitions, Snapshot};
 
 pub(super) async fn serve(listener: Door, told: Told) -> io::Result<()> {

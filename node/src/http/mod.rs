@@ -46,9 +46,9 @@ use waltz_client::{ClientConfig, FeedMode, Limits, Partitions, TlsFiles};
 use waltz_runtime_tokio::Tls;
 
 use crate::config::{Settings, cluster_key};
+use crate::door::Door;
 use crate::endpoint::Endpoint;
 use callers::Callers;
-use crate::door::Door;
 use guard::Guard;
 use routes::{Front, router};
 

@@ -173,6 +173,12 @@ impl Operator {
         loop {
             let result = self.client.operate(request.clone()).await;
             let is_early = match &result {
+                // The move was planned before the cluster made it by itself, or its first answer got lost.
+                Err(OperateError::Refused(OperatorRefusal::Unchanged))
+                    if self.is_coordinated().await.unwrap_or(false) =>
+                {
+                    return Ok(());
+                }
                 Err(OperateError::Refused(OperatorRefusal::FormerLogName { .. })) => true,
                 Err(OperateError::Refused(OperatorRefusal::StillLive { node })) => {
                     Survey::take(&self.client).await.is_ok_and(|survey| !survey.is_up(*node))

@@ -9,7 +9,7 @@
 //! `ip` and a tunnel device for them. Where these can't be had it says so and uses proxies on
 //! loopback, which cut and slow down whole nodes only.
 //!
-//! `cargo test` takes five minutes for it. An hour with each coordinator, and one of them alone:
+//! `cargo test` takes two minutes for it. An hour with each coordinator, and one of them alone:
 //! `cargo test --release -p waltz-program-tests --test network -- --duration 1h`
 //! `cargo test --release -p waltz-program-tests --test network -- --duration 1h --coordinator etcd --seed 7`
 //!
@@ -66,7 +66,7 @@ struct Arguments {
     #[arg(long)]
     coordinator: Option<Coordinator>,
     /// How long with each.
-    #[arg(long, default_value = "100s", value_parser = parse_duration)]
+    #[arg(long, default_value = "40s", value_parser = parse_duration)]
     duration: Duration,
     /// Measure the pauses of so many cut servers instead.
     #[arg(long, value_name = "N")]

@@ -178,3 +178,28 @@ async fn a_recovery_of_the_record_says_which_partitions_are_left_to_recover() {
     run(&first, ["admin", "partition", "recover", "--partition=1", "--survivors=1", "--yes"]);
     assert!(run(&first, recover).contains("2 of 2 partitions are open"));
 }
+
+#[test]
+fn a_restored_cluster_without_named_logs_remembers_the_deleted_ones() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = start(directory.path(), 1, &["--partitions=1"]);
+    run(&node, ["admin", "log", "create", "drafts", "--partitions=1"]);
+    let deleted = number(&node, "drafts");
+    run(&node, ["admin", "log", "delete", "drafts", "--yes"]);
+    run(&node, ["admin", "cluster", "delete", "--yes"]);
+    run(&node, ["admin", "cluster", "restore", "--yes"]);
+    run(&node, ["admin", "log", "create", "orders", "--partitions=1"]);
+    assert!(number(&node, "orders") > deleted);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_cluster_of_one_node_gets_more_replicas_as_it_grows() {
+    let directory = tempfile::tempdir().unwrap();
+    let first = start(directory.path(), 1, &["--partitions=1"]);
+    run(&first, ["append", "--partition=0", "--data=x"]);
+    run(&first, ["admin", "cluster", "delete", "--yes"]);
+    run(&first, ["admin", "cluster", "restore", "--yes"]);
+    let join = format!("--coordinator={}", first.address);
+    let _others = [2, 3].map(|node| start(directory.path(), node, &[&join]));
+    load::until_said(directory.path(), 1, "there are nodes for more replicas").await;
+}

@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::io;
 
-use waltz_core::journal::{Layout, SegmentHeader, segment_name, spare_name};
+use waltz_core::journal::{Layout, SegmentHeader, are_zeros, segment_name, spare_name};
 
 use crate::disk::Disk;
 
@@ -202,7 +202,7 @@ fn is_zero<D: Disk>(disk: &mut D, name: &str, layout: Layout) -> io::Result<bool
     while offset < length {
         let next = length.min(offset + CHECKED_AT_ONCE_BYTES);
         let bytes = disk.read_at(&file, offset, (next - offset) as usize)?;
-        if bytes.iter().any(|&byte| byte != 0) {
+        if !are_zeros(&bytes) {
             return Ok(false);
         }
         offset = next;

@@ -16,7 +16,7 @@ pub use fault::{FaultKind, Strength};
 pub use overrides::Overrides;
 
 use crate::calm::{self, Calm};
-use crate::upheaval::Pace;
+use crate::upheaval::{Pace, Past};
 use crate::workloads::WorkloadKind;
 
 /// Sets what is drawn for faults that came later apart from all else.
@@ -141,7 +141,9 @@ pub struct Plan {
     /// Whether an operator recovers, restores, deletes and renames, how soon one after the other, and nothing
     /// else happens.
     pub(crate) upheaval: Option<Pace>,
-    /// Whether each process has two shards.
+    /// What the cluster has behind it, if there are upheavals.
+    pub(crate) past: Past,
+    /// Whether processes have two shards.
     pub shards: bool,
     /// Whether nothing fails, and what clients do meanwhile.
     pub calm: Option<Calm>,
@@ -197,6 +199,7 @@ impl Plan {
             retention: retention::draw(seed, is_trimmed),
             logs: false,
             upheaval: None,
+            past: Past::of(seed),
             shards: false,
             calm: None,
             heal_after: None,

@@ -9,9 +9,11 @@
 mod database;
 mod operator;
 mod pace;
+mod past;
 mod register;
 mod service;
 mod survey;
+mod tokens;
 
 use std::time::Duration;
 
@@ -20,14 +22,18 @@ use tokio::sync::watch;
 use waltz_core::id::PartitionId;
 use waltz_core::membership::DEFAULT_LOG;
 use waltz_core::partition::retention::RetentionConfig;
+use waltz_core::wire::Version;
 use waltz_runtime_sim::SimWorld;
 
 use crate::cluster::Cluster;
 use crate::history::History;
 use crate::plan::Plan;
+use database::Database;
 use operator::Operator;
 pub(crate) use pace::Pace;
+pub(crate) use past::Past;
 use register::Register;
+pub(crate) use tokens::access;
 
 /// The nodes. A majority can be lost while two are left.
 const NODES: u32 = 5;
@@ -52,7 +58,8 @@ pub(crate) fn prepare(plan: &mut Plan, pace: Pace) {
         // In smaller segments, a journal would move all its records every few minutes.
         plan.segment_bytes = 1 << 20;
     }
-    (plan.upheaval, plan.old, plan.archive, plan.calm) = (Some(pace), false, false, None);
+    (plan.upheaval, plan.archive, plan.calm) = (Some(pace), true, None);
+    (plan.old, plan.shards) = (matches!(plan.past, Past::Released(_)), plan.past == Past::Sharded);
     plan.retention = RetentionConfig::default();
 }
 
@@ -72,27 +79,35 @@ pub(crate) async fn happen(
 ) -> Aftermath {
     let register = Register::default();
     let mut operator = Operator::new(world.clone(), cluster.clone(), history.clone(), plan);
-    let mut violations: Vec<_> = operator.begin().await.err().into_iter().collect();
-    let first = match pace {
-        Pace::Seconds => None,
-        Pace::Hours(_) => Some(operator.quiet_minute().await),
-    };
     let (over, is_over) = watch::channel(false);
-    let mut services = Vec::new();
-    for name in [DEFAULT_LOG, NAMED] {
-        for number in 0..SERVICES {
-            let host = format!("{name}-service-{}", number + 1);
-            let at_work = (register.clone(), is_over.clone());
-            services.push(service::start(world, cluster, (host, name, pace), at_work));
+    let (mut services, mut first) = (Vec::new(), None);
+    let mut serve = async |log| {
+        // The first release does not tell which log answers.
+        let is_untold = plan.past == Past::Released(Version::RELEASED) && log == DEFAULT_LOG;
+        let database =
+            Database::empty(history.creation(P).filter(|_| is_untold), plan.past.origin(log));
+        for number in 1..=SERVICES {
+            let job = (format!("{log}-service-{number}"), log, database.clone(), pace);
+            services.push(service::start(world, cluster, job, (register.clone(), is_over.clone())));
         }
-    }
-    if violations.is_empty() {
         // A service that follows no log yet would follow that of any cluster.
         while register.deciders() < services.len() {
             sleep(LOOK_EVERY).await;
         }
-        violations.extend(operator.work(pace).await.err());
-    }
+    };
+    let worked = async {
+        operator.begin().await?;
+        serve(DEFAULT_LOG).await;
+        operator.upgrade(pace).await?;
+        operator.make_log().await?;
+        serve(NAMED).await;
+        operator.settle().await?;
+        if pace != Pace::Seconds {
+            first = Some(operator.quiet_minute().await);
+        }
+        operator.work(pace).await
+    };
+    let mut violations: Vec<_> = worked.await.err().into_iter().collect();
     // Nobody listens any more if every service has failed.
     let _ = over.send(true);
     for service in services {

@@ -1,32 +1,33 @@
 //! The operator of upheavals. It does what the commands of `waltz admin` do, by the same rules.
 
+mod beginning;
+mod disasters;
 mod growth;
 mod leaving;
+mod reading;
 mod waste;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
 use madsim::time::sleep;
 use tokio::sync::oneshot;
 use waltz_client::{
-    Client, ClientConfig, CreationId, FeedOptions, Log, LogChange, LogId, LogSettings, Mark,
-    Member, NoDatabase, NodeId, OperateError, OperatorRefusal, OperatorRequest, PartitionId,
-    PartitionStatus, PartitionView, Partitions, ReplicaSet, TransactionId,
+    Client, ClientConfig, Log, LogChange, LogId, LogSettings, Member, NoDatabase, NodeId,
+    OperatorRequest, PartitionId, PartitionStatus, PartitionView, Partitions,
 };
+use waltz_core::id::SHARD_NUMBERS;
 use waltz_core::io::Address;
-use waltz_core::membership::{
-    ALL_LOGS, DEFAULT_LOG, Restoration, RestorationError, lacking, restoration,
-};
+use waltz_core::membership::ALL_LOGS;
 use waltz_core::time::Random;
 use waltz_runtime_sim::{Crash, Event, SimWorld};
 
-use super::register::Read;
 use super::survey::Survey;
-use super::{NAMED, P, Pace};
+use super::tokens::ADMIN;
+use super::{NAMED, Pace, Past};
 use crate::cluster::{Cluster, address};
-use crate::history::{History, Identity};
+use crate::history::History;
 use crate::plan::Plan;
 use crate::replicas::Replicas;
 
@@ -70,6 +71,8 @@ enum Upheaval {
     Leave,
     /// A log is filled, trimmed and deleted.
     Waste,
+    /// A log is archived and trimmed.
+    Archive,
 }
 
 /// What happens whether there is much time or little.
@@ -81,6 +84,7 @@ const SOON: &[Upheaval] = &[
     Upheaval::FoundAgain,
     Upheaval::Recover,
     Upheaval::Restore,
+    Upheaval::Archive,
 ];
 /// What happens in hours only.
 const IN_TIME: &[Upheaval] = &[Upheaval::Leave, Upheaval::Waste];
@@ -92,6 +96,7 @@ pub(super) struct Operator {
     history: History,
     /// Whether the cluster's record is outside of it.
     outside: bool,
+    past: Past,
     nodes: u32,
     replicas: u32,
     segment_bytes: u64,
@@ -112,6 +117,7 @@ impl Operator {
             cluster,
             history,
             outside: plan.outside,
+            past: plan.past,
             nodes,
             replicas,
             segment_bytes,
@@ -124,13 +130,6 @@ impl Operator {
     /// The logs that it has deleted.
     pub(super) fn deleted(&self) -> &BTreeSet<LogId> {
         &self.deleted
-    }
-
-    /// Makes the named log, and waits until the cluster is whole.
-    pub(super) async fn begin(&mut self) -> Result<(), String> {
-        self.settle().await?;
-        self.make_log().await?;
-        self.settle().await
     }
 
     /// Does one thing after another. Each time it waits until the cluster is whole again.
@@ -154,6 +153,7 @@ impl Operator {
                 Upheaval::Restore => self.restore().await,
                 Upheaval::Leave => self.leave(pace).await,
                 Upheaval::Waste => self.waste().await,
+                Upheaval::Archive => self.archive().await,
             };
             let settled = match done {
                 Ok(()) => self.settle().await,
@@ -192,7 +192,7 @@ impl Operator {
         Ok(())
     }
 
-    async fn make_log(&mut self) -> Result<(), String> {
+    pub(super) async fn make_log(&mut self) -> Result<(), String> {
         let client = self.connect(0..self.nodes).await;
         for _ in 0..LOOKS {
             let (name, settings) = (NAMED.to_owned(), LogSettings::default());
@@ -238,154 +238,8 @@ impl Operator {
         Err("the log is not deleted".to_owned())
     }
 
-    /// The founder's new cluster is none that the others follow, so it stops, and its operator does as it is
-    /// told then.
-    async fn found_again(&mut self) -> Result<(), String> {
-        (0..self.nodes).for_each(|index| self.cluster.crash(index, Crash::Power));
-        self.cluster.may_stop(FOUNDER);
-        self.cluster.replace_disk(FOUNDER);
-        self.pause(LEASES).await;
-        (1..self.nodes).for_each(|index| self.cluster.boot(index));
-        self.pause(LEASES).await;
-        Ok(())
-    }
-
-    /// A majority is lost, and comes back in some way.
-    async fn recover(&mut self, pace: Pace) -> Result<(), String> {
-        let client = self.connect(0..self.nodes).await;
-        let view = client.cluster().await.map_err(|error| error.to_string())?;
-        let survivors = self.some_nodes(self.nodes / 2);
-        let left = |members: &ReplicaSet| -> Vec<NodeId> {
-            members
-                .nodes()
-                .filter(|member| survivors.iter().any(|one| node(*one) == *member))
-                .collect()
-        };
-        if view.partitions.iter().any(|partition| left(&partition.replicas).is_empty()) {
-            return Ok(());
-        }
-        let lost: Vec<_> = (0..self.nodes).filter(|index| !survivors.contains(index)).collect();
-        lost.iter().for_each(|index| self.cluster.crash(*index, Crash::Power));
-        sleep(LEASES * pace.slowness()).await;
-        if self.outside || self.recover_record(&survivors).await {
-            let client = self.connect(survivors.iter().copied()).await;
-            self.recall(&client).await?;
-            self.recover_partitions(&client, left).await?;
-            self.pause(LEASES).await;
-            if self.below(3) == 0 {
-                // Nobody is up who knows that they were given up.
-                survivors.iter().for_each(|index| self.cluster.crash(*index, Crash::Power));
-                lost.iter().for_each(|index| self.cluster.boot(*index));
-                sleep(LEASES).await;
-                survivors.iter().for_each(|index| self.cluster.boot(*index));
-            }
-        }
-        if lost.contains(&FOUNDER) {
-            self.cluster.replace_founder();
-        }
-        for index in lost {
-            self.pause(LEASES).await;
-            match self.below(2) {
-                0 => self.cluster.boot(index),
-                _ => self.cluster.replace_disk(index),
-            }
-        }
-        Ok(())
-    }
-
-    /// Has the survivors go on with the cluster's record. Whether there is one, then.
-    async fn recover_record(&mut self, survivors: &[u32]) -> bool {
-        let nodes: Vec<_> = survivors.iter().copied().map(node).collect();
-        for index in survivors {
-            let client = self.connect([*index]).await;
-            let request = OperatorRequest::RecoverCluster { survivors: nodes.clone() };
-            match client.operate(request).await {
-                Err(OperateError::Refused(OperatorRefusal::NoReplica { .. })) => {}
-                answer => {
-                    self.note(format_args!("recovers the record: {answer:?}"));
-                    return true;
-                }
-            }
-        }
-        false
-    }
-
-    async fn recover_partitions(
-        &mut self,
-        client: &Client,
-        left: impl Fn(&ReplicaSet) -> Vec<NodeId>,
-    ) -> Result<(), String> {
-        for _ in 0..LOOKS {
-            sleep(PAUSE).await;
-            let Some(survey) = Survey::take(client, self.nodes).await else { continue };
-            let served = survey.served();
-            let is_open =
-                |one: &&PartitionView| served.get(&one.partition).is_some_and(|one| one.open);
-            let closed: Vec<_> =
-                survey.view.partitions.iter().filter(|one| !is_open(one)).collect();
-            if closed.is_empty() && survey.is_coordinated() {
-                return Ok(());
-            }
-            for PartitionView { partition, version, replicas, .. } in closed {
-                let (partition, version, survivors) = (*partition, *version, left(replicas));
-                let request = OperatorRequest::Recover { partition, survivors, version };
-                let answer = client.operate(request).await;
-                self.note(format_args!("recovers {partition}: {answer:?}"));
-            }
-        }
-        Err("partitions are not recovered".to_owned())
-    }
-
-    async fn restore(&mut self) -> Result<(), String> {
-        let client = self.connect(0..self.nodes).await;
-        let answer = client.operate(OperatorRequest::DeleteCluster).await;
-        self.note(format_args!("deletes the cluster: {answer:?}"));
-        for _ in 0..LOOKS {
-            self.pause(LEASES).await;
-            let Some(survey) = Survey::take(&client, self.nodes).await else { continue };
-            match restoration(survey.inspections, &survey.recollection) {
-                Ok(Restoration { replicas, partitions }) => {
-                    let request = OperatorRequest::RestoreCluster { replicas, partitions };
-                    let answer = client.operate(request).await;
-                    self.note(format_args!("restores the cluster: {answer:?}"));
-                }
-                Err(RestorationError::Known { .. }) => return self.recall(&client).await,
-                Err(error) => self.note(format_args!("can't restore the cluster: {error}")),
-            }
-        }
-        Err("the cluster is not restored".to_owned())
-    }
-
-    /// Has the record know all that is on the disks of live nodes.
-    async fn recall(&mut self, client: &Client) -> Result<(), String> {
-        let mut lacks = "nobody coordinates".to_owned();
-        for _ in 0..LOOKS {
-            sleep(PAUSE).await;
-            let Some(survey) = Survey::take(client, self.nodes).await else { continue };
-            if !survey.is_coordinated() {
-                continue;
-            }
-            let recorded = survey.view.partitions.iter().map(|one| (one.partition, one.version));
-            let (partitions, _) = lacking(
-                &survey.inspections,
-                &survey.recollection,
-                &recorded.collect(),
-                &survey.served(),
-            );
-            let known = client.logs().await.unwrap_or_default();
-            if partitions.is_empty() && survey.recollection.is_in(&known) {
-                return Ok(());
-            }
-            let recollection = survey.recollection;
-            lacks = format!("it has {known:?}; they have {recollection:?} and {partitions:?}");
-            let answer = client.operate(OperatorRequest::Recall { recollection, partitions }).await;
-            self.note(format_args!("has the record recall what it lacks: {answer:?}"));
-        }
-        Err(format!("the record lacks what disks know: {lacks}"))
-    }
-
     /// Waits until every partition is open, with all its replicas on disks that are there.
-    async fn settle(&mut self) -> Result<(), String> {
+    pub(super) async fn settle(&mut self) -> Result<(), String> {
         let client = self.connect(0..self.nodes).await;
         let mut unsettled = "nobody answers".to_owned();
         for look in 1..=LOOKS {
@@ -394,7 +248,7 @@ impl Operator {
                 self.cluster.replace_founder();
                 self.cluster.replace_disk(FOUNDER);
             }
-            let Some(survey) = Survey::take(&client, self.nodes).await else { continue };
+            let Some(survey) = Survey::take(&client, &self.cluster).await else { continue };
             let served = survey.served();
             let waits: Vec<_> = (survey.view.partitions.iter())
                 .filter(|view| {
@@ -418,7 +272,10 @@ impl Operator {
         let logs = self.history.logs_of(PartitionId::RECORD);
         let is_there = |member: &Member| self.cluster.disk(member.node.0 - 1) == Some(*member);
         let set = Replicas::new(&logs).set().map(|set| &set.replicas.0);
-        self.outside || set.is_some_and(|disks| disks.len() > 2 && disks.iter().all(is_there))
+        // The first release keeps the record on one node.
+        self.outside
+            || !self.cluster.held_back().is_empty()
+            || set.is_some_and(|disks| disks.len() > 2 && disks.iter().all(is_there))
     }
 
     fn is_whole(&self, status: &PartitionStatus) -> bool {
@@ -433,59 +290,17 @@ impl Operator {
     /// Wants as many replicas as there should be: those that are on their disks still, and others.
     async fn complete(&mut self, client: &Client, view: &PartitionView) {
         let is_there = |member: &&Member| self.cluster.disk(member.node.0 - 1) == Some(**member);
-        let mut nodes: Vec<_> =
-            view.replicas.0.iter().filter(is_there).map(|one| one.node).collect();
-        let others = self.some_nodes(self.nodes).into_iter().map(node);
-        let others: Vec<_> = others.filter(|node| !nodes.contains(node)).collect();
-        nodes.extend(others);
-        nodes.truncate(self.replicas as usize);
+        let there = view.replicas.0.iter().filter(is_there).map(|one| one.node).collect();
+        let nodes = self.filled_up(there, None);
         let request = OperatorRequest::SetReplicas { partition: view.partition, nodes };
         drop(client.operate(request).await);
     }
 
-    /// All partitions from their first record on. `decided_in` are the logs that are to be compared with them,
-    /// each with the last id that is of interest.
-    pub(super) async fn read_all(
-        &mut self,
-        decided_in: &BTreeMap<CreationId, TransactionId>,
-        identities: &BTreeMap<CreationId, Identity>,
-    ) -> Result<BTreeMap<PartitionId, Read>, String> {
-        let client = self.connect(0..self.nodes).await;
-        let logs = client.logs().await.map_err(|error| error.to_string())?;
-        let logs = logs.into_iter().map(|(id, log)| (id, log.name));
-        let mut all = BTreeMap::new();
-        for (id, name) in [(LogId::DEFAULT, DEFAULT_LOG.to_owned())].into_iter().chain(logs) {
-            let (partition, log) = (PartitionId::of(id, 0), client.log(name));
-            let mut read = Read::default();
-            let mut feed = log.feed_with(P, Mark::NONE, FeedOptions::new().until_now());
-            while let Some(transaction) = feed.next().await {
-                let transaction = transaction.map_err(|error| error.to_string())?;
-                let data = transaction.bytes().await.map_err(|error| error.to_string())?;
-                read.records.push(String::from_utf8_lossy(&data).parse()?);
-            }
-            read.log = feed.log();
-            let is_former = |log: &CreationId| {
-                Some(*log) != read.log
-                    && identities.get(log).is_some_and(|identity| identity.partition == partition)
-            };
-            for (former, last) in decided_in.iter().filter(|(log, _)| is_former(log)) {
-                let options = FeedOptions::new().until_now().log(*former);
-                let mut feed = log.feed_with(P, Mark::at(*last), options);
-                let shared = loop {
-                    match feed.next().await {
-                        Some(Ok(_)) => {}
-                        Some(Err(error)) => match feed.fork() {
-                            Some(fork) => break fork.shared,
-                            None => return Err(format!("{partition} as log {former}: {error}")),
-                        },
-                        None => break Mark::at(*last),
-                    }
-                };
-                read.shared.insert(*former, shared);
-            }
-            all.insert(partition, read);
-        }
-        Ok(all)
+    /// Nodes for a partition's replicas: these first, one in each process, and none in one that leaves.
+    fn filled_up(&mut self, first: Vec<NodeId>, leaving: Option<u32>) -> Vec<NodeId> {
+        let mut taken: BTreeSet<_> = leaving.into_iter().collect();
+        let all = first.into_iter().chain(self.some_nodes(self.nodes).into_iter().map(node));
+        all.filter(|node| taken.insert(process(*node))).take(self.replicas as usize).collect()
     }
 
     /// Some nodes, in any order.
@@ -511,7 +326,7 @@ impl Operator {
     }
 
     async fn connect_as(&self, host: &str, config: ClientConfig) -> Client {
-        let config = config.connect_timeout(FOR_EVER).request_timeout(ANSWER);
+        let config = config.token(ADMIN).connect_timeout(FOR_EVER).request_timeout(ANSWER);
         let (done, client) = oneshot::channel();
         drop(self.world.start(&Address(host.to_owned()), move |host| async move {
             let client = Client::connect_on(host.runtime(), config, NoDatabase::newest()).await;
@@ -530,6 +345,11 @@ impl Operator {
 
 fn node(index: u32) -> NodeId {
     NodeId(index + 1)
+}
+
+/// The index of the process that a node is a shard of.
+fn process(node: NodeId) -> u32 {
+    node.0 % SHARD_NUMBERS - 1
 }
 
 async fn number_of(client: &Client, name: &str) -> Option<LogId> {

@@ -42,18 +42,25 @@ impl Pace {
     pub(crate) fn slowness(self) -> u32 {
         match self {
             Self::Seconds => 1,
-            Self::Hours(_) => 8,
+            Self::Hours(_) => 16,
         }
     }
 
     /// Has a node do less while nothing happens: pings and scrubs would be nearly all that hours cost.
     pub(crate) fn quieten(self, config: &mut NodeConfig) {
+        // Nothing rots.
+        config.storage.scrub.interval = Duration::from_secs(10);
         if self != Self::Seconds {
             config.links.ping_after *= self.slowness();
-            config.links.give_up_after *= self.slowness();
+            config.links.give_up_after *= self.slowness() / 2;
             config.lease = LEASE_TTL * 2;
             config.storage.scrub.interval = Duration::from_secs(3600);
         }
+    }
+
+    /// The drift of services' clocks, in parts per million. In hours they run at a quarter, for fewer pings.
+    pub(super) fn drift(self) -> i32 {
+        if self == Self::Seconds { 0 } else { -750_000 }
     }
 
     /// The longest pause between two decisions of a service.

@@ -20,8 +20,8 @@ struct Acknowledged {
 pub(super) struct Read {
     /// Its name.
     pub(super) log: Option<CreationId>,
-    /// Its records, from the first on.
-    pub(super) records: Vec<Decision>,
+    /// All its records.
+    pub(super) records: BTreeMap<TransactionId, Decision>,
     /// Up to where logs that it was before are the same.
     pub(super) shared: BTreeMap<CreationId, Mark>,
 }
@@ -118,7 +118,7 @@ impl Register {
             let is_forked = identities
                 .get(&log)
                 .is_some_and(|now| now.creation == from.creation && now.fork > from.fork);
-            if read.records.get(id.0 as usize) != Some(decision) && (is_kept || !is_forked) {
+            if read.records.get(id) != Some(decision) && (is_kept || !is_forked) {
                 violations.push(format!(
                     "{id} of {} was {decision} and is lost: the log is {log} now, and {:?}",
                     from.partition, read.shared

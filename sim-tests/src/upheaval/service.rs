@@ -37,14 +37,18 @@ const CONNECTING: Duration = Duration::from_secs(20);
 pub(super) fn start(
     world: &SimWorld,
     cluster: &Cluster,
-    (host, log, pace): (String, &'static str, Pace),
+    (host, log, database, pace): (String, &'static str, Database, Pace),
     (register, is_over): (Register, watch::Receiver<bool>),
 ) -> JoinHandle<Result<(), String>> {
     let addresses = cluster.addresses().into_iter().map(|at| at.0);
-    let config = ClientConfig::new(addresses).log(log).connect_timeout(CONNECTING);
+    let config = ClientConfig::new(addresses).log(log).token(log).connect_timeout(CONNECTING);
     let random = world.random();
-    let app = Arc::new(App { name: host.clone(), register, stored: Mutex::default() });
-    world.start(&Address(host), move |host| async move {
+    let origin = database.mark;
+    let stored = Mutex::new(Stored { database, ..Stored::default() });
+    let app = Arc::new(App { name: host.clone(), register, origin, stored });
+    let host = Address(host);
+    world.clocks().drift(&host, pace.drift());
+    world.start(&host, move |host| async move {
         let longest_pause = pace.decisions();
         Service { host, config, random, app, longest_pause, decisions: 0 }.work(is_over).await
     })
@@ -61,10 +65,10 @@ struct Stored {
 
 impl Stored {
     /// What a service of this log goes on with after its end.
-    fn after_end(self, log: Option<&str>) -> Self {
+    fn after_end(self, log: Option<&str>, origin: Mark) -> Self {
         let database = match (self.fork, log) {
             (None, Some(DEFAULT_LOG)) => self.database,
-            (log, _) => Database::empty(log),
+            (log, _) => Database::empty(log, origin),
         };
         Self { database, ..Self::default() }
     }
@@ -74,6 +78,8 @@ impl Stored {
 struct App {
     name: String,
     register: Register,
+    /// Where an empty database begins.
+    origin: Mark,
     stored: Mutex<Stored>,
 }
 
@@ -191,7 +197,8 @@ impl Service {
                 }
                 if self.app.lock().end.is_some() {
                     let mut stored = self.app.lock();
-                    *stored = std::mem::take(&mut *stored).after_end(self.config.log.as_deref());
+                    *stored = std::mem::take(&mut *stored)
+                        .after_end(self.config.log.as_deref(), self.app.origin);
                     break;
                 }
                 if self.random.bits().is_multiple_of(DECISIONS) {

@@ -8,6 +8,8 @@ use waltz_client::{
 };
 use waltz_core::membership::Recollection;
 
+use crate::cluster::Cluster;
+
 /// What live nodes say.
 pub(super) struct Survey {
     pub(super) view: ClusterView,
@@ -19,11 +21,14 @@ pub(super) struct Survey {
 
 impl Survey {
     /// Asks all nodes.
-    pub(super) async fn take(client: &Client, nodes: u32) -> Option<Self> {
+    pub(super) async fn take(client: &Client, cluster: &Cluster) -> Option<Self> {
         let view = client.cluster().await.ok()?;
         // All at once: dead ones don't answer.
-        let asked: Vec<_> =
-            (1..=nodes).map(NodeId).map(|node| spawn(ask(client.clone(), node))).collect();
+        let asked: Vec<_> = cluster
+            .shards()
+            .map(|index| NodeId(index + 1))
+            .map(|node| spawn(ask(client.clone(), node)))
+            .collect();
         let (mut statuses, mut inspections, mut known) = (Vec::new(), Vec::new(), Vec::new());
         for answer in asked {
             if let Some((status, inspection, recollection)) = answer.await.expect("an answer ends")
@@ -57,5 +62,6 @@ impl Survey {
 async fn ask(client: Client, node: NodeId) -> Option<(NodeStatus, NodeInspection, Recollection)> {
     let status = client.status(Some(node)).await.ok()?;
     let inspection = client.inspect(Some(node)).await.ok()?;
-    Some((status, inspection, client.recollection(node).await.ok()?))
+    // Former releases remember nothing.
+    Some((status, inspection, client.recollection(node).await.unwrap_or_default()))
 }

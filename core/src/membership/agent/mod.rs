@@ -34,7 +34,7 @@ use crate::membership::controller::Controller;
 use crate::membership::edits::{Edits, Write};
 use crate::membership::mirror::Mirror;
 use crate::membership::schema::Role;
-use crate::membership::{Control, Directory, DiskStamp, EditId, Fact, Locality, Name};
+use crate::membership::{Control, Directory, DiskStamp, EditId, Locality, Name};
 use crate::planted::{Planted, PlantedBug};
 use crate::time::{Random, Time};
 use epochs::GivingWay;
@@ -398,9 +398,6 @@ impl Agent {
 
     fn on_set(&mut self, request: u64, events: &mut Vec<AgentEvent>) {
         let Some(pending) = self.under_way.end(request) else { return };
-        if matches!(pending.write, Write::Set(Fact::Node(..))) {
-            (self.registered, self.was_registered) = (true, true);
-        }
         for edit in pending.edits {
             self.end_edit(edit, Ok(()), events);
         }
@@ -435,6 +432,7 @@ impl Agent {
         self.link = Link::Synced;
         self.is_plan_stale = true;
         self.on_all_recorded(&former);
+        self.forget_deleted();
         if former != self.mirror.directory {
             events.push(AgentEvent::DirectoryChanged);
         }
@@ -471,11 +469,31 @@ impl Agent {
         }
         match name {
             Name::Node(node) => self.on_node_recorded(node),
+            Name::Logs => self.forget_deleted(),
             Name::Epoch(partition) => self.on_epoch_recorded(partition),
             _ => {}
         }
         if name == Name::Node(self.config.node) {
             self.watch_registration(cx);
+        }
+    }
+
+    /// Forgets the numbers that it keeps beside the record, for partitions of deleted logs that the record has
+    /// forgotten. The logs change once more after each deletion, when the name is free again.
+    fn forget_deleted(&mut self) {
+        let directory = &self.mirror.directory;
+        let is_gone = |partition: &PartitionId| {
+            directory.logs().is_deleted(partition.log())
+                && !directory.facts.assignments.contains_key(partition)
+        };
+        let gone: Vec<_> = directory.generations.keys().copied().filter(is_gone).collect();
+        for partition in gone {
+            self.mirror.directory.generations.remove(&partition);
+            for epochs in [&mut self.highest, &mut self.untold, &mut self.passed] {
+                epochs.remove(&partition);
+            }
+            self.yielded.remove(&partition);
+            self.renewals.remove(&partition);
         }
     }
 
@@ -543,6 +561,11 @@ impl Agent {
         self.under_way.assert_sound();
         let Directory { claims, lost, .. } = &self.mirror.directory;
         let node = self.config.node;
+        assert_eq!(
+            self.registered,
+            self.mirror.holder(node) == Some(self.lease),
+            "{node} is registered"
+        );
         assert!(!lost.contains_key(&node), "{node} takes itself for lost");
         for (partition, claim) in claims {
             assert_eq!(claim.assignment.server, node, "{partition} is taken over for itself");

@@ -8,14 +8,16 @@ use crate::planted::PlantedBug;
 use crate::time::Time;
 
 impl Agent {
-    /// Notices when this life's registration is lost.
+    /// Notices when this life's registration is made or lost. Only the record tells: the answer to a request
+    /// can get lost with its coordinator.
     pub(super) fn watch_registration(&mut self, cx: &mut Context<'_>) {
         let node = self.config.node;
         let holder = self.mirror.holder(node);
-        if !self.registered || holder == Some(self.lease) {
+        let stands = holder == Some(self.lease);
+        self.was_registered |= stands;
+        if !std::mem::replace(&mut self.registered, stands) || stands {
             return;
         }
-        self.registered = false;
         self.out_since = cx.now;
         let text = match holder {
             None => format!("the lease of {node} ended while it was alive; it registers again"),

@@ -73,6 +73,8 @@ pub(super) fn restore(
     check_partitions(partitions)?;
     let highest = known.iter().map(|known| known.generation).max().unwrap_or(Generation(0));
     let mut edits = Vec::with_capacity(3 * known.len());
+    let is_small =
+        directory.processes().count(directory.facts.storages.keys().copied()) < replicas as usize;
     let mut next = PartitionId(0);
     for known in known {
         // Each log has its partitions from 0 on.
@@ -83,6 +85,9 @@ pub(super) fn restore(
         next = PartitionId(partition.0 + 1);
         if known.partition != partition {
             return Err(OperatorRefusal::Incomplete { partition });
+        }
+        if is_small && known.meta.replicas.0.len() < replicas as usize {
+            edits.push(Edit::Restore(Fact::Growth(partition, replicas)));
         }
         edits.extend(partition_edits(known, assigned[&partition])?);
     }

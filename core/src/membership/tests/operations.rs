@@ -298,6 +298,21 @@ fn a_log_is_served_soon_after_a_large_one_was_deleted() {
     let names = network.agent(HOST).directory().facts.names();
     let is_left = |name: &Name| name.partition().is_some_and(|one| one.log() == log);
     assert_eq!(names.into_iter().find(is_left), None);
+    network.run(2 * SOON);
+    let remembered = network.agent(NodeId(2)).directory().generations().count();
+    assert_eq!(remembered, PARTITIONS as usize + 1, "nodes keep nothing of it in memory");
+}
+
+#[test]
+fn a_node_knows_that_it_is_registered_wherever_its_first_connection_ends() {
+    for ticks in 0..60 {
+        let (mut network, node) = (three_nodes(34), NodeId(2));
+        network.crash(node);
+        network.boot(node);
+        (0..ticks).for_each(|_| network.tick());
+        network.part(node, Duration::from_millis(100));
+        network.run_until(SOON, |network| network.agent(node).is_registered());
+    }
 }
 
 #[test]

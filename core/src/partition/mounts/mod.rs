@@ -281,9 +281,9 @@ impl Mounts {
         }
     }
 
-    /// Bytes of the newest committed records that are in memory.
-    pub fn recent_bytes(&self) -> usize {
-        self.recent.bytes()
+    /// Bytes of the newest committed records that are in memory, where the session keeps so many of them, too.
+    pub fn recent_bytes(&self, kept: usize) -> usize {
+        self.recent.bytes(kept)
     }
 
     /// Forgets them; feeds and fetches read from the storage what they want of them.

@@ -46,9 +46,10 @@ impl Recent {
         self.records.push(run.clone());
     }
 
-    /// What it takes, in bytes.
-    pub(super) fn bytes(&self) -> usize {
-        self.records.bytes() + self.headers.bytes()
+    /// What it takes together with so many bytes that the session keeps. Both have the newest runs, in the same
+    /// buffers.
+    pub(super) fn bytes(&self, kept: usize) -> usize {
+        self.records.bytes().max(kept) + self.headers.bytes()
     }
 
     /// Asserts what has to hold after every step, with so many feeds of headers.
@@ -100,6 +101,14 @@ impl Recent {
 mod tests {
     use super::*;
     use crate::partition::testing::run_of;
+
+    #[test]
+    fn runs_that_the_session_keeps_too_count_once() {
+        let (mut recent, run) = (Recent::new(usize::MAX, usize::MAX), run_of(0..2, |_| 900));
+        recent.push(&run);
+        assert_eq!(recent.bytes(run.bytes.len()), recent.bytes(0));
+        assert_eq!(recent.bytes(1 << 20), 1 << 20);
+    }
 
     #[test]
     fn headers_are_kept_while_a_feed_wants_them() {

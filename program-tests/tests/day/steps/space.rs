@@ -43,6 +43,7 @@ impl Day {
             self.make(&log, partitions).await?;
             let words = format!("append --log={log} --partition={last} --data=x --timeout=60s");
             self.site.waltz(&words).await?;
+            self.until_whole().await?;
             self.delete(&log).await?;
         }
         self.until_lean().await

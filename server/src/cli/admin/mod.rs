@@ -16,8 +16,13 @@ mod recall;
 pub mod server;
 pub mod storage;
 
+use std::time::Duration;
+
 use clap::Subcommand;
 use waltz_node::exit::Exit;
+
+/// How often a command looks whether its change has come about.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Subcommand)]
 pub enum AdminCommand {

@@ -5,7 +5,7 @@
 //! again finds what is left.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::bail;
 use clap::Args;
@@ -18,11 +18,9 @@ use waltz_node::operate::replicas::request;
 use waltz_node::status::{ClusterStatus, MemberLine, PartitionLine, members_of};
 use waltz_node::survey::Survey;
 
+use super::LOOK_EVERY;
 use super::progress::{Board, Progress};
 use crate::cli::status::nodes_of;
-
-/// How often to look how far it is.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// How moves are carried out.
 #[derive(Debug, Clone, Args)]

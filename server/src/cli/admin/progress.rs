@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use serde::Serialize;
+use waltz_core::id::SetVersion;
 use waltz_node::operate::plan::Move;
 use waltz_node::output::Output;
 use waltz_node::status::{MemberLine, PartitionLine, ReplicaLine};
@@ -159,7 +160,8 @@ fn tell(progress: &Progress, output: &mut Output) -> std::io::Result<()> {
             progress.percent()
         ),
     };
-    output.line(format_args!("partition {name}: v{version} on nodes {nodes}: {state}{copy}"))?;
+    let version = SetVersion(*version);
+    output.line(format_args!("partition {name}: {version} on nodes {nodes}: {state}{copy}"))?;
     output.flush()
 }
 

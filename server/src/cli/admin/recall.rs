@@ -32,7 +32,9 @@ pub(super) async fn recall(operator: &mut Operator) -> anyhow::Result<()> {
         lacking(&inspections, &recollection, &recorded.collect(), &survey.served());
     untold.iter().for_each(|error| tracing::warn!("{error}; then run the command again"));
     let known = operator.client.logs().await?;
-    let is_known = partitions.is_empty() && recollection.is_in(&known);
+    // Former releases have none.
+    let terms = operator.client.terms().await.unwrap_or_default();
+    let is_known = partitions.is_empty() && recollection.is_in(&known, &terms);
     if is_known || !operator.ask(OperatorRequest::Recall { recollection, partitions }).await? {
         return Ok(());
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde::Serialize;
 use waltz_client::PartitionId;
+use waltz_core::id::SetVersion;
 use waltz_core::journal::EntryHead;
 use waltz_core::storage::Replica;
 use waltz_core::words::number;
@@ -163,7 +164,7 @@ fn tell(statistics: &Statistics, output: &mut Output) -> std::io::Result<()> {
             line.committed.to_string(),
             line.bytes.to_string(),
             line.oldest_segment.map_or_else(|| "none".to_owned(), |segment| segment.to_string()),
-            format!("v{}", line.set),
+            SetVersion(line.set).to_string(),
             nodes.join(","),
         ]);
     }

@@ -52,7 +52,7 @@ pub(crate) fn print(arguments: &Arguments, only: Option<&str>) -> bool {
                         (Instant::now(), (starts.len() - index).div_ceil(workers));
                     let until = begun + end.saturating_duration_since(begun) / rounds as u32;
                     let goes_on = |states| states < arguments.states && Instant::now() < until;
-                    let found = start.explore(planted, arguments.depth, goes_on);
+                    let found = start.explore(planted, arguments.depth, &goes_on);
                     let _one_at_a_time = printing.lock().expect("printing does not panic");
                     report(start, &found, begun.elapsed());
                     is_broken.fetch_or(found.counterexample.is_some(), Ordering::Relaxed);

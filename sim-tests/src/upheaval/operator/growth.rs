@@ -38,7 +38,7 @@ impl Operator {
             grown.push(format!("a quiet minute had {first} events, and has {last} now"));
         }
         let client = self.connect(0..self.nodes).await;
-        let Some(survey) = Survey::take(&client, self.nodes).await else {
+        let Some(survey) = Survey::take(&client, &self.cluster).await else {
             grown.push("nobody answers at the end".to_owned());
             return grown;
         };
@@ -46,13 +46,15 @@ impl Operator {
             |partition| survey.view.partitions.iter().any(|one| one.partition == partition);
         for node in &survey.inspections {
             let replicas = node.replicas.iter().map(|replica| replica.partition);
-            let left: Vec<_> = replicas.filter(|partition| !is_known(*partition)).collect();
+            let kept = replicas.chain(node.generations.iter().map(|(partition, _)| *partition));
+            let left: Vec<_> = kept.filter(|partition| !is_known(*partition)).collect();
             if !left.is_empty() {
-                grown.push(format!("{} has replicas of deleted partitions: {left:?}", node.node));
+                grown
+                    .push(format!("{} keeps something of deleted partitions: {left:?}", node.node));
             }
         }
         let most = SEGMENTS * self.segment_bytes + RECORD_BYTES * records;
-        for index in 0..self.nodes {
+        for index in self.cluster.shards() {
             let used = self.world.disks().used_bytes(&address(index));
             if used > most {
                 let node = address(index);

@@ -3,7 +3,7 @@
 use madsim::time::sleep;
 use waltz_client::{NodeId, OperatorRequest, PartitionStatus};
 
-use super::{FOUNDER, LOOKS, Operator, PAUSE, Pace, Survey, node};
+use super::{FOUNDER, LOOKS, Operator, PAUSE, Pace, Survey, node, process};
 
 impl Operator {
     pub(super) async fn leave(&mut self, pace: Pace) -> Result<(), String> {
@@ -26,6 +26,7 @@ impl Operator {
     /// Moves all replicas to other nodes, and has others serve.
     async fn empty(&mut self, leaving: NodeId) -> Result<(), String> {
         let client = self.connect(0..self.nodes).await;
+        let stays = |node| process(node) != process(leaving);
         for _ in 0..LOOKS {
             for request in [
                 OperatorRequest::DrainStorage { node: leaving, drained: true },
@@ -34,9 +35,9 @@ impl Operator {
                 drop(client.operate(request).await);
             }
             sleep(PAUSE).await;
-            let Some(survey) = Survey::take(&client, self.nodes).await else { continue };
+            let Some(survey) = Survey::take(&client, &self.cluster).await else { continue };
             let has_left = |status: &PartitionStatus| {
-                status.members.nodes().all(|node| node != leaving) && self.is_whole(status)
+                status.members.nodes().all(stays) && self.is_whole(status)
             };
             let served = survey.served();
             let all_served =
@@ -47,15 +48,11 @@ impl Operator {
             }
             for status in staying {
                 let wanted = status.target.as_ref().unwrap_or(&status.members);
-                let mut nodes: Vec<_> = wanted.nodes().filter(|node| *node != leaving).collect();
+                let nodes: Vec<_> = wanted.nodes().filter(|node| stays(*node)).collect();
                 if nodes.len() == self.replicas as usize {
                     continue;
                 }
-                let others = self.some_nodes(self.nodes).into_iter().map(node);
-                let others: Vec<_> =
-                    others.filter(|node| *node != leaving && !nodes.contains(node)).collect();
-                nodes.extend(others);
-                nodes.truncate(self.replicas as usize);
+                let nodes = self.filled_up(nodes, Some(process(leaving)));
                 let request = OperatorRequest::SetReplicas { partition: status.partition, nodes };
                 drop(client.operate(request).await);
             }
@@ -69,8 +66,12 @@ impl Operator {
         for _ in 0..LOOKS {
             sleep(PAUSE).await;
             let answer = client.operate(OperatorRequest::ForgetNode { node: left }).await;
-            let Some(survey) = Survey::take(&client, self.nodes).await else { continue };
-            if survey.inspections.iter().all(|one| one.nodes.iter().all(|it| it.node != left)) {
+            let Some(survey) = Survey::take(&client, &self.cluster).await else { continue };
+            if survey
+                .inspections
+                .iter()
+                .all(|one| one.nodes.iter().all(|it| process(it.node) != process(left)))
+            {
                 return Ok(());
             }
             self.note(format_args!("forgets {left}: {answer:?}"));

@@ -1,7 +1,7 @@
 //! Waits for the partitions of a recovered or restored cluster to open, and says which can't.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde::Serialize;
 use waltz_client::{LogId, NodeId, PartitionId, PartitionView};
@@ -10,8 +10,7 @@ use waltz_core::words::{nodes, ranges};
 use waltz_node::operate::operator::Operator;
 use waltz_node::survey::Survey;
 
-/// How often to look how many are open.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+use super::super::LOOK_EVERY;
 
 /// Partitions of one log that have no majority of their replicas, as nodes are gone.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

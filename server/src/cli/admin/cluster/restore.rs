@@ -1,15 +1,19 @@
 //! `waltz admin cluster restore`
 
+use std::time::Instant;
+
 use anyhow::Context;
 use clap::Args;
 use serde::Serialize;
 use waltz_client::{KnownPartition, OperatorRequest};
 use waltz_core::id::SetVersion;
-use waltz_core::membership::{MAX_REPLICAS, restoration};
+use waltz_core::membership::{MAX_REPLICAS, Restoration, RestorationError, restoration};
 use waltz_node::exit::Exit;
+use waltz_node::operate::operator::Operator;
 use waltz_node::output::{Output, Table};
 use waltz_node::survey::inspect_all;
 
+use super::super::LOOK_EVERY;
 use super::super::operator::ChangeArgs;
 use super::super::recall::{recall, recollection};
 use super::opening::wait_until_open;
@@ -23,7 +27,7 @@ pub struct RestoreArgs {
     #[command(flatten)]
     change: ChangeArgs,
 
-    /// How many replicas partitions get that are added later [default: as most have now]
+    /// How many replicas partitions get that are added later [default: as most have now; 3 with fewer nodes]
     #[arg(long, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_REPLICAS)))]
     replicas: Option<u32>,
@@ -40,10 +44,7 @@ struct KnownLine {
 
 pub(super) async fn run(args: &RestoreArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
-    let view = operator.client.cluster().await.context("no node told which nodes there are")?;
-    let answers = inspect_all(&operator.client, &view).await?;
-    let inspections = answers.into_values().filter_map(Result::ok).collect();
-    let restoration = restoration(inspections, &recollection(&operator).await?)?;
+    let restoration = from_disks(&operator).await?;
     let lines: Vec<_> = restoration.partitions.iter().map(line).collect();
     match operator.json {
         true => lines.iter().try_for_each(|line| operator.output.json(line))?,
@@ -61,6 +62,22 @@ pub(super) async fn run(args: &RestoreArgs) -> anyhow::Result<Exit> {
         wait_until_open(&mut operator, count).await?;
     }
     operator.leave(Exit::Success).await
+}
+
+/// Asks all nodes, again while some have not heard that the cluster was deleted.
+async fn from_disks(operator: &Operator) -> anyhow::Result<Restoration> {
+    let begun = Instant::now();
+    loop {
+        let view = operator.client.cluster().await.context("no node told which nodes there are")?;
+        let answers = inspect_all(&operator.client, &view).await?;
+        let inspections = answers.into_values().filter_map(Result::ok).collect();
+        match restoration(inspections, &recollection(operator).await?) {
+            Err(RestorationError::Disputed { .. }) if begun.elapsed() < operator.timeout => {
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
+            found => return Ok(found?),
+        }
+    }
 }
 
 fn line(known: &KnownPartition) -> KnownLine {

@@ -1,7 +1,7 @@
 //! `waltz admin partition recover`
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, bail};
 use clap::Args;
@@ -15,11 +15,9 @@ use waltz_node::output::Output;
 use waltz_node::status::{MemberLine, PartitionLine, ReplicaLine, gather};
 use waltz_node::survey::{describe, inspect_all};
 
+use super::super::LOOK_EVERY;
 use super::super::operator::ChangeArgs;
 use super::super::recall::recall;
-
-/// How often to look whether it is done.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

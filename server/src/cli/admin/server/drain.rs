@@ -1,7 +1,5 @@
 //! `waltz admin server drain`
 
-use std::time::Duration;
-
 use clap::Args;
 use waltz_client::{NodeId, OperatorRequest};
 use waltz_node::exit::Exit;
@@ -10,10 +8,8 @@ use waltz_node::operate::plan::Layout;
 use waltz_node::operate::roster::Roster;
 use waltz_node::survey::Survey;
 
+use super::super::LOOK_EVERY;
 use super::super::operator::ChangeArgs;
-
-/// How often to look how far it is.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

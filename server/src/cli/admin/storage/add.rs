@@ -1,7 +1,5 @@
 //! `waltz admin storage add`
 
-use std::time::Duration;
-
 use clap::Args;
 use waltz_client::NodeId;
 use waltz_node::exit::Exit;
@@ -10,11 +8,9 @@ use waltz_node::operate::plan::{Layout, Placing, PlanError};
 use waltz_node::operate::roster::Roster;
 use waltz_node::survey::Survey;
 
+use super::super::LOOK_EVERY;
 use super::super::moves::{MovesArgs, carry_out};
 use super::super::operator::ChangeArgs;
-
-/// How often to look whether the node is there.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

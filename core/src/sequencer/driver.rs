@@ -1,0 +1,99 @@
+//! Drives sessions, for partitions and for the cluster's record alike.
+
+use bytes::Bytes;
+
+use super::{Sequencer, SequencerOutput, SequencerOutputs};
+use crate::id::NodeId;
+use crate::io::Context;
+use crate::outputs::Outputs;
+use crate::wire::{FromReplica, Version};
+
+/// A machine that has sessions over a log, one at a time. It says what their outputs mean to it.
+pub(crate) trait Driver {
+    /// What it wants of its node.
+    type News;
+
+    /// Its session, if it has one.
+    fn sequencer_mut(&mut self) -> Option<&mut Sequencer>;
+
+    /// Carries out one output. What the session says to that goes into `next`.
+    fn on_said(
+        &mut self,
+        cx: &mut Context<'_>,
+        output: SequencerOutput,
+        next: &mut SequencerOutputs,
+        out: &mut Outputs<Self::News>,
+    );
+
+    /// Passes the session's letters on, and returns its other outputs.
+    fn pass_on(
+        &mut self,
+        said: SequencerOutputs,
+        out: &mut Outputs<Self::News>,
+    ) -> Vec<SequencerOutput> {
+        out.pass_on(said)
+    }
+
+    /// Carries out what the session said, and whatever that makes it say.
+    fn settle(
+        &mut self,
+        cx: &mut Context<'_>,
+        said: SequencerOutputs,
+        out: &mut Outputs<Self::News>,
+    ) {
+        let mut said = self.pass_on(said, out);
+        while !said.is_empty() {
+            let mut next = SequencerOutputs::new();
+            for output in said {
+                self.on_said(cx, output, &mut next, out);
+            }
+            said = self.pass_on(next, out);
+        }
+    }
+
+    /// Has the session act, if there is one.
+    fn with_sequencer(
+        &mut self,
+        cx: &mut Context<'_>,
+        out: &mut Outputs<Self::News>,
+        act: impl FnOnce(&mut Sequencer, &mut SequencerOutputs),
+    ) {
+        if let Some(sequencer) = self.sequencer_mut() {
+            let mut said = SequencerOutputs::new();
+            act(sequencer, &mut said);
+            self.settle(cx, said, out);
+        }
+    }
+
+    /// A replica's node can be reached in this version of the protocol, or no more.
+    fn on_link(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: NodeId,
+        version: Option<Version>,
+        out: &mut Outputs<Self::News>,
+    ) {
+        let now = cx.now;
+        self.with_sequencer(cx, out, |sequencer, said| match version {
+            Some(version) => sequencer.on_reachable(node, version, said),
+            None => sequencer.on_unreachable(now, node, said),
+        });
+    }
+
+    /// A replica answered. Answers to former sessions are dropped.
+    fn on_answer(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: NodeId,
+        message: FromReplica,
+        payload: Bytes,
+        out: &mut Outputs<Self::News>,
+    ) {
+        let now = cx.now;
+        self.with_sequencer(cx, out, |sequencer, said| {
+            if sequencer.session() == message.session {
+                sequencer.on_answer(now, node, message.answer, payload, said);
+            }
+        });
+    }
+}

@@ -1,0 +1,108 @@
+//! The settings of a run's nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use waltz_core::id::{NodeId, SHARD_NUMBERS};
+use waltz_core::membership::ControllerConfig;
+use waltz_core::node::{CoordinatorAt, NodeConfig, Roles};
+use waltz_core::storage::{CheckpointConfig, ScrubConfig, SpaceConfig, StorageConfig};
+use waltz_core::wire::Version;
+
+use super::{CLUSTER, Cluster, LIMITS, address, host_of};
+use crate::calm::{Calm, SHORT_PATIENCE};
+use crate::shards::of_process;
+use crate::upheaval::{self, Past};
+
+impl Cluster {
+    /// Rot is looked for all the time, and small segments are given back soon.
+    fn storage_config(&self) -> StorageConfig {
+        let scrub =
+            ScrubConfig { bytes_per_second: SCRUB_BYTES, interval: Duration::from_millis(500) };
+        let every_bytes = self.plan.segment_bytes.into();
+        let checkpoints = CheckpointConfig { every_bytes, runs_per_part: 64, bytes_at_once: 400 };
+        let segment_bytes = self.plan.segment_bytes;
+        let slack_bytes = 4 * u64::from(segment_bytes);
+        let quota_bytes = self.plan.quota_bytes().unwrap_or(u64::MAX);
+        let space =
+            SpaceConfig { segment_bytes, slack_bytes, bytes_per_second: 1 << 20, quota_bytes };
+        StorageConfig { scrub, checkpoints, space }
+    }
+
+    pub(super) fn config(&self, index: u32) -> NodeConfig {
+        let shape = self.plan.shape;
+        // Whoever comes back as a founder must not have to wait for others.
+        let (replicas, storages) =
+            if self.plan.upheaval.is_some() { (1, 1) } else { (shape.replicas, shape.storages) };
+        let cluster = ControllerConfig::new(shape.partitions, replicas, storages);
+        let cluster = cluster.expect("a plan's cluster can be");
+        let cluster = cluster.with_shards(of_process(&self.plan, index).count() as u32);
+        let coordinator = match index {
+            _ if self.plan.outside => {
+                let bootstrap = (index < SHARD_NUMBERS).then_some(cluster);
+                CoordinatorAt::Outside { bootstrap }
+            }
+            0 if self.lock().founder_joins => {
+                CoordinatorAt::Remote((1..shape.nodes).map(address).collect())
+            }
+            0 => CoordinatorAt::Here(cluster),
+            _ => CoordinatorAt::Remote(vec![address(0)]),
+        };
+        let (node, index) = (NodeId(index + 1), index % SHARD_NUMBERS);
+        let mut config = NodeConfig::new(node, CLUSTER, host_of(node), coordinator)
+            .with_limits(LIMITS)
+            .with_planted(self.plan.planted);
+        config.roles =
+            Roles { storage: index < shape.storages, server: index >= shape.nodes - shape.servers };
+        if self.lock().old.contains(&index) {
+            config.newest = match (self.plan.upheaval, self.plan.past) {
+                (Some(_), Past::Released(version)) => version,
+                _ => Version::OLDEST,
+            };
+        }
+        config.locality.zone = Some(format!("zone-{}", index % ZONES));
+        config.lease = self.plan.lease;
+        config.heal_after = self.plan.heal_after;
+        config.partition.locks = self.plan.locks;
+        config.partition.retention = self.plan.retention;
+        if self.plan.calm == Some(Calm::Busy) {
+            config.partition.patience = SHORT_PATIENCE;
+        }
+        config.storage = self.storage_config();
+        if let Some(pace) = self.plan.upheaval {
+            pace.quieten(&mut config);
+            config.access = upheaval::access();
+        }
+        if self.plan.archive {
+            Arc::make_mut(&mut config.partition.mounts).archive_reads = ARCHIVE_READS;
+        }
+        if self.plan.tight {
+            let partition = &mut config.partition;
+            let sequencer = Arc::make_mut(&mut partition.sequencer);
+            sequencer.window_bytes = WINDOW_BYTES;
+            sequencer.in_flight_bytes = 2 * WINDOW_BYTES;
+            sequencer.keep_bytes = WINDOW_BYTES;
+            sequencer.run_bytes = WINDOW_BYTES / 2;
+            // As much for all partitions as each may have, so that some have to give theirs up.
+            config.recent_bytes = WINDOW_BYTES;
+            let mounts = Arc::make_mut(&mut partition.mounts);
+            mounts.tail_bytes = WINDOW_BYTES;
+            mounts.header_tail_bytes = WINDOW_BYTES;
+            mounts.read_bytes = WINDOW_BYTES as u32 / 2;
+            mounts.reads = 2;
+        }
+        config
+    }
+}
+
+/// How many reads of the archive a partition has under way at most.
+const ARCHIVE_READS: usize = 2;
+
+/// In how many zones the nodes stand, by turns.
+const ZONES: u32 = 3;
+
+/// How much each node's scrub reads in a second: enough for all of a run's records.
+const SCRUB_BYTES: u32 = 16 << 20;
+
+/// What a tight plan allows to be under way to one replica: two of the largest records.
+const WINDOW_BYTES: usize = 2 * LIMITS.record as usize;
