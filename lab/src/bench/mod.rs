@@ -16,7 +16,8 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use waltz_core::duration::parse_duration;
 use waltz_node::connect::CredentialArgs;
-use waltz_node::exit::Exit;
+
+use crate::Running;
 
 #[derive(Debug, Subcommand)]
 pub enum BenchCommand {
@@ -36,13 +37,13 @@ pub enum BenchCommand {
 ///
 /// # Errors
 /// When it can't be carried out.
-pub async fn run(command: BenchCommand) -> anyhow::Result<Exit> {
+pub fn run(command: BenchCommand) -> Running {
     match command {
-        BenchCommand::Append(args) => append::run(args).await,
-        BenchCommand::Check(args) => check::run(args).await,
-        BenchCommand::Feed(args) => feed::run(args).await,
-        BenchCommand::Failover(args) => failover::run(args).await,
-        BenchCommand::Restart(args) => restart::run(args).await,
+        BenchCommand::Append(args) => Box::pin(append::run(args)),
+        BenchCommand::Check(args) => Box::pin(check::run(args)),
+        BenchCommand::Feed(args) => Box::pin(feed::run(args)),
+        BenchCommand::Failover(args) => Box::pin(failover::run(args)),
+        BenchCommand::Restart(args) => Box::pin(restart::run(args)),
     }
 }
 

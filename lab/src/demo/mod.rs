@@ -19,6 +19,7 @@ use waltz_node::exit::Exit;
 use waltz_runtime::Runtime;
 use waltz_runtime_tokio::TokioRuntime;
 
+use crate::Running;
 use crate::checked::client::ClientArgs;
 use crate::cluster::{ClusterPlan, LocalCluster};
 use crate::trial::{Bank, Crew, Evidence, Plan, Report};
@@ -95,11 +96,11 @@ pub struct BankArgs {
 ///
 /// # Errors
 /// When it can't be carried out; what must hold and does not is in the report.
-pub async fn run(command: DemoCommand) -> anyhow::Result<Exit> {
+pub fn run(command: DemoCommand) -> Running {
     match command {
-        DemoCommand::Bank(args) => run_bank(args).await,
-        DemoCommand::Smoke(args) => smoke::run(args).await,
-        DemoCommand::SmokeClient(args) => smoke::run_client(args).await,
+        DemoCommand::Bank(args) => Box::pin(run_bank(args)),
+        DemoCommand::Smoke(args) => Box::pin(smoke::run(args)),
+        DemoCommand::SmokeClient(args) => Box::pin(smoke::run_client(args)),
     }
 }
 
