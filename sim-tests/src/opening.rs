@@ -26,6 +26,10 @@ impl Fold for Opening {
         self.recovered.begin(checkpoint)
     }
 
+    fn segment(&mut self, bytes: u32) {
+        self.recovered.segment(bytes);
+    }
+
     fn entry(&mut self, entry: FoundEntry<'_>) -> Result<(), String> {
         self.opened.entries.push((entry.head.clone(), entry.place));
         if entry.is_damaged {

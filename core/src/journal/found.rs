@@ -45,6 +45,9 @@ pub trait Fold {
     /// In words, when this fold can't do without the beginning.
     fn begin(&mut self, checkpoint: bool) -> Result<(), String>;
 
+    /// Before the entries of a segment that takes so many bytes, however few they are.
+    fn segment(&mut self, _bytes: u32) {}
+
     /// The next entry.
     ///
     /// # Errors

@@ -32,6 +32,10 @@ impl Fold for Recovered {
         Ok(())
     }
 
+    fn segment(&mut self, bytes: u32) {
+        self.storage.replay_segment(bytes);
+    }
+
     fn entry(&mut self, entry: FoundEntry<'_>) -> Result<(), String> {
         match self.storage.replay(&entry).map_err(|error| error.to_string())? {
             Replayed::Taken => {}

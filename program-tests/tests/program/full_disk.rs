@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
@@ -16,7 +17,7 @@ use waltz_lab::cluster::LocalCluster;
 
 use super::load;
 use crate::small_disk::SmallDisk;
-use crate::support::{Node, fed, json_lines};
+use crate::support::{Node, fed, json_lines, stdout};
 
 const P: PartitionId = PartitionId(0);
 const RECORD_BYTES: usize = 200_000;
@@ -188,4 +189,32 @@ fn a_full_disk_is_emptied_by_the_commands_that_free_space_after_restarts_too() {
     until_taken(&node);
     assert!(fill(&node, "default") > most / 2);
     node.kill();
+}
+
+#[test]
+fn a_node_that_starts_again_and_again_keeps_a_short_journal() {
+    const STARTS: u64 = 20;
+    // The slack, three times what is written between checkpoints, and the reserve.
+    const MOST_MEBIBYTES: u64 = 256 + 3 * 32 + 3 * 32;
+    let data = tempfile::tempdir().unwrap();
+    let settings = [("WALTZ_STORAGE__SLACK", "256M"), ("WALTZ_STORAGE__CHECKPOINT_EVERY", "32M")];
+    let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let start = || Node::start_in(&settings, data.path(), &["--partitions=1"], Stdio::null());
+    for id in 0..STARTS {
+        assert_eq!(
+            stdout(&start().run(["append", "--partition=0", "--data=x"])),
+            format!("0:{id}\n")
+        );
+    }
+    let (node, began) = (start(), Instant::now());
+    loop {
+        let files = std::fs::read_dir(data.path().join("journal")).unwrap().flatten();
+        let used = files.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>() >> 20;
+        if used <= MOST_MEBIBYTES {
+            break;
+        }
+        assert!(began.elapsed() < Duration::from_secs(60), "the journal takes {used} MiB");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    assert_eq!(fed(&node.run(["feed", "--partition=0", "--data", "--json"])).len() as u64, STARTS);
 }

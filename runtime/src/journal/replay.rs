@@ -52,7 +52,13 @@ fn replay_from<D: ReadDisk>(
     let refused = |reason| JournalError::Refused { reason };
     let is_shortened = first > 0;
     fold.begin(is_shortened || chain.is_released).map_err(refused)?;
-    let visit = |segment: &SegmentHeader, batch: FoundBatch<'_>| fold_batch(segment, batch, fold);
+    let mut last = None;
+    let visit = |header: &SegmentHeader, batch: FoundBatch<'_>| {
+        if last.replace(header.segment) != Some(header.segment) {
+            fold.segment(header.layout.segment_bytes());
+        }
+        fold_batch(header, batch, fold)
+    };
     let end = recover(disk, (chain, first), planted, recovery, visit)?;
     if is_shortened && !fold.has_checkpoint() {
         return Err(refused("no complete and sound checkpoint is in these segments".to_owned()));

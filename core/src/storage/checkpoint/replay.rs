@@ -76,6 +76,8 @@ pub(in crate::storage) struct Replay {
     mode: Mode,
     seen: Option<Seen>,
     taken: Taken,
+    /// What the entries so far have left of their segment, in bytes.
+    room: u64,
 }
 
 impl Storage {
@@ -98,6 +100,12 @@ impl Storage {
         self.checkpoints.replay_from()
     }
 
+    /// The next entries are of another segment, which takes so many bytes.
+    pub fn replay_segment(&mut self, bytes: u32) {
+        self.count_room();
+        self.replay.room = bytes.into();
+    }
+
     /// Takes in an entry that recovery found.
     ///
     /// # Errors
@@ -105,10 +113,7 @@ impl Storage {
     pub fn replay(&mut self, entry: &FoundEntry<'_>) -> Result<Replayed, ReplayError> {
         let FoundEntry { ref head, place, body, is_damaged } = *entry;
         let bytes = place.map_or(super::HEAD_BYTES, |place| self.replay.taken.add(place));
-        self.checkpoints.count(bytes);
-        if let Some(seen) = &mut self.replay.seen {
-            seen.bytes += bytes;
-        }
+        self.count_replayed(bytes);
         match head {
             EntryHead::Checkpoint { number, part } => {
                 let sound = place.filter(|_| !is_damaged);
@@ -142,6 +147,7 @@ impl Storage {
     /// When what came began nowhere. Of a suspect journal nothing is expected: what can't be told is
     /// not there.
     pub fn end_replay(&mut self) -> Result<(), NoCheckpoint> {
+        self.count_room();
         match std::mem::take(&mut self.replay).mode {
             Mode::Whole => Ok(()),
             Mode::Waiting | Mode::Loading(_) if self.suspect => {
@@ -149,6 +155,20 @@ impl Storage {
                 Ok(())
             }
             Mode::Waiting | Mode::Loading(_) => Err(NoCheckpoint),
+        }
+    }
+
+    /// Each start begins a segment, and the rest of the last one stays empty. That counts as written, or a node that
+    /// starts often and writes little would fill its disk before a checkpoint is due.
+    fn count_room(&mut self) {
+        self.count_replayed(self.replay.room);
+    }
+
+    fn count_replayed(&mut self, bytes: u64) {
+        self.replay.room = self.replay.room.saturating_sub(bytes);
+        self.checkpoints.count(bytes);
+        if let Some(seen) = &mut self.replay.seen {
+            seen.bytes += bytes;
         }
     }
 
