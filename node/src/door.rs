@@ -15,8 +15,6 @@ use waltz_runtime_tokio::Tls;
 
 use crate::endpoint::Placed;
 
-/// How long a client's machine may leave bytes unacknowledged: it has gone without a word.
-const UNHEARD: Duration = Duration::from_secs(30);
 /// How long a TLS handshake may take.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 /// Connections that are let in and not yet answered.
@@ -36,7 +34,8 @@ pub(crate) struct Door {
 }
 
 impl Door {
-    /// Lets so many in at once, and closes each after such a silence.
+    /// Lets so many in at once. It closes each after such a silence, and after two fifths of that time in which the
+    /// other end takes nothing of what is sent.
     ///
     /// # Errors
     /// When the socket does not know its address.
@@ -72,8 +71,8 @@ async fn welcome(
         let (stream, from) = Listener::accept(&mut listener).await;
         // Events are small, and wanted at once. Without this they only come later.
         let _ = stream.set_nodelay(true);
-        // Otherwise a reader that is gone keeps its place for a quarter of an hour.
-        let _ = sockopt::set_tcp_user_timeout(&stream, UNHEARD.as_millis() as u32);
+        // A feed is never silent: without this, a reader that is gone keeps its place for a quarter of an hour.
+        let _ = sockopt::set_tcp_user_timeout(&stream, (silence * 2 / 5).as_millis() as u32);
         let (tls, let_in) = (tls.clone(), let_in.clone());
         tokio::spawn(async move {
             if let Some(stream) = greet(stream, tls, from).await {
@@ -112,5 +111,49 @@ impl Listener for Door {
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.address)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpSocket;
+
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_secs(60);
+
+    /// A door with one place.
+    async fn door() -> Door {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        Door::open(listener, 1, Duration::from_secs(2), None).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_silent_caller_gives_its_place_to_the_next() {
+        let mut door = door().await;
+        let _silent = TcpStream::connect(door.address).await.unwrap();
+        let (mut guest, _) = door.accept().await;
+        let next = TcpStream::connect(door.address).await.unwrap();
+        assert_eq!(timeout(PATIENCE, guest.read(&mut [0])).await.unwrap().unwrap(), 0);
+        drop(guest);
+        assert_eq!(door.accept().await.1, next.local_addr().unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_caller_that_takes_nothing_is_given_up_although_writes_succeed() {
+        let mut door = door().await;
+        let deaf = TcpSocket::new_v4().unwrap();
+        deaf.set_recv_buffer_size(1).unwrap();
+        let _deaf = deaf.connect(door.address).await.unwrap();
+        let (mut guest, _) = door.accept().await;
+        guest.write_all(&[0; 8192]).await.unwrap();
+        // The socket has room for these bytes, so there is no silence.
+        let keep_alive = async {
+            while guest.write_all(b"\n").await.is_ok() {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        timeout(PATIENCE, keep_alive).await.expect("the connection ends");
     }
 }

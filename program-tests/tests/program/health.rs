@@ -33,7 +33,7 @@ pub(super) fn get(node: &Node, path: &str) -> (u16, String) {
 
 /// Asks until it is as expected; the state of a cluster comes about by itself.
 #[track_caller]
-fn wait_for(node: &Node, path: &str, expected: impl Fn(u16, &str) -> bool) -> String {
+pub(super) fn wait_for(node: &Node, path: &str, expected: impl Fn(u16, &str) -> bool) -> String {
     let began = std::time::Instant::now();
     loop {
         let (status, body) = get(node, path);

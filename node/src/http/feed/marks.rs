@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use axum::http::{HeaderMap, HeaderName};
-use waltz_client::{CreationId, Mark, PartitionId, Transaction};
+use waltz_client::{Feed, Mark, PartitionId, Transaction};
 
 use super::MOST_PARTITIONS;
 use crate::http::callers::Caller;
@@ -183,10 +183,10 @@ impl Marks {
         self.rewrite();
     }
 
-    /// A partition's log has answered: nothing of another one may follow.
-    pub(super) fn learn(&mut self, partition: PartitionId, log: CreationId) {
-        if let Some(place) = self.marks.get_mut(&partition) {
-            place.log = Some(log);
+    /// Notes the log that has answered a feed, if one has: nothing of another one may follow.
+    pub(super) fn learn(&mut self, feed: &Feed) {
+        if let Some(place) = self.marks.get_mut(&feed.partition()) {
+            place.log = feed.log().or(place.log);
         }
     }
 
@@ -212,7 +212,7 @@ impl Marks {
 
 #[cfg(test)]
 mod tests {
-    use waltz_client::TransactionId;
+    use waltz_client::{CreationId, TransactionId};
 
     use super::*;
 

@@ -25,7 +25,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream::{self, Stream};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use waltz_client::{Feed, FeedError, FeedOptions, PartitionId, Transaction};
 
 use super::callers::Caller;
@@ -39,6 +39,8 @@ use writer::Writer;
 
 /// Something is sent at least this often: proxies close what is silent for longer.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// A reader that takes nothing for so long stands still.
+const STANDSTILL: Duration = Duration::from_secs(2);
 /// Transactions of one partition that are sent together at most.
 const AT_ONCE: usize = 256;
 /// Most partitions of one feed.
@@ -104,8 +106,7 @@ impl Plan {
             Err(refusal) => return Err(refusal),
         };
         writer.begin(&marks);
-        let feeds = marks.iter().map(|(partition, mark)| open(&caller, partition, mark, form));
-        let feeds = feeds.collect();
+        let feeds = open_all(&caller, &marks, form);
         let (out, chunks) = mpsc::channel(1);
         let head = writer.head();
         let sent = Instant::now();
@@ -136,6 +137,10 @@ fn chunks_of(
     mut chunks: mpsc::Receiver<Bytes>,
 ) -> impl Stream<Item = Result<Bytes, Infallible>> + Send {
     stream::poll_fn(move |cx| chunks.poll_recv(cx).map(|chunk| chunk.map(Ok)))
+}
+
+fn open_all(caller: &Caller, marks: &Marks, form: Form) -> Vec<Feed> {
+    marks.iter().map(|(partition, mark)| open(caller, partition, mark, form)).collect()
 }
 
 fn open(
@@ -188,7 +193,7 @@ impl Follower {
 
     async fn follow(&mut self) {
         loop {
-            if !self.send().await {
+            if !(self.send().await && self.until_taken().await) {
                 return;
             }
             let come = poll_fn(|cx| gather(&mut self.feeds, cx));
@@ -206,9 +211,7 @@ impl Follower {
                 // Nobody could be asked for a while. The next server will answer.
                 Some((at, FeedError::TimedOut(_))) if !self.caller.client.is_spent() => {
                     let partition = self.feeds[at].partition();
-                    if let Some(log) = self.feeds[at].log() {
-                        self.marks.learn(partition, log);
-                    }
+                    self.marks.learn(&self.feeds[at]);
                     let mark = self.marks.of(partition);
                     self.feeds[at] = open(&self.caller, partition, mark, self.form);
                 }
@@ -244,6 +247,21 @@ impl Follower {
         }
         let is_read = self.out.send(chunk).await.is_ok();
         self.sent = Instant::now();
+        is_read
+    }
+
+    /// Waits until what was sent is on its way. Whether somebody reads it.
+    ///
+    /// Each feed holds several records, however long they are. So a reader that stands still has none meanwhile.
+    async fn until_taken(&mut self) -> bool {
+        if let Ok(room) = timeout(STANDSTILL, self.out.reserve()).await {
+            return room.is_ok();
+        }
+        self.feeds.drain(..).for_each(|feed| self.marks.learn(&feed));
+        let is_read = self.out.reserve().await.is_ok();
+        if is_read {
+            self.feeds = open_all(&self.caller, &self.marks, self.form);
+        }
         is_read
     }
 

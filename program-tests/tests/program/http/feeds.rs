@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use waltz_lab::cluster::{ClusterPlan, LocalCluster};
 
 use super::asking::{Events, ask, begin, get, insist, post};
+use crate::health::{self, HEALTH, total, wait_for};
 use crate::support::{Node, WALTZ};
 
 const FEED: &str = "/v1/partitions/0/feed";
@@ -37,6 +38,27 @@ fn a_reader_goes_on_after_its_last_event() {
     assert_eq!(newest.next().unwrap().data["data"], "d");
     assert_eq!(get(address, "/v1/partitions/99/feed").status, 404);
     assert_eq!(get(address, &format!("{FEED}?after=x")).status, 400);
+}
+
+#[test]
+fn a_reader_that_stands_still_holds_no_feed_and_misses_nothing() {
+    const RECORDS: u64 = 40;
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--http=0", HEALTH]);
+    let address = node.http.as_deref().unwrap();
+    // More than sockets hold.
+    let (bare, long) = ([("Content-Type", "application/octet-stream")], vec![b'x'; 500_000]);
+    for _ in 0..RECORDS {
+        ask(address, "POST /v1/partitions/0/transactions", &bare, &long).of_status(201);
+    }
+    let mounts = |metrics: &str| total(metrics, "waltz_mounts");
+    let without = mounts(&health::get(&node, "/metrics").1);
+    let mut ids = Events::open(address, FEED, "").unwrap().map(|event| event.id);
+    assert_eq!(ids.next().as_deref(), Some("0"));
+    wait_for(&node, "/metrics", |_, metrics| mounts(metrics) <= without);
+    for id in 1..RECORDS {
+        assert_eq!(ids.next(), Some(id.to_string()));
+    }
 }
 
 #[test]
