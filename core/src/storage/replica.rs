@@ -195,6 +195,10 @@ impl Replica {
     /// A body was read: `lost` is what can't be, of all that was written there. If that is news,
     /// what of it the log needs: records that were cut or repaired meanwhile don't matter.
     pub(super) fn examined(&mut self, run: StoredRun, lost: &[IdRange]) -> Option<Vec<IdRange>> {
+        if lost.is_empty() && self.damage.is_empty() {
+            // The scrub comes here with every run, and finding one in the index takes longer than checking it.
+            return None;
+        }
         let before = self.damage.clone();
         let mut needed = Vec::new();
         let first = run.first.max(self.summary.start.next());
