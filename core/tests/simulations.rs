@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use waltz_core::explorer::{Simulation, Start, Violation, sessions_story};
 use waltz_core::planted::{Planted, PlantedBug};
 use waltz_core::recorder::Recording;
-use waltz_sim_tests::{Request, assert_all_hold, run};
+use waltz_sim_tests::{Request, assert_all_hold, run, sweep};
 
 /// `sim-tests` runs the seeds below these.
 #[test]
@@ -88,14 +88,18 @@ fn depth_with(faults: &str) -> usize {
 
 #[test]
 fn every_state_near_a_start_keeps_every_promise() {
-    assert_reached(Start::all().into_iter().map(|start| {
-        let depth = depth_with(start.faults);
-        let found = start.explore(Planted::NONE, depth, &|_| true);
+    let starts = Start::all();
+    let explore = |index| {
+        let start: &Start = &starts[index as usize];
+        start.explore(Planted::NONE, depth_with(start.faults), &|_| true)
+    };
+    let found = sweep(0..starts.len() as u64, explore, |_| false);
+    assert_reached(starts.iter().zip(found.into_values()).map(|(start, found)| {
         let about = format!("{} with {}", start.name, start.faults);
         if let Some(counterexample) = found.counterexample {
             panic!("{about}:\n{}", counterexample.transcript);
         }
-        assert_eq!(found.depth, depth, "{about}");
+        assert_eq!(found.depth, depth_with(start.faults), "{about}");
         found.tally
     }));
 }

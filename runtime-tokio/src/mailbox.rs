@@ -7,7 +7,7 @@
 //!
 //! Messages that were put in before the sender was dropped can still be taken.
 //!
-//! The module around this one says whose locks these are: tests/mailbox.rs runs the same code with loom's.
+//! The module around this one says whose locks these are: `tests/machine/interleavings.rs` runs the same code with loom's.
 
 use std::collections::VecDeque;
 use std::sync::PoisonError;

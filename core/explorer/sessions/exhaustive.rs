@@ -130,8 +130,9 @@ impl Start {
         let mut links = vec![(0, 0)];
         let mut level = vec![(0, Vec::new(), first)];
         let told = self.story.split("; ").count();
-        for distance in 1..=told.saturating_add(depth) {
-            let mut next = Vec::new();
+        let farthest = told.saturating_add(depth);
+        for distance in 1..=farthest {
+            let (mut next, known_before) = (Vec::new(), links.len());
             for (number, mut asleep, state) in level {
                 if !goes_on(found.states) {
                     return found;
@@ -151,8 +152,11 @@ impl Start {
                         events.iter().for_each(|event| event.count(&mut found.tally));
                     }
                     if known.insert(fingerprint(&after)) {
-                        let still = asleep.iter().filter(|other| commute(other, &command));
-                        next.push((links.len(), still.cloned().collect(), after));
+                        // The farthest states are most of all, and nothing follows from them.
+                        if distance < farthest {
+                            let still = asleep.iter().filter(|other| commute(other, &command));
+                            next.push((links.len(), still.cloned().collect(), after));
+                        }
                         links.push((number, choice));
                         found.states = links.len().saturating_sub(told);
                     }
@@ -160,7 +164,7 @@ impl Start {
                 }
             }
             found.depth = distance.saturating_sub(told);
-            found.is_complete = next.is_empty();
+            found.is_complete = links.len() == known_before;
             if found.is_complete {
                 break;
             }

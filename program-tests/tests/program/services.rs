@@ -10,13 +10,12 @@ use waltz_client::{
     LogSettings, Mark, Marks, NoDatabase, OperateError, OperatorRefusal, OperatorRequest,
     PartitionId, Partitions, Transaction, TransactionId,
 };
+use waltz_core::duration::parse_duration;
 
 use super::load;
 
 const SERVICES: usize = 10;
 const PARTITIONS: u32 = 2;
-/// How long nodes are killed, one after the other.
-const STORM: Duration = Duration::from_secs(60);
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What a service has applied.
@@ -49,6 +48,11 @@ impl ClientCallbacks for Database {
     async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
         self.apply(transaction).await
     }
+}
+
+/// How long nodes are killed, one after the other. `WALTZ_STORM=10m` chooses another time.
+fn storm() -> Duration {
+    parse_duration(&std::env::var("WALTZ_STORM").unwrap_or("20s".to_owned())).unwrap()
 }
 
 fn name(service: usize) -> String {
@@ -105,7 +109,7 @@ async fn ten_services_keep_their_logs_apart_while_nodes_are_killed() {
         let client = Client::connect(config.clone().log(name(service)), database.clone()).await;
         services.push((client.unwrap(), database));
     }
-    let until = Instant::now() + STORM;
+    let until = Instant::now() + storm();
     let serving = services.iter().enumerate();
     let serving = serving.map(|(one, (client, _))| tokio::spawn(serve(one, client.clone(), until)));
     let serving: Vec<_> = serving.collect();

@@ -6,19 +6,43 @@ use loom::sync;
 #[path = "../../src/mailbox.rs"]
 mod mailbox;
 
-use loom::future::block_on;
 use loom::thread;
 use mailbox::{Disconnected, Receiver, mailbox};
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
 
 const ITEMS: [u32; 3] = [1, 2, 3];
 
-fn poll_all(receiver: &mut Receiver<u32>, capacity: usize) -> Vec<u32> {
+/// Wakes a task. With loom's own waker, each change of its reference count would multiply the interleavings.
+#[derive(Default)]
+struct Bell(sync::Notify);
+
+impl Wake for Bell {
+    fn wake(self: Arc<Self>) {
+        self.0.notify();
+    }
+}
+
+/// Polls a task again whenever it is woken, and once without that.
+fn block_on<T>(task: impl Future<Output = T>) -> T {
+    let (bell, mut task) = (Arc::new(Bell::default()), pin!(task));
+    let waker = Waker::from(bell.clone());
+    loop {
+        if let Poll::Ready(value) = task.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return value;
+        }
+        bell.0.wait();
+    }
+}
+
+async fn poll_all(receiver: &mut Receiver<u32>, capacity: usize) -> Vec<u32> {
     let mut all = Vec::new();
     loop {
         let mut taken = Vec::new();
-        if block_on(poll_fn(|cx| receiver.poll_take(cx, &mut taken))).is_err() {
+        if poll_fn(|cx| receiver.poll_take(cx, &mut taken)).await.is_err() {
             return all;
         }
         assert!((1..=capacity).contains(&taken.len()));
@@ -61,7 +85,7 @@ fn a_thread_sends_to_a_task() {
             let thread = thread::spawn(move || {
                 ITEMS.into_iter().for_each(|item| sender.send(item).unwrap());
             });
-            assert_eq!(poll_all(&mut receiver, capacity), ITEMS);
+            assert_eq!(block_on(poll_all(&mut receiver, capacity)), ITEMS);
             thread.join().unwrap();
         });
     }
