@@ -299,8 +299,12 @@ impl Sequencer {
             }
             let to = self.boundary(node, sealed);
             let progress = self.progress(node);
+            if progress.is_full {
+                // No acknowledgement will come upon which it is told.
+                return self.tell_start(node, outputs);
+            }
             let is_served = progress.sent >= to || progress.unacknowledged_bytes() >= window;
-            if progress.reading || progress.is_full || is_served {
+            if progress.reading || is_served {
                 return;
             }
             let next = progress.sent.next();

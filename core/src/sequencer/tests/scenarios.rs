@@ -74,6 +74,7 @@ transcripts! {
     overtaken
     trimmed_while_repaired
     full_disks
+    trimmed_while_full
     overtaken_while_full
 }
 
