@@ -247,7 +247,7 @@ impl Storage {
         let resumes = matches!(request, ReplicaRequest::Resume);
         let begins = resumes || matches!(request, ReplicaRequest::Open { .. });
         let committed = request.committed();
-        let kept = hosted.replica.journal_bytes();
+        let (kept, stored) = (hosted.replica.journal_bytes(), hosted.replica.stored_bytes());
         match hosted.decide(session, request, payload, terms) {
             Ok(Decision::AtOnce(answer)) => replies.push(asker.reply(answer)),
             Ok(Decision::Durably { entry, answer }) => {
@@ -270,6 +270,7 @@ impl Storage {
             if let Some(committed) = committed {
                 hosted.compare(session, committed);
             }
+            self.checkpoints.trimmed(stored.saturating_sub(hosted.replica.stored_bytes()));
             if self.is_full {
                 let given_up = kept.saturating_sub(hosted.replica.journal_bytes());
                 self.checkpoints.gave_up(given_up, self.moves.segment_bytes());

@@ -99,6 +99,8 @@ pub(in crate::storage) struct Checkpoints {
     follows_round: bool,
     /// What records took in the journal that were given up since one was hastened for their sake.
     given_up: u64,
+    /// The bytes of records that were trimmed since the last one began that may begin a round.
+    trimmed: u64,
     /// The newest ones that count, oldest first.
     complete: VecDeque<Complete>,
     durable: Ticket,
@@ -203,10 +205,18 @@ impl Checkpoints {
         }
     }
 
-    fn is_due(&self) -> bool {
+    /// So many bytes of records were trimmed. That makes one due as writing as many does, or a
+    /// quiet node would keep their space.
+    pub(in crate::storage) fn trimmed(&mut self, bytes: u64) {
+        self.trimmed += bytes;
+    }
+
+    /// What was trimmed waits while records are being moved, as no further round can begin.
+    fn is_due(&self, is_moving: bool) -> bool {
+        let bytes = if is_moving { self.bytes } else { self.bytes.max(self.trimmed) };
         // A node with a large index must not write more for its checkpoints than for its records.
         let every = self.config.every_bytes;
-        every > 0 && (self.hastened > 0 || self.bytes >= every.max(self.last_bytes))
+        every > 0 && (self.hastened > 0 || bytes >= every.max(self.last_bytes))
     }
 }
 
@@ -223,8 +233,9 @@ impl Storage {
         match &mut self.checkpoints.stage {
             Stage::Idle => {
                 // While the disk is full, what a round moves is given up with what there is already.
-                let waits = self.is_full && self.moves.is_under_way();
-                if !waits && self.checkpoints.is_due() {
+                let is_moving = self.moves.is_under_way();
+                let waits = self.is_full && is_moving;
+                if !waits && self.checkpoints.is_due(is_moving) {
                     self.begin_checkpoint(cx);
                 }
             }
@@ -261,6 +272,9 @@ impl Storage {
         self.checkpoints.hastened = self.checkpoints.hastened.saturating_sub(1);
         let follows_round = std::mem::take(&mut self.checkpoints.follows_round);
         let may_begin_moving = !follows_round && !self.moves.is_under_way();
+        if may_begin_moving {
+            self.checkpoints.trimmed = 0;
+        }
         let number = CheckpointNumber(self.checkpoints.last.map_or(0, |last| last.0 + 1));
         (self.checkpoints.last, self.checkpoints.bytes) = (Some(number), 0);
         self.checkpoints.stage = Stage::Writing(Writing {
