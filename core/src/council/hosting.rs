@@ -33,11 +33,14 @@ pub(super) struct Hosting {
     reviews_at: Option<Time>,
     /// The members when it was last told who they are, or when this node began.
     told: Option<ReplicaSet>,
+    /// How often each caller has asked to prolong its lease while no quorum was there, and has no answer yet.
+    unanswered: BTreeMap<Caller, u32>,
 }
 
 impl Hosting {
     fn new(coordinator: Coordinator, ledger: Ledger) -> Self {
-        Self { coordinator, ledger, absent: BTreeMap::new(), reviews_at: None, told: None }
+        let (absent, unanswered) = Default::default();
+        Self { coordinator, ledger, absent, reviews_at: None, told: None, unanswered }
     }
 
     pub(super) fn is_journalled(&self) -> bool {
@@ -90,21 +93,29 @@ impl Council {
         request: ToCoordinator,
         out: &mut CouncilOutputs,
     ) {
-        let Role::Hosting(hosting) = &self.role else {
+        let Role::Hosting(hosting) = &mut self.role else {
             let address = self.search.found().cloned();
             return out.push(CouncilOutput::Reply(caller, FromCoordinator::Elsewhere { address }));
         };
-        let session = hosting.sequencer().filter(|session| session.is_open());
-        if session.is_some_and(|session| !session.has_quorum())
-            && matches!(request, ToCoordinator::KeepAlive { .. })
-        {
-            // Another node may coordinate by now: it alone can say that a lease lives.
-            return;
+        let mut unanswered = 0;
+        if matches!(request, ToCoordinator::KeepAlive { .. }) {
+            let session = hosting.sequencer().filter(|session| session.is_open());
+            if session.is_some_and(|session| !session.has_quorum()) {
+                // Another node may coordinate by now: it alone can say that a lease lives.
+                *hosting.unanswered.entry(caller).or_default() += 1;
+                return;
+            }
+            unanswered = hosting.unanswered.remove(&caller).unwrap_or(0);
         }
         if hosting.is_in_memory() && is_founding(&request) {
             self.begin_record(cx, out);
         }
         self.decide(cx, out, |coordinator, cx, replies| {
+            // A caller counts each answer for its oldest request. With some left out, its lease would never be
+            // certain again.
+            for _ in 0..unanswered {
+                coordinator.on_request(cx, caller, request.clone(), replies);
+            }
             coordinator.on_request(cx, caller, request, replies);
         });
     }
@@ -112,6 +123,7 @@ impl Council {
     /// A connection ended: nothing more is answered on it.
     pub fn on_closed(&mut self, caller: Caller) {
         if let Role::Hosting(hosting) = &mut self.role {
+            hosting.unanswered.remove(&caller);
             hosting.coordinator.on_closed(caller);
         }
     }

@@ -258,6 +258,29 @@ fn a_server_that_can_not_hear_of_new_consumers_trims_nothing_by_itself() {
 }
 
 #[test]
+fn a_server_serves_and_trims_after_its_coordinator_was_alone_for_moments() {
+    let mut rig = Rig::with(3, 3, |config| {
+        config.partition.retention.bytes = Some(1);
+        if config.node == NodeId(1) {
+            config.preferred = [PARTITION].into();
+        }
+    });
+    for _ in 0..4 {
+        rig.run(Duration::from_secs(5));
+        [1, 2].into_iter().for_each(|index| rig.kill(index));
+        rig.run(Duration::from_millis(1500));
+        [1, 2].into_iter().for_each(|index| rig.restart(index));
+    }
+    rig.run(Duration::from_secs(5));
+    let client = Mounted::new(&mut rig);
+    assert_eq!(client.owner, 0, "its connection to the coordinator never ended");
+    for ten in 0..3 {
+        client.grow(&mut rig, 10 * ten, 10);
+    }
+    assert!(rig.partition().start > Mark::NONE);
+}
+
+#[test]
 fn a_consumer_is_held_against_the_log_that_its_mark_is_of() {
     let mut rig = Rig::with(3, 1, |_| {});
     let client = Mounted::new(&mut rig);
