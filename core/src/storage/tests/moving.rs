@@ -153,14 +153,14 @@ fn giving_up_what_is_held_shows() {
 
 #[test]
 fn a_long_trim_gives_space_back_although_nothing_is_written_after_it() {
-    const RUNS: u64 = 1000;
+    const RECORDS: u64 = 10_000;
     let mut rig = rig(4);
-    for id in 0..RUNS {
-        let committed = Mark::at(TransactionId(id));
-        ask(&mut rig, BUSY, testing::append(id, 1, committed), run(1, id, 1));
+    for id in (0..RECORDS).step_by(100) {
+        let committed = Mark::at(TransactionId(id + 99));
+        ask(&mut rig, BUSY, testing::append(id, 100, committed), run(1, id, 100));
         settle(&mut rig);
     }
-    let (before, start) = (span(&rig), Mark::at(TransactionId(RUNS - 1)));
+    let (before, start) = (span(&rig), Mark::at(TransactionId(RECORDS - 1)));
     ask(&mut rig, BUSY, ReplicaRequest::Trim { start }, Bytes::new());
     settle(&mut rig);
     assert!(span(&rig) < before / 4, "{} of {before} segments are left", span(&rig));
