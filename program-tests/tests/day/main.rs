@@ -89,7 +89,10 @@ async fn live(directory: &Path, arguments: &Arguments) -> anyhow::Result<()> {
     } {
         let (seconds, nodes) = (began.elapsed().as_secs(), day.site.numbers());
         say(&format!("{seconds:>5} s  {step:?} on nodes {nodes:?}"));
-        day.take(step).await.with_context(|| format!("{step:?} fails"))?;
+        if let Err(error) = day.take(step).await {
+            day.site.save_metrics().await;
+            return Err(error.context(format!("{step:?} fails")));
+        }
         taken += 1;
     }
     let committed = day.audit().await?;

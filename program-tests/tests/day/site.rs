@@ -156,6 +156,18 @@ impl Site {
         Ok(())
     }
 
+    /// Writes each node's metrics beside its log, as far as that can be done: its disk ends with the day.
+    pub(crate) async fn save_metrics(&self) {
+        for (number, machine) in &self.machines {
+            if let Ok(metrics) = machine.get("/metrics").await {
+                drop(fs::write(
+                    self.plan.directory.join(format!("node-{number}.metrics")),
+                    metrics,
+                ));
+            }
+        }
+    }
+
     /// Runs a command of `waltz admin` that changes something.
     pub(crate) async fn admin(&self, words: &str) -> anyhow::Result<()> {
         self.waltz(&format!("admin {words} --yes --timeout=30s")).await
