@@ -2,7 +2,7 @@
 //!
 //! A disk is missing while no live node has it, or as long as it has forgotten something. If its
 //! node has come back with another one, the replicas are copied there; if it stays away, to other
-//! nodes. Nothing can be lost by that:
+//! nodes. A shard that its process has come back without is hardly waited for. Nothing can be lost by that:
 //!
 //! - A replacement is a target like an operator's, and the partition's session makes it so: the new
 //!   replica has all of the log before the old one leaves the set, and a majority agrees to each
@@ -29,11 +29,16 @@ use crate::time::Time;
 /// How long a disk may be missing until other nodes get its replicas, unless configured.
 pub const HEAL_AFTER: Duration = Duration::from_secs(30 * 60);
 
+/// How long a shard may be missing while its process is up. The shards of a process start together.
+const SHARD_AFTER: Duration = Duration::from_secs(10);
+
 /// Follows missing disks, and decides when their replicas are replaced.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Healing {
     /// Disks that are to keep replicas and are missing, and since when.
     missing: BTreeMap<Member, Time>,
+    /// Those of them whose shard is down while its process is up, and since when that is so.
+    left_out: BTreeMap<Member, Time>,
     /// When the next one will have been missing for long enough.
     due_at: Option<Time>,
     /// What was begun last.
@@ -67,12 +72,24 @@ impl Healing {
         let wanted = directory.partitions().filter_map(|(one, meta)| wanted(directory, one, meta));
         let missing = wanted.flat_map(|set| &set.0).filter(|disk| !directory.is_there(**disk));
         let missing: BTreeSet<_> = missing.copied().collect();
-        self.missing.retain(|disk, _| missing.contains(disk));
-        for disk in missing {
-            self.missing.entry(disk).or_insert(now);
+        let processes = directory.processes();
+        let is_up = |node| directory.node(node).is_some();
+        let is_left_out = |disk: &&Member| !is_up(disk.node) && is_up(processes.of(disk.node));
+        let left_out = missing.iter().filter(is_left_out).copied().collect();
+        for (known, disks) in [(&mut self.missing, missing), (&mut self.left_out, left_out)] {
+            known.retain(|disk, _| disks.contains(disk));
+            for disk in disks {
+                known.entry(disk).or_insert(now);
+            }
         }
-        let due = self.missing.values().map(|since| *since + after);
+        let due = self.missing.keys().filter_map(|disk| self.due(*disk, after));
         self.due_at = due.filter(|time| *time > now).min();
+    }
+
+    /// When other nodes may take the place of a disk, if it is missing.
+    fn due(&self, disk: Member, after: Duration) -> Option<Time> {
+        let missing = self.missing.get(&disk).map(|since| *since + after);
+        missing.into_iter().chain(self.left_out.get(&disk).map(|since| *since + SHARD_AFTER)).min()
     }
 
     /// The next target to be recorded, if there is one.
@@ -91,12 +108,15 @@ impl Healing {
         if is_replacing(directory) {
             return None;
         }
-        let has_waited =
-            |disk| self.missing.get(&disk).is_some_and(|since| cx.now.since(*since) >= after);
+        let has_waited = |disk| self.due(disk, after).is_some_and(|due| due <= cx.now);
         let next = next(directory, processes, has_waited)?;
         let Replacement { partition, old, new, .. } = next;
         let text = match old.node == new.node {
             true => format!("{} has a new disk: its replica is made anew there", old.node),
+            false if self.left_out.contains_key(&old) => format!(
+                "{} is a shard that its process runs without: its replica is made anew on {}",
+                old.node, new.node
+            ),
             false => {
                 let is_suspect = directory.is_suspect(old.storage);
                 let what = if is_suspect { "of no use" } else { "missing" };

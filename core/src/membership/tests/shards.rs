@@ -81,6 +81,26 @@ fn a_new_shard_gets_its_share_of_its_process_and_gives_it_back_when_it_leaves() 
     );
 }
 
+/// As when the disk of a process is emptied while it gives a shard up.
+#[test]
+fn a_shard_that_its_process_comes_back_without_is_not_waited_for() {
+    let mut network = Network::new(54, 3, cluster());
+    let shard = network.add_shard(NodeId(3), 1);
+    network.run_until(SOON, settled);
+    assert_eq!(load(&network)[&shard.0], 3);
+    network.crash(shard);
+    network.crash(NodeId(3));
+    network.run(3 * SOON);
+    assert_eq!(moves(&network), [], "the process may come back with it");
+
+    network.boot(NodeId(3));
+    network.run(SOON);
+    assert_eq!(moves(&network), [], "it may be slower to start");
+    network.run(2 * SOON);
+    assert_eq!(follow(&mut network), 3);
+    assert_eq!(load(&network), BTreeMap::from([(1, 6), (2, 6), (3, 6)]));
+}
+
 #[test]
 fn an_order_for_a_node_is_for_all_shards_of_its_process() {
     let mut network = Network::new(53, 3, cluster());
