@@ -10,20 +10,22 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tracing::Span;
 use waltz_core::client::{
     Answer, CallId, Conflict, Draft, InDoubt, NodeQuestion, Partitions, Patience, Unanswered,
 };
 use waltz_core::id::{ClusterKey, LogId, Mark, NodeId, PartitionId, TransactionId};
+use waltz_core::query::Search;
 use waltz_core::wire::OperatorRequest;
 
 use crate::context::{TransactionContext, compute};
-use crate::error::{AppendError, CallbackError, FetchError, Outcome, SubmitError};
+use crate::error::{AppendError, CallbackError, ClientEnd, FetchError, Outcome, SubmitError};
 use crate::feed::Begun;
 use crate::standstill::Standstills;
 use crate::telemetry::Telemetry;
 use crate::waiter::Waiter;
+use crate::watches::Watches;
 
 /// A call of a handle.
 pub(crate) enum Call {
@@ -51,6 +53,8 @@ pub(crate) enum Call {
         question: Question,
         done: oneshot::Sender<Result<Answer, Unanswered>>,
     },
+    /// A task for the client's runtime.
+    Spawn(crate::driver::erased::Boxed<'static, ()>),
     /// Somebody wants to be told when so much time has passed.
     Pause {
         time: Duration,
@@ -103,6 +107,10 @@ pub(crate) enum Question {
     Fetch {
         partition: PartitionId,
         id: TransactionId,
+    },
+    Search {
+        partition: PartitionId,
+        search: Search,
     },
     Describe {
         formed: bool,
@@ -227,6 +235,10 @@ pub(crate) struct Shared {
     pub(crate) marks: HighWaterMarks,
     /// What is not applied of them.
     pub(crate) standstills: Standstills,
+    /// The locks whose changes somebody waits for.
+    pub(crate) watches: Watches,
+    /// Why the client has ended, once it has.
+    pub(crate) end: watch::Sender<Option<ClientEnd>>,
     pub(crate) telemetry: Telemetry,
     /// Numbers calls.
     calls: AtomicU64,
@@ -257,6 +269,8 @@ impl Shared {
             spent: AtomicBool::new(false),
             marks: HighWaterMarks::default(),
             standstills: Standstills::default(),
+            watches: Watches::default(),
+            end: watch::Sender::new(None),
             telemetry,
             calls: AtomicU64::new(0),
             held: Mutex::default(),

@@ -15,7 +15,8 @@ use waltz_core::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId, Tra
 use waltz_core::locks::HotLock;
 use waltz_core::membership::{Log, Recollection, Terms};
 use waltz_core::wire::{
-    ClusterView, ConsumerStatus, NodeInspection, NodeStanding, NodeStatus, OperatorRequest, Version,
+    ClusterView, ConsumerStatus, NodeInspection, NodeStanding, NodeStatus, NodeTrend,
+    OperatorRequest, Version,
 };
 use waltz_runtime::Runtime;
 
@@ -24,8 +25,8 @@ use crate::callbacks::ClientCallbacks;
 use crate::context::{AppendRequest, SubmitOptions, TransactionContext};
 use crate::driver::{self, erased::AnyCallbacks};
 use crate::error::{
-    AppendError, ClientError, ConnectError, FeedError, FetchError, OperateError, Outcome,
-    RefusedAppend, SubmitError,
+    AppendError, ClientEnd, ClientError, ConnectError, FeedError, FetchError, OperateError,
+    Outcome, RefusedAppend, SubmitError,
 };
 use crate::feed::{Begun, Feed, FeedAll, FeedOptions};
 use crate::marks::Marks;
@@ -72,7 +73,7 @@ use crate::waiter::waiter;
 #[derive(Debug, Clone)]
 pub struct Client {
     id: ClientId,
-    calls: mpsc::UnboundedSender<Call>,
+    pub(crate) calls: mpsc::UnboundedSender<Call>,
     pub(crate) shared: Arc<Shared>,
 }
 
@@ -570,6 +571,18 @@ impl Client {
         }
     }
 
+    /// What the partitions of a node did in the last hour. Only a client of all logs is told its steps.
+    ///
+    /// # Errors
+    /// When there is no such node, it does not answer in time, or it is of a release that can't
+    /// tell.
+    pub async fn trend(&self, node: NodeId) -> Result<NodeTrend, ClientError> {
+        match self.ask_node(Some(node), NodeQuestion::Trend).await? {
+            Answer::Trend(trend) => Ok(trend),
+            other => unreachable!("a trend is told, not {other:?}"),
+        }
+    }
+
     async fn ask_node(
         &self,
         node: Option<NodeId>,
@@ -598,6 +611,15 @@ impl Client {
     pub async fn set_partitions(&self, partitions: Partitions) -> Result<(), ClientError> {
         ask(&self.calls, Question::Choose(partitions)).await?;
         Ok(())
+    }
+
+    /// Waits until the client has ended, and says why. The future does not keep the client open.
+    pub fn closed(&self) -> impl Future<Output = ClientEnd> + Send + 'static {
+        let mut end = self.shared.end.subscribe();
+        async move {
+            let end = end.wait_for(Option::is_some).await.ok().and_then(|end| *end);
+            end.unwrap_or(ClientEnd::Abandoned)
+        }
     }
 
     /// Closes the client, for all of its clones. Every pending call ends: in doubt where it was

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use waltz_core::client::{Conflict, Draft, InDoubt, Patience};
 use waltz_core::id::{Mark, PartitionId};
 use waltz_core::lock::{LockId, LockKind};
+use waltz_core::query::Query;
 
 use crate::error::{CallbackError, SubmitError};
 use crate::serializer::Serializer;
@@ -157,6 +158,13 @@ impl TransactionBuilder {
     /// Changes this lock without conflicting with other changes.
     pub fn append_lock(&mut self, lock: impl Into<LockId>) -> &mut Self {
         self.lock(LockKind::Append, lock)
+    }
+
+    /// Conflicts with every transaction since the high-water mark that matches a query. A read lock is the
+    /// simplest such condition.
+    pub fn unless(&mut self, query: &Query) -> &mut Self {
+        self.draft.labels.add_condition(query);
+        self
     }
 
     /// Sets the data to a serialized value.

@@ -285,6 +285,21 @@ impl AppendError {
     }
 }
 
+/// Why a client has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum ClientEnd {
+    /// The application closed it, or dropped its last handle.
+    #[error("the client was closed")]
+    Closed,
+    /// Its callbacks panicked, so nobody knows what they had applied.
+    #[error("the callbacks of partition {0} panicked; connect anew")]
+    Panicked(PartitionId),
+    /// Its runtime was shut down.
+    #[error("the runtime was shut down with the client on it")]
+    Abandoned,
+}
+
 /// Why no cluster was reached.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ConnectError {

@@ -25,6 +25,9 @@
 //! not change underneath it. [`Client::submit_fn`] does so with a closure. [`Client::append`] is the
 //! single try below that.
 //!
+//! A service needs no database of its own: [`Client::history`] reads the transactions of a lock or an event,
+//! [`Client::append_unless`] appends on condition that no further one came, and `Entities` does both.
+//!
 //! The protocol itself is `waltz_core::client`; this crate runs it, and the application's code,
 //! on a runtime.
 //!
@@ -34,7 +37,7 @@
 //! |---|---|---|
 //! | `tokio` | yes | [`Client::connect`] on tokio, with TLS |
 //! | `plain` | | the same without TLS, for a shorter build |
-//! | `json`, `postcard` | yes | the serializers `Json` and `Postcard` |
+//! | `json`, `postcard` | yes | the serializers `Json` and `Postcard`; `json` also gives `Entities` |
 //! | `blocking` | | `blocking::Client`, for programs of threads |
 //! | `testing` | | `testing::TestCluster`: a whole cluster within a test; `testing::execute`: a context without one |
 
@@ -50,8 +53,11 @@ mod closure;
 mod consumers;
 mod context;
 mod driver;
+#[cfg(feature = "json")]
+mod entities;
 mod error;
 mod feed;
+mod history;
 mod lock;
 mod marks;
 mod moment;
@@ -66,6 +72,7 @@ mod submission;
 mod telemetry;
 mod transaction;
 mod waiter;
+mod watches;
 
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -76,16 +83,20 @@ pub use at_once::AtOnce;
 pub use batch::{Batch, BatchError, BatchRecord, Batches};
 pub use callbacks::{ClientCallbacks, NoDatabase};
 pub use carrier::{
-    Carrier, CarrierError, CarrierProgress, Delivery, Origin, OriginError, Recipient, Stuck,
+    Carrier, CarrierError, CarrierProgress, Carriers, Delivery, Origin, OriginError, Recipient,
+    Stuck,
 };
 pub use client::Client;
 pub use closure::{Decided, Deciding, Decision};
 pub use context::{AppendRequest, SubmitOptions, TransactionBuilder, TransactionContext};
+#[cfg(feature = "json")]
+pub use entities::{DecideError, Entities, Entity, EntityError};
 pub use error::{
-    AppendError, CallbackError, ClientError, ConnectError, DataError, FeedError, FetchError,
-    OperateError, Outcome, OutcomeError, RefusedAppend, SubmitError,
+    AppendError, CallbackError, ClientEnd, ClientError, ConnectError, DataError, FeedError,
+    FetchError, OperateError, Outcome, OutcomeError, RefusedAppend, SubmitError,
 };
 pub use feed::{Feed, FeedAll, FeedOptions};
+pub use history::{History, HistoryOptions};
 pub use lock::PartitionLocalLock;
 pub use marks::Marks;
 pub use named::NamedLog;
@@ -114,17 +125,19 @@ pub use waltz_core::io::Address;
 pub use waltz_core::limits::Limits;
 pub use waltz_core::lock::{LockId, LockKind};
 pub use waltz_core::locks::HotLock;
+pub use waltz_core::measure::TrendStep;
 pub use waltz_core::membership::{
     ArchiveTerms, Cluster, Locality, Log, LogChange, LogSettings, LogTerms, Operations,
     PartitionMeta, PlacementStorage, Terms, TermsChange,
 };
 pub use waltz_core::planted::Planted;
+pub use waltz_core::query::{Alternative, Query, QueryError};
 pub use waltz_core::record::RecordError;
 pub use waltz_core::tls::{CertificateFiles, TlsFiles};
 pub use waltz_core::wire::{
     AppendRefusal, ClusterView, ConsumerLag, ConsumerStatus, FeedMode, KnownPartition,
-    NodeInspection, NodeRegistration, NodeStanding, NodeStatus, NodeView, OperatorRefusal,
-    OperatorRequest, PartitionStatus, PartitionView, Refusal, ReplicaInspection, ReplicaStatus,
-    TooLong, Version,
+    NodeInspection, NodeRegistration, NodeStanding, NodeStatus, NodeTrend, NodeView,
+    OperatorRefusal, OperatorRequest, PartitionStatus, PartitionView, Refusal, ReplicaInspection,
+    ReplicaStatus, TooLong, Version,
 };
 pub use waltz_runtime::Runtime;

@@ -99,6 +99,10 @@ impl Standstills {
         };
     }
 
+    pub(crate) fn of(&self, partition: PartitionId) -> Option<String> {
+        self.lock().get(&partition).cloned()
+    }
+
     pub(crate) fn all(&self) -> BTreeMap<PartitionId, String> {
         self.lock().clone()
     }

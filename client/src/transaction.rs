@@ -7,6 +7,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use waltz_core::id::{Mark, PartitionId, ReqId, TransactionId};
 use waltz_core::lock::{LockId, LockKind};
+use waltz_core::query::Query;
 use waltz_core::record::{RecordHead, RecordView, Run};
 use waltz_core::time::WallTime;
 
@@ -44,7 +45,7 @@ impl Transaction {
     }
 
     /// The transaction of a record that is in this buffer.
-    fn of_view(record: &RecordView<'_>, buffer: &Bytes, loader: Option<Loader>) -> Self {
+    pub(crate) fn of_view(record: &RecordView<'_>, buffer: &Bytes, loader: Option<Loader>) -> Self {
         let (head, body) = record.parts();
         Self { head, body: buffer.slice_ref(body), loader }
     }
@@ -127,8 +128,34 @@ impl Transaction {
         self.view().labels().iter()
     }
 
+    /// Whether it matches a query.
+    pub fn matches(&self, query: &Query) -> bool {
+        query.matches(&self.view(), false)
+    }
+
+    /// Whether it matches a query if the locks that it only read count, too.
+    pub fn names(&self, query: &Query) -> bool {
+        query.matches(&self.view(), true)
+    }
+
+    /// If it matches a query: the lock that a conflict with it is named by. Where the alternative that matches has
+    /// none, that is [the event's hash](LockId::of_event), or 0.
+    pub fn conflict_with(&self, query: &Query) -> Option<LockId> {
+        query.lock_of(&self.view())
+    }
+
+    /// Whether its data rode along.
+    pub(crate) fn has_data(&self) -> bool {
+        self.loader.is_none()
+    }
+
+    /// The same, in memory of its own: a transaction shares its buffer with many others.
+    pub(crate) fn copied(&self) -> Self {
+        Self { body: Bytes::copy_from_slice(&self.body), ..self.clone() }
+    }
+
     /// The record, which was verified when it came.
-    fn view(&self) -> RecordView<'_> {
+    pub(crate) fn view(&self) -> RecordView<'_> {
         RecordView::new(self.head, &self.body)
     }
 
@@ -138,9 +165,15 @@ impl Transaction {
     /// # Errors
     /// When it can't be fetched.
     pub async fn bytes(&self) -> Result<Bytes, FetchError> {
-        let mut loaded = self.load().await?;
-        let offset = loaded.view().data_offset();
-        Ok(loaded.body.split_off(offset))
+        match self.has_data() {
+            true => Ok(self.data_at_hand()),
+            false => Ok(self.load().await?.data_at_hand()),
+        }
+    }
+
+    /// The data that rode along.
+    pub(crate) fn data_at_hand(&self) -> Bytes {
+        self.body.slice(self.view().data_offset()..)
     }
 
     /// The same transaction with its data at hand, so that [`Self::bytes`] does not wait.

@@ -39,19 +39,20 @@ impl<T> Waiter<T> {
         self.settle(Some(end));
     }
 
-    /// Whether it was told.
-    pub(crate) fn has_ended(&self) -> bool {
-        self.0.is_none()
-    }
-
-    fn settle(&mut self, end: Option<T>) {
-        let Some(state) = self.0.take() else { return };
-        let permit = match &mut *lock(&state) {
+    /// Gives the room back. Whether it had any.
+    pub(crate) fn release(&mut self) -> bool {
+        let Some(state) = self.0.as_ref() else { return false };
+        let permit = match &mut *lock(state) {
             State::UnderWay { permit, .. } => permit.take(),
             State::Ended(_) => unreachable!("only this end settles it, once"),
         };
+        permit.is_some()
+    }
+
+    fn settle(&mut self, end: Option<T>) {
         // Whoever sees the end finds the room free.
-        drop(permit);
+        self.release();
+        let Some(state) = self.0.take() else { return };
         let before = std::mem::replace(&mut *lock(&state), State::Ended(end));
         if let State::UnderWay { task: Some(task), .. } = before {
             task.wake();
@@ -107,7 +108,6 @@ mod tests {
     async fn whoever_waits_is_told_once_the_room_is_free() {
         let shared = Shared::new(1, 100, Telemetry::silent());
         let (mut waiter, awaited) = waiter(shared.permit(10).expect("room"));
-        assert!(!waiter.has_ended());
         let waiting = tokio::spawn({
             let shared = shared.clone();
             async move {
@@ -118,7 +118,7 @@ mod tests {
         tokio::task::yield_now().await;
         waiter.end(7);
         waiter.end(8);
-        assert!(waiter.has_ended());
+        assert!(!waiter.release(), "its room was given back");
         assert_eq!(waiting.await.expect("no panic"), (Some(7), true));
     }
 

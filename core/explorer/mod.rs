@@ -11,6 +11,7 @@ mod explore;
 mod journal;
 mod locks;
 mod mounts;
+mod searches;
 pub(crate) mod sessions;
 
 use std::fmt;
@@ -32,6 +33,8 @@ pub enum Simulation {
     Locks,
     /// A journal that is lost and recovered, again and again.
     Journal,
+    /// Searches in one replica: their pages are those of a scan of the log, whatever happens to it.
+    Searches,
 }
 
 impl fmt::Display for Simulation {
@@ -42,29 +45,31 @@ impl fmt::Display for Simulation {
             Self::Clients => "clients",
             Self::Locks => "locks",
             Self::Journal => "journal",
+            Self::Searches => "searches",
         })
     }
 }
 
 impl Simulation {
     /// All of them.
-    pub const ALL: [Self; 5] =
-        [Self::Sessions, Self::Mounts, Self::Clients, Self::Locks, Self::Journal];
+    pub const ALL: [Self; 6] =
+        [Self::Sessions, Self::Mounts, Self::Clients, Self::Locks, Self::Journal, Self::Searches];
 
     /// The one that is to notice when this rule is broken. Rules without one show in whole clusters.
     pub fn of(bug: PlantedBug) -> Option<Self> {
         use PlantedBug::{
             AcceptStaleMount, AcknowledgeBeforeSync, AnswerUnrecorded, ChangeBeforeCommitted,
-            ChooseByLength, CopyAsOwn, CountBeforeJoin, CountLearner, CutToLowWater, DropDonor,
-            DuplicateRequest, FailedIsLacking, FeedGap, FeedUncommitted, ForgetLocks,
-            ForgetUnarchived, FoundAgain, GiveUpBusy, GiveUpHeld, GiveWayForEver,
-            IgnoreInFlightLocks, IgnoreLockFloor, JoinAnywhere, JoinBeforeSync, JoinStrangers,
-            KeepLogName, KeepLongerTail, KeepTakeover, LeaseForEver, NeverHeal, OldBytesRevive,
-            OpenBeforeInFlight, PromiseBeforeSync, QuorumMinusOne, ReadyWithoutDrain,
-            ReadyWithoutRound, RepairUnchecked, ReplaceInOneStep, ResolveUndecided, ResumeBlindly,
-            ReturnAlone, ReuseLogName, ReuseSession, ShareProcess, SkipPromiseCheck,
-            SkipUnarchived, StaleCompletion, SuspectVotes, TrimUncommitted, TrimUnconsumed,
-            TrustSetBack, TrustStaleSet, WithdrawSent,
+            ChooseByLength, ConditionSeesNewest, CopyAsOwn, CountBeforeJoin, CountLearner,
+            CutToLowWater, DropDonor, DuplicateRequest, FailedIsLacking, FeedGap, FeedUncommitted,
+            ForgetLocks, ForgetUnarchived, FoundAgain, GiveUpBusy, GiveUpHeld, GiveWayForEver,
+            IgnoreInFlightLocks, IgnoreLockFloor, IndexSurvivesCut, IndexSurvivesReset,
+            JoinAnywhere, JoinBeforeSync, JoinStrangers, KeepLogName, KeepLongerTail, KeepTakeover,
+            LeaseForEver, NeverHeal, OldBytesRevive, OpenBeforeInFlight, PromiseBeforeSync,
+            QuorumMinusOne, ReadyWithoutDrain, ReadyWithoutRound, RepairUnchecked,
+            ReplaceInOneStep, ResolveUndecided, ResumeBlindly, ReturnAlone, ReuseLogName,
+            ReuseSession, SearchSkipsDamage, SearchSkipsTrimmed, SearchWithoutRound, ShareProcess,
+            SkipPromiseCheck, SkipUnarchived, StaleCompletion, SuspectVotes, TrimUncommitted,
+            TrimUnconsumed, TrustSetBack, TrustShedIndex, TrustStaleSet, WithdrawSent,
         };
         match bug {
             AcknowledgeBeforeSync
@@ -97,10 +102,13 @@ impl Simulation {
                 Some(Self::Locks)
             }
             OldBytesRevive => Some(Self::Journal),
+            IndexSurvivesCut | IndexSurvivesReset | TrustShedIndex | SearchSkipsDamage => {
+                Some(Self::Searches)
+            }
             AnswerUnrecorded | FailedIsLacking | FoundAgain | GiveUpBusy | GiveUpHeld
             | LeaseForEver | TrimUnconsumed | KeepTakeover | GiveWayForEver | NeverHeal
             | TrustSetBack | JoinStrangers | ReturnAlone | ReuseLogName | ShareProcess
-            | KeepLogName => None,
+            | KeepLogName | ConditionSeesNewest | SearchSkipsTrimmed | SearchWithoutRound => None,
         }
     }
 
@@ -115,6 +123,7 @@ impl Simulation {
             Self::Clients => clients::run(seed, planted),
             Self::Locks => locks::run(seed, planted),
             Self::Journal => journal::run(seed, planted),
+            Self::Searches => searches::run(seed, planted),
         }
     }
 }

@@ -32,6 +32,7 @@ pub mod node;
 pub mod outputs;
 pub mod partition;
 pub mod planted;
+pub mod query;
 pub mod rate;
 pub mod record;
 pub mod recorder;

@@ -30,6 +30,11 @@ impl LockId {
     pub fn keyed(name: &str, key: &[u8]) -> Self {
         Self(stable_hash(name.bytes().chain([1]).chain(key.iter().copied())))
     }
+
+    /// What stands for an event where locks do: the [`stable_hash`] of a byte that is 2, and its name.
+    pub fn of_event(name: &str) -> Self {
+        Self(stable_hash([2].into_iter().chain(name.bytes())))
+    }
 }
 
 /// A text names no lock.

@@ -125,11 +125,25 @@ pub enum PlantedBug {
     ShareProcess,
     /// A log keeps its name when it is recovered by force, so that marks of what is lost count for it.
     KeepLogName,
+    /// A condition looks at the newest change of a lock alone, so an older match passes.
+    ConditionSeesNewest,
+    /// An index stays as it is when a new session cuts its log, and so misses the records that follow.
+    IndexSurvivesCut,
+    /// An index stays as it is when its replica begins anew with another log.
+    IndexSurvivesReset,
+    /// An index that gave up a part for its memory says that nothing matches there.
+    TrustShedIndex,
+    /// A search leaves out records that can't be read.
+    SearchSkipsDamage,
+    /// A search begins where the log starts, and does not say that something before was trimmed.
+    SearchSkipsTrimmed,
+    /// A search tells the log's end without a quorum round.
+    SearchWithoutRound,
 }
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 53] = [
+    pub const ALL: [Self; 60] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -183,6 +197,13 @@ impl PlantedBug {
         Self::ReuseLogName,
         Self::ShareProcess,
         Self::KeepLogName,
+        Self::ConditionSeesNewest,
+        Self::IndexSurvivesCut,
+        Self::IndexSurvivesReset,
+        Self::TrustShedIndex,
+        Self::SearchSkipsDamage,
+        Self::SearchSkipsTrimmed,
+        Self::SearchWithoutRound,
     ];
 }
 

@@ -112,6 +112,10 @@ pub fn request_text(request: &ReplicaRequest) -> String {
         ReplicaRequest::Commit { committed } => format!("commit {committed}"),
         ReplicaRequest::Confirm { round } => format!("confirm {round}"),
         ReplicaRequest::Weigh { keep } => format!("weigh, to keep {keep} bytes"),
+        ReplicaRequest::Index => "keep an index".to_owned(),
+        ReplicaRequest::Search { search, .. } => {
+            format!("search {}..{}", search.after.next(), search.upto)
+        }
         ReplicaRequest::Resume => "resume".to_owned(),
         ReplicaRequest::Read { first, to, .. } => format!("read {first}..{to}"),
     }
@@ -147,6 +151,7 @@ pub fn answer_text(answer: &ReplicaAnswer) -> String {
             let more = if *done { "" } else { ", more comes" };
             format!("records {} of {}{more}", ids(*first, *count), short(origin))
         }
+        ReplicaAnswer::Found { reached, .. } => format!("searched as far as {reached}"),
         ReplicaAnswer::ReadFailed { reason, .. } => format!("read failed: {reason}"),
         ReplicaAnswer::OutOfPlace { reason } => format!("out of place: {reason}"),
         ReplicaAnswer::Space { is_full: true } => "the disk is full".to_owned(),
@@ -174,6 +179,10 @@ pub fn output_text(output: &SequencerOutput) -> String {
             format!("reads {} of {}{more}", ids(run.first, run.count), short(&run.session))
         }
         SequencerOutput::Weighed { surplus } => format!("has more than is to stay up to {surplus}"),
+        SequencerOutput::Searched { result: Ok(page), .. } => {
+            format!("has searched as far as {}", page.reached)
+        }
+        SequencerOutput::Searched { result: Err(reason), .. } => format!("can't search: {reason}"),
         SequencerOutput::ReadFailed { reason, .. } => format!("can't read: {reason}"),
         SequencerOutput::Over { reason, .. } => format!("is over: {reason}"),
     }

@@ -46,10 +46,12 @@ impl Version {
     /// Also which release a node runs, and who keeps the cluster's record, for operators; and trims of
     /// replicas that have not joined.
     pub const STANDING: Self = Self(12);
+    /// Also searches by locks and events, records with conditions, and a node's last hour.
+    pub const QUERIES: Self = Self(13);
     /// The oldest version this program speaks.
     pub const OLDEST: Self = Self::RELEASED;
     /// The newest.
-    pub const NEWEST: Self = Self::STANDING;
+    pub const NEWEST: Self = Self::QUERIES;
 
     /// Whether this program speaks it.
     pub fn is_spoken(self) -> bool {

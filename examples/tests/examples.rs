@@ -16,6 +16,7 @@ const BRANCHES: &str = env!("CARGO_BIN_EXE_branches");
 const ORDERS: &str = env!("CARGO_BIN_EXE_orders");
 const READ_MODEL: &str = env!("CARGO_BIN_EXE_read_model");
 const REBUILD: &str = env!("CARGO_BIN_EXE_rebuild");
+const TICKETS: &str = env!("CARGO_BIN_EXE_tickets");
 
 /// What a program that succeeds writes to its standard output.
 fn run(program: &str, node: &TestNode, directory: &Path, arguments: &[&str]) -> String {
@@ -129,6 +130,16 @@ fn money_between_two_branches_arrives_once_although_the_bank_is_killed() {
     std::fs::remove_file(directory.path().join("waltz-branches.db")).expect("it is there");
     let again = run(BRANCHES, &node, directory.path(), &[]);
     assert_says(&again, &["  received     180", "  refunded      20", conserved]);
+}
+
+#[test]
+fn no_seat_is_sold_twice_although_the_box_office_is_killed() {
+    let node = TestNode::start(4);
+    let directory = TempDir::new().expect("a directory");
+    kill_after(TICKETS, &node, directory.path(), 1);
+    kill_after(TICKETS, &node, directory.path(), 2);
+    let text = run(TICKETS, &node, directory.path(), &[]);
+    assert_says(&text, &["ok    no seat is sold twice, and the money adds up"]);
 }
 
 #[test]

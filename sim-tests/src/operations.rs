@@ -10,8 +10,10 @@ use std::ops::AddAssign;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use bytes::Bytes;
 use waltz_chronicle::Kind;
-use waltz_client::{Conflict, Mark, PartitionId, Resolution, TransactionId};
+use waltz_client::{Conflict, Mark, PartitionId, Query, Resolution, TransactionId};
+use waltz_core::query::Search;
 use waltz_core::time::Time;
 use waltz_runtime_sim::{Event, SimWorld};
 
@@ -54,12 +56,26 @@ impl fmt::Display for Ending {
 }
 
 /// A conflict that stood against one attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Met {
     pub(crate) partition: PartitionId,
     /// The mark that the attempt was computed at.
     pub(crate) computed_at: Mark,
     pub(crate) conflict: Conflict,
+    /// The attempt's condition, and its checked locks as further alternatives.
+    pub(crate) unless: Option<Query>,
+    /// Whether its client looks up what the lock table has forgotten.
+    pub(crate) looks_up: bool,
+}
+
+/// A history that a client was told.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Searched {
+    pub(crate) partition: PartitionId,
+    /// It ends where the client was told that it does.
+    pub(crate) search: Search,
+    /// Plain records.
+    pub(crate) found: Vec<Bytes>,
 }
 
 /// One life of a client, from its start until it is closed or killed.
@@ -92,6 +108,7 @@ pub(crate) struct Reading {
 pub(crate) struct ClientHistory {
     pub(crate) operations: BTreeMap<Number, Operation>,
     pub(crate) met: Vec<Met>,
+    pub(crate) searched: Vec<Searched>,
     pub(crate) readings: Vec<Reading>,
     /// Clients that were killed: nobody was told how what they had under way ended.
     pub(crate) killed: BTreeSet<Life>,
@@ -181,7 +198,7 @@ impl Operations {
 
     /// A conflict was told to the client.
     pub(crate) fn meets(&self, met: Met) {
-        let Met { partition, computed_at, conflict } = met;
+        let Met { partition, computed_at, conflict, .. } = met;
         let text = format_args!("{conflict}, against an attempt computed at {computed_at}");
         self.trace(Event::world(text).of_transaction(partition, conflict.id));
         self.lock().met.push(met);
@@ -267,6 +284,11 @@ impl Operations {
     /// A client that asked at `invoked` was told this mark.
     pub(crate) fn reads(&self, reading: Reading) {
         self.lock().readings.push(reading);
+    }
+
+    /// A client was told a history.
+    pub(crate) fn searched(&self, searched: Searched) {
+        self.lock().searched.push(searched);
     }
 
     pub(crate) fn now(&self) -> Time {

@@ -14,6 +14,7 @@ use crate::history::History;
 use crate::plan::{FaultKind, Plan};
 use crate::replicas::Replicas;
 use crate::workloads::WorkloadKind;
+use crate::workloads::histories::EVENTS;
 
 /// What somebody was shown of each partition.
 pub(crate) type Seen = BTreeMap<PartitionId, BTreeSet<TransactionId>>;
@@ -41,19 +42,31 @@ pub(crate) struct Witness {
     history: History,
     /// Whether the records of the run have events: all nodes know them, and the workload sets them.
     has_events: bool,
+    /// Whether most records have one of a few events, and not a few have one each.
+    shares_events: bool,
 }
 
 impl Witness {
     pub(crate) fn new(world: SimWorld, history: History, plan: &Plan) -> Self {
         let is_upgraded = !plan.faults.contains_key(&FaultKind::Roll);
         let has_events = is_upgraded && plan.workload != WorkloadKind::Bank;
-        Self { state: Arc::default(), world, history, has_events }
+        Self {
+            state: Arc::default(),
+            world,
+            history,
+            has_events,
+            shares_events: plan.workload == WorkloadKind::Histories,
+        }
     }
 
     /// The event that a record with this data has to have: its operation's number, for some.
     pub(crate) fn event_in(&self, data: &[u8]) -> String {
         let number = data.first_chunk().map(|number| u64::from_le_bytes(*number));
-        let named = number.filter(|number| self.has_events && number % 8 == 0);
+        let named = match self.shares_events {
+            true => number.map(|number| number % (EVENTS + 1)).filter(|event| *event < EVENTS),
+            false => number.filter(|number| number % 8 == 0),
+        };
+        let named = named.filter(|_| self.has_events);
         named.map_or_else(String::new, |number| number.to_string())
     }
 

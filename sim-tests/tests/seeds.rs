@@ -96,17 +96,30 @@ fn each_planted_bug_is_caught_within_two_hundred_seeds() {
 #[test]
 fn rules_without_a_smaller_simulation_show_in_clusters() {
     // Nodes miss a dead one before its lease ends, and say so; the conformance suite shows that leases end.
-    // The others show where operators or several logs are at work, in tests of their own here.
+    // The others show where operators, several logs or searches are at work, in tests of their own here.
     let elsewhere = [
         PlantedBug::LeaseForEver,
         PlantedBug::JoinStrangers,
         PlantedBug::KeepLogName,
         PlantedBug::ReuseLogName,
         PlantedBug::ShareProcess,
+        PlantedBug::ConditionSeesNewest,
+        PlantedBug::SearchSkipsTrimmed,
+        PlantedBug::SearchWithoutRound,
     ];
     let shown = |bug: &PlantedBug| Simulation::of(*bug).is_none() && !elsewhere.contains(bug);
     for bug in PlantedBug::ALL.into_iter().filter(shown) {
         assert_caught(bug, 200, Request::new);
+    }
+}
+
+#[test]
+fn histories_are_complete_and_conditions_are_exact() {
+    use PlantedBug::{ConditionSeesNewest, SearchSkipsTrimmed, SearchWithoutRound};
+
+    assert_all_hold(0..300, with("histories=1"));
+    for bug in [ConditionSeesNewest, SearchSkipsTrimmed, SearchWithoutRound] {
+        assert_caught(bug, 300, with("histories=1"));
     }
 }
 

@@ -12,6 +12,7 @@
 //! a carrier that knows less is refused. Transactions are carried in their order, one after the other. So
 //! all that precedes the newest origin in any partition was given, and a new carrier begins there.
 
+mod all;
 mod origin;
 mod recipient;
 mod registered;
@@ -35,6 +36,7 @@ use crate::error::{CallbackError, FeedError, FetchError, Outcome, SubmitError};
 use crate::feed::{Feed, FeedOptions};
 use crate::named::NamedLog;
 use crate::transaction::Transaction;
+pub use all::Carriers;
 pub use origin::{Origin, OriginError};
 use recipient::Give;
 pub use recipient::{Delivery, Recipient};
@@ -123,7 +125,7 @@ impl Client {
     /// # }
     /// ```
     pub fn carrier<R: Recipient>(&self, from: PartitionId, recipient: R) -> Carrier<R> {
-        Carrier::new(self.clone(), from, self.clone(), recipient)
+        Carrier::new(self.clone(), from, self.clone(), Arc::new(recipient))
     }
 }
 
@@ -131,14 +133,19 @@ impl NamedLog {
     /// Carries from a partition of this log to the log of the client that it was made by, as
     /// [`Client::carrier`] does within one.
     pub fn carrier<R: Recipient>(&self, from: PartitionId, recipient: R) -> Carrier<R> {
-        Carrier::new(self.client().beside(self.name()), from, self.client().clone(), recipient)
+        Carrier::new(
+            self.client().beside(self.name()),
+            from,
+            self.client().clone(),
+            Arc::new(recipient),
+        )
     }
 }
 
 impl<R: Recipient> Carrier<R> {
-    fn new(sender: Client, from: PartitionId, client: Client, recipient: R) -> Self {
+    fn new(sender: Client, from: PartitionId, client: Client, recipient: Arc<R>) -> Self {
         let progress = Arc::new(watch::Sender::new(CarrierProgress::default()));
-        Self { sender, from, client, recipient: Arc::new(recipient), consumer: None, progress }
+        Self { sender, from, client, recipient, consumer: None, progress }
     }
 
     /// Carries until it can't go on: it only ends with an error. What fails on the way is tried again, and

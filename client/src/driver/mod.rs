@@ -22,7 +22,7 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender, WeakUnboundedS
 use tokio::sync::oneshot;
 use waltz_core::client::{
     Answer, Attachment, CallId, ClientConfig, ClientEffect, ClientInput, ClientMachine, Ending,
-    Failure, FeedStart, InDoubt, NotApplied, Unanswered,
+    Failure, FeedStart, InDoubt, NotApplied, Partitions, Unanswered,
 };
 use waltz_core::id::{ClientId, Mark, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
@@ -33,7 +33,7 @@ use waltz_core::wire::FeedMode;
 use waltz_runtime::{Net, NetEvent, Runtime, Timer};
 
 use crate::call::{AnyContext, Appended, Call, Question, Shared};
-use crate::error::{AppendError, CallbackError, FeedError};
+use crate::error::{AppendError, CallbackError, ClientEnd, FeedError};
 use crate::feed::Begun;
 use crate::telemetry::{Count, Tally, Telemetry};
 use crate::transaction::Loader;
@@ -81,11 +81,13 @@ pub(crate) fn start<R: Runtime>(
         callbacks,
         loader,
         closers: Vec::new(),
+        panicked: None,
         due: Vec::new(),
         tally: Tally::default(),
         runtime: runtime.clone(),
     };
-    runtime.spawn(driver.run());
+    let end = End { shared: driver.shared.clone(), why: ClientEnd::Abandoned };
+    runtime.spawn(driver.run(end));
 }
 
 /// What tasks with application code tell the driver.
@@ -124,10 +126,24 @@ struct Driver<R: Runtime> {
     shared: Arc<Shared>,
     loader: Option<Loader>,
     closers: Vec<oneshot::Sender<()>>,
+    /// The first partition whose callbacks panicked.
+    panicked: Option<PartitionId>,
     /// Contexts to be executed at the end of the turn.
     due: Vec<Due>,
     /// What the turn adds to the counters.
     tally: Tally,
+}
+
+/// Tells why a client has ended, also when its driver is dropped.
+struct End {
+    shared: Arc<Shared>,
+    why: ClientEnd,
+}
+
+impl Drop for End {
+    fn drop(&mut self) {
+        self.shared.end.send_replace(Some(self.why));
+    }
 }
 
 /// What one turn takes in.
@@ -144,7 +160,7 @@ struct Turn {
 }
 
 impl<R: Runtime> Driver<R> {
-    async fn run(mut self) {
+    async fn run(mut self, mut end: End) {
         let mut turn = Turn::default();
         let mut effects = Vec::new();
         loop {
@@ -158,6 +174,8 @@ impl<R: Runtime> Driver<R> {
             }
         }
         debug_assert!(self.slots.is_empty(), "every call ends before its client does");
+        end.why = self.panicked.map_or(ClientEnd::Closed, ClientEnd::Panicked);
+        drop(end);
         for closer in self.closers {
             // Whoever asked may not wait any more.
             let _ = closer.send(());
@@ -222,6 +240,7 @@ impl<R: Runtime> Driver<R> {
                 Event::Back { call, context } => self.back(call, context),
                 Event::CallbacksPanicked { partition } => {
                     tracing::error!(%partition, "the callbacks panicked; closing the client");
+                    self.panicked.get_or_insert(partition);
                     turn.abandoned = true;
                 }
             }
@@ -290,6 +309,10 @@ impl<R: Runtime> Driver<R> {
                 self.feed(begun);
                 return None;
             }
+            Call::Spawn(task) => {
+                self.runtime.spawn(task);
+                return None;
+            }
             Call::Pause { time, done } => {
                 self.pause(time, done);
                 return None;
@@ -338,6 +361,7 @@ impl<R: Runtime> Driver<R> {
                     self.work(attachment.partition, Work::FollowFork { attachment, fork });
                 }
                 ClientEffect::Attached { attachment, mark } => {
+                    self.shared.watches.attached(attachment.partition, mark);
                     self.shared.marks.store(attachment.partition, mark);
                 }
                 ClientEffect::Apply { attachment, runs, owned } => {
@@ -412,7 +436,10 @@ impl<R: Runtime> Driver<R> {
                     if let Failure::Conflict(_) = failure {
                         self.tally.add(Count::Conflicts, 1);
                     }
-                    append.fail(AppendError::new(partition, failure));
+                    append.fail(match self.overdue_by(partition, &failure) {
+                        Some(reason) => AppendError::TimedOut { partition, reason },
+                        None => AppendError::new(partition, failure),
+                    });
                 }
                 Ending::InDoubt(in_doubt) => append.fail(AppendError::InDoubt(in_doubt)),
                 Ending::Ignored => unreachable!("only contexts are ignored"),
@@ -420,6 +447,13 @@ impl<R: Runtime> Driver<R> {
             Some(Slot::Context(seat)) => self.end_context(call, seat, ending),
             Some(Slot::Ask(_)) | None => unreachable!("only appends and contexts end, once"),
         }
+    }
+
+    /// What held a call up until its deadline, if its partition stands still.
+    fn overdue_by(&self, partition: PartitionId, failure: &Failure) -> Option<String> {
+        let why =
+            (*failure == Failure::Deadline).then(|| self.shared.standstills.of(partition))??;
+        Some(format!("its deadline passed: {why}"))
     }
 
     /// Asks a machine of its own what became of an attempt.
@@ -448,7 +482,12 @@ impl<R: Runtime> Driver<R> {
 
     /// Starts a feed's own machine.
     fn feed(&self, begun: Begun) {
-        let Begun { sources, partitions, of, headers, until_now, calls, weak } = begun;
+        let Begun { sources, partitions, of, headers, until_now, search, calls, weak } = begun;
+        // A feed that can search mounts its partitions once it has found what is there.
+        let (partitions, backlog) = match search {
+            Some(search) => (Partitions::none(), Some((search, partitions))),
+            None => (partitions, None),
+        };
         let mode = if headers { FeedMode::Headers } else { FeedMode::Records };
         let config = self.config.clone().partitions(partitions).feed(mode);
         let log = of.or(config.log.clone());
@@ -459,7 +498,7 @@ impl<R: Runtime> Driver<R> {
         let shared = Shared::new(config.max_pending, config.max_pending_bytes, telemetry);
         let handles = Handles { calls, weak: weak.clone(), shared };
         start(self.runtime.clone(), machine, config, sources.clone(), handles);
-        self.runtime.spawn(sources.watch(weak, until_now));
+        self.runtime.spawn(sources.watch(weak, backlog, until_now));
     }
 
     /// Names a partition of a named log as people write it.
@@ -511,6 +550,7 @@ fn input_of_question(call: CallId, question: Question) -> ClientInput {
         Question::Resolve(in_doubt) => ClientInput::Resolve { call, in_doubt },
         Question::Seek(_) => unreachable!("a machine of its own is asked"),
         Question::Fetch { partition, id } => ClientInput::Fetch { call, partition, id },
+        Question::Search { partition, search } => ClientInput::Search { call, partition, search },
         Question::Describe { formed } => ClientInput::Describe { call, formed },
         Question::AskNode { node, question } => ClientInput::AskNode { call, node, question },
         Question::Operate(request) => ClientInput::Operate { call, request },

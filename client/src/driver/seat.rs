@@ -194,6 +194,12 @@ impl<R: Runtime> Driver<R> {
         if let Ending::Committed(_) = ending {
             self.shared.telemetry.submissions.record(self.timer.now() - seat.since);
         }
+        if let Ending::Failed(failure) = &ending
+            && let Some(reason) = self.overdue_by(seat.partition, failure)
+        {
+            let partition = seat.partition;
+            seat.span.in_scope(|| tracing::warn!(%partition, reason, "a submission was given up"));
+        }
         let away = seat.context.is_none() && seat.error.is_none();
         if away {
             seat.next = Some(Next::End(ending));

@@ -109,11 +109,13 @@ impl<T: Timer> Worker<T> {
                 Work::Begin { attachment } => self.begin(attachment).await,
                 Work::Follow { attachment, log } => {
                     let result = self.callbacks.follow(self.partition, log).await;
+                    self.shared.watches.follow(self.partition, result.is_ok().then_some(log));
                     let result = result.map_err(|error| in_words(&error));
                     self.tell(Event::Followed { attachment, result });
                 }
                 Work::FollowFork { attachment, fork } => {
                     let result = self.callbacks.follow_fork(self.partition, &fork).await;
+                    self.shared.watches.follow(self.partition, result.is_ok().then_some(fork.log));
                     let result = result.map_err(|error| in_words(&error));
                     self.tell(Event::Followed { attachment, result });
                 }
@@ -134,6 +136,7 @@ impl<T: Timer> Worker<T> {
         if let Ok(FeedStart { start: Start::After(mark), .. }) = &start {
             self.telemetry.high_water_mark.set(mark.count() as f64);
         }
+        self.shared.watches.follow(self.partition, start.as_ref().ok().and_then(|start| start.log));
         self.tell(Event::Began { attachment, start: start.map_err(|error| in_words(&error)) });
     }
 
@@ -155,6 +158,7 @@ impl<T: Timer> Worker<T> {
             Err(_) => applied.min(self.batch.len() - 1),
         };
         let mark = Mark::before(TransactionId(first.0 + applied as u64));
+        self.shared.watches.applied(self.partition, &self.batch[..applied]);
         self.shared.marks.store(self.partition, mark);
         self.telemetry.high_water_mark.set(mark.count() as f64);
         let failure = result.as_ref().err().map(not_applied);
@@ -172,6 +176,10 @@ impl<T: Timer> Worker<T> {
         }
         self.batch.clear();
         self.tell(Event::Applied { attachment, mark, failure });
+        // Only now: a context that a caller submits next would be executed at the former mark, and then again.
+        while let Some(mut committed) = self.committed.pop_front_if(|one| mark.includes(one.id)) {
+            committed.tell();
+        }
     }
 
     /// Tells health checks and metrics whether the transaction after a mark is applied, if it is there.
@@ -195,15 +203,15 @@ impl<T: Timer> Worker<T> {
         self.telemetry.apply_failures.increment(failed.into());
     }
 
-    /// Ends what is applied. What was given to the application and failed there is reported as
-    /// committed all the same; only its `on_application` has to wait.
+    /// Does all for what is applied but to tell its callers. What was given to the application and failed there
+    /// is reported as committed all the same; only its `on_application` has to wait.
     fn settle(&mut self, now: Time, applied: Mark, given: Mark) {
         let telemetry = &self.shared.telemetry;
-        while let Some(committed) = self.committed.pop_front_if(|one| applied.includes(one.id)) {
-            committed.applied(telemetry, now);
-        }
         for committed in self.committed.iter_mut().take_while(|one| given.includes(one.id)) {
-            committed.report(telemetry, now);
+            match applied.includes(committed.id) {
+                true => committed.applied(telemetry, now),
+                false => committed.report(telemetry, now),
+            }
         }
     }
 
@@ -215,6 +223,7 @@ impl<T: Timer> Worker<T> {
             committed.report(&self.shared.telemetry, now);
         }
         self.shared.marks.remove(self.partition);
+        self.shared.watches.detached(self.partition);
         self.stand_still(Mark::NONE, None);
     }
 
@@ -249,7 +258,7 @@ impl Committed {
         }
     }
 
-    fn applied(mut self, telemetry: &Telemetry, now: Time) {
+    fn applied(&mut self, telemetry: &Telemetry, now: Time) {
         let id = self.id;
         match &mut self.call {
             Owned::Append(append) => append.trace(|| tracing::debug!(%id, "applied")),
@@ -257,18 +266,23 @@ impl Committed {
                 seat.tell(|| tracing::debug!(%id, "applied"), |context| context.on_application());
             }
         }
-        self.report(telemetry, now);
+        self.count(telemetry, now);
     }
 
     /// Tells whoever waits, and how long that took, unless they know.
     pub(super) fn report(&mut self, telemetry: &Telemetry, now: Time) {
-        let (took, has_ended) = match &self.call {
-            Owned::Append(append) => (&telemetry.appends, append.waiter.has_ended()),
-            Owned::Context(seat) => (&telemetry.submissions, seat.waiter.has_ended()),
+        self.count(telemetry, now);
+        self.tell();
+    }
+
+    /// Measures how long the call took and gives its room back, unless its caller was told.
+    fn count(&mut self, telemetry: &Telemetry, now: Time) {
+        let (took, was_pending) = match &mut self.call {
+            Owned::Append(append) => (&telemetry.appends, append.waiter.release()),
+            Owned::Context(seat) => (&telemetry.submissions, seat.waiter.release()),
         };
-        if !has_ended {
+        if was_pending {
             took.record(now - self.since);
-            self.tell();
         }
     }
 

@@ -26,6 +26,7 @@ use futures_core::Stream;
 use tokio::sync::{mpsc, oneshot};
 use waltz_core::client::{Answer, FeedStart, LogFork, Partitions, Start, Unanswered};
 use waltz_core::id::{CreationId, Mark, PartitionId};
+use waltz_core::query::Search;
 
 use crate::call::{Call, Question};
 use crate::error::FeedError;
@@ -83,6 +84,8 @@ pub(crate) struct Begun {
     pub(crate) of: Option<String>,
     pub(crate) headers: bool,
     pub(crate) until_now: bool,
+    /// What finds its transactions without looking at all of them.
+    pub(crate) search: Option<Search>,
     pub(crate) calls: mpsc::UnboundedReceiver<Call>,
     pub(crate) weak: mpsc::WeakUnboundedSender<Call>,
 }
@@ -96,7 +99,8 @@ impl Begun {
         weak: mpsc::WeakUnboundedSender<Call>,
     ) -> Self {
         let (of, headers) = (options.of.clone(), options.carries_headers());
-        Self { sources, partitions, of, headers, until_now: options.until_now, calls, weak }
+        let (until_now, search) = (options.until_now, options.search());
+        Self { sources, partitions, of, headers, until_now, search, calls, weak }
     }
 
     /// A machine for one of the cluster's logs that reads nothing yet.
@@ -208,9 +212,18 @@ impl Feed {
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
         while self.loading.len() < self.options.prefetch {
             let Some(transaction) = self.batch.next() else {
-                match ready!(self.batches.poll_recv(cx)) {
-                    Some(batch) => self.batch = batch.into_iter(),
-                    None => return Poll::Ready(false),
+                // What a search found up to there is in the channel by now.
+                let searched = self.source.searched();
+                match self.batches.poll_recv(cx) {
+                    Poll::Ready(Some(batch)) => self.batch = batch.into_iter(),
+                    Poll::Ready(None) => {
+                        self.seen = self.seen.max(self.source.searched());
+                        return Poll::Ready(false);
+                    }
+                    Poll::Pending => {
+                        self.seen = self.seen.max(searched);
+                        return Poll::Pending;
+                    }
                 }
                 continue;
             };
@@ -224,7 +237,7 @@ impl Feed {
     }
 
     fn load(&self, transaction: Transaction) -> Loading {
-        if !self.options.loads() {
+        if !self.options.loads() || transaction.has_data() {
             return Loading::Here(transaction);
         }
         let (done, answer) = oneshot::channel();
@@ -241,6 +254,7 @@ impl Feed {
         self.loading.clear();
         self.batch = Vec::new().into_iter();
         self.batches.close();
+        self.source.stop();
         while self.batches.try_recv().is_ok() {}
     }
 

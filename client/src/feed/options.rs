@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use waltz_core::id::CreationId;
+use waltz_core::query::{Query, Search};
 
 use crate::transaction::Transaction;
 
@@ -21,6 +22,8 @@ type Filter = Arc<dyn Fn(&Transaction) -> bool + Send + Sync>;
 #[derive(Clone)]
 pub struct FeedOptions {
     filter: Option<Filter>,
+    query: Option<Query>,
+    with_readers: bool,
     headers_only: bool,
     pub(super) until_now: bool,
     pub(super) log: Option<CreationId>,
@@ -34,6 +37,8 @@ impl FeedOptions {
     pub fn new() -> Self {
         Self {
             filter: None,
+            query: None,
+            with_readers: false,
             headers_only: false,
             until_now: false,
             log: None,
@@ -47,6 +52,21 @@ impl FeedOptions {
     #[must_use]
     pub fn filter(self, passes: impl Fn(&Transaction) -> bool + Send + Sync + 'static) -> Self {
         Self { filter: Some(Arc::new(passes)), ..self }
+    }
+
+    /// Gives out only what matches a query, and passes the [filter](Self::filter) if there is one. What is
+    /// committed already is found as [`Client::history`](crate::Client::history) finds it, so a feed that starts
+    /// far back pays for its matches alone. Where that fails, as in an archive, the feed looks at every
+    /// transaction.
+    #[must_use]
+    pub fn query(self, query: Query) -> Self {
+        Self { query: Some(query), ..self }
+    }
+
+    /// Has the query's locks match where a transaction only read them, too.
+    #[must_use]
+    pub fn with_readers(self) -> Self {
+        Self { with_readers: true, ..self }
     }
 
     /// Loads no data until it is asked for with [`Transaction::bytes`] or [`Transaction::data`],
@@ -91,8 +111,15 @@ impl FeedOptions {
         self.filter.is_some() && !self.headers_only
     }
 
+    /// The search for its query, if it has one.
+    pub(super) fn search(&self) -> Option<Search> {
+        Some(Search { with_readers: self.with_readers, ..Search::new(self.query.clone()?) })
+    }
+
     pub(super) fn passes(&self, transaction: &Transaction) -> bool {
-        self.filter.as_ref().is_none_or(|passes| passes(transaction))
+        let matches = |query: &Query| query.matches(&transaction.view(), self.with_readers);
+        self.query.as_ref().is_none_or(matches)
+            && self.filter.as_ref().is_none_or(|passes| passes(transaction))
     }
 }
 
@@ -104,9 +131,11 @@ impl Default for FeedOptions {
 
 impl fmt::Debug for FeedOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { filter, headers_only, until_now, log, of, prefetch } = self;
+        let Self { filter, query, with_readers, headers_only, until_now, log, of, prefetch } = self;
         f.debug_struct("FeedOptions")
             .field("filter", &filter.is_some())
+            .field("query", query)
+            .field("with_readers", with_readers)
             .field("headers_only", headers_only)
             .field("until_now", until_now)
             .field("log", log)

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::mpsc;
 use waltz_core::client::{FeedStart, LogFork, Start};
-use waltz_core::id::CreationId;
+use waltz_core::id::{CreationId, Mark};
 
 use crate::error::FeedError;
 use crate::transaction::Transaction;
@@ -20,6 +20,8 @@ pub(crate) struct Source {
     start: Mutex<Start>,
     log: Mutex<Option<CreationId>>,
     fork: Mutex<Option<LogFork>>,
+    /// A search has handed over all that it found up to here.
+    searched: Mutex<Option<Mark>>,
     /// `None` once nothing more will come.
     batches: Mutex<Option<mpsc::Sender<Vec<Transaction>>>>,
     error: Mutex<Option<FeedError>>,
@@ -33,6 +35,7 @@ impl Source {
             start: Mutex::new(start),
             log: Mutex::new(log),
             fork: Mutex::default(),
+            searched: Mutex::default(),
             batches: Mutex::new(Some(batches)),
             error: Mutex::default(),
         };
@@ -74,6 +77,27 @@ impl Source {
             // A feed that was dropped wants nothing more.
             let _ = batches.send(batch.to_vec()).await;
         }
+    }
+
+    /// Goes on after a mark up to which a search has handed over all. Whether anybody wants more.
+    pub(super) fn pass(&self, mark: Mark) -> bool {
+        let batches = lock(&self.batches);
+        let is_open = batches.as_ref().is_some_and(|batches| !batches.is_closed());
+        if is_open {
+            (*lock(&self.start), *lock(&self.searched)) = (Start::After(mark), Some(mark));
+        }
+        is_open
+    }
+
+    /// Up to where a search has handed over all, if the feed gives all of that out.
+    pub(super) fn searched(&self) -> Option<Mark> {
+        *lock(&self.searched)
+    }
+
+    /// The feed gives nothing more out.
+    pub(super) fn stop(&self) {
+        lock(&self.batches).take();
+        lock(&self.searched).take();
     }
 
     /// Ends the feed, after what was handed over.

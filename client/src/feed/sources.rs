@@ -5,14 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::mpsc;
-use waltz_core::client::{Answer, Failure, FeedStart, LogFork, Start, Unanswered};
+use waltz_core::client::{Answer, Failure, FeedStart, LogFork, Partitions, Start, Unanswered};
 use waltz_core::id::{CreationId, Mark, PartitionId};
+use waltz_core::query::Search;
 
 use super::source::{Source, lock};
 use super::{Feed, FeedOptions};
 use crate::call::{Call, Question, ask};
 use crate::callbacks::{ClientCallbacks, mark_before};
 use crate::error::{CallbackError, FeedError};
+use crate::history::page;
 use crate::transaction::Transaction;
 
 /// The callbacks of a feed's own machine.
@@ -75,11 +77,34 @@ impl Sources {
         }
     }
 
+    /// Hands over what a search finds in a partition. Whatever stops it is left to the mount that follows.
+    async fn search(
+        &self,
+        calls: &mpsc::WeakUnboundedSender<Call>,
+        partition: PartitionId,
+        search: &Search,
+    ) -> Option<()> {
+        let source = self.of(partition)?;
+        loop {
+            let FeedStart { start: Start::After(after), log } = source.start() else { return None };
+            let search = Search { after, ..search.clone() };
+            let found = page(&calls.upgrade()?, partition, search, log).await.ok()?;
+            source.follow(found.log);
+            if !found.transactions.is_empty() {
+                source.take(&found.transactions).await;
+            }
+            if !source.pass(found.mark) || found.mark == found.newest {
+                return Some(());
+            }
+        }
+    }
+
     /// Finds out whether the cluster has the partitions that were asked for and, if wanted, where their
-    /// logs end now.
+    /// logs end now. `backlog`: these partitions are mounted only once a search has gone over them.
     pub(crate) async fn watch(
         self: Arc<Self>,
         calls: mpsc::WeakUnboundedSender<Call>,
+        backlog: Option<(Search, Partitions)>,
         until_now: bool,
     ) {
         let asked: Vec<_> = lock(&self.0).sources.keys().copied().collect();
@@ -92,6 +117,15 @@ impl Sources {
                 let is_known = |asked| view.partitions.iter().any(|known| known.partition == asked);
                 if let Some(unknown) = asked.into_iter().find(|asked| !is_known(*asked)) {
                     return self.end(Some(FeedError::UnknownPartition(unknown)));
+                }
+                if let Some((search, partitions)) = backlog {
+                    let known = view.partitions.iter().map(|known| known.partition);
+                    for partition in known.filter(|known| partitions.contains(*known)) {
+                        self.search(&calls, partition, &search).await;
+                    }
+                    if let Err(why) = question(Question::Choose(partitions)).await {
+                        return self.end(Some(why.into()));
+                    }
                 }
             }
             Ok(other) => unreachable!("a description is a cluster, not {other:?}"),
@@ -181,7 +215,7 @@ mod tests {
                 assert!(done.send(answer).is_ok(), "it waits for the answer");
             }
         };
-        tokio::join!(sources.watch(weak, true), driver);
+        tokio::join!(sources.watch(weak, None, true), driver);
         let ended = feed.next().await.expect("it says why it ends");
         assert!(matches!(ended, Err(FeedError::OtherLog { .. })), "{ended:?}");
         assert_eq!(feed.fork(), Some(fork));

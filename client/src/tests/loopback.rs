@@ -148,8 +148,10 @@ impl Server {
             | ClientRequest::UseLog { .. }
             | ClientRequest::Logs { .. }
             | ClientRequest::HotLocks { .. }
+            | ClientRequest::Trend { .. }
             | ClientRequest::Terms { .. }
             | ClientRequest::Standing { .. }
+            | ClientRequest::Search { .. }
             | ClientRequest::Recollect { .. }
             | ClientRequest::Authenticate { .. } => {}
         }

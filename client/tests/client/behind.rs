@@ -111,6 +111,9 @@ async fn an_event_of_a_newer_version_waits_and_nothing_is_decided_before_it() {
     let why = "transaction 1 is left to a newer version of the application: event refunded";
     assert!(error.contains(why), "{error}");
     assert_eq!(client.standstills()[&P], why);
+    let hurried = AppendRequest::new("").timeout(std::time::Duration::from_secs(1));
+    let error = client.append(P, hurried).await.expect_err("it is not sent").to_string();
+    assert!(error.contains("its deadline passed") && error.contains(why), "{error}");
 
     let waiting = client.submit(Buy(seats.clone()));
     seats.state().knows_refunds = true;

@@ -201,6 +201,30 @@ async fn each_thing_is_given_once_by_several_carriers_over_a_bad_network() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn partitions_that_are_added_later_get_their_carriers() {
+    let cluster = start(1, 2);
+    let (client, purses) = instance(&cluster).await;
+    let carriers = client.carriers(purses.clone()).registered("purses");
+    let running = tokio::spawn(carriers.clone().run());
+    let sent = purses.send(&client, THERE, HERE, 5).await;
+    soon(carriers.all()[1].carried(sent)).await.expect("it goes on");
+
+    client.operate(OperatorRequest::AddPartitions { partitions: 3 }).await.expect("it is done");
+    soon(async {
+        while client.mounted().len() < 3 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+    let sent = purses.send(&client, PartitionId(2), HERE, 7).await;
+    soon(carriers.all()[2].carried(sent)).await.expect("it goes on");
+    assert_eq!(purses.cents(HERE), OPENING + 12);
+
+    client.close().await;
+    assert_eq!(soon(running).await.expect("no panic").1, CarrierError::Closed);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_carrier_goes_on_where_the_state_says() {
     let cluster = start(1, 2);
     let (client, purses) = instance(&cluster).await;

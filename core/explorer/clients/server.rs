@@ -131,6 +131,7 @@ impl Server {
                 self.tell(conn, ServerReply::Current { call, mark });
             }
             ClientRequest::Fetch { .. }
+            | ClientRequest::Search { .. }
             | ClientRequest::Status { .. }
             | ClientRequest::Inspect { .. }
             | ClientRequest::Consumers { .. }
@@ -138,6 +139,7 @@ impl Server {
             | ClientRequest::UseLog { .. }
             | ClientRequest::Logs { .. }
             | ClientRequest::HotLocks { .. }
+            | ClientRequest::Trend { .. }
             | ClientRequest::Terms { .. }
             | ClientRequest::Standing { .. }
             | ClientRequest::Recollect { .. }

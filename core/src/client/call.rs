@@ -11,10 +11,11 @@ use crate::id::{ClusterKey, CreationId, LogId, Mark, NodeId, PartitionId, ReqId,
 use crate::lock::{LockId, LockKind};
 use crate::locks::HotLock;
 use crate::membership::{Log, Recollection, Terms};
+use crate::query::Page;
 use crate::record::{Labels, RecordError};
 use crate::wire::{
     AppendRefusal, ClusterView, ConsumerStatus, FetchRefusal, NodeInspection, NodeStanding,
-    NodeStatus, OperatorRefusal, Refusal, TooLong, Version,
+    NodeStatus, NodeTrend, OperatorRefusal, Refusal, TooLong, Version,
 };
 
 /// Numbers the calls of one client; ascending in the order they were made.
@@ -288,8 +289,23 @@ pub enum Answer {
     Recollection(Box<Recollection>),
     /// Which release one node runs, and who keeps the cluster's record.
     Standing(Box<NodeStanding>),
+    /// What one node's partitions did in the last hour.
+    Trend(NodeTrend),
     /// What became of an attempt.
     Resolved(Resolution),
+    /// The first page of a search.
+    Found(Found),
+}
+
+/// The first page of a search, verified.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Found {
+    /// Which log was searched.
+    pub log: CreationId,
+    /// Where the search ends: where it was to, or at the log's end.
+    pub upto: Mark,
+    /// The page.
+    pub page: Page,
 }
 
 /// Why a question has no answer.

@@ -2,6 +2,7 @@
 
 use crate::id::{CreationId, Mark, NodeId, PartitionId, TransactionId};
 use crate::io::{Address, ConnectionId, Report};
+use crate::query::Search;
 use crate::record::Run;
 use crate::time::Time;
 use crate::wire::{Frame, OperatorRequest};
@@ -132,6 +133,15 @@ pub enum ClientInput {
         /// Which record.
         id: TransactionId,
     },
+    /// Get the first page of a search.
+    Search {
+        /// Names it.
+        call: CallId,
+        /// The partition.
+        partition: PartitionId,
+        /// What is to be found.
+        search: Search,
+    },
     /// Tell the cluster's shape.
     Describe {
         /// Names it.
@@ -211,6 +221,8 @@ pub enum NodeQuestion {
     Recollection,
     /// Which release it runs, and who keeps the cluster's record.
     Standing,
+    /// What its partitions did in the last hour.
+    Trend,
 }
 
 /// Something a client wants done.

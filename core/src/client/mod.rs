@@ -32,7 +32,7 @@ mod partition;
 mod requests;
 
 pub use call::{
-    Answer, CallId, Conflict, Draft, Ending, Executed, Failure, FeedStart, InDoubt, LogFork,
+    Answer, CallId, Conflict, Draft, Ending, Executed, Failure, FeedStart, Found, InDoubt, LogFork,
     Patience, Resolution, Start, Unanswered,
 };
 pub use config::{ClientConfig, Partitions, Token};

@@ -9,12 +9,13 @@ use bytes::Bytes;
 use crate::access::AccessRefusal;
 use crate::id::{Mark, NodeId, PartitionId, TransactionId};
 use crate::io::ConnectionId;
+use crate::query::Search;
 use crate::record::RecordView;
 use crate::time::Time;
 use crate::wire::{ClientRequest, FetchRefusal, OperatorRefusal, OperatorRequest};
 
 use super::base::Base;
-use super::call::{Answer, CallId, Unanswered};
+use super::call::{Answer, CallId, Found, Unanswered};
 use super::cluster::Cluster;
 use super::io::{Attachment, NodeQuestion};
 use super::links::Links;
@@ -43,6 +44,7 @@ struct Request {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum What {
     Fetch { partition: PartitionId, id: TransactionId, waiters: Vec<CallId> },
+    Search { call: CallId, partition: PartitionId, search: Search },
     AskNode { call: CallId, node: Option<NodeId>, question: NodeQuestion },
     Mark { partition: PartitionId, purpose: MarkPurpose },
     Operate { call: CallId, request: OperatorRequest },
@@ -82,6 +84,22 @@ impl Requests {
         }
         let number = self.add(base, What::Fetch { partition, id, waiters: vec![call] });
         self.fetches.insert((partition, id), number);
+    }
+
+    pub(super) fn search(
+        &mut self,
+        base: &mut Base,
+        call: CallId,
+        partition: PartitionId,
+        search: Search,
+    ) {
+        match search.query.check() {
+            Ok(()) => _ = self.add(base, What::Search { call, partition, search }),
+            Err(error) => {
+                let refusal = FetchRefusal::Failed(error.to_string());
+                base.answer(call, Err(Unanswered::Refused(refusal)));
+            }
+        }
     }
 
     pub(super) fn ask_node(
@@ -177,6 +195,25 @@ impl Requests {
         }
     }
 
+    pub(super) fn on_found(
+        &mut self,
+        base: &mut Base,
+        conn: ConnectionId,
+        number: u64,
+        found: Found,
+    ) -> Result<(), Violation> {
+        let Some(What::Search { partition, search, .. }) = self.sent(conn, number) else {
+            return Ok(());
+        };
+        if found.upto > search.upto {
+            return Err(Violation(format!("a search went on beyond {}", search.upto)));
+        }
+        let searched = Search { upto: found.upto, ..search.clone() };
+        searched.verify(*partition, &found.page).map_err(Violation)?;
+        self.end(base, number, Ok(Answer::Found(found)));
+        Ok(())
+    }
+
     /// A node told something about itself.
     pub(super) fn on_told(
         &mut self,
@@ -193,6 +230,7 @@ impl Requests {
                 | (NodeQuestion::Consumers, Answer::Consumers(_))
                 | (NodeQuestion::Logs, Answer::Logs(_))
                 | (NodeQuestion::HotLocks, Answer::HotLocks(_))
+                | (NodeQuestion::Trend, Answer::Trend(_))
                 | (NodeQuestion::Terms, Answer::Terms(_))
                 | (NodeQuestion::Recollection, Answer::Recollection(_))
                 | (NodeQuestion::Standing, Answer::Standing(_))
@@ -308,7 +346,7 @@ impl Requests {
                 }
                 None
             }
-            What::AskNode { call, .. } | What::Operate { call, .. } => {
+            What::Search { call, .. } | What::AskNode { call, .. } | What::Operate { call, .. } => {
                 base.answer(call, answer);
                 None
             }
@@ -325,16 +363,16 @@ impl What {
         match self {
             Self::AskNode { node, .. } => node.is_none(),
             Self::Operate { request, .. } => request.served().is_none(),
-            Self::Fetch { .. } | Self::Mark { .. } => false,
+            Self::Fetch { .. } | Self::Search { .. } | Self::Mark { .. } => false,
         }
     }
 
     /// The one node that can answer it.
     fn node(&self, cluster: &Cluster) -> Option<NodeId> {
         match self {
-            Self::Fetch { partition, .. } | Self::Mark { partition, .. } => {
-                cluster.owner(*partition).map(|(node, _)| node)
-            }
+            Self::Fetch { partition, .. }
+            | Self::Search { partition, .. }
+            | Self::Mark { partition, .. } => cluster.owner(*partition).map(|(node, _)| node),
             Self::AskNode { node, .. } => *node,
             Self::Operate { request, .. } => cluster.owner(request.served()?).map(|(node, _)| node),
         }
@@ -344,6 +382,9 @@ impl What {
         match self {
             Self::Fetch { partition, id, .. } => {
                 ClientRequest::Fetch { partition: *partition, call, id: *id }
+            }
+            Self::Search { partition, search, .. } => {
+                ClientRequest::Search { partition: *partition, call, search: search.clone() }
             }
             Self::AskNode { question: NodeQuestion::Status, .. } => ClientRequest::Status { call },
             Self::AskNode { question: NodeQuestion::Inspection, .. } => {
@@ -356,6 +397,7 @@ impl What {
             Self::AskNode { question: NodeQuestion::HotLocks, .. } => {
                 ClientRequest::HotLocks { call }
             }
+            Self::AskNode { question: NodeQuestion::Trend, .. } => ClientRequest::Trend { call },
             Self::AskNode { question: NodeQuestion::Terms, .. } => ClientRequest::Terms { call },
             Self::AskNode { question: NodeQuestion::Recollection, .. } => {
                 ClientRequest::Recollect { call }

@@ -166,6 +166,7 @@ impl Driver for Council {
             // Nobody outside follows the record's log.
             SequencerOutput::Forked(_)
             | SequencerOutput::Confirmed { .. }
+            | SequencerOutput::Searched { .. }
             | SequencerOutput::Weighed { .. } => {}
         }
     }

@@ -1,11 +1,11 @@
-//! The table of optimistic locks: it knows which locks the recent records of a partition changed,
-//! and decides whether a new record computed at some mark may follow them.
+//! The table of optimistic locks: it knows which locks the recent records of a partition changed and
+//! which events they have, and decides whether a new record computed at some mark may follow them.
 //!
 //! ```text
 //!              floor                          last
 //!   … unknown ───│── every change is known ────│
 //!                 ▲ computed at or after here: the answer is exact
-//!    ▲ computed before: refused as a precaution, unless it checks no lock
+//!    ▲ computed before: refused as a precaution, unless it checks nothing
 //! ```
 //!
 //! The window is the longest end of the log that has at most so many records and so many lock
@@ -15,6 +15,7 @@
 //! Nothing here waits, and nothing is taken back: a change that was noted and then not committed
 //! ends with its session, and so does the table.
 
+mod changes;
 mod hot;
 mod table;
 #[cfg(any(test, feature = "planted-bugs"))]
@@ -22,23 +23,22 @@ pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
-
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Mark, TransactionId};
 use crate::lock::LockId;
 use crate::planted::{Planted, PlantedBug};
+use crate::query::{Condition, HashedAlternative};
 use crate::record::RecordView;
+use changes::Changes;
 pub use hot::{HotLock, HotLocks};
-use table::Newest;
 
 /// How much of a partition's log the lock table knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockWindow {
-    /// The most records.
+    /// The most records; one with an event takes as much memory as a change.
     pub records: u64,
-    /// The most lock changes; bounds the memory, at at most 80 bytes each.
+    /// The most lock changes; bounds the memory, at up to 96 bytes each.
     pub locks: usize,
 }
 
@@ -53,18 +53,11 @@ impl Default for LockWindow {
 pub struct LockConflict {
     /// The newest record that stands in the way: with it applied, none of the present ones does.
     pub id: TransactionId,
-    /// The lock.
+    /// The lock. Where a condition names none: the hash of the event, or 0.
     pub lock: LockId,
     /// Whether `id` changed `lock` for certain. If not, the record was computed below the window,
     /// and the refusal is a precaution.
     pub exact: bool,
-}
-
-/// One change of a lock, in the order of the log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Change {
-    lock: LockId,
-    at: Mark,
 }
 
 /// The lock changes of the newest records of one partition.
@@ -73,17 +66,18 @@ pub struct LockTable {
     window: LockWindow,
     floor: Mark,
     last: Mark,
-    /// Every change above the floor; [`Newest`] has the last one of each lock.
-    changes: VecDeque<Change>,
-    newest: Newest,
+    /// Every change of a lock above the floor.
+    changes: Changes,
+    /// Every event above the floor, as if it were a lock.
+    events: Changes,
     planted: Planted,
 }
 
 impl LockTable {
     /// A table that knows nothing of the records up to `floor`.
     pub fn new(window: LockWindow, floor: Mark) -> Self {
-        let (changes, newest) = (VecDeque::new(), Newest::default());
-        Self { window, floor, last: floor, changes, newest, planted: Planted::NONE }
+        let (changes, events) = Default::default();
+        Self { window, floor, last: floor, changes, events, planted: Planted::NONE }
     }
 
     /// Breaks a rule.
@@ -105,41 +99,59 @@ impl LockTable {
 
     /// How many lock changes it knows.
     pub fn changes(&self) -> usize {
-        self.changes.len()
+        self.changes.count()
     }
 
     /// Whether the record may follow all that was noted.
     ///
     /// # Errors
-    /// The newest conflict of its write and read locks.
+    /// The newest conflict of its write and read locks, and of its condition.
     pub fn check(&self, record: &RecordView<'_>) -> Result<(), LockConflict> {
-        if record.lock_count() == 0 {
+        if record.lock_count() == 0 && !record.is_labelled() {
             return Ok(());
         }
         let computed_at = record.computed_at();
-        let mut first_checked = None;
-        let mut newest: Option<Change> = None;
-        for (_, lock) in record.locks().filter(|(kind, _)| kind.checks()) {
-            first_checked = first_checked.or(Some(lock));
-            let at = self.newest.find(lock);
-            if at > computed_at && newest.is_none_or(|change| at > change.at) {
-                newest = Some(Change { lock, at });
-            }
-        }
-        if let Some((id, change)) = newest.and_then(|change| Some((change.at.id()?, change))) {
-            return Err(LockConflict { id, lock: change.lock, exact: true });
-        }
-        match (first_checked, self.floor.id()) {
-            (Some(lock), Some(id))
-                if !computed_at.includes(id) && !self.planted.has(PlantedBug::IgnoreLockFloor) =>
-            {
-                Err(LockConflict { id, lock, exact: false })
-            }
-            _ => Ok(()),
+        let condition = record.labels().condition().and_then(Condition::parse).unwrap_or_default();
+        let checked = record.locks().filter(|(kind, _)| kind.checks());
+        let locks = checked.map(|(_, lock)| (lock, self.changes.newest(lock)));
+        let matches = condition.0.iter().map(|one| self.newest_match(one, computed_at));
+        let newest =
+            locks.chain(matches).reduce(|one, next| if next.1 > one.1 { next } else { one });
+        let Some((lock, at)) = newest else { return Ok(()) };
+        let is_unknown = |id: &TransactionId| {
+            !computed_at.includes(*id) && !self.planted.has(PlantedBug::IgnoreLockFloor)
+        };
+        match (at.id().filter(|_| at > computed_at), self.floor.id().filter(is_unknown)) {
+            (Some(id), _) => Err(LockConflict { id, lock, exact: true }),
+            (None, Some(id)) => Err(LockConflict { id, lock, exact: false }),
+            (None, None) => Ok(()),
         }
     }
 
-    /// Notes that the record, with its write and append locks, follows as `id`.
+    /// The newest record after a mark that matches an alternative, if the table knows one; and a lock to name it by.
+    fn newest_match(&self, alternative: &HashedAlternative, after: Mark) -> (LockId, Mark) {
+        let HashedAlternative { events, locks } = alternative;
+        let newest_event = events.iter().map(|event| (*event, self.events.newest(*event)));
+        let newest_event = newest_event.max_by_key(|(_, at)| *at);
+        let Some(lock) = locks.iter().copied().min_by_key(|lock| self.changes.newest(*lock)) else {
+            return newest_event.unwrap_or((LockId(0), self.last));
+        };
+        if newest_event.is_some_and(|(_, at)| at <= after) {
+            return (lock, Mark::NONE);
+        }
+        let mut at = self.changes.newest(lock);
+        while let Some(former) = self.changes.before(lock, at).filter(|_| at > after) {
+            let is_changed = |lock: &LockId| self.changes.before(*lock, at).is_some();
+            let is_its = |event: &LockId| self.events.before(*event, at).is_some();
+            if locks.iter().all(is_changed) && (events.is_empty() || events.iter().any(is_its)) {
+                return (lock, at);
+            }
+            at = if self.planted.has(PlantedBug::ConditionSeesNewest) { after } else { former };
+        }
+        (lock, Mark::NONE)
+    }
+
+    /// Notes that the record, with its write and append locks and its event, follows as `id`.
     ///
     /// # Panics
     /// When `id` does not ascend.
@@ -148,13 +160,15 @@ impl LockTable {
         self.last = id.mark();
         if record.lock_count() > 0 {
             for (_, lock) in record.locks().filter(|(kind, _)| kind.changes()) {
-                self.changes.push_back(Change { lock, at: self.last });
-                self.newest.set(lock, self.last);
+                self.changes.push(lock, self.last);
             }
         }
+        if let Some(event) = record.labels().event() {
+            self.events.push(LockId::of_event(event), self.last);
+        }
         self.forget_up_to(Mark::before(Self::rebuild_from(self.last, self.window)));
-        while self.changes.len() > self.window.locks {
-            self.forget_up_to(self.changes[0].at);
+        while self.changes.count() > self.window.locks {
+            self.forget_up_to(self.changes.oldest());
         }
     }
 
@@ -169,24 +183,17 @@ impl LockTable {
     /// # Panics
     /// When something does not.
     pub fn assert_sound(&self) {
-        let Self { window, floor, last, changes, .. } = self;
+        let Self { window, floor, last, changes, events, .. } = self;
         assert!(floor <= last, "what is forgotten was noted: {floor} and {last}");
         assert!(last.count() - floor.count() <= window.records, "the window has too many records");
-        assert!(changes.len() <= window.locks, "the window has too many changes");
-        assert!(
-            changes.iter().map(|change| change.at).is_sorted(),
-            "changes are in the log's order"
-        );
-        let is_known = |change: &Change| *floor < change.at && change.at <= *last;
-        assert!(changes.iter().all(is_known), "changes are those of the window");
-        let newest = changes.iter().map(|change| (change.lock, change.at)).collect();
-        self.newest.assert_sound(&newest);
+        assert!(changes.count() <= window.locks, "the window has too many changes");
+        changes.assert_sound(*floor, *last);
+        events.assert_sound(*floor, *last);
     }
 
     fn forget_up_to(&mut self, floor: Mark) {
         self.floor = self.floor.max(floor);
-        while let Some(change) = self.changes.pop_front_if(|change| change.at <= floor) {
-            self.newest.remove_if(change.lock, change.at);
-        }
+        self.changes.forget_up_to(floor);
+        self.events.forget_up_to(floor);
     }
 }

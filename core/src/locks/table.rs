@@ -38,21 +38,21 @@ impl Newest {
         }
     }
 
-    /// Makes `changed` the newest change of `lock`.
-    pub(super) fn set(&mut self, lock: LockId, changed: Mark) {
+    /// Makes `changed` the newest change of `lock`, and returns the one before.
+    pub(super) fn set(&mut self, lock: LockId, changed: Mark) -> Mark {
         assert_ne!(changed, Mark::NONE, "a free slot has no change");
         if self.slots.is_empty() {
             self.slots = vec![FREE; FIRST_SLOTS];
         }
         let slot = self.slot_of(lock);
-        let is_new = self.slots[slot].changed == Mark::NONE;
-        self.slots[slot] = Slot { lock, changed };
-        if is_new {
+        let former = std::mem::replace(&mut self.slots[slot], Slot { lock, changed }).changed;
+        if former == Mark::NONE {
             self.taken += 1;
             if self.taken * 3 > self.slots.len() * 2 {
                 self.grow();
             }
         }
+        former
     }
 
     /// Forgets `lock` if `changed` is its newest change.

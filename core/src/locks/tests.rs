@@ -110,7 +110,7 @@ fn memory_is_bounded_by_the_lock_changes() {
     let five = some(Append, &[1, 2, 3, 4, 5]);
     with(&five, |record| table.note(TransactionId(3), record));
     assert_eq!(table.floor(), TransactionId(3).mark(), "alone it is over the bound");
-    assert!(table.changes.is_empty());
+    assert_eq!(table.changes.count(), 0);
 }
 
 #[test]

@@ -7,6 +7,7 @@
 
 mod histogram;
 mod readiness;
+mod trend;
 
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +18,8 @@ use crate::wire::ConsumerLag;
 use crate::words::LogNames;
 pub use histogram::{BUCKETS, Histogram};
 pub use readiness::Missing;
+pub(crate) use trend::Trend;
+pub use trend::TrendStep;
 
 /// Everything a node says of itself at one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -244,6 +247,8 @@ pub struct StorageMeasurements {
     pub scrub_bytes: u64,
     /// Bytes of records that were written again, so that old segments could be given up.
     pub moved_bytes: u64,
+    /// The memory that the indexes of locks and events take.
+    pub index_bytes: u64,
     /// The disk has no room for records.
     pub is_full: bool,
 }

@@ -73,6 +73,11 @@ impl Body {
                 self.links.send(cx, conn, &Message::Server(reply));
                 return;
             }
+            ClientRequest::Trend { call } => {
+                let (call, trend) = (*call, self.trend(self.links.scope(conn)));
+                self.links.send(cx, conn, &Message::Server(ServerReply::Trend { call, trend }));
+                return;
+            }
             ClientRequest::Terms { call } => {
                 let (call, directory) = (*call, self.agent.directory());
                 let reply = match directory.cluster() {
@@ -123,6 +128,7 @@ impl Body {
             | ClientRequest::Unmount { partition, .. }
             | ClientRequest::Append { partition, .. }
             | ClientRequest::Fetch { partition, .. }
+            | ClientRequest::Search { partition, .. }
             | ClientRequest::Current { partition, .. } => *partition,
         };
         let is_served = self.partitions.contains_key(&partition);

@@ -59,6 +59,8 @@ pub struct NodeConfig {
     pub cluster: ClusterKey,
     /// Where others reach it.
     pub address: Address,
+    /// Where people reach its console, if it has one: host and port.
+    pub console: Option<String>,
     /// What it does.
     pub roles: Roles,
     /// Where the coordinator is.
@@ -107,6 +109,7 @@ impl NodeConfig {
             node,
             cluster,
             address,
+            console: None,
             roles: Roles::ALL,
             coordinator,
             lease: LEASE_TTL,

@@ -3,8 +3,9 @@
 use super::{Body, Node};
 use crate::id::ReplicaSet;
 use crate::measure::Measurements;
-use crate::membership::MissingReplicas;
-use crate::time::Time;
+use crate::membership::{MissingReplicas, Scope};
+use crate::time::{Time, WallTime};
+use crate::wire::NodeTrend;
 
 impl Node {
     /// Everything that can be counted of the node. It changes nothing, and is meant to be asked for
@@ -29,6 +30,24 @@ impl Node {
 }
 
 impl Body {
+    /// Notes a step of the trend that is over. It takes no timer of its own: leases are renewed more often.
+    pub(super) fn note_trend(&mut self, time: Option<WallTime>) {
+        let Some(end) = time.and_then(|time| self.trend.due(time)) else { return };
+        let directory = self.agent.directory();
+        let lags = self.partitions.iter().flat_map(|(partition, server)| {
+            directory.consumed(*partition).map(|(_, mark)| server.lag(mark, None).transactions)
+        });
+        let served = self.partitions.iter();
+        let served = served.filter_map(|(partition, server)| Some((*partition, server.counts()?)));
+        self.trend.note(end, served, lags.max().unwrap_or(0));
+    }
+
+    /// The trend is of all logs, so its steps are for who sees them all.
+    pub(super) fn trend(&self, scope: Scope) -> NodeTrend {
+        let steps = if scope == Scope::All { self.trend.steps() } else { Vec::new() };
+        NodeTrend { steps, console: self.config.console.clone() }
+    }
+
     fn measure(&self, now: Time) -> Measurements {
         let (directory, time) = (self.agent.directory(), self.links.time(now));
         let served = self.partitions.iter();

@@ -45,6 +45,7 @@ use crate::council::{Council, CouncilConfig, noted_stamps};
 use crate::id::{Mark, Member, NodeId, PartitionId, StorageId};
 use crate::io::{Address, Caller, ConnectionId, Context, Effect, Input, Ticket, Tickets};
 use crate::journal::Place;
+use crate::measure::Trend;
 use crate::membership::{Agent, AgentConfig, Control, Scope};
 use crate::partition::server::{PartitionConfig, PartitionServer};
 use crate::storage::Storage;
@@ -104,6 +105,7 @@ struct Body {
     replaced: BTreeSet<(PartitionId, Member)>,
     /// What was taken over and has not opened yet.
     takeovers: Takeovers,
+    trend: Trend,
     standstill: Standstill,
     returned: Returned,
     /// Who asks replicas here while it is not known whether the disk was set back.
@@ -186,6 +188,7 @@ impl Node {
             operators: Operators::default(),
             replaced: BTreeSet::new(),
             takeovers: Takeovers::default(),
+            trend: Trend::default(),
             standstill: Standstill::default(),
             returned: Returned::default(),
             waiting: BTreeMap::new(),
@@ -330,6 +333,7 @@ impl Body {
 
     fn on_timer(&mut self, cx: &mut Context<'_>) {
         self.timers.on_alarm();
+        self.note_trend(cx.time);
         while let Some(alarm) = self.timers.due(cx.now) {
             match alarm {
                 Alarm::Links => self.with_links(|links, events| links.on_timer(cx, events)),

@@ -7,7 +7,7 @@ use super::tasks::Task;
 use crate::id::PartitionId;
 use crate::io::{Caller, Context};
 use crate::storage::StorageReply;
-use crate::wire::{Message, ReplicaRequest, ToReplica};
+use crate::wire::{Message, ToReplica};
 
 impl Body {
     /// Asks a replica kept here, or has whoever asks wait until it is known whether the disk was set back.
@@ -23,7 +23,7 @@ impl Body {
             // Whoever asks will hear of it, too. Until then nothing more comes on this disk.
             return;
         }
-        let is_read = matches!(request.request, ReplicaRequest::Read { .. });
+        let is_read = request.request.only_reads();
         let is_free = is_read || request.partition == PartitionId::RECORD;
         if !is_free && !self.agent.is_disk_known() {
             // Whoever asks again has given up what it asked before.

@@ -63,7 +63,7 @@ impl PartitionServer {
     }
 
     /// What was counted so far, if anything was.
-    fn counts(&self) -> Option<&PartitionCounts> {
+    pub fn counts(&self) -> Option<&PartitionCounts> {
         match &self.state {
             State::Serving(serving) => Some(&serving.counts),
             _ => self.counts.as_deref(),

@@ -17,6 +17,7 @@ pub(crate) mod refuse;
 pub mod retention;
 #[cfg(test)]
 mod retention_tests;
+mod searches;
 pub mod server;
 mod serving;
 pub mod tail;

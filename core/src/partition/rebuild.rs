@@ -7,6 +7,7 @@ use super::counting::Admissions;
 use super::mounts::Mounts;
 use super::patience::Opening;
 use super::retention::Retention;
+use super::searches::Searches;
 use super::server::{PartitionConfig, PartitionOutput, PartitionOutputs, PartitionServer, State};
 use super::serving::Serving;
 use super::times::Times;
@@ -91,6 +92,7 @@ impl PartitionServer {
             sequencer,
             locks: *locks,
             mounts: mounts.with_start(start).with_planted(planted),
+            searches: Searches::default(),
             archive: Archive::new(),
             retention,
             waiting: Waiting::default(),

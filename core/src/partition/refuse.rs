@@ -29,7 +29,9 @@ pub(crate) fn refuse(
             let stale = AppendRefusal::Stale;
             refuse_appends(client, (partition, mount), payload, &stale, reply);
         }
-        ClientRequest::Fetch { call, .. } | ClientRequest::Current { call, .. } => {
+        ClientRequest::Fetch { call, .. }
+        | ClientRequest::Search { call, .. }
+        | ClientRequest::Current { call, .. } => {
             reply(ServerReply::FetchRefused { call, reason: FetchRefusal::NotOwner });
         }
         ClientRequest::Operate { call, .. } => {
@@ -43,6 +45,7 @@ pub(crate) fn refuse(
         | ClientRequest::UseLog { .. }
         | ClientRequest::Logs { .. }
         | ClientRequest::HotLocks { .. }
+        | ClientRequest::Trend { .. }
         | ClientRequest::Terms { .. }
         | ClientRequest::Standing { .. }
         | ClientRequest::Recollect { .. }

@@ -238,6 +238,11 @@ impl PartitionServer {
                 return;
             }
             ClientRequest::Fetch { call, id, .. } => mounts.fetch(conn, call, id, &mut said),
+            ClientRequest::Search { call, search, .. } => {
+                let mut next = SequencerOutputs::new();
+                serving.search((conn, call), search, &mut next, outputs);
+                return self.settle(cx, next, outputs);
+            }
             ClientRequest::Current { call, .. } => mounts.current(conn, call, &mut said),
             ClientRequest::Operate { call, request } => {
                 return self.on_operator(cx, conn, call, &request, outputs);
@@ -249,6 +254,7 @@ impl PartitionServer {
             | ClientRequest::UseLog { .. }
             | ClientRequest::Logs { .. }
             | ClientRequest::HotLocks { .. }
+            | ClientRequest::Trend { .. }
             | ClientRequest::Terms { .. }
             | ClientRequest::Standing { .. }
             | ClientRequest::Recollect { .. }
@@ -261,6 +267,7 @@ impl PartitionServer {
     pub fn on_gone(&mut self, conn: ConnectionId) {
         if let State::Serving(serving) = &mut self.state {
             serving.mounts.closed(conn);
+            serving.searches.closed(conn);
         }
     }
 
@@ -337,6 +344,7 @@ impl PartitionServer {
         if let State::Serving(serving) = std::mem::replace(&mut self.state, State::Seeking) {
             let mut said = MountsOutputs::new();
             self.counts = Some(serving.counts);
+            serving.searches.end(outputs);
             serving.mounts.end(reason, &mut said);
             outputs.pass_on(said);
         }

@@ -10,6 +10,7 @@ use super::archive::Archive;
 use super::counting::Admissions;
 use super::mounts::{MountName, Mounts, MountsOutput, MountsOutputs};
 use super::retention::Retention;
+use super::searches::Searches;
 use super::server::{PartitionOutput, PartitionOutputs};
 use super::times::Times;
 use super::waiting::Waiting;
@@ -20,6 +21,7 @@ use crate::locks::LockTable;
 use crate::measure::PartitionCounts;
 use crate::outputs::Letter;
 use crate::planted::{Planted, PlantedBug};
+use crate::query::Condition;
 use crate::record::{RecordView, Run, TIME_BYTES, parse};
 use crate::sequencer::{Sequencer, SequencerOutput, SequencerOutputs};
 use crate::time::{Time, WallTime};
@@ -36,6 +38,7 @@ pub(super) struct Serving {
     pub(super) sequencer: Box<Sequencer>,
     pub(super) locks: LockTable,
     pub(super) mounts: Mounts,
+    pub(super) searches: Searches,
     pub(super) archive: Archive,
     pub(super) retention: Retention,
     pub(super) waiting: Waiting,
@@ -93,6 +96,10 @@ impl Serving {
             SequencerOutput::Confirmed { round, committed } => {
                 self.unanswered_since = None;
                 self.mounts.confirmed(round, committed, &mut said);
+                self.on_round(round, next, outputs);
+            }
+            SequencerOutput::Searched { asked, result } => {
+                self.on_searched(asked, result, next, outputs);
             }
             SequencerOutput::Records { asked: RETENTION_READ, run, .. } => {
                 let record = run.records().next().map(|record| (record.id(), record.time()));
@@ -336,6 +343,9 @@ fn over_limit(record: &RecordView<'_>, limits: &Limits) -> Option<String> {
     let most = limits.record.min(limits.frame_payload.saturating_sub(TIME_BYTES as u32));
     if bytes > most as usize {
         return Some(format!("{bytes} bytes; the server takes {most}"));
+    }
+    if record.labels().condition().is_some_and(|text| Condition::parse(text).is_none()) {
+        return Some("its condition has too many alternatives, events and locks".to_owned());
     }
     (locks > limits.locks as usize)
         .then(|| format!("{locks} locks; the server takes {}", limits.locks))

@@ -23,8 +23,9 @@
 //! numbers are 0, and there is no time. A difference is written as twice its amount, less one if it is negative.
 //!
 //! Records with up to 4 KiB of locks, labels and data go into bundles, and a bundle of 16 KiB or more takes no
-//! further ones. So at most that much is copied when a client is fed a part of one, and lost on a disk when a byte of
-//! it rots, until the replica is repaired. A record of 100 bytes takes 102 to 103 in a bundle, and 172 when plain.
+//! further ones; from 2 KiB on it takes none with locks. So at most that much is copied when a client is fed a part
+//! of one, and lost on a disk when a byte of it rots, until the replica is repaired. A record of 100 bytes takes 102
+//! to 103 in a bundle, and 172 when plain.
 
 use bytes::{BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -43,6 +44,8 @@ const VERSION: u16 = 5;
 /// A bundle that is as long takes no more records. What is cut out of one is copied, and what rots in one
 /// loses all of it.
 const FULL_BYTES: usize = 16 << 10;
+/// One that is as long takes no record with locks: a search reads and verifies a whole bundle for each match.
+const FULL_FOR_LOCKS: usize = 2 << 10;
 /// Records with longer bodies gain nothing by being in a bundle.
 pub(super) const LONGEST_BODY: usize = 4 << 10;
 /// Most bytes of a record before its body.
@@ -93,7 +96,8 @@ impl OpenBundle {
 
     /// Adds the record of the next id, if it may be in this bundle.
     pub(super) fn add(&mut self, head: &RecordHead, body: Body<'_>, out: &mut BytesMut) -> bool {
-        let is_full = out.len() - self.start >= FULL_BYTES || self.count == u16::MAX;
+        let full = if head.lock_count() > 0 { FULL_FOR_LOCKS } else { FULL_BYTES };
+        let is_full = out.len() - self.start >= full || self.count == u16::MAX;
         let loses_time = self.last.time.is_some() && head.time.is_none();
         if is_full || loses_time {
             return false;

@@ -6,17 +6,22 @@
 //!   length u32, name; length u32, text      in UTF-8, little-endian
 //! ```
 //!
-//! The label without a name is the name of the record's event.
+//! The label without a name is the name of the record's event. The one called `\0unless` is its
+//! [condition](crate::query::Condition). Applications see neither among their labels.
 
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
 
+use crate::query::{Condition, Query};
+
 /// How many bytes say how long something is.
 pub(crate) const LENGTH_BYTES: usize = 4;
 /// The name of the label that is the event's name.
 const EVENT: &str = "";
+/// The name of the label that is the condition.
+const CONDITION: &str = "\0unless";
 
 /// The labels that a record gets.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
@@ -30,6 +35,18 @@ impl Labels {
     pub fn set_event(&mut self, name: impl Into<String>) {
         self.set(EVENT, name);
         self.0.retain(|label, text| label != EVENT || !text.is_empty());
+    }
+
+    /// Has the record refused if something that matches a query was committed since it was computed. Each of
+    /// several queries counts.
+    pub fn add_condition(&mut self, query: &Query) {
+        let text = self.0.entry(CONDITION.to_owned()).or_default();
+        text.push_str(&Condition::from(query).to_string());
+    }
+
+    /// Whether there is a condition.
+    pub fn has_condition(&self) -> bool {
+        self.0.contains_key(CONDITION)
     }
 
     /// Sets a label, in place of a former one of this name.
@@ -94,14 +111,20 @@ impl<'a> LabelsView<'a> {
         self.pairs().next().filter(|(name, _)| *name == EVENT).map(|(_, event)| event)
     }
 
+    /// The text of the condition, which [`Condition::parse`] reads.
+    pub fn condition(self) -> Option<&'a str> {
+        let first = self.pairs().find(|(name, _)| *name >= CONDITION);
+        first.filter(|(name, _)| *name == CONDITION).map(|(_, text)| text)
+    }
+
     /// The text of a label.
     pub fn get(self, name: &str) -> Option<&'a str> {
         self.iter().find(|(label, _)| *label == name).map(|(_, text)| text)
     }
 
-    /// The labels with their names, ascending; without the event's.
+    /// The labels with their names, ascending; without the event's and the condition.
     pub fn iter(self) -> impl Iterator<Item = (&'a str, &'a str)> {
-        self.pairs().filter(|(name, _)| *name != EVENT)
+        self.pairs().filter(|(name, _)| ![EVENT, CONDITION].contains(name))
     }
 
     fn pairs(self) -> impl Iterator<Item = (&'a str, &'a str)> {

@@ -216,7 +216,7 @@ pub struct Records<'a> {
 
 impl<'a> Records<'a> {
     /// Records that were verified before, end to end.
-    pub(super) fn of_verified(rest: &'a [u8]) -> Self {
+    pub(crate) fn of_verified(rest: &'a [u8]) -> Self {
         Self { rest, bundled: Bundled::NONE }
     }
 

@@ -21,7 +21,8 @@
 //! session's life: `opening` collects promises until the rule in `choose` names a log;
 //! `replication` brings each replica to it, as far as its `progress` tells, and on with what the
 //! `pipeline` holds; `quorums` says who counts; `changes` moves the replica set; `reads` and
-//! `sources` fetch records; `repair`, `trimming` and `timers` do the upkeep; `status` tells people.
+//! `sources` fetch records, and `searches` find them;
+//! `repair`, `trimming` and `timers` do the upkeep; `status` tells people.
 
 mod changes;
 mod choose;
@@ -35,6 +36,7 @@ mod quorums;
 mod reads;
 mod repair;
 mod replication;
+mod searches;
 mod sources;
 mod space;
 mod status;
@@ -51,6 +53,7 @@ use crate::id::{CreationId, Mark, NodeId, PartitionId, ReplicaSet, SessionId, Tr
 use crate::lineage::ForkPoint;
 use crate::log::{LogSummary, SetChange};
 use crate::outputs::Letter;
+use crate::query::Page;
 use crate::record::{Encoding, RecordView, Run, TIME_BYTES};
 use crate::time::{Time, WallTime};
 use crate::wire::{ReplicaAnswer, ReplicaRequest, ToReplica, Version};
@@ -231,6 +234,7 @@ impl Sequencer {
     pub fn on_reachable(&mut self, node: NodeId, version: Version, outputs: &mut SequencerOutputs) {
         if self.phase != Phase::Over && self.replicas.contains_key(&node) {
             let progress = self.progress(node);
+            progress.keeps_index = false;
             (progress.speaks, progress.is_full, progress.is_over_quota) = (version, false, false);
             self.begin_with(node, outputs);
         }
@@ -306,6 +310,9 @@ impl Sequencer {
             }
             ReplicaAnswer::ReadFailed { request, reason } => {
                 self.on_records(now, node, request, Err(reason), true, outputs);
+            }
+            ReplicaAnswer::Found { request, reached } => {
+                self.on_found(now, (node, request), Page { reached, records: payload }, outputs);
             }
             ReplicaAnswer::OutOfPlace { .. } => self.rest(now, node),
             ReplicaAnswer::Weighed { surplus } => {

@@ -6,7 +6,9 @@ use crate::id::{Mark, NodeId, SessionId};
 use crate::lineage::ForkPoint;
 use crate::log::SetChange;
 use crate::outputs::Outputs;
+use crate::query::Page;
 use crate::record::Run;
+use crate::wire::FetchRefusal;
 
 /// What a session says to its owner, beside its letters to replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -38,6 +40,13 @@ pub enum SequencerOutput {
     Weighed {
         /// Everything up to here is more than that, as far as was looked.
         surplus: Mark,
+    },
+    /// What came of [`Sequencer::search`](super::Sequencer::search).
+    Searched {
+        /// The number that it was asked under.
+        asked: u64,
+        /// The page, verified; or what its client is told.
+        result: Result<Page, FetchRefusal>,
     },
     /// No replica could give the records asked for.
     ReadFailed {

@@ -118,6 +118,8 @@ pub(super) struct Progress {
     pub(super) is_full: bool,
     /// It has as much of the log as it may; as it said last on this connection.
     pub(super) is_over_quota: bool,
+    /// It was told to keep an index, on this connection.
+    pub(super) keeps_index: bool,
     /// What was sent and not yet acknowledged: where each part ends, and its bytes.
     unacknowledged: VecDeque<(Mark, usize)>,
     unacknowledged_bytes: usize,
@@ -144,6 +146,7 @@ impl Progress {
             repairing: false,
             is_full: false,
             is_over_quota: false,
+            keeps_index: false,
             unacknowledged: VecDeque::new(),
             unacknowledged_bytes: 0,
         }

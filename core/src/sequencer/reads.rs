@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Mark, NodeId, TransactionId};
+use crate::query::Search;
 
 /// For whom a read is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -18,6 +19,8 @@ pub(super) enum ReadPurpose {
     Repair(NodeId),
     /// The partition's server asked, under this number.
     Asked(u64),
+    /// It asked for a search, under this number.
+    Search(u64),
 }
 
 /// One read.
@@ -35,6 +38,8 @@ pub(super) struct Read {
     pub(super) source: Option<NodeId>,
     /// Who could not.
     pub(super) failed: BTreeSet<NodeId>,
+    /// What a search is to find.
+    pub(super) search: Option<Box<Search>>,
 }
 
 /// All reads of a session, by number.
@@ -54,9 +59,17 @@ impl ReplicaReads {
         max_bytes: u32,
     ) -> u64 {
         self.last += 1;
-        let read = Read { purpose, next, to, max_bytes, source: None, failed: BTreeSet::new() };
+        let (source, failed, search) = Default::default();
+        let read = Read { purpose, next, to, max_bytes, source, failed, search };
         self.under_way.insert(self.last, read);
         self.last
+    }
+
+    /// Starts a search; it has no source yet.
+    pub(super) fn begin_search(&mut self, asked: u64, search: Search) -> u64 {
+        let request = self.begin(ReadPurpose::Search(asked), search.after.next(), search.upto, 0);
+        self.find(request).expect("it has begun").search = Some(Box::new(search));
+        request
     }
 
     /// The read of this number, if it is under way and `node` was asked.

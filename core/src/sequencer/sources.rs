@@ -14,7 +14,7 @@ use super::{Phase, ReadPurpose, Sequencer, SequencerOutput, SequencerOutputs, St
 use crate::id::{Mark, NodeId, TransactionId};
 use crate::record::Run;
 use crate::time::Time;
-use crate::wire::ReplicaRequest;
+use crate::wire::{FetchRefusal, ReplicaRequest, Version};
 
 /// How good a source a replica is; the greatest is asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -62,7 +62,8 @@ impl Sequencer {
         let Some(read) = self.reads.asked_of(request, node) else {
             return;
         };
-        let fits = |run: Run| run.slice(read.next, read.to).filter(|run| run.first == read.next);
+        let is_next = |run: &Run| run.first == read.next && read.search.is_none();
+        let fits = |run: Run| run.slice(read.next, read.to).filter(is_next);
         let run = run.and_then(|run| fits(run).ok_or_else(|| "not what was asked".to_owned()));
         let run = run.and_then(|run| self.is_of_the_log(run));
         let Some(read) = self.reads.asked_of(request, node) else {
@@ -86,6 +87,7 @@ impl Sequencer {
             ReadPurpose::Asked(asked) => {
                 outputs.push(SequencerOutput::Records { asked, run, done })
             }
+            ReadPurpose::Search(_) => unreachable!("no run answers a search"),
             ReadPurpose::Repair(damaged) => {
                 self.reads.end(request);
                 self.send_repair(damaged, run, outputs);
@@ -121,6 +123,17 @@ impl Sequencer {
         match read.purpose {
             ReadPurpose::Asked(asked) => {
                 outputs.push(SequencerOutput::ReadFailed { asked, reason })
+            }
+            ReadPurpose::Search(asked) => {
+                // A replica that was not asked may have the records in a moment.
+                let is_left = |node: &NodeId| {
+                    !read.failed.contains(node) && self.replicas[node].speaks >= Version::QUERIES
+                };
+                let refusal = match self.joined().iter().any(is_left) {
+                    true => FetchRefusal::NotOwner,
+                    false => FetchRefusal::Failed(reason),
+                };
+                outputs.push(SequencerOutput::Searched { asked, result: Err(refusal) });
             }
             ReadPurpose::CatchUp(_) | ReadPurpose::Repair(_)
                 if matches!(self.phase, Phase::Chosen { .. }) && !is_trimmed =>
@@ -161,7 +174,10 @@ impl Sequencer {
         let read = self.reads.find(request).expect("it was found before");
         read.source = Some(node);
         let (first, max_bytes) = (read.next, read.max_bytes);
-        let request = ReplicaRequest::Read { request, first, to, max_bytes };
+        let request = match wanted.search {
+            Some(search) => ReplicaRequest::Search { request, search },
+            None => ReplicaRequest::Read { request, first, to, max_bytes },
+        };
         self.ask(node, request, Bytes::new(), outputs);
         true
     }
@@ -169,7 +185,8 @@ impl Sequencer {
     /// How good a source a replica is for the next of the wanted records, and up to where.
     fn worth(&self, node: NodeId, read: &Read) -> Option<(Worth, Mark)> {
         let progress = &self.replicas[&node];
-        if read.purpose == ReadPurpose::Repair(node) {
+        let is_unable = read.search.as_ref().is_some_and(|search| !self.can_search(node, search));
+        if read.purpose == ReadPurpose::Repair(node) || is_unable {
             return None;
         }
         let (has, suspect) = match progress.stage {

@@ -1,4 +1,4 @@
-//! The settings of a storage node: the scrub, checkpoints, and space.
+//! The settings of a storage node: the scrub, checkpoints, space and indexes.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::journal::DEFAULT_SEGMENT_BYTES;
 
 /// A storage node's settings.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StorageConfig {
     /// The search for rot.
     pub scrub: ScrubConfig,
@@ -15,6 +15,15 @@ pub struct StorageConfig {
     pub checkpoints: CheckpointConfig,
     /// What bounds the journal.
     pub space: SpaceConfig,
+    /// The memory that the indexes of locks and events take together.
+    pub index_bytes: u64,
+}
+
+impl Default for StorageConfig {
+    fn default() -> Self {
+        let (scrub, checkpoints, space) = Default::default();
+        Self { scrub, checkpoints, space, index_bytes: 512 << 20 }
+    }
 }
 
 /// How much space the journal and each partition may take. Records of its oldest segments are written again at its end

@@ -20,6 +20,7 @@ use crate::wire::{ReplicaAnswer, ReplicaRequest};
 
 use super::ranges::{RangeMap, named_ranges};
 use super::refusal::Refusal;
+use super::searches::SearchIndex;
 use super::{Asker, named};
 use super::{ReplayError, Replica};
 
@@ -39,6 +40,8 @@ pub(super) struct Terms {
 pub(super) struct Hosted {
     /// The durable state.
     pub(super) replica: Replica,
+    /// Once a server has asked for one.
+    pub(super) search_index: Option<Box<SearchIndex>>,
     /// The log chosen by the promised session, from `Adopt` until `Join`. Lost in a crash: the
     /// session then adopts again. While it is set the log is a prefix of it, unless the session was
     /// joined before and has gone on since.
@@ -73,7 +76,14 @@ impl Decision {
 
 impl Hosted {
     pub(super) fn new(replica: Replica) -> Self {
-        Self { replica, adopted: None, server: None, is_over_quota: false, has_caught_up: false }
+        Self {
+            replica,
+            search_index: None,
+            adopted: None,
+            server: None,
+            is_over_quota: false,
+            has_caught_up: false,
+        }
     }
 
     /// Folds in a promise: what a lower session chose is void.
@@ -210,7 +220,9 @@ impl Hosted {
                 Ok(Decision::AtOnce(ReplicaAnswer::Weighed { surplus: self.replica.surplus(keep) }))
             }
             ReplicaRequest::Resume => Ok(self.on_resume(session, terms.storage)),
-            ReplicaRequest::Read { .. } => unreachable!("reads ask for no decision"),
+            ReplicaRequest::Read { .. } | ReplicaRequest::Index | ReplicaRequest::Search { .. } => {
+                unreachable!("reads ask for no decision")
+            }
         }
     }
 

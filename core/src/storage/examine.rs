@@ -66,6 +66,8 @@ impl Storage {
                 }
                 Err(error) => replies.push(read.query.failed(error)),
             }
+        } else if self.on_search_read(cx, ticket, result, replies) {
+            // It may have left something for the scrub to look at.
         } else if self.on_part_read(cx, ticket, result)
             || self.on_moved_read(cx, ticket, result, replies)
         {

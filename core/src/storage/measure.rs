@@ -15,6 +15,7 @@ impl Storage {
             scrub_rounds,
             scrub_bytes,
             moved_bytes: self.moves.bytes(),
+            index_bytes: self.index_bytes().sum(),
             is_full: self.is_full,
         }
     }

@@ -36,6 +36,7 @@ mod refusal;
 mod replica;
 mod salvage;
 mod scrub;
+mod searches;
 mod space;
 #[cfg(any(test, feature = "planted-bugs"))]
 #[cfg_attr(not(test), expect(dead_code, reason = "some of it only tests need"))]
@@ -64,6 +65,7 @@ use index::Body;
 use moving::Moves;
 use reads::{JournalReads, Query};
 use scrub::Scrub;
+use searches::Searches;
 
 pub use checkpoint::{NoCheckpoint, Replayed};
 pub use config::{CheckpointConfig, ScrubConfig, SpaceConfig, StorageConfig};
@@ -118,6 +120,7 @@ pub struct Storage {
     /// Entries with a body whose place is not known yet, in ticket order.
     unplaced: VecDeque<(Ticket, Owner)>,
     reads: JournalReads,
+    searches: Searches,
     scrub: Scrub,
     moves: Moves,
     departures: Departures,
@@ -151,6 +154,7 @@ impl Storage {
             answers: Answers::default(),
             unplaced: VecDeque::new(),
             reads: JournalReads::default(),
+            searches: Searches::default(),
             scrub: Scrub::default(),
             moves: Moves::default(),
             departures: Departures::default(),
@@ -194,6 +198,7 @@ impl Storage {
         self.member = Some(member);
         self.scrub.configure(config.scrub);
         self.moves.configure(config.space);
+        self.bound_indexes(config.index_bytes);
         for hosted in self.hosted.values_mut() {
             hosted.weigh(config.space.quota_bytes);
         }
@@ -212,7 +217,7 @@ impl Storage {
     ) {
         let ToReplica { partition, creation, session, request } = request;
         let asker = Asker { to: from, partition, session };
-        let is_read = matches!(request, ReplicaRequest::Read { .. });
+        let is_read = request.only_reads();
         let is_suspect = self.suspect || self.is_set_back && partition != PartitionId::RECORD;
         if is_suspect && !is_read && !self.planted.has(PlantedBug::SuspectVotes) {
             let replica = self.hosted.get(&partition).map(|hosted| &hosted.replica);
@@ -232,9 +237,16 @@ impl Storage {
         let known = self.hosted.get_mut(&partition).filter(|_| !has_left);
         let known = known.filter(|hosted| hosted.replica.creation() == creation);
         let Some(hosted) = known else {
-            replies.push(refuse_unknown(asker, &request));
+            replies.extend(refuse_unknown(asker, &request));
             return;
         };
+        match request {
+            ReplicaRequest::Index => return self.keep_index(cx, partition),
+            ReplicaRequest::Search { request, search } => {
+                return self.search(cx, (asker, request), *search, replies);
+            }
+            _ => {}
+        }
         if let ReplicaRequest::Read { request, first, to, max_bytes } = request {
             let max_bytes = max_bytes.min(self.limits.frame_payload);
             let query = Query { asker, request, first, to, max_bytes };
@@ -298,6 +310,7 @@ impl Storage {
         for (ticket, place) in places {
             if let Some(partition) = self.place(*ticket, *place) {
                 self.weigh(cx, partition, replies);
+                self.index_placed(cx, partition, (*ticket, *place));
             }
         }
         assert!(
@@ -313,6 +326,7 @@ impl Storage {
     pub fn on_closed(&mut self, from: Caller) {
         self.answers.forget(from);
         self.reads.forget(from);
+        self.searches.forget(from);
         self.hosted.values_mut().for_each(|hosted| hosted.on_closed(from));
     }
 
@@ -388,7 +402,7 @@ impl Storage {
 
     /// Gives an entry to the journal and folds it in.
     fn record(&mut self, cx: &mut Context<'_>, entry: Entry) {
-        let head = entry.head.clone();
+        let Entry { head, body } = entry.clone();
         self.has_kept |= head.partition().is_some_and(|one| one != PartitionId::RECORD);
         self.checkpoints.appended(entry.body.len());
         if !matches!(head, EntryHead::Repair { .. }) {
@@ -400,6 +414,7 @@ impl Storage {
             self.unplaced.push_back((ticket, Owner::Replica(partition)));
         }
         self.fold(&head, Body::Awaited(ticket)).expect("a decided entry follows from the state");
+        self.index_entry(&head, ticket, body);
     }
 
     fn answer_durably(
@@ -448,6 +463,7 @@ impl Storage {
     pub fn assert_sound(&self) {
         self.hosted.values().for_each(|hosted| hosted.replica.assert_sound());
         self.checkpoints.assert_sound();
+        self.assert_indexes_sound();
     }
 
     /// Only in tests and simulations, as it goes over all sessions of a log.
@@ -478,13 +494,14 @@ fn judge(hosted: &BTreeMap<PartitionId, Box<Hosted>>, planted: Planted, asker: &
 }
 
 /// Answers a request for a replica that is not here.
-fn refuse_unknown(asker: Asker, request: &ReplicaRequest) -> StorageReply {
+fn refuse_unknown(asker: Asker, request: &ReplicaRequest) -> Option<StorageReply> {
     match request {
-        ReplicaRequest::Read { request, .. } => {
+        ReplicaRequest::Index => None,
+        ReplicaRequest::Read { request, .. } | ReplicaRequest::Search { request, .. } => {
             let reason = "this node is no replica of that creation of the partition".to_owned();
-            asker.reply(ReplicaAnswer::ReadFailed { request: *request, reason })
+            Some(asker.reply(ReplicaAnswer::ReadFailed { request: *request, reason }))
         }
-        _ => asker.reply(ReplicaAnswer::Unknown),
+        _ => Some(asker.reply(ReplicaAnswer::Unknown)),
     }
 }
 

@@ -70,21 +70,25 @@ impl Wanted {
         })
     }
 
-    /// The durable records from `first` up to `to`: at least one piece if there is any, then as
-    /// many as fit in `max_bytes` and a bounded number of runs.
+    /// The durable records from `first` up to `to`, as far as one read [takes](Self::within) them.
     pub(super) fn locate(
         replica: &Replica,
         first: TransactionId,
         to: Mark,
         max_bytes: u32,
     ) -> Vec<Self> {
+        Self::within(Self::all(replica, first, to), max_bytes)
+    }
+
+    /// The first of these if there is any, then as many as fit in `max_bytes` and a bounded number of runs.
+    pub(super) fn within(all: impl Iterator<Item = Self>, max_bytes: u32) -> Vec<Self> {
         let mut bytes = 0_u64;
         let fits = |wanted: &Self| {
             let before = bytes;
             bytes += u64::from(wanted.piece.run.place.length);
             before == 0 || bytes <= u64::from(max_bytes)
         };
-        Self::all(replica, first, to).take(RUNS_PER_READ).take_while(fits).collect()
+        all.take(RUNS_PER_READ).take_while(fits).collect()
     }
 
     /// How long the body is that it is read from.

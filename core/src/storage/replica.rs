@@ -185,6 +185,11 @@ impl Replica {
         self.damage.next_from(first).map(|(range, ())| range)
     }
 
+    /// Up to where the log can be read from `first` on, as far as is known.
+    pub(super) fn sound_from(&self, first: TransactionId) -> Mark {
+        self.damage_from(first).map_or(self.last(), |damaged| Mark::before(damaged.first))
+    }
+
     /// What can't be read even when all that is on its way to the disk is there.
     pub(super) fn unrepaired(&self) -> RangeMap<()> {
         let mut left = self.damage.clone();

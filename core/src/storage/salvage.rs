@@ -43,6 +43,11 @@ impl Contents {
         }
     }
 
+    /// Sound records that include all of these.
+    pub(super) fn holding(&self, ids: IdRange) -> Option<&Run> {
+        self.sound.iter().find(|run| run.first <= ids.first && run.last().includes(ids.last))
+    }
+
     fn salvage(&mut self, session: SessionId, run: StoredRun, body: &Bytes) {
         let whole = std::mem::take(&mut self.lost);
         let mut next = run.first;

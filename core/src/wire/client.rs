@@ -42,9 +42,10 @@ use crate::id::{
 use crate::lock::LockId;
 use crate::locks::HotLock;
 use crate::membership::{Log, LogRefusal, Recollection, Terms};
+use crate::query::Search;
 use crate::wire::{
-    ClusterView, ConsumerStatus, NodeInspection, NodeStanding, NodeStatus, OperatorRefusal,
-    OperatorRequest,
+    ClusterView, ConsumerStatus, NodeInspection, NodeStanding, NodeStatus, NodeTrend,
+    OperatorRefusal, OperatorRequest,
 };
 
 /// A client asks.
@@ -192,6 +193,20 @@ pub enum ClientRequest {
     },
     /// Which release this node runs, and who keeps the cluster's record. Answered by `Standing`.
     Standing {
+        /// Numbers the call.
+        call: u64,
+    },
+    /// The first page of a search. Answered by `Found` or `FetchRefused`.
+    Search {
+        /// The partition.
+        partition: PartitionId,
+        /// Numbers the call.
+        call: u64,
+        /// What is to be found.
+        search: Search,
+    },
+    /// What this node's partitions did in the last hour. Answered by `Trend`.
+    Trend {
         /// Numbers the call.
         call: u64,
     },
@@ -388,6 +403,24 @@ pub enum ServerReply {
         /// That.
         standing: NodeStanding,
     },
+    /// A [page](crate::query::Page) of a search; the frame's payload is its records.
+    Found {
+        /// The call.
+        call: u64,
+        /// Which log this is.
+        log: CreationId,
+        /// Where the search ends: where it was to, or at the log's end.
+        upto: Mark,
+        /// Where the page ends.
+        reached: Mark,
+    },
+    /// What a node's partitions did in the last hour.
+    Trend {
+        /// The call.
+        call: u64,
+        /// That.
+        trend: NodeTrend,
+    },
 }
 
 /// Why a mount was not made or has ended.
@@ -485,7 +518,7 @@ pub enum AppendRefusal {
 }
 
 /// Why a record or a mark could not be had.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Error)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize, Error)]
 pub enum FetchRefusal {
     /// This node does not serve the partition.
     #[error("this node does not serve the partition")]

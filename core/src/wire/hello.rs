@@ -137,7 +137,8 @@ mod tests {
         assert_eq!(Version::try_from(10), Ok(Version::BUNDLES));
         assert_eq!(Version::try_from(11), Ok(Version::IDENTITIES));
         assert_eq!(Version::try_from(12), Ok(Version::STANDING));
-        for number in [0, 4, 13] {
+        assert_eq!(Version::try_from(13), Ok(Version::QUERIES));
+        for number in [0, 4, 14] {
             assert!(Version::try_from(number).is_err(), "{number}");
         }
     }

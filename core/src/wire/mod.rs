@@ -49,7 +49,9 @@ pub use hello::{Hello, Refusal, Welcome, Who, agree};
 pub use inspection::{NodeInspection, NodeRegistration, NodeStanding, ReplicaInspection};
 pub use preface::{PREFACE_BYTES, may_be_preface, preface, shard_of};
 pub use replica::{FromReplica, MAX_RANGES, ReplicaAnswer, ReplicaRequest, ToReplica};
-pub use status::{ConsumerLag, ConsumerStatus, NodeStatus, PartitionStatus, ReplicaStatus};
+pub use status::{
+    ConsumerLag, ConsumerStatus, NodeStatus, NodeTrend, PartitionStatus, ReplicaStatus,
+};
 pub use versions::records_for;
 
 /// The head of every frame.

@@ -27,6 +27,7 @@ use crate::id::{
     StorageId, TransactionId,
 };
 use crate::log::{LogSummary, SetChange};
+use crate::query::Search;
 
 /// The most damaged ranges named at once.
 pub const MAX_RANGES: usize = 64;
@@ -131,12 +132,26 @@ pub enum ReplicaRequest {
         /// The bytes that stay.
         keep: u64,
     },
+    /// Keep an index of the log's locks and events, as searches may come. Not answered.
+    Index,
+    /// The first page of a search in durable records. Sent to joined replicas; answered by `Found` or
+    /// `ReadFailed`.
+    Search {
+        /// Numbers the request, among the reads.
+        request: u64,
+        search: Box<Search>,
+    },
 }
 
 impl ReplicaRequest {
     /// Whether the frame's payload is a run of records to be kept.
     pub fn brings_records(&self) -> bool {
         matches!(self, Self::Append { .. } | Self::Copy { .. } | Self::Repair { .. })
+    }
+
+    /// Whether it changes nothing that a replica keeps on its disk, and needs no vote.
+    pub fn only_reads(&self) -> bool {
+        matches!(self, Self::Read { .. } | Self::Index | Self::Search { .. })
     }
 
     /// The session's high-water mark, where it is told.
@@ -262,5 +277,11 @@ pub enum ReplicaAnswer {
     Weighed {
         /// Everything up to here is more than was to stay, as far as was looked.
         surplus: Mark,
+    },
+    /// A [page](crate::query::Page) of a search; the frame's payload is its records.
+    Found {
+        request: u64,
+        /// Where the page ends.
+        reached: Mark,
     },
 }

@@ -20,6 +20,7 @@ impl ClientRequest {
             | Self::Unmount { partition, .. }
             | Self::Append { partition, .. }
             | Self::Fetch { partition, .. }
+            | Self::Search { partition, .. }
             | Self::Current { partition, .. } => *partition = scope.id(*partition),
             Self::Describe
             | Self::Status { .. }
@@ -30,6 +31,7 @@ impl ClientRequest {
             | Self::UseLog { .. }
             | Self::Logs { .. }
             | Self::HotLocks { .. }
+            | Self::Trend { .. }
             | Self::Terms { .. }
             | Self::Recollect { .. }
             | Self::Standing { .. } => {}
@@ -70,6 +72,7 @@ impl ServerReply {
                 locks.iter_mut().for_each(|(partition, _)| *partition = scope.name(*partition));
             }
             Self::Fetched { .. }
+            | Self::Found { .. }
             | Self::FetchRefused { .. }
             | Self::Current { .. }
             | Self::Operated { .. }
@@ -79,6 +82,7 @@ impl ServerReply {
             | Self::Logs { .. }
             | Self::Terms { .. }
             | Self::Recollection { .. }
+            | Self::Trend { .. }
             | Self::Standing { .. } => {}
         }
         self

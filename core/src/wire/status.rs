@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{
     CreationId, Mark, NodeId, PartitionId, ReplicaSet, SessionId, SetVersion, StorageId,
 };
+use crate::measure::TrendStep;
 use crate::wire::ClusterView;
 
 /// How one node is.
@@ -92,4 +93,13 @@ pub struct ConsumerLag {
     /// How long ago the oldest of them was committed, of those that the log still has; zero when there
     /// is none. `None`: nobody knows, as with transactions from before there were times.
     pub age: Option<Duration>,
+}
+
+/// What a console shows of a node beside its status.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct NodeTrend {
+    /// What its partitions did in the last hour, the oldest step first. A client of one log gets none.
+    pub steps: Vec<TrendStep>,
+    /// Where its own console is, if it has one: host and port.
+    pub console: Option<String>,
 }

@@ -103,6 +103,7 @@ impl ClientRequest {
             Self::HotLocks { .. } => Version::LABELS,
             Self::Terms { .. } | Self::Recollect { .. } => Version::IDENTITIES,
             Self::Standing { .. } => Version::STANDING,
+            Self::Search { .. } | Self::Trend { .. } => Version::QUERIES,
             _ => Version::RELEASED,
         }
     }
@@ -120,6 +121,7 @@ impl ServerReply {
             | Self::Recollection { .. }
             | Self::Unmounted { reason: MountRefusal::Forked { .. }, .. } => Version::IDENTITIES,
             Self::Standing { .. } => Version::STANDING,
+            Self::Found { .. } | Self::Trend { .. } => Version::QUERIES,
             Self::Log { .. } | Self::Logs { .. } => Version::LOGS,
             Self::HotLocks { .. } => Version::LABELS,
             _ => Version::RELEASED,
@@ -165,6 +167,7 @@ impl ReplicaRequest {
     pub fn since(&self) -> Version {
         match self {
             Self::Weigh { .. } => Version::HISTORY,
+            Self::Index | Self::Search { .. } => Version::QUERIES,
             // The others take a fork for a gap.
             Self::Adopt { chosen } if chosen.tells_of_fork() => Version::IDENTITIES,
             _ => Version::RELEASED,
@@ -177,6 +180,7 @@ impl ReplicaAnswer {
     pub fn since(&self) -> Version {
         match self {
             Self::Weighed { .. } => Version::HISTORY,
+            Self::Found { .. } => Version::QUERIES,
             _ => Version::RELEASED,
         }
     }
@@ -188,7 +192,13 @@ mod tests {
 
     use super::*;
     use crate::coordinator::{CoordinatorRefusal, ToCoordinator};
+    use crate::id::TransactionId;
     use crate::id::{CreationId, Mark, MountId, NodeId, PartitionId};
+    use crate::lock::LockId;
+    use crate::measure::TrendStep;
+    use crate::query::{Alternative, Order, Search};
+    use crate::time::WallTime;
+    use crate::wire::NodeTrend;
     use crate::wire::{AppendRefusal, FetchRefusal, NodeStanding, Refusal};
 
     /// How many messages of a kind there are.
@@ -204,16 +214,16 @@ mod tests {
     fn who_adds_a_message_says_which_version_brings_it() {
         let counts = [
             ("Message", count::<Message>(), 17),
-            ("ClientRequest", count::<ClientRequest>(), 19),
-            ("ServerReply", count::<ServerReply>(), 22),
+            ("ClientRequest", count::<ClientRequest>(), 21),
+            ("ServerReply", count::<ServerReply>(), 24),
             ("MountRefusal", count::<MountRefusal>(), 10),
             ("AppendRefusal", count::<AppendRefusal>(), 6),
             ("FetchRefusal", count::<FetchRefusal>(), 4),
             ("LogRefusal", count::<LogRefusal>(), 3),
             ("OperatorRequest", count::<OperatorRequest>(), 22),
             ("OperatorRefusal", count::<OperatorRefusal>(), 40),
-            ("ReplicaRequest", count::<ReplicaRequest>(), 13),
-            ("ReplicaAnswer", count::<ReplicaAnswer>(), 18),
+            ("ReplicaRequest", count::<ReplicaRequest>(), 15),
+            ("ReplicaAnswer", count::<ReplicaAnswer>(), 19),
             ("ToCoordinator", count::<ToCoordinator>(), 5),
             ("FromCoordinator", count::<FromCoordinator>(), 9),
             ("CoordinatorRefusal", count::<CoordinatorRefusal>(), 5),
@@ -251,6 +261,38 @@ mod tests {
         assert_eq!(postcard::to_stdvec(&reply).unwrap(), [21, 7, 1, b'1', 2, 1, 2, 1, 1, 1]);
         for message in [Message::Client(request), Message::Server(reply)] {
             assert_eq!(message.in_words_of(Version::IDENTITIES), None);
+        }
+    }
+
+    #[test]
+    fn the_messages_of_version_13_keep_their_bytes_and_reach_no_older_peer() {
+        let query = [Alternative { events: vec!["e".to_owned()], locks: vec![LockId(5)] }];
+        let search = Search {
+            query: query.into_iter().collect(),
+            with_readers: true,
+            after: Mark::NONE,
+            upto: TransactionId(2).mark(),
+            order: Order::NewestFirst,
+            limit: 9,
+        };
+        let (call, upto, reached) = (7, search.upto, TransactionId(1).mark());
+        let step = TrendStep { end: WallTime(1), committed: 2, waited: 3, conflicts: 4, lag: 5 };
+        let trend = NodeTrend { steps: vec![step], console: Some("c".to_owned()) };
+        let messages = [
+            Message::Client(ClientRequest::Search { partition: PartitionId(6), call, search }),
+            Message::Server(ServerReply::Found { call, log: CreationId(8), upto, reached }),
+            Message::Client(ClientRequest::Trend { call }),
+            Message::Server(ServerReply::Trend { call, trend }),
+        ];
+        let bytes: [&[u8]; 4] = [
+            &[5, 19, 6, 7, 1, 1, 1, b'e', 1, 5, 1, 0, 3, 1, 9],
+            &[6, 22, 7, 8, 3, 2],
+            &[5, 20, 7],
+            &[6, 23, 7, 1, 1, 2, 3, 4, 5, 1, 1, b'c'],
+        ];
+        for (message, bytes) in messages.into_iter().zip(bytes) {
+            assert_eq!(postcard::to_stdvec(&message).unwrap(), bytes);
+            assert_eq!(message.in_words_of(Version::STANDING), None);
         }
     }
 

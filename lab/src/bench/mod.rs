@@ -6,6 +6,7 @@ mod check;
 mod explain;
 pub mod failover;
 mod feed;
+mod history;
 mod load;
 mod restart;
 mod target;
@@ -27,6 +28,8 @@ pub enum BenchCommand {
     Check(check::CheckBench),
     /// Measure reading a stored log from its beginning
     Feed(feed::FeedBench),
+    /// Measure reading one entity's events, and deciding about it
+    History(history::HistoryBench),
     /// Measure how long a lost server holds up appends
     Failover(failover::FailoverBench),
     /// Measure how long a node takes to open its journal
@@ -42,6 +45,7 @@ pub fn run(command: BenchCommand) -> Running {
         BenchCommand::Append(args) => Box::pin(append::run(args)),
         BenchCommand::Check(args) => Box::pin(check::run(args)),
         BenchCommand::Feed(args) => Box::pin(feed::run(args)),
+        BenchCommand::History(args) => Box::pin(history::run(args)),
         BenchCommand::Failover(args) => Box::pin(failover::run(args)),
         BenchCommand::Restart(args) => Box::pin(restart::run(args)),
     }

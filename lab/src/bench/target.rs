@@ -109,7 +109,7 @@ impl Target {
 
     /// A node that has just started still fills its spare segment with zeros, which is not what is
     /// to be measured.
-    async fn wait_until_quiet(&self) {
+    pub(super) async fn wait_until_quiet(&self) {
         let waiting = async {
             let mut before = self.cpu_time();
             loop {

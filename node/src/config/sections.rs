@@ -259,6 +259,9 @@ section! {
         /// How far the journal grows from one checkpoint to the next. A restart reads about twice
         /// as much. Units: K, M, G.
         checkpoint_every: Bytes = "128M";
+        /// How much memory the indexes of locks and events may take, in each shard. Only partitions that
+        /// are searched have one. Beyond it, searches read the oldest transactions one by one. Units: K, M, G.
+        index_memory: Bytes = "512M";
     }
 }
 
@@ -296,7 +299,7 @@ section! {
         /// How many of its newest transactions a partition remembers the locks of. A transaction that was
         /// computed before them is refused as a precaution, and computed again.
         lock_transactions: NonZeroU32 = "32768";
-        /// How many changes of locks a partition remembers at most; each takes up to 80 bytes of memory.
+        /// How many changes of locks a partition remembers at most; each takes up to 96 bytes of memory.
         lock_changes: NonZeroU32 = "65536";
         /// How many bytes of transactions each log takes in a second, in the whole cluster: `payments.*=16M,
         /// orders=4M`. Appends beyond that are refused as busy, and contexts try them again. Each node lets a

@@ -125,6 +125,11 @@ impl Attempt<'_> {
             .collect();
         let see = |transaction: &Transaction| {
             let id = transaction.id();
+            if let Some((query, _)) = self.wanted.unless.as_ref()
+                && let Some(lock) = transaction.conflict_with(query)
+            {
+                found.changed = Some(Standing { id, lock, exact: true });
+            }
             for (_, lock) in transaction.locks().into_iter().filter(|(kind, _)| kind.changes()) {
                 if lock == name {
                     found.request = Some(id);
@@ -153,7 +158,14 @@ impl Attempt<'_> {
         }
         // What got lost is sent again, with the same mark.
         let request = self.wanted.at(at).retries(u32::MAX).timeout(left);
-        match self.caller.client.append(self.partition, request).await {
+        let (client, partition) = (&self.caller.client, self.partition);
+        let appended = match (&self.wanted.unless, at) {
+            (Some((query, _)), Some(at)) => {
+                client.append_unless(partition, request, query, at).await
+            }
+            _ => client.append(partition, request).await,
+        };
+        match appended {
             Ok(id) => Ok(Ok(id)),
             Err(AppendError::Conflict { id, lock, exact }) => Ok(Err(Standing { id, lock, exact })),
             Err(AppendError::InDoubt(in_doubt)) => {
@@ -187,10 +199,17 @@ impl Attempt<'_> {
     }
 
     fn refuse(&self, Standing { id, lock, exact }: &Standing) -> Refusal {
+        let is_checked =
+            self.wanted.locks.iter().any(|(kind, its)| kind.checks() && its.id == *lock);
+        let is_matched = self.wanted.unless.is_some() && !is_checked;
         let (lock, exact) = (self.wanted.name_of(*lock), *exact);
-        let changed = if exact { "was changed by" } else { "may have been changed up to" };
-        let error =
-            format!("{lock} {changed} transaction {id}; apply that first, and compute again");
+        let what = match (is_matched, exact) {
+            (false, true) => format!("{lock} was changed by transaction {id}"),
+            (false, false) => format!("{lock} may have been changed up to transaction {id}"),
+            (true, true) => format!("transaction {id} matches `unless`"),
+            (true, false) => format!("a transaction up to {id} may match `unless`"),
+        };
+        let error = format!("{what}; apply that first, and compute again");
         let mut refusal = Refusal::new(StatusCode::CONFLICT, error);
         refusal.body.conflict = Some(Conflict { id: id.0, lock, exact });
         refusal

@@ -4,8 +4,8 @@
 //!   request ─▶ door ─▶ guard ─▶ routes ─▶ caller (a client for each token and log) ─▶ any node
 //!              places   other             ├─ attempt   appends, once for each name of a request
 //!              TLS      sites             ├─ history   holds marks against the log that is there
-//!                                         ├─ reading   pages, long polls, one transaction
-//!                                         ├─ search    the newest transactions with a header or a lock
+//!                                         ├─ reading   pages, histories, long polls, one transaction
+//!                                         ├─ search    the newest transactions that pass a filter
 //!                                         ├─ feed      events, lines
 //!                                         ├─ operations  what operators do every day
 //!                                         └─ overview  the whole cluster, for the console's page
@@ -29,12 +29,14 @@ mod log;
 mod operations;
 mod overview;
 mod place;
+mod posted_query;
 mod query;
 mod reading;
 mod refusal;
 mod routes;
 mod search;
 mod shown;
+mod trend;
 mod wanted;
 mod words;
 

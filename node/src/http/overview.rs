@@ -59,6 +59,8 @@ struct Node<'a> {
     region: Option<&'a str>,
     zone: Option<&'a str>,
     live: bool,
+    /// Whether the coordinator has seen it go. One that is only silent, or was never there, is not gone.
+    gone: bool,
     /// Whether it reaches the coordinator; `None` when it did not answer.
     coordinator: Option<bool>,
     /// Whether it may serve partitions.
@@ -165,6 +167,7 @@ impl<'a> Node<'a> {
             region: node.locality.region.as_deref(),
             zone: node.locality.zone.as_deref(),
             live: survey.is_up(node.node),
+            gone: !node.live && node.address.is_some() && inspection.coordinator,
             coordinator: survey.status(node.node).map(|status| status.coordinator),
             server: node.server,
             storage: node.storage.is_some(),

@@ -57,7 +57,7 @@ pub(super) fn named_log(name: &str) -> Result<&str, Refusal> {
 /// The log whose client answers requests to a path.
 pub(super) fn log_of(path: &str) -> &str {
     match path {
-        "/v1/cluster" | "/v1/hot-locks" | "/v1/operations" => ALL_LOGS,
+        "/v1/cluster" | "/v1/hot-locks" | "/v1/trend" | "/v1/operations" => ALL_LOGS,
         path => {
             let name = path.strip_prefix("/v1/logs/").and_then(|rest| rest.split('/').next());
             name.unwrap_or(DEFAULT_LOG)

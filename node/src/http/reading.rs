@@ -1,4 +1,4 @@
-//! Reads transactions: those after a mark, waiting for new ones if there is none, or one by its id.
+//! Reads transactions: those after a mark, all or by locks and events, waiting for new ones if there is none, or one by its id.
 
 use std::time::Duration;
 
@@ -8,12 +8,15 @@ use axum::response::Response;
 use futures_util::StreamExt;
 use serde::Serialize;
 use tokio::sync::watch;
-use tokio::time::timeout;
-use waltz_client::{Mark, PartitionId, Transaction, TransactionId};
+use tokio::time::{Instant, timeout, timeout_at};
+use waltz_client::{
+    CreationId, HistoryOptions, Mark, PartitionId, Query as LogQuery, Transaction, TransactionId,
+};
 use waltz_core::duration::parse_duration;
 
 use super::answer::{bytes, json};
 use super::callers::Caller;
+use super::filter::read_query;
 use super::history::{History, read_marks};
 use super::log::between;
 use super::query::Query;
@@ -32,7 +35,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(30);
 #[derive(Serialize)]
 struct Page<'a> {
     transactions: Vec<Shown<'a>>,
-    /// The last transaction of this answer, or what it was asked to follow: what the next one is to follow.
+    /// The answer has all that was asked for up to here: what the next one is to follow.
     mark: String,
     /// The last transaction that is known to be committed.
     newest: String,
@@ -53,29 +56,97 @@ pub(super) async fn page(
     let mut query = Query::of(&request.uri);
     let after = query.one("after", str::parse::<LogMark>)?.unwrap_or(Mark::NONE.into());
     let is_named = query.one("marks", read_marks)?.unwrap_or_default();
-    let limit = query.one("limit", read_limit)?.unwrap_or(USUAL);
+    let limit = query.one("limit", read_limit)?;
+    let (wanted, _) = read_query(&mut query)?;
     let wait = query.one("wait", read_wait)?.unwrap_or_default();
     let form = query.one("data", Form::read)?.unwrap_or_default();
     query.end()?;
     let (log, head) = caller.follow(partition).await?;
     let mut history = History::new(caller, partition, log, is_named);
     let after = history.take(after).await?;
-    let newest = newest(caller, partition, head, after, wait).await?;
-    let upto = newest.min(Mark::before(TransactionId(after.count().saturating_add(limit))));
-    let (mut transactions, mut length) = (Vec::new(), 0);
-    let mut found = std::pin::pin!(between(&caller.client, partition, after, upto));
-    while length < ENOUGH_BYTES
-        && let Some(transaction) = found.next().await
-    {
-        let transaction = transaction?;
-        let data = data_of(&transaction, form).await?;
-        length += data.len();
-        transactions.push((transaction, data));
+    let reading = Reading { caller, partition, head, after, wait };
+    let Read { transactions, mark, newest } = match wanted {
+        Some(wanted) => reading.matches(&wanted, limit.unwrap_or(MOST), log).await?,
+        None => reading.all(limit.unwrap_or(USUAL), form).await?,
+    };
+    let mut loaded = Vec::with_capacity(transactions.len());
+    for transaction in &transactions {
+        loaded.push(data_of(transaction, form).await?);
     }
-    let mark = transactions.last().map_or(after, |(last, _)| last.id().mark());
-    let shown = transactions.iter().map(|(one, data)| Shown::new(one, data, form)).collect();
+    let shown =
+        transactions.iter().zip(&loaded).map(|(one, data)| Shown::new(one, data, form)).collect();
     let (mark, newest) = (history.write(mark), history.write(newest));
     Ok(json(&Page { transactions: shown, mark, newest, log: history.log() }))
+}
+
+/// The transactions of an answer, the mark up to which they are all, and how far the log is known to go.
+struct Read {
+    transactions: Vec<Transaction>,
+    mark: Mark,
+    newest: Mark,
+}
+
+/// Where an answer begins, and how long it waits for its first transaction.
+struct Reading<'a> {
+    caller: &'a Caller,
+    partition: PartitionId,
+    head: watch::Receiver<Mark>,
+    after: Mark,
+    wait: Duration,
+}
+
+impl Reading<'_> {
+    async fn all(self, limit: u64, form: Form) -> Result<Read, Refusal> {
+        let Self { caller, partition, head, after, wait } = self;
+        let newest = newest(caller, partition, head, after, wait).await?;
+        let upto = newest.min(Mark::before(TransactionId(after.count().saturating_add(limit))));
+        let (mut transactions, mut length) = (Vec::new(), 0);
+        let mut found = std::pin::pin!(between(&caller.client, partition, after, upto));
+        while length < ENOUGH_BYTES
+            && let Some(transaction) = found.next().await
+        {
+            let transaction = transaction?;
+            length += data_of(&transaction, form).await?.len();
+            transactions.push(transaction);
+        }
+        let mark = transactions.last().map_or(after, |last| last.id().mark());
+        Ok(Read { transactions, mark, newest })
+    }
+
+    /// Those that match a query, in this log if one is named.
+    async fn matches(
+        self,
+        query: &LogQuery,
+        limit: u64,
+        log: Option<CreationId>,
+    ) -> Result<Read, Refusal> {
+        query.check().map_err(Refusal::wrong)?;
+        let Self { caller, partition, mut head, after, wait } = self;
+        let pages = log.into_iter().fold(HistoryOptions::new().partial(), HistoryOptions::log);
+        let (began, mut length) = (Instant::now(), 0);
+        let mut read = Read { transactions: Vec::new(), mark: after, newest: after };
+        loop {
+            let page = pages.clone().after(read.mark).limit(limit - read.transactions.len() as u64);
+            let history = caller.client.history_with(partition, query, page).await?;
+            (read.mark, read.newest) = (history.mark, history.newest);
+            for transaction in history.transactions {
+                length += transaction.bytes().await?.len();
+                read.transactions.push(transaction);
+            }
+            let is_full = length >= ENOUGH_BYTES || read.transactions.len() as u64 == limit;
+            if is_full || began.elapsed() >= LONGEST_WAIT {
+                return Ok(read);
+            }
+            if read.mark == read.newest {
+                let is_patient = read.transactions.is_empty() && began.elapsed() < wait;
+                let newest = read.newest;
+                let more = timeout_at(began + wait, head.wait_for(|mark| *mark > newest));
+                if !is_patient || !more.await.is_ok_and(|more| more.is_ok()) {
+                    return Ok(read);
+                }
+            }
+        }
+    }
 }
 
 fn read_limit(text: &str) -> Result<u64, String> {

@@ -33,6 +33,7 @@ use super::query::Query;
 use super::reading;
 use super::refusal::Refusal;
 use super::search;
+use super::trend;
 use super::wanted::Wanted;
 use crate::exit::explain;
 use crate::status;
@@ -131,6 +132,7 @@ fn routes() -> Vec<(String, MethodRouter<Arc<Front>>)> {
         ("/v1/openapi.json", get(describe)),
         ("/v1/cluster", get(tell_cluster)),
         ("/v1/hot-locks", get(tell_hot_locks)),
+        ("/v1/trend", get(tell_trend)),
         ("/v1/logs", get(tell_logs)),
         ("/v1/operations", post(operate)),
     ];
@@ -195,6 +197,12 @@ async fn tell_cluster(State(front): Shared, request: Request) -> Answer {
 async fn tell_hot_locks(State(front): Shared, request: Request) -> Answer {
     let (request, _) = request.into_parts();
     hot_locks::tell(&*front.caller(&request, ALL_LOGS).await?, &request).await
+}
+
+async fn tell_trend(State(front): Shared, request: Request) -> Answer {
+    let (request, _) = request.into_parts();
+    Query::of(&request.uri).end()?;
+    trend::tell(&*front.caller(&request, ALL_LOGS).await?).await
 }
 
 async fn tell_logs(State(front): Shared, request: Request) -> Answer {

@@ -1,8 +1,8 @@
 //! Searches a partition's log from a point backwards, for people: the newest transactions first, all of them or
-//! those with a header or a lock. The log has no index of either, so a search looks for a while, says how far it
-//! has come, and goes on from there when it is asked to.
+//! those that pass a filter. Locks and events are looked up in the log's index. For all else every transaction is
+//! looked at, so a search looks for a while, says how far it has come, and goes on from there when it is asked to.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, SystemTime};
 
 use axum::http::request::Parts;
@@ -10,7 +10,9 @@ use axum::response::Response;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde::Serialize;
 use tokio::time::Instant;
-use waltz_client::{Mark, PartitionId, Transaction, TransactionId};
+use waltz_client::{
+    FeedError, HistoryOptions, Mark, PartitionId, Query as LogQuery, Transaction, TransactionId,
+};
 
 use super::answer::json;
 use super::callers::Caller;
@@ -20,6 +22,7 @@ use super::log::{AT_ONCE, scan};
 use super::query::Query;
 use super::refusal::Refusal;
 use super::shown::{Form, Whole, data_of};
+use crate::values::lock_name::lock_or_hash;
 use crate::values::log_mark::LogMark;
 use crate::values::parse_moment;
 
@@ -45,6 +48,9 @@ struct Found<'a> {
     /// The id of the log that was searched.
     #[serde(skip_serializing_if = "Option::is_none")]
     log: Option<String>,
+    /// The locks that were asked for, as they were called, by their hashes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    lock_names: BTreeMap<String, String>,
 }
 
 /// Where a search begins.
@@ -66,6 +72,7 @@ pub(super) async fn backwards(
     let mut query = Query::of(&request.uri);
     let upto = query.one("upto", read_upto)?;
     let wanted = Filter::read(&mut query)?;
+    let text = query.one("text", str::parse::<String>)?.filter(|text| !text.is_empty());
     let limit = query.one("limit", read_limit)?.unwrap_or(USUAL);
     let form = query.one("data", Form::read)?.unwrap_or_default();
     let is_named = query.one("marks", read_marks)?.unwrap_or_default();
@@ -78,7 +85,13 @@ pub(super) async fn backwards(
         Some(Upto::Mark(mark)) => history.compare(mark).await?.min(newest),
         Some(Upto::Moment(moment)) => caller.client.mark_before(partition, moment).await?,
     };
-    let (ids, searched) = search(caller, partition, upto, &wanted, limit).await?;
+    let until = Instant::now() + PATIENCE;
+    let mut search =
+        Search { caller, partition, wanted, text, limit, until, ids: Vec::new(), upto };
+    if !search.look_up().await? {
+        search.scan().await?;
+    }
+    let Search { ids, upto: searched, .. } = search;
     let found = stream::iter(ids).map(|id| caller.client.fetch(partition, id));
     let found: Vec<_> = found.buffered(AT_ONCE).try_collect().await?;
     let mut length = 0;
@@ -91,49 +104,113 @@ pub(super) async fn backwards(
     }
     let shown = found.iter().zip(&whole).map(|(one, (data, form))| Whole::new(one, data, *form));
     let (searched, newest) = (history.write(searched), history.write(newest));
-    Ok(json(&Found { transactions: shown.collect(), searched, newest, log: history.log() }))
+    let (transactions, lock_names) = (shown.collect(), lock_names(request));
+    Ok(json(&Found { transactions, searched, newest, log: history.log(), lock_names }))
 }
 
-/// The newest ids up to a mark that are wanted, and up to where nobody has looked yet.
-async fn search(
-    caller: &Caller,
+fn lock_names(request: &Parts) -> BTreeMap<String, String> {
+    let names = Query::of(&request.uri).all("lock").into_iter();
+    names.filter_map(|name| Some((lock_or_hash(&name).ok()?.to_string(), name.into()))).collect()
+}
+
+/// A search under way.
+struct Search<'a> {
+    caller: &'a Caller,
     partition: PartitionId,
-    upto: Mark,
-    wanted: &Filter,
+    wanted: Filter,
+    /// What the data has to have in it.
+    text: Option<String>,
     limit: usize,
-) -> Result<(Vec<TransactionId>, Mark), Refusal> {
-    let (mut ids, mut upto, mut start) = (Vec::new(), upto, Mark::NONE);
-    let mut step = if wanted.is_all() { limit as u64 } else { FIRST_STEP };
-    let until = Instant::now() + PATIENCE;
-    while ids.len() < limit && upto > start && Instant::now() < until {
-        let after = start.max(mark_of(upto.count().saturating_sub(step)));
-        let (mut some, left) = (VecDeque::new(), limit - ids.len());
-        let see = |transaction: &Transaction| {
-            if wanted.has(transaction) {
-                some.push_back(transaction.id());
-            }
-            if some.len() > left {
-                some.pop_front();
-            }
-        };
-        match scan(&caller.client, partition, after, upto, see).await {
-            Ok(()) => {}
-            // The log begins later.
-            Err(Refusal { body, .. }) if body.start.is_some_and(|id| id >= after.count()) => {
-                start = Mark::at(TransactionId(body.start.unwrap_or_default()));
-                continue;
-            }
-            Err(refusal) => return Err(refusal),
-        }
-        // Where there were more than are wanted, those before the oldest one are for the next search.
-        upto = match some.front() {
-            Some(oldest) if some.len() == left => Mark::before(*oldest),
-            _ => after,
-        };
-        ids.extend(some.into_iter().rev());
-        step = (step * 2).min(LAST_STEP);
+    until: Instant,
+    /// What was found, the newest first.
+    ids: Vec<TransactionId>,
+    /// Up to here nobody has looked yet.
+    upto: Mark,
+}
+
+impl Search<'_> {
+    fn goes_on(&self) -> bool {
+        self.ids.len() < self.limit && self.upto > Mark::NONE && Instant::now() < self.until
     }
-    Ok((ids, if upto > start { upto } else { Mark::NONE }))
+
+    /// Has the log search, as far as it can: not in an archive, nor on nodes of a former release. Whether that is
+    /// all.
+    async fn look_up(&mut self) -> Result<bool, Refusal> {
+        let Some(query) = self.wanted.query.clone().or(self.text.as_ref().map(|_| LogQuery::new()))
+        else {
+            return Ok(false);
+        };
+        let pages = HistoryOptions::new().newest_first().partial();
+        let pages = if self.wanted.with_readers { pages.with_readers() } else { pages };
+        while self.goes_on() {
+            let page = pages.clone().upto(self.upto);
+            let history = match self.caller.client.history_with(self.partition, &query, page).await
+            {
+                Ok(history) => history,
+                Err(_) if self.text.is_none() => return Ok(false),
+                // A scan has no data to look for a text in.
+                Err(FeedError::Trimmed { .. }) => {
+                    self.upto = Mark::NONE;
+                    break;
+                }
+                Err(error) => return Err(error.into()),
+            };
+            self.upto = history.after;
+            for transaction in history.transactions.iter().filter(|one| self.wanted.has(one)) {
+                let data = transaction.bytes().await?;
+                if self
+                    .text
+                    .as_ref()
+                    .is_none_or(|text| String::from_utf8_lossy(&data).contains(text))
+                {
+                    self.ids.push(transaction.id());
+                }
+                if self.ids.len() == self.limit {
+                    self.upto = Mark::before(transaction.id());
+                    break;
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Looks at every transaction.
+    async fn scan(&mut self) -> Result<(), Refusal> {
+        let mut start = Mark::NONE;
+        let mut step = if self.wanted.is_all() { self.limit as u64 } else { FIRST_STEP };
+        while self.goes_on() && self.upto > start {
+            let after = start.max(mark_of(self.upto.count().saturating_sub(step)));
+            let (mut some, left) = (VecDeque::new(), self.limit - self.ids.len());
+            let see = |transaction: &Transaction| {
+                if self.wanted.has(transaction) {
+                    some.push_back(transaction.id());
+                }
+                if some.len() > left {
+                    some.pop_front();
+                }
+            };
+            match scan(&self.caller.client, self.partition, after, self.upto, see).await {
+                Ok(()) => {}
+                // The log begins later.
+                Err(Refusal { body, .. }) if body.start.is_some_and(|id| id >= after.count()) => {
+                    start = Mark::at(TransactionId(body.start.unwrap_or_default()));
+                    continue;
+                }
+                Err(refusal) => return Err(refusal),
+            }
+            // Where there were more than are wanted, those before the oldest one are for the next search.
+            self.upto = match some.front() {
+                Some(oldest) if some.len() == left => Mark::before(*oldest),
+                _ => after,
+            };
+            self.ids.extend(some.into_iter().rev());
+            step = (step * 2).min(LAST_STEP);
+        }
+        if self.upto <= start {
+            self.upto = Mark::NONE;
+        }
+        Ok(())
+    }
 }
 
 /// The mark of a log's first so many transactions.

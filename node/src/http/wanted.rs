@@ -7,12 +7,13 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use serde::Deserialize;
-use waltz_client::{AppendRequest, Batch, LockId, LockKind, Mark};
+use waltz_client::{AppendRequest, Batch, LockId, LockKind, Mark, Query as LogQuery};
 
 use super::guard::content_type;
+use super::posted_query::PostedQuery;
 use super::query::Query;
 use super::refusal::Refusal;
-use super::words::{RequestName, Seen};
+use super::words::{self, RequestName, Seen};
 use crate::values::lock_name::LockName;
 use crate::values::log_mark::LogMark;
 
@@ -27,6 +28,8 @@ pub(super) struct Wanted {
     /// What the caller had seen when it computed the transaction; where it does not matter, none.
     pub(super) at: Option<LogMark>,
     pub(super) request: Option<RequestName>,
+    /// What must not have been committed since, and how that was written.
+    pub(super) unless: Option<(LogQuery, PostedQuery)>,
 }
 
 /// The same as JSON has it. A lock in a field that nobody knows would protect nothing, so there is none.
@@ -41,6 +44,7 @@ struct Posted {
     write: Vec<String>,
     read: Vec<String>,
     append: Vec<String>,
+    unless: Option<PostedQuery>,
     data: Option<String>,
     data_base64: Option<String>,
     records: Option<Vec<PostedRecord>>,
@@ -74,6 +78,7 @@ impl Wanted {
                 write: texts(&mut query, "write"),
                 read: texts(&mut query, "read"),
                 append: texts(&mut query, "append"),
+                unless: query.one("unless", PostedQuery::parse)?,
                 ..Posted::default()
             },
         };
@@ -101,7 +106,14 @@ impl Wanted {
         let request = posted.request.as_deref().map(RequestName::read).transpose()?;
         let at = posted.at.map(|Seen(mark)| mark).or(request.map(|request| request.made_at));
         let checked = locks.iter().find(|(kind, _)| kind.checks());
+        let unless = match posted.unless {
+            Some(posted) => Some((posted.query()?, posted)),
+            None => None,
+        };
         match (checked, at, request) {
+            (None, None, _) if unless.is_some() => Err(Refusal::wrong(
+                "`unless` is checked against what you had seen: say it with `at`, the `mark` of what you read",
+            )),
             (Some((_, lock)), None, _) => Err(Refusal::wrong(format_args!(
                 "the lock {} is checked against what you had seen: say it with `at`, a transaction's id \
                  or \"none\"",
@@ -115,7 +127,7 @@ impl Wanted {
             }
             _ => {
                 let Posted { header, event, labels, .. } = posted;
-                Ok(Self { header, event, labels, data, locks, at, request })
+                Ok(Self { header, event, labels, data, locks, at, request, unless })
             }
         }
     }
@@ -142,16 +154,14 @@ impl Wanted {
     /// A lock as the caller wrote it.
     pub(super) fn name_of(&self, lock: LockId) -> String {
         let written = self.locks.iter().find(|(_, written)| written.id == lock);
-        written.map_or_else(|| lock.to_string(), |(_, written)| written.text.clone())
+        let in_condition = || self.unless.as_ref()?.1.name_of(lock);
+        let name = written.map(|(_, written)| &written.text).or_else(in_condition);
+        name.map_or_else(|| lock.to_string(), String::clone)
     }
 }
 
 fn labels(query: &mut Query<'_>) -> Result<BTreeMap<String, String>, Refusal> {
-    let label = |text: &String| {
-        let label = text.split_once('=').map(|(name, text)| (name.to_owned(), text.to_owned()));
-        label.ok_or_else(|| Refusal::wrong(format_args!("write label=NAME=TEXT, not {text:?}")))
-    };
-    texts(query, "label").iter().map(label).collect()
+    query.all("label").iter().map(|text| words::label(text)).collect()
 }
 
 fn texts(query: &mut Query<'_>, name: &'static str) -> Vec<String> {

@@ -50,6 +50,12 @@ pub(super) fn header(text: &str) -> Result<u32, Refusal> {
     })
 }
 
+/// Reads a label, `NAME=TEXT`.
+pub(super) fn label(text: &str) -> Result<(String, String), Refusal> {
+    let label = text.split_once('=').map(|(name, text)| (name.to_owned(), text.to_owned()));
+    label.ok_or_else(|| Refusal::wrong(format_args!("write label=NAME=TEXT, not {text:?}")))
+}
+
 /// The name that a caller gave to a request, for ever: `MARK.NAME`. The mark is what the caller had seen
 /// when it made the name up, so whatever has the name in the log stands after it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -53,6 +53,10 @@ fn replicas(snapshot: &Snapshot<'_>) -> Vec<Metric> {
         "waltz_storage_full",
         "1 while the disk has no room for the journal's next segment and no records are taken.",
     );
+    let index = Metric::gauge(
+        "waltz_index_bytes",
+        "The memory that the indexes of locks and events take, in bytes.",
+    );
     let checkpoints = Metric::counter("waltz_checkpoints", "Checkpoints that were begun, ever.");
     let rounds = Metric::counter("waltz_scrub_rounds", "Rounds of the scrub over all records.");
     let bytes = Metric::counter("waltz_scrub_bytes", "Bytes that the scrub has read.");
@@ -65,6 +69,7 @@ fn replicas(snapshot: &Snapshot<'_>) -> Vec<Metric> {
         suspect.value(node.map(|node| node.is_suspect)),
         moved.value(node.map(|node| node.storage.moved_bytes)),
         full.value(node.map(|node| node.storage.is_full)),
+        index.value(node.map(|node| node.storage.index_bytes)),
         checkpoints.value(node.map(|node| node.storage.checkpoints)),
         rounds.value(node.map(|node| node.storage.scrub_rounds)),
         bytes.value(node.map(|node| node.storage.scrub_bytes)),

@@ -100,10 +100,13 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     let http_tls = security::http_tls(&settings)?;
     let certificates: Vec<_> = tls.iter().chain(&http_tls).cloned().collect();
     let prepare = |shard| Prepared::new(shard, listen, access.clone(), shares);
-    let prepared = shards.into_iter().map(prepare).collect::<anyhow::Result<Vec<_>>>()?;
+    let mut prepared = shards.into_iter().map(prepare).collect::<anyhow::Result<Vec<_>>>()?;
     let health = settings.health.listen.map(|Listen(address)| HealthListener::bind(address));
     let health = health.transpose()?;
     let http = http::listen(&settings)?;
+    if let Some(endpoint) = &http {
+        prepared[0].has_console_at(endpoint.address());
+    }
     let opened = open(prepared)?;
     let addresses = Addresses {
         listen,

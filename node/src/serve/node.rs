@@ -104,7 +104,7 @@ fn storage_config(settings: &StorageSettings) -> Result<StorageConfig, Conflict>
             "storage.moved_bytes_per_second is 0, so old segments could not be removed; set more",
         ));
     }
-    let mut config = StorageConfig::default();
+    let mut config = StorageConfig { index_bytes: settings.index_memory.0, ..Default::default() };
     config.checkpoints.every_bytes = every_bytes;
     let quota_bytes = settings.partition_quota.map_or(u64::MAX, |quota| quota.0);
     if quota_bytes == 0 {

@@ -54,6 +54,15 @@ impl Prepared {
         Ok(Self { shard, config, coordinator })
     }
 
+    /// Has the node tell where its console is. One that listens on every address is at the node's own host.
+    pub(super) fn has_console_at(&mut self, http: SocketAddr) {
+        let (process, _) = self.config.address.process_and_shard();
+        self.config.console = Some(match process.rsplit_once(':') {
+            Some((host, _)) if http.ip().is_unspecified() => format!("{host}:{}", http.port()),
+            _ => http.to_string(),
+        });
+    }
+
     /// Reads the journal back.
     ///
     /// # Errors

@@ -57,7 +57,9 @@ pub fn parse_coordinator(text: &str) -> Result<Coordinator, String> {
 pub fn parse_moment(text: &str) -> Result<SystemTime, String> {
     let has_unit = text.trim_end().ends_with(char::is_alphabetic);
     let ago = || SystemTime::now().checked_sub(parse_duration(text).ok().filter(|_| has_unit)?);
-    humantime::parse_rfc3339_weak(text).ok().or_else(ago).ok_or_else(|| {
+    let date = |text: &str| humantime::parse_rfc3339_weak(text).ok();
+    let without_seconds = || date(&format!("{}:00", text.trim().trim_end_matches('Z')));
+    date(text.trim()).or_else(without_seconds).or_else(ago).ok_or_else(|| {
         "write a date and time in UTC (2026-12-31T23:59:59Z), or how long ago it was (90min)".into()
     })
 }
@@ -90,6 +92,9 @@ mod tests {
     fn a_moment_is_a_date_or_some_time_ago() {
         let date = parse_moment("2026-12-31T23:59:59Z").unwrap();
         assert_eq!(date, parse_moment("2026-12-31 23:59:59").unwrap());
+        for text in ["2026-12-31 23:59", " 2026-12-31T23:59Z"] {
+            assert_eq!(parse_moment(text), Ok(date - std::time::Duration::from_secs(59)), "{text}");
+        }
         let ago = parse_moment("1h30m").unwrap().elapsed().unwrap();
         assert!((5_400..5_460).contains(&ago.as_secs()), "{ago:?}");
         for text in ["", "2026", "2026-12-31", "soon"] {

@@ -7,7 +7,10 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use waltz_client::{Client, ClientConfig, PartitionId};
+use waltz_client::{
+    Client, ClientConfig, FeedError, FeedOptions, HistoryOptions, Mark, PartitionId, Query,
+    Transaction,
+};
 use waltz_lab::checked::{Lane, Ledger, Load, Name, Told};
 
 use crate::database::Database;
@@ -102,6 +105,7 @@ impl Service {
         for partition in (0..self.partitions).map(PartitionId) {
             let read = timeout(PATIENCE, ledger.read(reader, partition, async |_| Ok(()))).await;
             read.with_context(|| format!("the feed of {partition} does not end"))??;
+            until(async || compare_history(reader, partition).await).await?;
         }
         let found = ledger.close();
         let wrong = [found.unsound, found.untrue].concat();
@@ -109,4 +113,32 @@ impl Service {
         ensure!(found.foreign == foreign, "it has {} transactions of others", found.foreign);
         Ok(found.committed)
     }
+}
+
+/// Makes sure that the history of a lock has what the feed has with it: that of the partition's last transaction.
+async fn compare_history(reader: &Client, partition: PartitionId) -> anyhow::Result<()> {
+    let last = HistoryOptions::new().newest_first().limit(1);
+    let last = match reader.history_with(partition, &Query::new(), last).await {
+        Err(FeedError::Trimmed { .. }) => return Ok(()),
+        last => last?,
+    };
+    let locks = last.transactions.iter().flat_map(Transaction::locks);
+    let Some((_, lock)) = locks.into_iter().find(|(kind, _)| kind.changes()) else { return Ok(()) };
+    let (query, options) = (Query::new().lock(lock), HistoryOptions::new().upto(last.mark));
+    let (after, history) = match reader.history_with(partition, &query, options.clone()).await {
+        Err(FeedError::Trimmed { start, .. }) => {
+            (start, reader.history_with(partition, &query, options.after(start)).await?)
+        }
+        history => (Mark::NONE, history?),
+    };
+    let options = FeedOptions::new().headers_only().until_now();
+    let (mut feed, mut fed) = (reader.feed_with(partition, after, options), Vec::new());
+    while let Some(transaction) = feed.next().await.transpose()? {
+        if last.mark.includes(transaction.id()) && transaction.matches(&query) {
+            fed.push(transaction.req_id());
+        }
+    }
+    let found: Vec<_> = history.transactions.iter().map(Transaction::req_id).collect();
+    assert_eq!(found, fed, "the history of {lock} in {partition}");
+    Ok(())
 }

@@ -7,6 +7,7 @@ mod archive_follow;
 mod archive_s3;
 mod backup;
 mod bad_input;
+mod boundaries;
 mod commands;
 mod config;
 mod console;

@@ -8,8 +8,8 @@ use anyhow::{Context, bail};
 use clap::Args;
 use serde::Serialize;
 use waltz_client::{
-    Client, Feed, FeedAll, FeedError, FeedOptions, FeedStart, LockId, Mark, Marks, NoDatabase,
-    PartitionId, Partitions, Start, Transaction, TransactionId,
+    Client, Feed, FeedAll, FeedError, FeedOptions, FeedStart, HistoryOptions, LockId, Mark, Marks,
+    NoDatabase, PartitionId, Partitions, Query, Start, Transaction, TransactionId,
 };
 use waltz_node::connect::{ServerArgs, connect, require_partition};
 use waltz_node::exit::Exit;
@@ -166,8 +166,7 @@ async fn one(client: &Client, partition: PartitionId, printer: &mut Printer) -> 
     let after = match (printer.args.last, printer.args.since) {
         (Some(count), _) => {
             let end = client.end_of(partition).await?;
-            let passes = printer.args.passes();
-            let last = client.last_before(partition, end, count, passes).await;
+            let last = printer.args.last(client, (partition, end), count).await;
             printer.print_all(&last.context("could not read the end of the log")?).await?;
             if !printer.args.follow {
                 return Ok(());
@@ -266,7 +265,32 @@ impl FeedArgs {
         let options = if self.data { options } else { options.headers_only() };
         let options = if self.follow { options } else { options.until_now() };
         let is_filtered = self.lock.is_some() || !self.event.is_empty() || !self.header.is_empty();
+        let options = self.query().into_iter().fold(options, FeedOptions::query).with_readers();
         if is_filtered { options.filter(self.passes()) } else { options }
+    }
+
+    /// What the log's index can find of it.
+    fn query(&self) -> Option<Query> {
+        let of_lock = self.lock.into_iter().fold(Query::new(), Query::lock);
+        Some(self.event.iter().fold(of_lock, Query::event)).filter(|query| *query != Query::new())
+    }
+
+    /// The last so many transactions up to a mark that are to be shown, the oldest first.
+    async fn last(
+        &self,
+        client: &Client,
+        (partition, end): (PartitionId, Mark),
+        count: usize,
+    ) -> Result<Vec<Transaction>, FeedError> {
+        if let Some(query) = self.query().filter(|_| self.header.is_empty()) {
+            let last = HistoryOptions::new().with_readers().upto(end).newest_first();
+            // It fails where the log was trimmed, and on nodes of a former release.
+            if let Ok(last) = client.history_with(partition, &query, last.limit(count as u64)).await
+            {
+                return Ok(last.transactions.into_iter().rev().collect());
+            }
+        }
+        client.last_before(partition, end, count, self.passes()).await
     }
 }
 

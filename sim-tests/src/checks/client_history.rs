@@ -165,7 +165,7 @@ fn stale_readings(clients: &ClientHistory, places: &Places) -> Vec<String> {
         let before = known_before(known, reading.invoked);
         if reading.mark < before {
             broken.push(format!(
-                "a flush of {} ended at {}, and {before} was reported committed before it",
+                "a flush or a history of {} ended at {}, and {before} was reported committed before it",
                 reading.partition, reading.mark
             ));
         }

@@ -5,6 +5,7 @@
 
 mod archive;
 mod client_history;
+mod histories;
 mod p10_bounded_memory;
 mod p1_dense_ids;
 mod p2_on_a_quorum;
@@ -92,7 +93,7 @@ type Check = fn(&Evidence) -> Vec<String>;
 
 /// Every broken promise, in words.
 pub(crate) fn all(evidence: &Evidence) -> Vec<String> {
-    let checks: [(&str, Check); 12] = [
+    let checks: [(&str, Check); 13] = [
         ("promise 1", p1_dense_ids::check),
         ("promise 2", p2_on_a_quorum::check),
         ("promise 3", p3_prefix_agreement::check),
@@ -104,6 +105,7 @@ pub(crate) fn all(evidence: &Evidence) -> Vec<String> {
         ("promise 9", p9_liveness::check),
         ("promise 10", p10_bounded_memory::check),
         ("client history", client_history::check),
+        ("histories", histories::check),
         ("archive", archive::check),
     ];
     let broken = checks.into_iter().flat_map(|(promise, check)| {

@@ -1,14 +1,17 @@
 //! Promise 5: a committed transaction conflicts with nothing between the high-water mark it was
 //! computed at and its own id.
 //!
-//! Judged from the log alone: each record carries the mark and the locks.
+//! Judged from the log alone: each record carries the mark, the locks and the condition.
 
 use std::collections::BTreeMap;
 
 use waltz_core::id::TransactionId;
 use waltz_core::lock::LockId;
+use waltz_core::query::Condition;
 
 use super::Evidence;
+use super::histories::matches;
+use crate::disk_log::Stored;
 
 pub(super) fn check(evidence: &Evidence) -> Vec<String> {
     let mut broken = Vec::new();
@@ -26,6 +29,17 @@ pub(super) fn check(evidence: &Evidence) -> Vec<String> {
                         record.computed_at()
                     ));
                 }
+            }
+            if let Some(condition) = record.labels().condition() {
+                let condition = Condition::parse(condition).expect("a server has read it");
+                let (id, computed_at) = (record.id(), record.computed_at());
+                let unseen = log[..id.0 as usize].iter().skip(computed_at.count() as usize);
+                let matched =
+                    unseen.map(Stored::record).find(|one| matches(&condition, one, false));
+                broken.extend(matched.map(|matched| {
+                    let matched = matched.id();
+                    format!("{partition} {id} was computed at {computed_at}, and {matched} matches its condition")
+                }));
             }
             let changes = record.locks().filter(|(kind, _)| kind.changes());
             changed.extend(changes.map(|(_, lock)| (lock, record.id())));

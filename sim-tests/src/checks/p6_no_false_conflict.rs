@@ -1,10 +1,12 @@
 //! Promise 6: no false conflict inside the lock window, across failovers too.
 //!
-//! A conflict that was told as exact names a record of the final log that changed that very lock,
+//! A conflict that was told as exact names a record of the final log that changed that very lock or matches
+//! the condition,
 //! after the mark that the attempt was computed at. One that was told as a precaution is possible
 //! only where the lock table's window does not reach: its floor can be no higher than that of the
 //! whole log, with what may have been in flight and was cut since, or than where a trimmed log
-//! starts.
+//! starts. A client that looks up what the table has forgotten is told one only in a log that was trimmed,
+//! damaged or not upgraded.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +14,10 @@ use waltz_client::{Mark, TransactionId};
 use waltz_core::locks::LockWindow;
 
 use super::Evidence;
+use super::histories::matches;
 use crate::disk_log::Stored;
 use crate::operations::Met;
+use crate::plan::FaultKind;
 
 /// More records than clients have under way in one partition.
 const IN_FLIGHT: u64 = 32;
@@ -31,14 +35,17 @@ pub(super) fn check(evidence: &Evidence) -> Vec<String> {
             let window = highest_floor(log, evidence.plan.locks);
             window.max(evidence.start(met.partition))
         });
-        judge(met, log, floor)
+        let is_lacking = evidence.start(met.partition) > met.computed_at
+            || evidence.plan.rots()
+            || evidence.plan.faults.contains_key(&FaultKind::Roll);
+        judge(met, log, if met.looks_up && !is_lacking { Mark::NONE } else { floor })
     });
     false_ones.collect()
 }
 
 /// What is wrong with a conflict, if anything.
 fn judge(met: &Met, log: &[Stored], floor: Mark) -> Option<String> {
-    let Met { partition, computed_at, conflict } = met;
+    let Met { partition, computed_at, conflict, unless, .. } = met;
     if computed_at.includes(conflict.id) {
         return Some(format!("{partition}: {conflict}, which {computed_at} includes"));
     }
@@ -48,8 +55,9 @@ fn judge(met: &Met, log: &[Stored], floor: Mark) -> Option<String> {
             .then(|| format!("{partition}: {conflict}, and the window reaches down to {floor}"));
     }
     let named = log.get(conflict.id.0 as usize).map(Stored::record);
-    let changed = named.is_some_and(|record| {
-        record.locks().any(|(kind, lock)| lock == conflict.lock && kind.changes())
+    let changed = named.is_some_and(|record| match unless {
+        Some(query) => matches(&query.into(), &record, false),
+        None => record.locks().any(|(kind, lock)| lock == conflict.lock && kind.changes()),
     });
     (!changed).then(|| format!("{partition}: {conflict}, which is not so"))
 }

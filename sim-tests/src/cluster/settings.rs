@@ -26,7 +26,9 @@ impl Cluster {
         let quota_bytes = self.plan.quota_bytes().unwrap_or(u64::MAX);
         let space =
             SpaceConfig { segment_bytes, slack_bytes, bytes_per_second: 1 << 20, quota_bytes };
-        StorageConfig { scrub, checkpoints, space }
+        // So little that indexes give up their oldest parts.
+        let index_bytes = if self.plan.tight { 1 << 10 } else { 1 << 20 };
+        StorageConfig { scrub, checkpoints, space, index_bytes }
     }
 
     pub(super) fn config(&self, index: u32) -> NodeConfig {

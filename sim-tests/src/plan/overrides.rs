@@ -11,6 +11,7 @@ use super::{FaultKind, Plan, Strength};
 use crate::calm::{self, Calm};
 use crate::story;
 use crate::upheaval::{self, Pace};
+use crate::workloads::WorkloadKind;
 
 /// What strikes one disk alone or drains a node for good, and what speaks a former version of the protocol.
 /// Runs with named logs or shards go without.
@@ -62,6 +63,8 @@ pub struct Overrides {
     /// Named logs are made and deleted meanwhile. Nothing loses a disk then: who looks after lost ones knows
     /// the partitions of the log `default` alone.
     pub logs: Option<u32>,
+    /// Clients read by locks and events, and append with conditions: 1 or 0.
+    pub histories: Option<u32>,
     /// If there is a number: an operator recovers, restores, deletes and renames, and nothing else happens.
     pub upheaval: Option<u32>,
     /// The same for so many hours, with quiet times between.
@@ -129,6 +132,9 @@ impl Overrides {
         if let Some(calm) = self.calm {
             calm::prepare(plan, Calm::numbered(calm));
         }
+        if self.histories.is_some_and(|histories| histories != 0) {
+            plan.workload = WorkloadKind::Histories;
+        }
         if self.story.is_some() {
             story::prepare(plan);
         }
@@ -140,7 +146,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 20] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 21] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -157,6 +163,7 @@ impl Overrides {
             ("retention", self.retention),
             ("calm", self.calm),
             ("logs", self.logs),
+            ("histories", self.histories),
             ("upheaval", self.upheaval),
             ("hours", self.hours),
             ("shards", self.shards),
@@ -182,6 +189,7 @@ impl Overrides {
             "retention" => Some(&mut self.retention),
             "calm" => Some(&mut self.calm),
             "logs" => Some(&mut self.logs),
+            "histories" => Some(&mut self.histories),
             "upheaval" => Some(&mut self.upheaval),
             "hours" => Some(&mut self.hours),
             "shards" => Some(&mut self.shards),

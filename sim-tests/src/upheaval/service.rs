@@ -12,8 +12,8 @@ use madsim::time::{sleep, timeout};
 use tokio::sync::watch;
 use waltz_client::{
     CallbackError, Client, ClientCallbacks, ClientConfig, CreationId, FeedError, FeedStart,
-    LogFork, Mark, Outcome, PartitionId, PartitionLocalLock, SubmitOptions, Transaction,
-    TransactionBuilder, TransactionContext,
+    HistoryOptions, LockId, LogFork, Mark, Outcome, PartitionId, PartitionLocalLock, Query,
+    SubmitOptions, Transaction, TransactionBuilder, TransactionContext,
 };
 use waltz_core::io::Address;
 use waltz_core::membership::DEFAULT_LOG;
@@ -141,6 +141,11 @@ impl ClientCallbacks for Callbacks {
     fn uncaught_exception(&self, _: &Transaction, _: &CallbackError) {}
 }
 
+/// One of a few locks, which says nothing of a record's id.
+fn topic(number: u64) -> LockId {
+    LockId::new("topic", number % 3)
+}
+
 /// Decides on all that is stored.
 struct Context {
     app: Arc<App>,
@@ -158,7 +163,7 @@ impl TransactionContext for Context {
         let database = self.app.lock().database.clone();
         let decision = database.decide(self.author.clone());
         builder.computed_at(database.mark).write_lock(PartitionLocalLock::new("all", 0));
-        builder.data_bytes(decision.to_string());
+        builder.append_lock(topic(decision.past)).data_bytes(decision.to_string());
         *self.decision.lock().unwrap_or_else(PoisonError::into_inner) = Some(decision);
         Ok(true)
     }
@@ -202,6 +207,7 @@ impl Service {
                     break;
                 }
                 if self.random.bits().is_multiple_of(DECISIONS) {
+                    drop(timeout(PATIENCE, self.compare_histories(&client)).await);
                     break;
                 }
                 self.pause().await;
@@ -213,6 +219,26 @@ impl Service {
     async fn pause(&mut self) {
         let pause = self.random.between(Duration::ZERO, self.longest_pause);
         sleep(pause).await;
+    }
+
+    /// Reads the newest records of a topic, and all records between them. Whatever became of the log, its replicas
+    /// and their indexes, the two agree. Nodes of former releases, trims and outages leave nothing to compare.
+    async fn compare_histories(&mut self, client: &Client) -> Result<(), FeedError> {
+        let of_topic = Query::new().lock(topic(self.random.bits()));
+        let newest = HistoryOptions::new().newest_first().limit(1 + self.random.bits() % 16);
+        let some = client.history_with(P, &of_topic, newest).await?;
+        let between = HistoryOptions::new().after(some.after).upto(some.mark).log(some.log);
+        let all = client.history_with(P, &Query::new(), between).await?.transactions;
+        let expected =
+            all.iter().rev().filter(|one| one.matches(&of_topic)).map(Transaction::req_id);
+        let is_dense = all.iter().map(|one| one.id().0).eq(some.after.count()..some.mark.count());
+        if !is_dense || !expected.eq(some.transactions.iter().map(Transaction::req_id)) {
+            let name = &self.app.name;
+            self.app
+                .register
+                .accuse(format!("{name}: the history {some:?} is not that of {all:?}"));
+        }
+        Ok(())
     }
 
     /// Makes a decision. Whether it is committed, as far as is known.

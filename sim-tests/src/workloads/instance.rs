@@ -7,10 +7,11 @@ use std::time::Duration;
 use madsim::time::{sleep, timeout};
 use tokio::sync::oneshot;
 use waltz_client::{
-    AppendError, Client, ClientConfig, Conflict, Mark, Outcome, PartitionId, Partitions,
-    SubmitOptions,
+    AppendError, Client, ClientConfig, Conflict, FeedError, History, HistoryOptions, Mark, Outcome,
+    PartitionId, Partitions, SubmitOptions,
 };
 use waltz_core::io::Address;
+use waltz_core::query::{Order, Search};
 use waltz_runtime_sim::SimWorld;
 
 use super::app::{App, Callbacks, State};
@@ -18,7 +19,7 @@ use super::questions::Questions;
 use super::submitted::Submitted;
 use super::succession::{Living, Succession};
 use super::wish::{Numbers, Patience, Wish};
-use crate::operations::{Ending, Met, Operations, Reading};
+use crate::operations::{Ending, Met, Operations, Reading, Searched};
 
 #[derive(Debug, Default)]
 struct Narrowed {
@@ -159,6 +160,7 @@ impl<S: State> Instance<S> {
             questions: self.questions.clone(),
             compute,
             computed_at: Mark::NONE,
+            unless: None,
         };
         let mut options = SubmitOptions::default();
         if let Patience::Until(time) = patience {
@@ -206,7 +208,13 @@ impl<S: State> Instance<S> {
         if let Patience::Until(time) = patience {
             request = request.timeout(time);
         }
-        let ending = match await_for(patience, client.append(partition, request)).await {
+        let append = async {
+            match &wish.unless {
+                Some(query) => client.append_unless(partition, request, query, computed_at).await,
+                None => client.append(partition, request).await,
+            }
+        };
+        let ending = match await_for(patience, append).await {
             Some(Ok(id)) => Ending::Committed(id),
             Some(Err(AppendError::Abandoned)) => return Ending::InDoubt,
             Some(Err(AppendError::InDoubt(in_doubt))) => {
@@ -217,7 +225,14 @@ impl<S: State> Instance<S> {
             Some(Err(error)) => {
                 if let AppendError::Conflict { id, lock, exact } = error {
                     let conflict = Conflict { id, lock, exact };
-                    self.operations.meets(Met { partition, computed_at, conflict });
+                    let (unless, looks_up) = (wish.checked(), wish.unless.is_some());
+                    self.operations.meets(Met {
+                        partition,
+                        computed_at,
+                        conflict,
+                        unless,
+                        looks_up,
+                    });
                 }
                 Ending::Never(error.to_string())
             }
@@ -226,6 +241,30 @@ impl<S: State> Instance<S> {
         };
         self.operations.end(number, ending.clone());
         ending
+    }
+
+    /// Reads a history.
+    pub(crate) async fn history(
+        &self,
+        partition: PartitionId,
+        search: &Search,
+    ) -> Result<History, FeedError> {
+        let Search { query, with_readers, after, upto, order, limit } = search;
+        let options = HistoryOptions::new().after(*after).upto(*upto).limit(*limit);
+        let options = if *with_readers { options.with_readers() } else { options };
+        let options = if *order == Order::NewestFirst { options.newest_first() } else { options };
+        let invoked = self.operations.now();
+        let history = self.client().history_with(partition, query, options).await?;
+        if history.newest < *upto {
+            self.operations.reads(Reading { partition, invoked, mark: history.newest });
+        }
+        let mut found = Vec::new();
+        for transaction in &history.transactions {
+            found.push(transaction.record().await.expect("its data rode along"));
+        }
+        let search = Search { upto: history.newest, ..search.clone() };
+        self.operations.searched(Searched { partition, search, found });
+        Ok(history)
     }
 
     /// Waits until it is known what became of everything that ended in doubt, or that it can't be.

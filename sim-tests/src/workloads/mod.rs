@@ -7,6 +7,7 @@ mod drive;
 mod family;
 mod flood;
 pub(crate) mod followers;
+pub(crate) mod histories;
 mod hot_lock;
 mod instance;
 pub(crate) mod logs;
@@ -33,7 +34,7 @@ use crate::cluster::Cluster;
 use crate::history::History;
 use crate::operations::Operations;
 use crate::operator::Operator;
-use crate::plan::Plan;
+use crate::plan::{FaultKind, Plan};
 use crate::witness::Witness;
 use app::{App, State};
 use bank::Bank;
@@ -64,10 +65,12 @@ pub enum WorkloadKind {
     Storms,
     /// Appends without a pause, where nothing fails.
     Flood,
+    /// Reads by locks and events, and appends with conditions. `--set histories=1` chooses it.
+    Histories,
 }
 
 impl WorkloadKind {
-    /// All of them.
+    /// All that seeds choose.
     pub const ALL: &[Self] = &[
         Self::Bank,
         Self::HotLock,
@@ -150,6 +153,10 @@ pub(crate) async fn perform(stage: &Stage) -> Finished {
         WorkloadKind::BigRecords => drive(stage, big_records::BigRecords).await,
         WorkloadKind::SlowConsumers => drive(stage, slow_consumers::SlowConsumers).await,
         WorkloadKind::Storms => drive(stage, storms::Storms).await,
+        WorkloadKind::Histories => {
+            let is_upgraded = !stage.plan.faults.contains_key(&FaultKind::Roll);
+            drive(stage, histories::Histories { is_upgraded }).await
+        }
         WorkloadKind::Flood => drive(stage, flood::Flood).await,
     };
     Finished { unfinished, bank: None }

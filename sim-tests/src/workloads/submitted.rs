@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use waltz_client::{
-    CallbackError, Conflict, InDoubt, Mark, PartitionId, SubmitError, TransactionBuilder,
+    CallbackError, Conflict, InDoubt, Mark, PartitionId, Query, SubmitError, TransactionBuilder,
     TransactionContext,
 };
 
@@ -23,6 +23,8 @@ pub(super) struct Submitted<S, F> {
     pub(super) compute: F,
     /// The mark of the last execution.
     pub(super) computed_at: Mark,
+    /// What that has checked, if it had a condition.
+    pub(super) unless: Option<Query>,
 }
 
 impl<S: State, F: Fn(&S) -> Option<Wish> + Send + Sync + 'static> TransactionContext
@@ -35,6 +37,7 @@ impl<S: State, F: Fn(&S) -> Option<Wish> + Send + Sync + 'static> TransactionCon
     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
         self.computed_at = builder.high_water_mark();
         let Some(wish) = self.app.with(self.partition, &self.compute) else { return Ok(false) };
+        self.unless = wish.checked();
         let data = wish.data(self.number);
         self.operations.sends(self.number, &data);
         let event = self.app.event_in(&data);
@@ -54,7 +57,8 @@ impl<S: State, F: Fn(&S) -> Option<Wish> + Send + Sync + 'static> TransactionCon
 
     fn on_lock_failure(&mut self, conflict: &Conflict) {
         let (partition, computed_at) = (self.partition, self.computed_at);
-        self.operations.meets(Met { partition, computed_at, conflict: *conflict });
+        let (conflict, unless) = (*conflict, self.unless.clone());
+        self.operations.meets(Met { partition, computed_at, conflict, unless, looks_up: false });
     }
 
     fn on_in_doubt(&mut self, in_doubt: &InDoubt) {

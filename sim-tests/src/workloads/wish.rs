@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use waltz_client::{AppendRequest, LockId, LockKind, Mark, TransactionBuilder};
+use waltz_client::{AppendRequest, LockId, LockKind, Mark, Query, TransactionBuilder};
 
 use crate::operations::Number;
 
@@ -13,6 +13,8 @@ use crate::operations::Number;
 pub(crate) struct Wish {
     pub(crate) header: u32,
     pub(crate) locks: Vec<(LockKind, LockId)>,
+    /// Its condition.
+    pub(crate) unless: Option<Query>,
     pub(crate) body: Vec<u8>,
 }
 
@@ -27,6 +29,12 @@ impl Wish {
         [&number.0.to_le_bytes(), &self.body[..]].concat()
     }
 
+    /// All that must not have been committed since it was computed, if it has a condition.
+    pub(super) fn checked(&self) -> Option<Query> {
+        let locks = self.locks.iter().filter(|(kind, _)| kind.checks());
+        Some(locks.fold(self.unless.clone()?, |all, (_, lock)| all.or(Query::new().lock(*lock))))
+    }
+
     /// Asks for it in an append that was computed at this mark.
     pub(super) fn request(&self, data: Vec<u8>, event: String, computed_at: Mark) -> AppendRequest {
         let request = AppendRequest::new(data).header(self.header).event(event).at(computed_at);
@@ -36,6 +44,9 @@ impl Wish {
     /// Asks for it in a context that executes.
     pub(super) fn build(&self, data: Vec<u8>, event: String, builder: &mut TransactionBuilder) {
         builder.header(self.header).event(event).data_bytes(data);
+        if let Some(query) = &self.unless {
+            builder.unless(query);
+        }
         for (kind, lock) in &self.locks {
             builder.lock(*kind, *lock);
         }

@@ -151,12 +151,16 @@ fn request_of_client(request: &ClientRequest) -> String {
             format!("{partition} {mount}: append {records} in {}", short(session))
         }
         ClientRequest::Fetch { partition, id, .. } => format!("{partition}: fetch {id}"),
+        ClientRequest::Search { partition, search, .. } => {
+            format!("{partition}: search after {}", search.after)
+        }
         ClientRequest::Current { partition, .. } => format!("{partition}: how far is the log?"),
         ClientRequest::Operate { request, .. } => format!("an operator wants {request:?}"),
         ClientRequest::Status { .. } => "status?".to_owned(),
         ClientRequest::Inspect { .. } => "inspect".to_owned(),
         ClientRequest::Consumers { .. } => "which consumers are there?".to_owned(),
         ClientRequest::Recollect { .. } => "which logs does your disk remember?".to_owned(),
+        ClientRequest::Trend { .. } => "how was the last hour?".to_owned(),
         ClientRequest::Standing { .. } => "who keeps the record?".to_owned(),
         ClientRequest::Terms { .. } => "on which terms are logs kept?".to_owned(),
         ClientRequest::HotLocks { .. } => "which locks refuse most?".to_owned(),
@@ -193,6 +197,7 @@ fn reply_text(reply: &ServerReply) -> String {
             let (first, last) = (*first as u32, *last as u32);
             format!("{partition} {mount}: #{first}..#{last} refused: {reason}")
         }
+        ServerReply::Found { reached, .. } => format!("searched as far as {reached}"),
         ServerReply::Fetched { .. } => "fetched".to_owned(),
         ServerReply::FetchRefused { reason, .. } => format!("not fetched: {reason}"),
         ServerReply::Current { mark, .. } => format!("the log is at {mark}"),
@@ -203,6 +208,7 @@ fn reply_text(reply: &ServerReply) -> String {
         ServerReply::Inspected { .. } => "the node, inspected".to_owned(),
         ServerReply::Consumers { consumers, .. } => format!("{} consumers", consumers.len()),
         ServerReply::Recollection { .. } => "the logs that its disk remembers".to_owned(),
+        ServerReply::Trend { .. } => "the last hour".to_owned(),
         ServerReply::Standing { .. } => "the nodes that keep the record".to_owned(),
         ServerReply::Terms { .. } => "the terms on which logs are kept".to_owned(),
         ServerReply::HotLocks { locks, .. } => format!("{} locks refuse most", locks.len()),

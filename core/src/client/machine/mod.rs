@@ -219,6 +219,14 @@ impl ClientMachine {
                     base.answer(call, Err(Unanswered::UnknownPartition(partition)));
                 }
             }
+            ClientInput::Search { call, partition, search } => {
+                if self.cluster.has_partition(partition) {
+                    self.requests.search(base, call, partition, search);
+                    self.stirred = true;
+                } else {
+                    base.answer(call, Err(Unanswered::UnknownPartition(partition)));
+                }
+            }
             ClientInput::AskNode { call, node, question } => match node {
                 Some(node) if self.cluster.is_known() && !self.cluster.has_node(node) => {
                     base.answer(call, Err(Unanswered::UnknownNode(node)));
@@ -527,6 +535,7 @@ impl ClientMachine {
             ClientInput::Flush { call }
             | ClientInput::Resolve { call, .. }
             | ClientInput::Fetch { call, .. }
+            | ClientInput::Search { call, .. }
             | ClientInput::Describe { call, .. }
             | ClientInput::AskNode { call, .. }
             | ClientInput::Operate { call, .. }

@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 
-use crate::client::call::{Answer, Conflict, Unanswered};
+use crate::client::call::{Answer, Conflict, Found, Unanswered};
 use crate::client::links::Incoming;
 use crate::client::partition::Violation;
 use crate::id::PartitionId;
 use crate::io::ConnectionId;
+use crate::query::Page;
 use crate::wire::{Frame, Refusal, ServerReply};
 
 use super::ClientMachine;
@@ -65,6 +66,10 @@ impl ClientMachine {
             ServerReply::Fetched { call } => {
                 return self.requests.on_fetched(base, conn, call, payload);
             }
+            ServerReply::Found { call, log, upto, reached } => {
+                let found = Found { log, upto, page: Page { reached, records: payload } };
+                return self.requests.on_found(base, conn, call, found);
+            }
             ServerReply::FetchRefused { call, reason } => {
                 let marked = self.requests.on_refused(base, conn, call, reason);
                 self.on_marked(marked);
@@ -82,6 +87,10 @@ impl ClientMachine {
             ServerReply::Inspected { call, inspection } => {
                 let answer = Answer::Inspection(Box::new(inspection));
                 self.requests.on_told(base, conn, call, answer);
+                self.stirred = true;
+            }
+            ServerReply::Trend { call, trend } => {
+                self.requests.on_told(base, conn, call, Answer::Trend(trend));
                 self.stirred = true;
             }
             ServerReply::HotLocks { call, locks } => {
@@ -165,6 +174,7 @@ impl ClientMachine {
             }
             ServerReply::Cluster(_)
             | ServerReply::Fetched { .. }
+            | ServerReply::Found { .. }
             | ServerReply::FetchRefused { .. }
             | ServerReply::Current { .. }
             | ServerReply::Status { .. }
@@ -176,6 +186,7 @@ impl ClientMachine {
             | ServerReply::HotLocks { .. }
             | ServerReply::Terms { .. }
             | ServerReply::Standing { .. }
+            | ServerReply::Trend { .. }
             | ServerReply::Recollection { .. }
             | ServerReply::Denied { .. } => Ok(()),
         }
@@ -193,6 +204,7 @@ fn partition_of(reply: &ServerReply) -> Option<PartitionId> {
         | ServerReply::AppendRefused { partition, .. } => Some(*partition),
         ServerReply::Cluster(_)
         | ServerReply::Fetched { .. }
+        | ServerReply::Found { .. }
         | ServerReply::FetchRefused { .. }
         | ServerReply::Current { .. }
         | ServerReply::Status { .. }
@@ -204,6 +216,7 @@ fn partition_of(reply: &ServerReply) -> Option<PartitionId> {
         | ServerReply::HotLocks { .. }
         | ServerReply::Terms { .. }
         | ServerReply::Standing { .. }
+        | ServerReply::Trend { .. }
         | ServerReply::Recollection { .. }
         | ServerReply::Denied { .. } => None,
     }

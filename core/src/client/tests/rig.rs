@@ -314,11 +314,13 @@ fn message_words(message: &Message, payload: &Bytes) -> String {
                 format!("append {mount} {epoch} {records:?}")
             }
             ClientRequest::Fetch { call, id, .. } => format!("fetch {call}: {id}"),
+            ClientRequest::Search { call, .. } => format!("search {call}"),
             ClientRequest::Current { call, .. } => format!("current {call}"),
             ClientRequest::Status { call } => format!("status {call}"),
             ClientRequest::Inspect { call } => format!("inspect {call}"),
             ClientRequest::Consumers { call } => format!("consumers {call}"),
             ClientRequest::Recollect { call } => format!("recollect {call}"),
+            ClientRequest::Trend { call } => format!("trend {call}"),
             ClientRequest::Standing { call } => format!("standing {call}"),
             ClientRequest::Terms { call } => format!("terms {call}"),
             ClientRequest::HotLocks { call } => format!("hot locks {call}"),

@@ -497,6 +497,13 @@ impl Mounts {
         self.committed.next() == id
     }
 
+    /// The owner wants a quorum round that begins from now on; the answer is its number.
+    pub fn want_round(&mut self, out: &mut MountsOutputs) -> u64 {
+        let round = self.rounds.want();
+        self.begin_round(out);
+        round
+    }
+
     /// Whether a quorum round is under way.
     pub fn awaits_round(&self) -> bool {
         self.rounds.is_under_way()

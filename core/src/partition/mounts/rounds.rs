@@ -20,6 +20,8 @@ pub(super) struct Rounds {
     /// The newest round that was begun; rounds count from 1.
     begun: u64,
     under_way: bool,
+    /// The newest one that the mounts' owner waits for.
+    wanted: u64,
     mounts: BTreeSet<(u64, ClientId)>,
     /// Ascending by the round.
     calls: Vec<(u64, CurrentCall)>,
@@ -40,6 +42,12 @@ impl Rounds {
     /// The mount that waited for this round has ended.
     pub(super) fn remove_mount(&mut self, round: u64, client: ClientId) {
         self.mounts.remove(&(round, client));
+    }
+
+    /// The mounts' owner waits from now on; the answer is the round it waits for.
+    pub(super) fn want(&mut self) -> u64 {
+        self.wanted = self.next();
+        self.wanted
     }
 
     /// A call waits from now on.
@@ -64,7 +72,9 @@ impl Rounds {
 
     /// Begins a round if none is under way and someone waits.
     pub(super) fn begin(&mut self) -> Option<u64> {
-        if self.under_way || (self.mounts.is_empty() && self.calls.is_empty()) {
+        let is_wanted =
+            self.wanted > self.begun || !self.mounts.is_empty() || !self.calls.is_empty();
+        if self.under_way || !is_wanted {
             return None;
         }
         self.under_way = true;

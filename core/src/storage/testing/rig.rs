@@ -38,6 +38,8 @@ pub(crate) struct Rig {
     pub(crate) coordinator: Coordinator,
     /// How many entries a segment has.
     pub(crate) segment_entries: usize,
+    /// How far apart the bodies of entries lie. Parts of bodies can be read if none is longer.
+    pub(crate) spacing: u32,
     /// Segments below this one are given up.
     pub(crate) released: u32,
     /// The segment that a replay may begin with.
@@ -80,6 +82,7 @@ impl Rig {
             durable: 0,
             coordinator: Coordinator::new(),
             segment_entries: usize::MAX,
+            spacing: 1000,
             released: 0,
             replay_from: None,
             inherited: 0,
@@ -171,8 +174,14 @@ impl Rig {
         let (ticket, places) = self.reads.pop_front().expect("a read is under way");
         let body = |place: &Place| {
             assert!(place.segment >= self.released, "nothing is read that was given up");
-            let written = self.journal.iter().find(|written| written.place == Some(*place));
-            written.expect("a place of the journal").body.clone()
+            let written = &self.journal[(place.offset / self.spacing) as usize];
+            let whole = written.place.expect("a place of the journal");
+            let begin = (place.offset - whole.offset) as usize;
+            assert_eq!(place.segment, whole.segment, "a place of the journal");
+            match *place == whole {
+                true => written.body.clone(),
+                false => written.body.slice(begin..begin + place.length as usize),
+            }
         };
         let bodies = Ok(places.iter().map(body).collect());
         let coordinator = self.coordinator.clone();
@@ -362,7 +371,7 @@ impl Rig {
         assert_eq!(entry.body.is_empty(), entry.head.is_control());
         let place = (!entry.body.is_empty()).then(|| Place {
             segment: self.segment(index),
-            offset: index as u32 * 1000,
+            offset: index as u32 * self.spacing,
             length: entry.body.len() as u32,
         });
         self.journal.push(Written::new(entry, place));

@@ -52,14 +52,10 @@ async fn main() -> anyhow::Result<()> {
     let client = Client::connect(own_log(&node, "branches").await?, books.clone()).await?;
     open_accounts(&client, &books).await?;
 
-    let carriers = [PartitionId(0), PartitionId(1)].map(|branch| {
-        client.carrier(branch, Branches { books: books.clone() }).registered("branches")
-    });
-    for carrier in &carriers {
-        tokio::spawn(carrier.clone().run());
-    }
+    let carriers = client.carriers(Branches { books: books.clone() }).registered("branches");
+    tokio::spawn(carriers.clone().run());
     order(&client, &books, transfers).await?;
-    settle(&client, &pool, &carriers).await?;
+    settle(&client, &pool, &carriers.all()).await?;
     client.close().await;
     check(&pool).await
 }

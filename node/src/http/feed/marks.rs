@@ -183,6 +183,15 @@ impl Marks {
         self.rewrite();
     }
 
+    /// Goes on after what a feed has left out by itself.
+    pub(super) fn pass(&mut self, feed: &Feed) {
+        let place = self.marks.get_mut(&feed.partition());
+        if let Some((place, mark)) = place.zip(feed.mark()).filter(|(at, mark)| at.mark < *mark) {
+            place.mark = mark;
+            self.rewrite();
+        }
+    }
+
     /// Notes the log that has answered a feed, if one has: nothing of another one may follow.
     pub(super) fn learn(&mut self, feed: &Feed) {
         if let Some(place) = self.marks.get_mut(&feed.partition()) {

@@ -106,7 +106,7 @@ impl Plan {
             Err(refusal) => return Err(refusal),
         };
         writer.begin(&marks);
-        let feeds = open_all(&caller, &marks, form);
+        let feeds = open_all(&caller, &marks, form, &filter);
         let (out, chunks) = mpsc::channel(1);
         let head = writer.head();
         let sent = Instant::now();
@@ -139,8 +139,8 @@ fn chunks_of(
     stream::poll_fn(move |cx| chunks.poll_recv(cx).map(|chunk| chunk.map(Ok)))
 }
 
-fn open_all(caller: &Caller, marks: &Marks, form: Form) -> Vec<Feed> {
-    marks.iter().map(|(partition, mark)| open(caller, partition, mark, form)).collect()
+fn open_all(caller: &Caller, marks: &Marks, form: Form, filter: &Filter) -> Vec<Feed> {
+    marks.iter().map(|(partition, mark)| open(caller, partition, mark, form, filter)).collect()
 }
 
 fn open(
@@ -148,6 +148,7 @@ fn open(
     partition: PartitionId,
     LogMark { mark, log }: LogMark,
     form: Form,
+    filter: &Filter,
 ) -> Feed {
     let options = match form {
         Form::Absent => FeedOptions::new().headers_only(),
@@ -157,6 +158,8 @@ fn open(
         Some(log) => options.log(log),
         None => options,
     };
+    let options = filter.query.iter().cloned().fold(options, FeedOptions::query);
+    let options = if filter.with_readers { options.with_readers() } else { options };
     caller.client.feed_with(partition, mark, options)
 }
 
@@ -193,6 +196,8 @@ impl Follower {
 
     async fn follow(&mut self) {
         loop {
+            // All that they have given out was written.
+            self.feeds.iter().for_each(|feed| self.marks.pass(feed));
             if !(self.send().await && self.until_taken().await) {
                 return;
             }
@@ -213,7 +218,7 @@ impl Follower {
                     let partition = self.feeds[at].partition();
                     self.marks.learn(&self.feeds[at]);
                     let mark = self.marks.of(partition);
-                    self.feeds[at] = open(&self.caller, partition, mark, self.form);
+                    self.feeds[at] = open(&self.caller, partition, mark, self.form, &self.filter);
                 }
                 Some((at, error)) => {
                     return self.end(self.feeds[at].partition(), &error).await;
@@ -260,7 +265,7 @@ impl Follower {
         self.feeds.drain(..).for_each(|feed| self.marks.learn(&feed));
         let is_read = self.out.reserve().await.is_ok();
         if is_read {
-            self.feeds = open_all(&self.caller, &self.marks, self.form);
+            self.feeds = open_all(&self.caller, &self.marks, self.form, &self.filter);
         }
         is_read
     }

@@ -6,5 +6,6 @@ pub(crate) mod asking;
 mod banks;
 mod description;
 mod feeds;
+mod histories;
 mod logs;
 mod names;

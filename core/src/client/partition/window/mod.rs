@@ -39,7 +39,7 @@ use crate::io::ConnectionId;
 use crate::planted::PlantedBug;
 use crate::record::{Encoding, NewRecord, RecordError, RunWriter};
 use crate::time::Time;
-use crate::wire::{ClientRequest, Message, Version};
+use crate::wire::{AppendRefusal, ClientRequest, Message, Version};
 
 use crate::client::base::Base;
 use crate::client::call::{CallId, Draft, Ending, Executed, Failure, Patience};
@@ -371,6 +371,12 @@ impl Window {
     ) -> bool {
         if !draft.labels.is_empty() && gate.version < Version::LABELS {
             self.fail(base, &attempt, Failure::Record(RecordError::LabelsUnknown));
+            return false;
+        }
+        // A server of a former release would take the record without looking at its condition.
+        if gate.version < Version::QUERIES && draft.labels.has_condition() {
+            let reason = "the partition's server knows no conditions yet; upgrade it first";
+            self.fail(base, &attempt, Failure::Refused(AppendRefusal::Limit(reason.to_owned())));
             return false;
         }
         let sequence = self.next_sequence;

@@ -1,0 +1,139 @@
+//! The entities in memory, and the decisions that wait for them.
+//!
+//! Decisions about the same keys share a queue, which one task works off. That task has its entities to itself
+//! for a round. Over the capacity, entities go in the order in which they came; one that was used again since gets
+//! a second chance.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::OwnedMutexGuard;
+
+use super::Entity;
+use super::job::Job;
+use super::known::Known;
+
+/// Decisions, in the order of their calls.
+pub(super) type Jobs<E> = VecDeque<Box<dyn Job<E>>>;
+
+/// The place of an entity; empty until it is read, and after whatever went wrong with it.
+type Seat<E> = Arc<tokio::sync::Mutex<Option<Known<E>>>>;
+
+/// A seat that a task has to itself.
+pub(super) type Taken<E> = OwnedMutexGuard<Option<Known<E>>>;
+
+struct State<E: Entity> {
+    /// Each with whether it was used since it came or had its chance.
+    seats: HashMap<String, (Seat<E>, bool)>,
+    order: VecDeque<String>,
+    queues: HashMap<Arc<[String]>, Jobs<E>>,
+}
+
+pub(super) struct Cache<E: Entity> {
+    capacity: usize,
+    state: Mutex<State<E>>,
+}
+
+impl<E: Entity> Cache<E> {
+    pub(super) fn new(capacity: usize) -> Self {
+        let (seats, order, queues) = Default::default();
+        Self { capacity, state: Mutex::new(State { seats, order, queues }) }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State<E>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// An entity's seat. A new one takes the place of an old one.
+    fn seat(&self, key: &str) -> Seat<E> {
+        let State { seats, order, .. } = &mut *self.state();
+        if let Some((seat, is_used)) = seats.get_mut(key) {
+            *is_used = true;
+            return seat.clone();
+        }
+        for _ in 0..2 * order.len() {
+            let Some(oldest) = order.pop_front_if(|_| seats.len() >= self.capacity) else { break };
+            let (seat, is_used) = seats.get_mut(&oldest).expect("each seat has a turn");
+            match std::mem::take(is_used) || Arc::strong_count(seat) > 1 {
+                true => order.push_back(oldest),
+                false => drop(seats.remove(&oldest)),
+            }
+        }
+        let seat = Seat::default();
+        seats.insert(key.to_owned(), (seat.clone(), false));
+        order.push_back(key.to_owned());
+        seat
+    }
+}
+
+/// The duty to work a queue off. Dropping it before abandons the decisions that wait.
+pub(super) struct Queue<E: Entity> {
+    cache: Arc<Cache<E>>,
+    pub(super) keys: Arc<[String]>,
+    /// The queue is gone, and another one may have its keys.
+    is_done: bool,
+}
+
+impl<E: Entity> Queue<E> {
+    /// Has a decision wait. If it is the first one, somebody has to work the queue off.
+    pub(super) fn join(
+        cache: &Arc<Cache<E>>,
+        keys: Vec<String>,
+        job: Box<dyn Job<E>>,
+    ) -> Option<Self> {
+        let queues = &mut cache.state().queues;
+        if let Some(jobs) = queues.get_mut(&keys[..]) {
+            jobs.push_back(job);
+            return None;
+        }
+        let keys: Arc<[String]> = keys.into();
+        queues.insert(keys.clone(), Jobs::from([job]));
+        Some(Self { cache: cache.clone(), keys, is_done: false })
+    }
+
+    /// Whether decisions wait. If none does, the queue is gone.
+    pub(super) fn goes_on(&mut self) -> bool {
+        let queues = &mut self.cache.state().queues;
+        self.is_done = queues[&self.keys].is_empty();
+        if self.is_done {
+            queues.remove(&self.keys);
+        }
+        !self.is_done
+    }
+
+    /// Takes the seats of its entities, in the order of its keys.
+    pub(super) async fn take_seats(&self) -> Vec<Taken<E>> {
+        // All tasks wait in the same order, so none waits for one that waits for it.
+        let mut places: Vec<_> = (0..self.keys.len()).collect();
+        places.sort_unstable_by_key(|place| &self.keys[*place]);
+        let mut taken = Vec::with_capacity(places.len());
+        for place in places {
+            taken.push((place, self.cache.seat(&self.keys[place]).lock_owned().await));
+        }
+        taken.sort_unstable_by_key(|(place, _)| *place);
+        taken.into_iter().map(|(_, seat)| seat).collect()
+    }
+
+    /// Takes all decisions that wait.
+    pub(super) fn take_jobs(&self) -> Jobs<E> {
+        self.cache.state().queues.get_mut(&self.keys).map(std::mem::take).unwrap_or_default()
+    }
+
+    /// Has decisions wait again, before all others.
+    pub(super) fn give_back(&self, mut jobs: Jobs<E>) {
+        if let Some(later) = self.cache.state().queues.get_mut(&self.keys) {
+            jobs.append(later);
+            *later = jobs;
+        }
+    }
+}
+
+impl<E: Entity> Drop for Queue<E> {
+    fn drop(&mut self) {
+        if !self.is_done {
+            let abandoned = self.cache.state().queues.remove(&self.keys);
+            // Not under the lock: closures own whatever they like.
+            drop(abandoned);
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! The searches of clients in a partition that is served. A replica finds each page.
+//!
+//! A search up to the log's end covers all that was committed when it came. Its page leaves only after a quorum
+//! has confirmed the session since, so a server that was replaced never tells an old end. The round and the
+//! search run side by side.
+
+use std::collections::VecDeque;
+
+use serde::{Deserialize, Serialize};
+
+use super::mounts::MountsOutputs;
+use super::server::PartitionOutputs;
+use super::serving::Serving;
+use crate::id::{CreationId, Mark};
+use crate::io::ConnectionId;
+use crate::outputs::Letter;
+use crate::planted::{Planted, PlantedBug};
+use crate::query::{Order, Page, Search};
+use crate::sequencer::SequencerOutputs;
+use crate::wire::{FetchRefusal, ServerReply};
+
+/// How many searches are under way, or have their pages and wait for a round.
+const UNDER_WAY: usize = 64;
+/// How many more wait for their turn.
+const WAITING: usize = 4096;
+
+/// A client's search.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct SearchCall {
+    conn: ConnectionId,
+    call: u64,
+    /// It ends at a committed record.
+    search: Search,
+    /// The round that has to succeed first; 0 is none.
+    round: u64,
+    page: Option<Page>,
+}
+
+impl SearchCall {
+    fn refused(&self, reason: FetchRefusal) -> Letter {
+        Letter::reply(self.conn, ServerReply::FetchRefused { call: self.call, reason })
+    }
+
+    fn answer(&self, log: CreationId, Page { reached, records }: Page) -> Letter {
+        let reply = ServerReply::Found { call: self.call, log, upto: self.search.upto, reached };
+        Letter::Reply { conn: self.conn, reply, payload: records }
+    }
+
+    /// Whether its next page lies in what was trimmed.
+    fn is_trimmed(&self, start: Mark, planted: Planted) -> bool {
+        let Search { after, upto, order, .. } = self.search;
+        let is_trimmed = after < start && (order == Order::OldestFirst || upto <= start);
+        is_trimmed && !planted.has(PlantedBug::SearchSkipsTrimmed)
+    }
+}
+
+/// All searches of one session.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(super) struct Searches {
+    waiting: VecDeque<SearchCall>,
+    /// With the numbers that the session knows them by.
+    under_way: VecDeque<(u64, SearchCall)>,
+    numbered: u64,
+    /// The last round that has succeeded.
+    confirmed: u64,
+}
+
+impl Searches {
+    /// Forgets the waiting searches of a closed connection.
+    pub(super) fn closed(&mut self, conn: ConnectionId) {
+        self.waiting.retain(|call| call.conn != conn);
+    }
+
+    /// The session is over: all clients are to ask the next one.
+    pub(super) fn end(self, outputs: &mut PartitionOutputs) {
+        for call in self.under_way.iter().map(|(_, call)| call).chain(&self.waiting) {
+            outputs.send(call.refused(FetchRefusal::NotOwner));
+        }
+    }
+}
+
+impl Serving {
+    /// A client asks for a page.
+    pub(super) fn search(
+        &mut self,
+        (conn, call): (ConnectionId, u64),
+        mut search: Search,
+        next: &mut SequencerOutputs,
+        outputs: &mut PartitionOutputs,
+    ) {
+        let committed = self.sequencer.committed();
+        let needs_round =
+            search.upto > committed && !self.planted.has(PlantedBug::SearchWithoutRound);
+        search.upto = search.upto.min(committed);
+        let mut call = SearchCall { conn, call, search, round: 0, page: None };
+        if let Err(error) = call.search.query.check() {
+            return outputs.send(call.refused(FetchRefusal::Failed(error.to_string())));
+        }
+        if self.searches.waiting.len() >= WAITING {
+            // Its client asks again in a moment.
+            return outputs.send(call.refused(FetchRefusal::NotOwner));
+        }
+        if needs_round {
+            let mut said = MountsOutputs::new();
+            call.round = self.mounts.want_round(&mut said);
+            self.on_mounts(said, next, outputs);
+        }
+        self.searches.waiting.push_back(call);
+        self.go_on_searching(next, outputs);
+    }
+
+    /// A replica has found a page, or none can.
+    pub(super) fn on_searched(
+        &mut self,
+        asked: u64,
+        result: Result<Page, FetchRefusal>,
+        next: &mut SequencerOutputs,
+        outputs: &mut PartitionOutputs,
+    ) {
+        let Searches { under_way, waiting, .. } = &mut self.searches;
+        let position = under_way.iter().position(|(number, _)| *number == asked);
+        let position = position.expect("a search is answered once");
+        match result {
+            Ok(page) => under_way[position].1.page = Some(page),
+            Err(reason) => {
+                let (_, call) = under_way.remove(position).expect("it was found");
+                match call.search.after < self.sequencer.start() {
+                    // The log may have been trimmed meanwhile.
+                    true if call.is_trimmed(self.sequencer.start(), self.planted) => {
+                        waiting.push_front(call)
+                    }
+                    true => outputs.send(call.refused(FetchRefusal::NotOwner)),
+                    false => outputs.send(call.refused(reason)),
+                }
+            }
+        }
+        self.go_on_searching(next, outputs);
+    }
+
+    /// A quorum round has succeeded.
+    pub(super) fn on_round(
+        &mut self,
+        round: u64,
+        next: &mut SequencerOutputs,
+        outputs: &mut PartitionOutputs,
+    ) {
+        self.searches.confirmed = round;
+        self.go_on_searching(next, outputs);
+    }
+
+    /// Sends the pages that may leave, and begins the searches whose turn has come.
+    fn go_on_searching(&mut self, next: &mut SequencerOutputs, outputs: &mut PartitionOutputs) {
+        let (log, start) = (self.mounts.lineage().log(), self.sequencer.start());
+        let Searches { waiting, under_way, numbered, confirmed } = &mut self.searches;
+        let leaves = |call: &mut SearchCall, outputs: &mut PartitionOutputs| {
+            let page = call.page.take_if(|_| call.round <= *confirmed);
+            page.map(|page| outputs.send(call.answer(log, page))).is_some()
+        };
+        under_way.retain_mut(|(_, call)| !leaves(call, outputs));
+        while under_way.len() < UNDER_WAY
+            && let Some(mut call) = waiting.pop_front()
+        {
+            *numbered += 1;
+            let kept = Search { after: call.search.after.max(start), ..call.search.clone() };
+            if call.search.is_over() {
+                call.page = Some(call.search.empty_page());
+            } else if call.is_trimmed(start, self.planted) {
+                outputs.send(call.refused(FetchRefusal::Trimmed { start }));
+                continue;
+            } else {
+                self.sequencer.search(*numbered, kept, next);
+            }
+            if !leaves(&mut call, outputs) {
+                under_way.push_back((*numbered, call));
+            }
+        }
+    }
+}

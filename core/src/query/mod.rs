@@ -1,0 +1,143 @@
+//! Queries, which name transactions by their events and by the locks that they changed.
+//!
+//! A query is used in two ways. A [`Search`] reads the transactions that match it. A [`Condition`] refuses an
+//! append if one that matches was committed after the mark that the append was computed at.
+
+mod condition;
+mod search;
+#[cfg(test)]
+mod tests;
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use crate::lock::{LockId, LockKind};
+use crate::record::RecordView;
+pub use condition::{Condition, HashedAlternative};
+pub use search::{Order, Page, Search};
+
+/// How many alternatives, events and locks a query has at most, all together. With [`NAME_BYTES`] this keeps
+/// a search within the head of a frame.
+const PARTS: usize = 128;
+/// How long the names of its events are at most, all together.
+const NAME_BYTES: usize = 2048;
+
+/// Transactions, named by their events and by the locks that they changed. A transaction matches if it
+/// matches one of the alternatives.
+///
+/// ```
+/// use waltz_core::lock::LockId;
+/// use waltz_core::query::Query;
+///
+/// let (course, student) = (LockId::new("course", 7), LockId::new("student", 12));
+/// let capacity = Query::new().event("defined").event("resized").lock(course);
+/// let subscribed = Query::new().event("subscribed").lock(course).lock(student);
+/// assert_eq!(capacity.or(subscribed).alternatives().len(), 2);
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Query(Vec<Alternative>);
+
+/// One way to match a [`Query`].
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+pub struct Alternative {
+    /// The transaction has one of these events. If there are none, its event does not matter.
+    pub events: Vec<String>,
+    /// It changed all of these locks.
+    pub locks: Vec<LockId>,
+}
+
+/// A query is over a limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub enum QueryError {
+    /// It has too many parts.
+    #[error("a query has {0} alternatives, events and locks; the limit is {PARTS}: ask for less")]
+    Parts(usize),
+    /// Its names are too long.
+    #[error("the events of a query have names of {0} bytes; the limit is {NAME_BYTES}")]
+    Names(usize),
+}
+
+impl Query {
+    /// All transactions. Events and locks narrow that down.
+    pub fn new() -> Self {
+        Self(vec![Alternative::default()])
+    }
+
+    /// Those with this event, or with another one that is named like this.
+    #[must_use]
+    pub fn event(mut self, name: impl Into<String>) -> Self {
+        let name = name.into();
+        self.0.iter_mut().for_each(|alternative| alternative.events.push(name.clone()));
+        self
+    }
+
+    /// Those that changed this lock, and every other one that is named like this.
+    #[must_use]
+    pub fn lock(mut self, lock: impl Into<LockId>) -> Self {
+        let lock = lock.into();
+        self.0.iter_mut().for_each(|alternative| alternative.locks.push(lock));
+        self
+    }
+
+    /// These, and those of another query.
+    #[must_use]
+    pub fn or(mut self, other: Self) -> Self {
+        self.0.extend(other.0);
+        self
+    }
+
+    /// The ways to match it.
+    pub fn alternatives(&self) -> &[Alternative] {
+        &self.0
+    }
+
+    /// Makes sure that nodes take it.
+    ///
+    /// # Errors
+    /// The limit that it is over.
+    pub fn check(&self) -> Result<(), QueryError> {
+        let parts = self.0.iter().map(|one| 1 + one.events.len() + one.locks.len()).sum();
+        let names = self.0.iter().flat_map(|one| &one.events).map(String::len).sum();
+        match (parts > PARTS, names > NAME_BYTES) {
+            (true, _) => Err(QueryError::Parts(parts)),
+            (_, true) => Err(QueryError::Names(names)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a record matches. `with_readers`: a lock counts as well if the record only read it.
+    pub fn matches(&self, record: &RecordView<'_>, with_readers: bool) -> bool {
+        self.0.iter().any(|alternative| alternative.matches(record, with_readers))
+    }
+
+    /// If a record matches: what a conflict with it is named by, as in a
+    /// [`LockConflict`](crate::locks::LockConflict).
+    pub fn lock_of(&self, record: &RecordView<'_>) -> Option<LockId> {
+        let matched = self.0.iter().find(|alternative| alternative.matches(record, false))?;
+        let event = record.labels().event().filter(|_| !matched.events.is_empty());
+        Some(matched.locks.first().copied().or(event.map(LockId::of_event)).unwrap_or(LockId(0)))
+    }
+}
+
+impl Alternative {
+    fn matches(&self, record: &RecordView<'_>, with_readers: bool) -> bool {
+        let counts = |kind: LockKind| with_readers || kind.changes();
+        let has = |lock: &LockId| record.locks().any(|(kind, its)| its == *lock && counts(kind));
+        let is_named = |event: &str| self.events.iter().any(|name| name == event);
+        self.locks.iter().all(has)
+            && (self.events.is_empty() || record.labels().event().is_some_and(is_named))
+    }
+}
+
+impl Default for Query {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+/// Without an alternative, nothing matches.
+impl FromIterator<Alternative> for Query {
+    fn from_iter<All: IntoIterator<Item = Alternative>>(alternatives: All) -> Self {
+        Self(alternatives.into_iter().collect())
+    }
+}

@@ -1,0 +1,84 @@
+//! Tests conditions: their text, and the lock table's answers beside a scan of the log.
+
+use bytes::{Bytes, BytesMut};
+use proptest::collection::vec;
+use proptest::prelude::*;
+
+use super::*;
+use crate::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
+use crate::limits::Limits;
+use crate::locks::{LockTable, LockWindow};
+use crate::record::{Labels, NewRecord};
+use crate::wire::{ClientRequest, Message};
+
+fn record(labels: &Labels, locks: &[(LockKind, LockId)], computed_at: u64) -> Bytes {
+    let (client, generation, partition) = (ClientId(1), Generation(1), PartitionId(0));
+    let req_id = ReqId { client, generation, partition, sequence: 0 };
+    let (computed_at, mut bytes) = (Mark::before(TransactionId(computed_at)), BytesMut::new());
+    let record = NewRecord { req_id, header: 0, computed_at, locks, labels, data: &[] };
+    record.encode(&Limits::default(), &mut bytes).unwrap();
+    bytes.freeze()
+}
+
+fn view(record: &Bytes) -> RecordView<'_> {
+    RecordView::parse(record).unwrap().0
+}
+
+/// Logs keep this text.
+#[test]
+fn a_condition_has_one_text() {
+    let query = Query::new().event("sold").lock(LockId(7)).or(Query::new());
+    let text = format!("|e{}l0000000000000007|", LockId::of_event("sold"));
+    assert_eq!(Condition::from(&query).to_string(), text);
+    assert_eq!(Condition::parse(&text), Some(Condition::from(&query)));
+    for wrong in ["l0000000000000007", "|l7", "|x0000000000000007", "|ä", &"|".repeat(PARTS + 1)] {
+        assert_eq!(Condition::parse(wrong), None, "{wrong}");
+    }
+}
+
+#[test]
+fn the_longest_search_needs_no_role() {
+    let query = (2..PARTS).fold(Query::new(), |query, _| query.lock(LockId(u64::MAX)));
+    let query = query.event("e".repeat(NAME_BYTES));
+    assert_eq!(query.check(), Ok(()));
+    assert_eq!(query.clone().event("").check(), Err(QueryError::Parts(PARTS + 1)));
+    let (partition, search) = (PartitionId(u32::MAX), Search::new(query));
+    let message = Message::Client(ClientRequest::Search { partition, call: u64::MAX, search });
+    assert!(message.framed(Bytes::new()).unwrap().payload.is_empty(), "it is no long message");
+}
+
+fn alternative() -> impl Strategy<Value = Alternative> {
+    let locks = vec((0..4_u64).prop_map(LockId), 0..3);
+    (vec("[abc]", 0..3), locks).prop_map(|(events, locks)| Alternative { events, locks })
+}
+
+proptest! {
+    #[test]
+    fn the_lock_table_names_the_newest_match_in_its_window(
+        log in vec(("[abc]?", vec((0..3_usize, 0..4_u64), 0..4)), 1..30),
+        query in vec(alternative(), 1..3).prop_map(Query),
+        (window, behind) in (1..40_u64, 0..30_u64),
+    ) {
+        let mut table = LockTable::new(LockWindow { records: window, locks: 1000 }, Mark::NONE);
+        let (last, mut newest) = (log.len() as u64, None);
+        for (id, (event, locks)) in (0..).zip(log) {
+            let mut labels = Labels::default();
+            labels.set_event(event);
+            let locks: Vec<_> = locks.iter().map(|(k, l)| (LockKind::ALL[*k], LockId(*l))).collect();
+            let record = record(&labels, &locks, 0);
+            table.note(TransactionId(id), &view(&record));
+            newest = query.matches(&view(&record), false).then_some(id).or(newest);
+        }
+        table.assert_sound();
+        let (computed_at, floor) = (last.saturating_sub(behind), last.saturating_sub(window));
+        let expected = match newest.filter(|id| *id >= computed_at.max(floor)) {
+            Some(id) => Err((id, true)),
+            None if computed_at < floor => Err((floor - 1, false)),
+            None => Ok(()),
+        };
+        let mut labels = Labels::default();
+        labels.add_condition(&query);
+        let answer = table.check(&view(&record(&labels, &[], computed_at)));
+        prop_assert_eq!(answer.map_err(|conflict| (conflict.id.0, conflict.exact)), expected);
+    }
+}

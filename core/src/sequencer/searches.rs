@@ -1,0 +1,67 @@
+//! Searches of a session's log. Each goes to a joined replica that has all of its stretch, this node's own if it
+//! can, and to another one if that fails. The others keep an index too, so a failover does not wait for one.
+
+use bytes::Bytes;
+
+use super::{ReadPurpose, Sequencer, SequencerOutput, SequencerOutputs, Stage};
+use crate::id::NodeId;
+use crate::query::{Page, Search};
+use crate::time::Time;
+use crate::wire::{FetchRefusal, ReplicaRequest, Version};
+
+impl Sequencer {
+    /// Has the first page of a search found in committed records that are not trimmed; `Searched` follows.
+    pub fn search(&mut self, asked: u64, search: Search, outputs: &mut SequencerOutputs) {
+        assert!(search.upto <= self.committed(), "only committed records are shown");
+        let mut has_older = false;
+        for node in self.joined() {
+            let progress = self.progress(node);
+            if progress.speaks < Version::QUERIES {
+                has_older = true;
+            } else if !std::mem::replace(&mut progress.keeps_index, true) {
+                self.ask(node, ReplicaRequest::Index, Bytes::new(), outputs);
+            }
+        }
+        let request = self.reads.begin_search(asked, search);
+        if self.assign_read(request, outputs) {
+            return;
+        }
+        self.reads.end(request);
+        let is_able = |node: &NodeId| self.replicas[node].speaks >= Version::QUERIES;
+        let refusal = match has_older && !self.joined().iter().any(is_able) {
+            true => FetchRefusal::Failed("no replica's node can search yet; upgrade them".into()),
+            // One of them will have it in a moment.
+            false => FetchRefusal::NotOwner,
+        };
+        outputs.push(SequencerOutput::Searched { asked, result: Err(refusal) });
+    }
+
+    /// Whether a replica's node can answer a search.
+    pub(super) fn can_search(&self, node: NodeId, search: &Search) -> bool {
+        let progress = &self.replicas[&node];
+        progress.stage == Stage::Joined
+            && progress.speaks >= Version::QUERIES
+            && progress.last >= search.upto
+    }
+
+    /// A replica has found a page.
+    pub(super) fn on_found(
+        &mut self,
+        now: Time,
+        (node, request): (NodeId, u64),
+        page: Page,
+        outputs: &mut SequencerOutputs,
+    ) {
+        let Some(read) = self.reads.asked_of(request, node) else { return };
+        let (ReadPurpose::Search(asked), Some(search)) = (read.purpose, &read.search) else {
+            return;
+        };
+        match search.verify(self.partition, &page) {
+            Ok(()) => {
+                self.reads.end(request);
+                outputs.push(SequencerOutput::Searched { asked, result: Ok(page) });
+            }
+            Err(reason) => self.on_records(now, node, request, Err(reason), true, outputs),
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! What a replica knows for searches, and how that follows its journal.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::layouts::Layouts;
+use super::postings::Postings;
+use crate::id::{Mark, TransactionId};
+use crate::io::Ticket;
+use crate::journal::{EntryHead, Place};
+use crate::planted::{Planted, PlantedBug};
+use crate::record::Records;
+use crate::storage::index::StoredRun;
+
+/// A verified body on its way to the disk.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct AwaitedBody {
+    ticket: Ticket,
+    first: TransactionId,
+    count: u32,
+    /// Up to here its records are new ones of the log.
+    new_upto: Mark,
+    body: Bytes,
+}
+
+/// The index of one replica's durable records.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+pub(in crate::storage) struct SearchIndex {
+    pub(super) postings: Postings,
+    pub(super) layouts: Layouts,
+    awaited: VecDeque<AwaitedBody>,
+    /// How often ids were given up for other records. What was read before is void then.
+    pub(super) cuts: u64,
+}
+
+impl SearchIndex {
+    /// Of a log that starts after this mark. It knows nothing yet.
+    pub(super) fn new(start: Mark) -> Self {
+        let mut index = Self::default();
+        index.trim(start);
+        index
+    }
+
+    /// What it takes in memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.postings.bytes() + self.layouts.bytes()
+    }
+
+    /// The replica has given an entry to the journal.
+    pub(super) fn follow(
+        &mut self,
+        head: &EntryHead,
+        ticket: Ticket,
+        body: Bytes,
+        planted: Planted,
+    ) {
+        match *head {
+            EntryHead::Records { first, count, .. } => {
+                let new_upto = Mark::before(TransactionId(first.0 + u64::from(count)));
+                self.awaited.push_back(AwaitedBody { ticket, first, count, new_upto, body });
+            }
+            EntryHead::Repair { first, count, .. } => {
+                let new_upto = Mark::NONE;
+                self.awaited.push_back(AwaitedBody { ticket, first, count, new_upto, body });
+            }
+            EntryHead::Cut { keep, .. } if !planted.has(PlantedBug::IndexSurvivesCut) => {
+                self.cuts += 1;
+                self.postings.cut(keep.last);
+                self.awaited.iter_mut().for_each(|one| one.new_upto = one.new_upto.min(keep.last));
+            }
+            EntryHead::Reset { ref base, .. } if !planted.has(PlantedBug::IndexSurvivesReset) => {
+                *self = Self { cuts: self.cuts + 1, ..Self::new(base.start) };
+            }
+            EntryHead::Trim { start, .. } => self.trim(start),
+            _ => {}
+        }
+    }
+
+    /// A body is durable.
+    pub(super) fn placed(&mut self, ticket: Ticket, place: Place) {
+        if let Some(awaited) = self.awaited.pop_front_if(|awaited| awaited.ticket == ticket) {
+            let AwaitedBody { first, count, new_upto, body, .. } = awaited;
+            self.add(StoredRun { first, count, place }, new_upto, &body);
+        }
+    }
+
+    /// Takes in a verified body whose records are the log's up to a mark, as far as they come next.
+    pub(super) fn add(&mut self, run: StoredRun, upto: Mark, body: &[u8]) {
+        let is_kept = run.first.0 + u64::from(run.count) > self.postings.floor().count();
+        if is_kept && run.first <= self.postings.covered().next() {
+            self.layouts.add(run, body);
+        }
+        self.post(run.first, upto, body);
+    }
+
+    /// The same of verified records that are only a part of their body.
+    pub(super) fn post(&mut self, first: TransactionId, upto: Mark, records: &[u8]) {
+        let next = self.postings.covered().next();
+        if first <= next && upto.includes(next) {
+            let records = Records::of_verified(records).skip((next.0 - first.0) as usize);
+            self.postings.add(records.take((upto.count() - next.0) as usize));
+        }
+    }
+
+    /// Gives up its oldest knowledge until it takes no more than so many bytes.
+    pub(super) fn shrink(&mut self, bytes: usize, planted: Planted) {
+        while self.bytes() > bytes && self.postings.shed() {
+            self.layouts.trim(self.postings.floor());
+        }
+        if self.bytes() > bytes {
+            self.layouts = Layouts::default();
+        }
+        if planted.has(PlantedBug::TrustShedIndex) {
+            self.postings.forget_floor();
+        }
+    }
+
+    fn trim(&mut self, start: Mark) {
+        self.postings.trim(start);
+        self.layouts.trim(start);
+    }
+}

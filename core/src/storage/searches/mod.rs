@@ -1,0 +1,196 @@
+//! Searches in the logs of this node's replicas.
+//!
+//! A replica gets an index when a server first asks for one, so a log that nobody searches costs nothing. The
+//! index is in memory only and is a function of the log: it reads what is there (`building.rs`), and then follows
+//! what becomes durable (`index.rs`). It names candidates (`postings.rs`), which a page reads and compares
+//! (`page.rs`).
+//!
+//! Invariant: a search is answered only by a replica that has joined the asking session, and has promised no
+//! other since. So what the replica lacks, the session's log lacks as well.
+
+mod building;
+mod index;
+mod layouts;
+mod page;
+mod postings;
+
+use std::collections::{BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::{Asker, Replica, Storage, StorageReply};
+use crate::id::PartitionId;
+use crate::io::{Caller, Context, Ticket};
+use crate::query::{Page, Search};
+use crate::wire::ReplicaAnswer;
+use building::Building;
+pub(super) use index::SearchIndex;
+use page::{Plan, Rot};
+
+/// How many pages are read at a time.
+const UNDER_WAY: usize = 64;
+/// How many searches wait at most.
+const WAITING: usize = 1 << 14;
+/// A search reads so many records that the index has not come to. For more it waits.
+const UNINDEXED: u64 = 4096;
+
+/// A search that has no answer yet.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct Asked {
+    asker: Asker,
+    request: u64,
+    search: Search,
+}
+
+impl Asked {
+    fn failed(&self, reason: String) -> StorageReply {
+        self.asker.reply(ReplicaAnswer::ReadFailed { request: self.request, reason })
+    }
+
+    fn answer(&self, Page { reached, records }: Page) -> StorageReply {
+        self.asker.reply_with(ReplicaAnswer::Found { request: self.request, reached }, records)
+    }
+
+    /// Why a replica does not answer it, if it does not.
+    fn refusal(&self, replica: &Replica) -> Option<StorageReply> {
+        let (session, Search { after, upto, .. }) = (self.asker.session, &self.search);
+        if let Some(promise) = replica.promise().filter(|promise| *promise > session) {
+            return Some(self.asker.reply(ReplicaAnswer::Fenced { promise }));
+        }
+        let (start, readable) = (replica.summary().start, replica.index().readable(replica.last()));
+        let reason = if !replica.joined(session) {
+            "the replica has not joined this session".to_owned()
+        } else if *after < start {
+            format!("the log starts after {start}")
+        } else if *upto > readable {
+            format!("durable records end at {readable}")
+        } else {
+            return self.search.query.check().err().map(|error| self.failed(error.to_string()));
+        };
+        Some(self.failed(reason))
+    }
+}
+
+/// All searches of a node, and the indexes that are being built.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+pub(super) struct Searches {
+    /// The partitions whose replicas got an index.
+    indexed: BTreeSet<PartitionId>,
+    /// They wait for their turn.
+    waiting: VecDeque<Asked>,
+    under_way: VecDeque<(Ticket, Asked, Plan)>,
+    building: Building,
+}
+
+impl Searches {
+    /// Drops the searches of a caller that is gone. Those that are read go on to count.
+    pub(super) fn forget(&mut self, caller: Caller) {
+        self.waiting.retain(|asked| asked.asker.to != caller);
+        self.building.early.retain(|(asked, _)| asked.asker.to != caller);
+    }
+}
+
+impl Storage {
+    /// A server asks for the first page of a search.
+    pub(super) fn search(
+        &mut self,
+        cx: &mut Context<'_>,
+        (asker, request): (Asker, u64),
+        search: Search,
+        replies: &mut Vec<StorageReply>,
+    ) {
+        let asked = Asked { asker, request, search };
+        let waiting = self.searches.waiting.len() + self.searches.building.early.len();
+        if waiting >= WAITING {
+            return replies.push(asked.failed(format!("busy: {waiting} searches wait")));
+        }
+        self.keep_index(cx, asker.partition);
+        self.searches.waiting.push_back(asked);
+        self.begin_searches(cx, replies);
+    }
+
+    /// Begins as many of the waiting searches as may be under way.
+    fn begin_searches(&mut self, cx: &mut Context<'_>, replies: &mut Vec<StorageReply>) {
+        while self.searches.under_way.len() < UNDER_WAY
+            && let Some(asked) = self.searches.waiting.pop_front()
+        {
+            let (replica, index) = match self.searchable(&asked) {
+                Ok(searchable) => searchable,
+                Err(refusal) => {
+                    replies.push(*refusal);
+                    continue;
+                }
+            };
+            if is_early(&asked.search, index) {
+                self.await_index(cx, asked, replies);
+                continue;
+            }
+            let plan = Plan::new(&asked.search, replica, index);
+            match plan.places() {
+                places if places.is_empty() => self.finish_search(&asked, &plan, &[], replies),
+                places => self.searches.under_way.push_back((cx.read(places), asked, plan)),
+            }
+        }
+    }
+
+    /// The replica that answers a search and its index, or else the answer.
+    fn searchable(&self, asked: &Asked) -> Result<(&Replica, &SearchIndex), Box<StorageReply>> {
+        let hosted = self.hosted.get(&asked.asker.partition);
+        let indexed = hosted.and_then(|one| Some((&one.replica, one.search_index.as_deref()?)));
+        let (replica, index) =
+            indexed.ok_or_else(|| asked.failed("the replica is gone".to_owned()))?;
+        asked.refusal(replica).map_or(Ok((replica, index)), |refusal| Err(refusal.into()))
+    }
+
+    /// A read ended, of a page or for an index perhaps. Whether it was one.
+    pub(super) fn on_search_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        ticket: Ticket,
+        result: &Result<Vec<Bytes>, String>,
+        replies: &mut Vec<StorageReply>,
+    ) -> bool {
+        let under_way = &mut self.searches.under_way;
+        let position = under_way.iter().position(|(awaited, ..)| *awaited == ticket);
+        if let Some((_, asked, plan)) = position.and_then(|position| under_way.remove(position)) {
+            match (self.searchable(&asked), result) {
+                (Err(refusal), _) => replies.push(*refusal),
+                (Ok(_), Ok(parts)) if parts.len() == plan.bodies().count() => {
+                    self.finish_search(&asked, &plan, parts, replies);
+                }
+                (Ok(_), _) => {
+                    plan.bodies().for_each(|body| self.scrub.probe(asked.asker.partition, body));
+                    let error = result.as_ref().err().map_or("some are missing", String::as_str);
+                    replies.push(asked.failed(format!("records can't be read: {error}")));
+                }
+            }
+        } else if !self.on_index_read(cx, ticket, result, replies) {
+            return false;
+        }
+        self.begin_searches(cx, replies);
+        true
+    }
+
+    fn finish_search(
+        &mut self,
+        asked: &Asked,
+        plan: &Plan,
+        parts: &[Bytes],
+        replies: &mut Vec<StorageReply>,
+    ) {
+        replies.push(match plan.page(&asked.search, parts, self.planted) {
+            Ok(page) => asked.answer(page),
+            Err(Rot { body, fault }) => {
+                self.scrub.probe(asked.asker.partition, body);
+                asked.failed(format!("records are corrupt: {fault}"))
+            }
+        });
+    }
+}
+
+/// Whether a search would have to read too much that the index has not come to.
+fn is_early(search: &Search, index: &SearchIndex) -> bool {
+    search.upto.count().saturating_sub(index.postings.covered().max(search.after).count())
+        > UNINDEXED
+}

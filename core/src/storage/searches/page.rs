@@ -1,0 +1,199 @@
+//! One page of a search: which parts of the journal to read for it, and what matches in them.
+
+use bytes::{Bytes, BytesMut};
+use serde::{Deserialize, Serialize};
+
+use super::index::SearchIndex;
+use super::postings::Candidates;
+use crate::id::{IdRange, Mark, TransactionId};
+use crate::journal::Place;
+use crate::planted::{Planted, PlantedBug};
+use crate::query::{Order, Page, Search};
+use crate::record::{RecordHead, RecordView, append_with_id, parse};
+use crate::storage::Replica;
+use crate::storage::index::StoredRun;
+use crate::storage::reads::Wanted;
+use crate::storage::salvage::Contents;
+
+/// A page reads no further stretch once it has so many bytes to read.
+const READ_BYTES: u64 = 512 << 10;
+/// Nor more stretches than this.
+const STRETCHES: usize = 1024;
+/// It takes no further match once it is this long.
+const PAGE_BYTES: usize = 256 << 10;
+
+/// Records that are read together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct Stretch {
+    /// Those that are compared.
+    ids: IdRange,
+    /// The bytes that are read.
+    part: StoredRun,
+    /// The body that those are in.
+    body: Wanted,
+}
+
+/// Records that match: their heads, and their locks, labels and data.
+type Matches = Vec<(RecordHead, Bytes)>;
+
+/// What is read for a page.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Plan {
+    /// In the order of the search.
+    stretches: Vec<Stretch>,
+    /// Up to here nothing else can match.
+    reached: Mark,
+}
+
+/// A body did not hold what was written.
+pub(super) struct Rot {
+    pub(super) body: Wanted,
+    pub(super) fault: String,
+}
+
+impl Plan {
+    /// Plans the first page of a search within the durable records of a replica.
+    pub(super) fn new(search: &Search, replica: &Replica, index: &SearchIndex) -> Self {
+        let mut candidates = Candidates::new(&index.postings, search);
+        let (mut after, mut upto) = (search.after, search.upto);
+        let (mut stretches, mut bytes) = (Vec::new(), 0);
+        let is_forward = search.order == Order::OldestFirst;
+        while after < upto && bytes < READ_BYTES && stretches.len() < STRETCHES {
+            let from = if is_forward { after.next() } else { TransactionId(upto.count() - 1) };
+            let is_searched = |id: &TransactionId| !after.includes(*id) && upto.includes(*id);
+            let Some(id) = candidates.next(from).filter(is_searched) else {
+                (after, upto) = (search.upto, search.after);
+                break;
+            };
+            let stretch = Stretch::beyond(id, search.order, (after, upto), replica, index);
+            bytes += u64::from(stretch.part.place.length);
+            match search.order {
+                Order::OldestFirst => after = stretch.ids.last.mark(),
+                Order::NewestFirst => upto = Mark::before(stretch.ids.first),
+            }
+            stretches.push(stretch);
+            if candidates.are_enough() {
+                break;
+            }
+        }
+        Self { stretches, reached: if is_forward { after } else { upto } }
+    }
+
+    /// What to ask the journal for.
+    pub(super) fn places(&self) -> Vec<Place> {
+        self.stretches.iter().map(|stretch| stretch.part.place).collect()
+    }
+
+    /// The bodies that it reads in.
+    pub(super) fn bodies(&self) -> impl Iterator<Item = Wanted> {
+        self.stretches.iter().map(|stretch| stretch.body)
+    }
+
+    /// The page, from the bytes at its places.
+    pub(super) fn page(
+        &self,
+        search: &Search,
+        parts: &[Bytes],
+        planted: Planted,
+    ) -> Result<Page, Rot> {
+        let (mut found, mut left) = (Vec::new(), search.limit);
+        let (mut reached, mut bytes, mut taken) = (self.reached, 0, 0);
+        'stretches: for (stretch, part) in self.stretches.iter().zip(parts) {
+            match stretch.matches(search, part, &mut found) {
+                Err(_) if planted.has(PlantedBug::SearchSkipsDamage) => {}
+                result => result.map_err(|fault| Rot { body: stretch.body, fault })?,
+            }
+            if search.order == Order::NewestFirst {
+                found[taken..].reverse();
+            }
+            while let Some((head, body)) = found.get(taken) {
+                let record = RecordView::new(*head, body);
+                // What matches next is left to the next page.
+                if left == 0 || taken > 0 && bytes + record.plain_bytes() > PAGE_BYTES {
+                    reached = match search.order {
+                        Order::OldestFirst => Mark::before(record.id()),
+                        Order::NewestFirst => record.id().mark(),
+                    };
+                    break 'stretches;
+                }
+                (bytes, left, taken) = (bytes + record.plain_bytes(), left - 1, taken + 1);
+            }
+        }
+        let mut records = BytesMut::with_capacity(bytes);
+        for (head, body) in &found[..taken] {
+            let record = RecordView::new(*head, body);
+            append_with_id(&record, record.id(), record.time(), &mut records);
+        }
+        Ok(Page { reached, records: records.freeze() })
+    }
+}
+
+impl Stretch {
+    /// A candidate, and the records beyond it and between two marks that are read along with it.
+    fn beyond(
+        id: TransactionId,
+        order: Order,
+        (after, upto): (Mark, Mark),
+        replica: &Replica,
+        index: &SearchIndex,
+    ) -> Self {
+        let at = |id| Wanted::all(replica, id, upto).next().expect("searched records are durable");
+        let body = at(id);
+        let part = index.layouts.narrow(body.piece.run, id);
+        let ids = match order {
+            Order::OldestFirst => {
+                let last = TransactionId(part.first.0 + u64::from(part.count) - 1);
+                IdRange { first: id, last: last.min(body.piece.ids.last) }
+            }
+            Order::NewestFirst => {
+                // What comes before it in the same bytes may have been written again elsewhere.
+                let first = part.first.max(after.next());
+                let is_there = |former: Wanted| {
+                    former.piece.run == body.piece.run && former.piece.ids.contains(id)
+                };
+                IdRange {
+                    first: if first == id || is_there(at(first)) { first } else { id },
+                    last: id,
+                }
+            }
+        };
+        Self { ids, part, body }
+    }
+
+    /// Adds its records that match, in the log's order.
+    fn matches(&self, search: &Search, bytes: &Bytes, found: &mut Matches) -> Result<(), String> {
+        let before = found.len();
+        self.compare(search, self.part.first, bytes, found).or_else(|fault| {
+            // Other records of these bytes may have rotted, and have been written again elsewhere.
+            found.truncate(before);
+            let contents = Contents::of(self.body.session, self.part, bytes);
+            let run = contents.holding(self.ids).ok_or(fault)?;
+            self.compare(search, run.first, &run.bytes, found)
+        })
+    }
+
+    /// The same of bytes that begin with the record `next`.
+    fn compare(
+        &self,
+        search: &Search,
+        mut next: TransactionId,
+        bytes: &Bytes,
+        found: &mut Matches,
+    ) -> Result<(), String> {
+        for record in parse(bytes) {
+            let record = record.map_err(|error| error.to_string())?;
+            if record.id() != next {
+                return Err(format!("{} stands where {next} belongs", record.id()));
+            }
+            if next >= self.ids.first && search.query.matches(&record, search.with_readers) {
+                let (head, body) = record.parts();
+                found.push((head, bytes.slice_ref(body)));
+            }
+            if next == self.ids.last {
+                return Ok(());
+            }
+            next = next.next();
+        }
+        Err(format!("{next} is missing"))
+    }
+}

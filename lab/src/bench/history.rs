@@ -1,0 +1,235 @@
+//! `waltz bench history`
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use bytes::Bytes;
+use clap::Args;
+use serde::Serialize;
+use tokio::task::JoinSet;
+use waltz_client::{
+    AppendError, AppendRequest, Client, Entity, History, LockId, NoDatabase, PartitionId, Query,
+};
+use waltz_core::time::Random;
+use waltz_node::connect::connect;
+use waltz_node::exit::Exit;
+use waltz_node::output::Output;
+
+use super::target::{Durability, ServerCost, Target, print_cost};
+use super::{BenchArgs, load};
+use crate::measure::disk::SyncSpeed;
+use crate::measure::latency::{Latencies, Percentiles};
+
+/// How many events each entity has at first.
+const EVENTS_EACH: u64 = 20;
+/// How many of them are stored together.
+const AT_ONCE: u64 = 1000;
+/// How many callers decide about one entity.
+const CROWD: u32 = 1000;
+
+#[derive(Debug, Args)]
+pub struct HistoryBench {
+    #[command(flatten)]
+    bench: BenchArgs,
+    /// How many events to store before reading; each entity gets 20, spread over the log
+    #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(EVENTS_EACH..))]
+    events: u64,
+}
+
+#[derive(Debug, Serialize)]
+struct Report {
+    bench: &'static str,
+    payload_bytes: usize,
+    events: u64,
+    /// How long the first read of each partition took, which waits for the index.
+    first_read_ms: f64,
+    rows: Vec<Row>,
+    servers: ServerCost,
+    durable: Durability,
+    disk: SyncSpeed,
+}
+
+#[derive(Debug, Serialize)]
+struct Row {
+    work: Work,
+    callers: u32,
+    per_second: f64,
+    conflicts: u64,
+    latency: Percentiles,
+}
+
+/// What a caller does, again and again.
+#[derive(Debug, Clone, Copy, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Work {
+    /// Reads the events of a random entity.
+    Read,
+    /// Reads them, and appends another one on condition that none was added.
+    Decide,
+    /// Decides about the entity that all others decide about.
+    Crowd,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Counter(u64);
+
+impl Entity for Counter {
+    const KIND: &str = "bench-counter";
+    type Change = String;
+
+    fn apply(&mut self, _: &String) {
+        self.0 += 1;
+    }
+}
+
+/// The entities of a run.
+#[derive(Debug, Clone)]
+struct Store {
+    client: Client,
+    counters: waltz_client::Entities<Counter>,
+    /// Tells them from those of other runs in the same log.
+    name: String,
+    entities: u64,
+    partitions: u32,
+    payload: Bytes,
+}
+
+impl Store {
+    fn place(&self, entity: u64) -> (PartitionId, LockId) {
+        (PartitionId((entity % u64::from(self.partitions)) as u32), LockId::new(&self.name, entity))
+    }
+
+    fn event(&self, lock: LockId) -> AppendRequest {
+        AppendRequest::new(self.payload.clone()).event("changed").append_lock(lock)
+    }
+
+    async fn fill(&self) -> anyhow::Result<()> {
+        let events = self.entities * EVENTS_EACH;
+        for first in (0..events).step_by(AT_ONCE as usize) {
+            let places =
+                (first..events.min(first + AT_ONCE)).map(|n| self.place(n % self.entities));
+            let append = |(partition, lock)| self.client.append(partition, self.event(lock));
+            for append in places.map(append).collect::<Vec<_>>() {
+                append.await.context("could not store the events to read")?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn read(&self, partition: PartitionId, query: &Query) -> anyhow::Result<History> {
+        let history = self.client.history(partition, query).await?;
+        let found = history.transactions.len() as u64;
+        ensure!(found >= EVENTS_EACH, "a history has {found} of {EVENTS_EACH} events");
+        Ok(history)
+    }
+
+    /// Does some work once. Whether it met a conflict.
+    async fn work(&self, work: Work, random: u64) -> anyhow::Result<bool> {
+        let (partition, lock) = self.place(random % self.entities);
+        match work {
+            Work::Read => drop(self.read(partition, &Query::new().lock(lock)).await?),
+            Work::Decide => {
+                let query = Query::new().lock(lock);
+                let mark = self.read(partition, &query).await?.mark;
+                match self.client.append_unless(partition, self.event(lock), &query, mark).await {
+                    Err(AppendError::Conflict { .. }) => return Ok(true),
+                    appended => _ = appended?,
+                }
+            }
+            Work::Crowd => {
+                let length = self.payload.len();
+                let count = move |_: &Counter| Ok::<_, String>((vec!["x".repeat(length)], ()));
+                self.counters.decide(&self.name, count).await?;
+            }
+        }
+        Ok(false)
+    }
+
+    async fn measure(&self, work: Work, callers: u32, duration: Duration) -> anyhow::Result<Row> {
+        let (began, mut tasks) = (Instant::now(), JoinSet::new());
+        for caller in 0..callers {
+            let (store, mut random) = (self.clone(), Random::new(u64::from(caller) + 1));
+            tasks.spawn(async move {
+                let (mut took, mut conflicts, mut last) = (Vec::new(), 0, Instant::now());
+                while last - began < duration {
+                    conflicts += u64::from(store.work(work, random.bits()).await?);
+                    let before = std::mem::replace(&mut last, Instant::now());
+                    took.push(last - before);
+                }
+                anyhow::Ok((took, conflicts))
+            });
+        }
+        let ended = tasks.join_all().await;
+        let seconds = began.elapsed().as_secs_f64();
+        let (mut latencies, mut conflicts) = (Latencies::new(), 0);
+        for caller in ended {
+            let (took, met) = caller?;
+            took.into_iter().for_each(|latency| latencies.record(latency));
+            conflicts += met;
+        }
+        let per_second = (latencies.count() - conflicts) as f64 / seconds;
+        Ok(Row { work, callers, per_second, conflicts, latency: latencies.percentiles() })
+    }
+}
+
+pub(super) async fn run(HistoryBench { bench, events }: HistoryBench) -> anyhow::Result<Exit> {
+    let target = Target::start(&bench).await?;
+    let disk = target.sync_speed()?;
+    let client = connect(target.config(), NoDatabase::newest()).await?;
+    let store = Store {
+        counters: client.entities(bench.partitions),
+        name: format!("bench-{}", client.id()),
+        client,
+        entities: events / EVENTS_EACH,
+        partitions: bench.partitions,
+        payload: load::payload(bench.payload),
+    };
+    store.fill().await?;
+    let began = Instant::now();
+    for entity in 0..u64::from(bench.partitions) {
+        store.work(Work::Read, entity).await?;
+    }
+    let first_read_ms = began.elapsed().as_secs_f64() * 1e3 / f64::from(bench.partitions);
+    target.wait_until_quiet().await;
+    let (many, mut rows) = (bench.in_flight, Vec::new());
+    let all = [(Work::Read, 1), (Work::Read, many), (Work::Decide, many), (Work::Crowd, CROWD)];
+    for (work, callers) in all {
+        rows.push(store.measure(work, callers, bench.duration).await?);
+    }
+    store.client.close().await;
+    let (servers, durable) = (target.cost(None, None, 0), target.durability().await?);
+    target.stop().await?;
+    let (payload_bytes, events) = (bench.payload, store.entities * EVENTS_EACH);
+    let report = Report {
+        bench: "history",
+        payload_bytes,
+        events,
+        first_read_ms,
+        rows,
+        servers,
+        durable,
+        disk,
+    };
+    let mut output = Output::new();
+    match bench.json {
+        true => output.json(&report)?,
+        false => print(&mut output, &report)?,
+    }
+    output.flush()?;
+    Ok(Exit::Success)
+}
+
+fn print(output: &mut Output, report: &Report) -> std::io::Result<()> {
+    let Report { events, payload_bytes, first_read_ms, .. } = report;
+    output.line(format_args!(
+        "history  {events} events of {payload_bytes} B, {EVENTS_EACH} for each entity; the first read \
+         took {first_read_ms:.0} ms"
+    ))?;
+    for Row { work, callers, per_second, conflicts, latency } in &report.rows {
+        let work = format!("{work:?}").to_lowercase();
+        output.line(format_args!(
+            "{work:8} {callers} at once: {per_second:.0}/s, {latency}, {conflicts} conflicts"
+        ))?;
+    }
+    print_cost(output, &report.servers, &report.durable, &report.disk)
+}

@@ -1,0 +1,104 @@
+//! Instances read by locks and events, and append on condition that nothing was added to what they read.
+//!
+//! They keep no state: the checks judge every history, condition and conflict by the final log.
+
+use std::time::Duration;
+
+use madsim::time::sleep;
+use waltz_client::{Alternative, FeedError, History, LockId, LockKind, Mark, PartitionId, Query};
+use waltz_core::id::TransactionId;
+use waltz_core::query::{Order, Search};
+
+use super::drive::{Step, Workload};
+use super::instance::Instance;
+use super::wish::{Patience, Wish};
+
+/// How many locks there are.
+const LOCKS: u64 = 5;
+/// How many events.
+pub(crate) const EVENTS: u64 = 3;
+/// How long an instance waits before it asks again where no replica could read.
+const UNTIL_REPAIRED: Duration = Duration::from_millis(200);
+
+#[derive(Clone)]
+pub(super) struct Histories {
+    /// Whether all nodes can search, so that every search succeeds in the end.
+    pub(super) is_upgraded: bool,
+}
+
+fn lock(step: &mut Step) -> LockId {
+    LockId::new("thing", step.below(LOCKS))
+}
+
+fn query(step: &mut Step) -> Query {
+    let alternatives = 1 + step.below(2);
+    let alternative = |_| Alternative {
+        events: (0..step.below(3)).map(|_| step.below(EVENTS).to_string()).collect(),
+        locks: (0..[0, 1, 1, 2][step.below(4) as usize]).map(|_| lock(step)).collect(),
+    };
+    (0..alternatives).map(alternative).collect()
+}
+
+fn wish(step: &mut Step) -> Wish {
+    let kinds = [LockKind::Append, LockKind::Append, LockKind::Write, LockKind::Read];
+    let locks = (0..step.below(3)).map(|_| (kinds[step.below(4) as usize], lock(step))).collect();
+    Wish { locks, body: vec![7; step.below(300) as usize], ..Wish::default() }
+}
+
+impl Histories {
+    /// Reads until there is an answer, from where the log starts if what was asked for is trimmed.
+    async fn read(
+        &self,
+        instance: &Instance<()>,
+        partition: PartitionId,
+        mut search: Search,
+    ) -> Option<History> {
+        loop {
+            match instance.history(partition, &search).await {
+                Ok(history) => return Some(history),
+                Err(FeedError::Trimmed { start, .. }) => search.after = start,
+                Err(FeedError::Failed(_)) if !self.is_upgraded => return None,
+                Err(FeedError::Failed(_)) => sleep(UNTIL_REPAIRED).await,
+                Err(error) => {
+                    instance.app().object(format!("{partition}: a history fails: {error}"));
+                    return None;
+                }
+            }
+        }
+    }
+}
+
+impl Workload for Histories {
+    type State = ();
+
+    async fn step(&self, instance: &Instance<()>, mut step: Step) {
+        let (partition, wish) = (step.partition(), wish(&mut step));
+        let (applied, mut search) = (instance.app().mark(partition), Search::new(query(&mut step)));
+        let earlier = Mark::before(TransactionId(step.below(applied.count() + 1)));
+        let conditional = Wish { unless: Some(search.query.clone()), ..wish.clone() };
+        match step.below(8) {
+            0..2 => drop(instance.append(partition, Patience::Endless, |()| wish).await),
+            2 => {
+                let compute = move |(): &()| Some(conditional.clone());
+                drop(instance.submit(partition, Patience::Endless, compute).await);
+            }
+            3 => {
+                drop(instance.append_at((partition, earlier), Patience::Endless, conditional).await)
+            }
+            4..6 => {
+                if let Some(History { mark, .. }) = self.read(instance, partition, search).await {
+                    let patience = step.patience(2_000);
+                    drop(instance.append_at((partition, mark), patience, conditional).await);
+                }
+            }
+            _ => {
+                search.with_readers = step.below(4) == 0;
+                search.after = [Mark::NONE, earlier][step.below(2) as usize];
+                search.upto = [search.upto, applied][step.below(2) as usize];
+                search.order = [Order::OldestFirst, Order::NewestFirst][step.below(2) as usize];
+                search.limit = [1, 3, u64::MAX][step.below(3) as usize];
+                self.read(instance, partition, search).await;
+            }
+        }
+    }
+}
