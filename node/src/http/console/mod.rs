@@ -20,7 +20,7 @@ macro_rules! part {
     };
 }
 
-const FILES: [(&str, &str); 16] = [
+const FILES: [(&str, &str); 18] = [
     ("/", include_str!("page/page.html")),
     part!("style.css"),
     part!("main.js"),
@@ -34,6 +34,8 @@ const FILES: [(&str, &str); 16] = [
     part!("operate.js"),
     part!("partition-map.js"),
     part!("partitions-view.js"),
+    part!("plots.js"),
+    part!("search.js"),
     part!("table.js"),
     part!("transactions-view.js"),
     part!("words.js"),

@@ -101,6 +101,12 @@ impl Browser {
         }
     }
 
+    /// Makes the screen that of a phone.
+    pub(crate) fn be_phone(&mut self) {
+        let screen = json!({"width": 375, "height": 667, "deviceScaleFactor": 2, "mobile": true});
+        self.call("Emulation.setDeviceMetricsOverride", screen);
+    }
+
     /// Opens an address.
     pub(crate) fn open(&mut self, address: &str) {
         self.call("Page.navigate", json!({"url": address}));

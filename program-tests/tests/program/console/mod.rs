@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::json;
 use waltz_lab::cluster::{ClusterPlan, LocalCluster};
 
-use crate::http::asking::{ask, post};
+use crate::http::asking::{ask, get, post};
 use crate::support::{Node, WALTZ, json_lines, waltz};
 use browser::Browser;
 
@@ -51,6 +51,16 @@ async fn an_operator_sees_a_failover_and_drains_a_node() {
     browser.until_shown("of node 3: all open again");
     cluster.restart(2).await.unwrap();
     browser.until_shown("Node 3 is back");
+
+    // The page's own node is lost.
+    browser.until("document.querySelector('.plots svg')");
+    cluster.kill(0).await.unwrap();
+    browser.until_shown("this node does not answer");
+    let link = browser.eval("document.querySelector('#trouble a').href");
+    assert_eq!(link, format!("http://{}/", cluster.http()[1]));
+    browser.open(link.as_str().unwrap());
+    browser.until_shown("node 1 is down and has replicas");
+    cluster.restart(0).await.unwrap();
     browser.assert_untroubled();
     cluster.stop(Duration::from_secs(10)).await.unwrap();
 }
@@ -86,16 +96,81 @@ fn texts_of_users_stay_texts_and_are_found_by_keyboard() {
     browser.press("/");
     browser.until("document.activeElement.tagName === 'INPUT'");
     browser.eval("document.activeElement.select()");
-    browser.write("1");
-    browser.eval("document.querySelector('input[placeholder^=account]').value = 'account:1'");
+    browser.write("account:1");
     browser.press("Enter");
-    browser.until("document.querySelector('.row')?.textContent.startsWith('1')");
+    browser.until("document.querySelector('.row')?.textContent.includes('account:1')");
     browser.eval("document.querySelector('.table-body').focus()");
     browser.press("ArrowDown");
     browser.press("Enter");
     browser.until("document.querySelector('.details pre')");
     assert_eq!(browser.eval("document.querySelector('.details pre').textContent"), MARKUP);
     assert_eq!(browser.eval("document.querySelectorAll('img').length"), 0);
+    browser.assert_untroubled();
+}
+
+#[test]
+fn all_partitions_are_searched_and_the_last_hour_is_plotted_also_on_a_phone() {
+    waltz_databases::needs!(&[("chromium", "chromium")]);
+    let mut browser = Browser::start();
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--http=0", "--partitions=3"]);
+    let address = node.http.as_deref().unwrap();
+    for n in 0..12 {
+        let transaction = json!({
+            "at": "none",
+            "append": [format!("seat={}", n % 2)],
+            "event": if n < 9 { "sold" } else { "refunded" },
+            "labels": {"door": format!("{}", n % 4)},
+            "data": format!("ticket {n}."),
+        });
+        post(address, n % 3, &transaction).of_status(201);
+    }
+    for (search, found) in [
+        ("", 12),
+        ("partition=1", 4),
+        ("lock=seat=1", 6),
+        ("lock=seat=1&event=refunded", 2),
+        ("label=door=3", 3),
+        ("text=ticket 7.", 1),
+        ("upto=2001-05-01 09:30", 0),
+        ("event=sold&upto=2099-05-01 09:30", 9),
+    ] {
+        browser.open(&format!("http://{address}/#transactions?{search}"));
+        browser.until(&format!(
+            "document.querySelector('form output')?.value.startsWith('{found} found')"
+        ));
+    }
+
+    // The focus goes to what is opened, and back.
+    browser.eval("document.querySelector('.table-body').focus()");
+    browser.press("ArrowDown");
+    browser.press("Enter");
+    browser.until_shown("default 2, transaction 2");
+    browser.until("document.activeElement.matches('.details')");
+    browser.press("Escape");
+    browser.until("document.querySelector('.details').hidden");
+    browser.until("document.activeElement.matches('.table-body')");
+
+    browser.be_phone();
+    let is_beyond = "[...document.querySelectorAll('header *, main *')].some((one) => \
+                     one.getBoundingClientRect().right > 375.5)";
+    for (view, shown) in [
+        ("transactions?id=1&of=1", "ticket 4."),
+        ("partitions?log=default&partition=1", "Move a replica"),
+        ("consumers", "No consumer"),
+        ("conflicts", "No lock has refused"),
+        ("cluster", "Appends a second"),
+    ] {
+        browser.open(&format!("http://{address}/#{view}"));
+        browser.until_shown(shown);
+        assert_eq!(browser.eval(is_beyond), false, "{view} is wider than the screen");
+    }
+    browser.until("document.querySelector('.plots path').getAttribute('d').includes('v-100h')");
+    let committed = |trend: serde_json::Value| -> u64 {
+        let steps = trend["steps"].as_array().unwrap().iter();
+        steps.map(|step| step["committed"].as_u64().unwrap()).sum()
+    };
+    assert!((1..=12).contains(&committed(get(address, "/v1/trend").of_status(200))));
     browser.assert_untroubled();
 }
 

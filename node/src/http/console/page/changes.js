@@ -8,17 +8,19 @@ const MOST = 50;
 /** The events after another look; `before` is undefined at the first one. */
 export function changes(before, cluster, events, now) {
   if (!before) return events;
-  const news = [...nodeChanges(before, cluster, now), ...failover(before, cluster, events, now)];
+  const news = [...nodeChanges(before, cluster, events, now), ...failover(before, cluster, events, now)];
   return [...news, ...events].slice(0, MOST);
 }
 
-function nodeChanges(before, cluster, now) {
+function nodeChanges(before, cluster, events, now) {
+  // While the coordinator is away, nobody knows that a node is gone: it is not told twice.
+  const wasGone = ({ node }) => events.find((event) => event.node === node)?.kind === 'wrong';
   const news = [];
   for (const node of cluster.nodes) {
     const former = before.nodes.find((other) => other.node === node.node);
-    if (!former) news.push({ now, kind: 'well', text: `Node ${node.node} is new` });
-    else if (former.live && !node.live) news.push({ now, kind: 'wrong', text: `Node ${node.node} is gone` });
-    else if (!former.live && node.live) news.push({ now, kind: 'well', text: `Node ${node.node} is back` });
+    if (!former) news.push({ now, node: node.node, kind: 'well', text: `Node ${node.node} is new` });
+    else if (!former.gone && node.gone && !wasGone(node)) news.push({ now, node: node.node, kind: 'wrong', text: `Node ${node.node} is gone` });
+    else if (!former.live && node.live && (former.gone || wasGone(node))) news.push({ now, node: node.node, kind: 'well', text: `Node ${node.node} is back` });
   }
   return news;
 }

@@ -1,8 +1,9 @@
-// The first view: what is wrong, what has just happened, every partition as a dot, and the nodes.
+// The first view: what is wrong, the last hour, what has just happened, every partition as a dot, and the nodes.
 
 import { button, make, renew } from './dom.js';
 import { operate } from './operate.js';
 import { PartitionMap } from './partition-map.js';
+import { Plots } from './plots.js';
 import { clock, count, number } from './words.js';
 
 export class ClusterView {
@@ -11,16 +12,18 @@ export class ClusterView {
   #wrong = make('ul', 'wrong-list');
   #events = make('ol', 'events');
   #map = new PartitionMap();
+  #plots = new Plots();
   #nodes = make('tbody', '');
   #sum = make('p', 'quiet');
   #told = '';
 
   constructor() {
-    const heads = [['node'], ['zone'], ['address'], ['state'], ['serves', 'number'], ['replicas', 'number'], ['']];
+    const heads = [['node'], ['zone', 'extra'], ['address', 'extra'], ['state'], ['serves', 'number'], ['replicas', 'number extra'], ['']];
     const head = make('thead', '', make('tr', '', ...heads.map(([name, kind]) => make('th', kind, name))));
     const table = make('table', 'nodes', head, this.#nodes);
     this.element = make('div', 'cluster',
       make('section', 'wide', make('h2', '', 'What is wrong'), this.#wrong),
+      make('section', 'wide', make('h2', '', 'The last hour'), this.#plots.element),
       make('section', '', make('h2', '', 'Partitions'), this.#map.element, this.#sum),
       make('section', '', make('h2', '', 'What happened while you watched'), this.#events),
       make('section', 'wide', make('h2', '', 'Nodes'), table));
@@ -30,6 +33,7 @@ export class ClusterView {
   update(cluster) {
     const isKnown = cluster.nodes.length > 0;
     this.#map.update(cluster.partitions);
+    this.#plots.update(cluster.trend);
     const open = cluster.partitions.filter((partition) => partition.open).length;
     this.#sum.textContent = isKnown ? `${number(open)} of ${count(cluster.partitions.length, 'partition')} in ${count(cluster.logs.length, 'log')} take appends` : 'The node is being asked …';
     // What is the same stays as it is: somebody may be reading or about to click.
@@ -86,17 +90,18 @@ function nodeRow(node, cluster) {
   const [kind, state] = stateOf(node);
   const row = make('tr', '',
     make('th', '', `${node.node}`),
-    make('td', '', [node.region, node.zone].filter(Boolean).join(' / ') || '–'),
-    make('td', '', node.address ?? 'unknown'),
+    make('td', 'extra', [node.region, node.zone].filter(Boolean).join(' / ') || '–'),
+    make('td', 'extra', node.address ?? 'unknown'),
     make('td', '', make('i', `dot ${kind}`), ` ${state}`),
     make('td', 'number', number(serves)),
-    make('td', 'number', missing ? `${number(replicas.length)}, ${number(missing)} missing` : number(replicas.length)),
+    make('td', 'number extra', missing ? `${number(replicas.length)}, ${number(missing)} missing` : number(replicas.length)),
     make('td', 'actions', ...actions(node)));
   return row;
 }
 
 function stateOf(node) {
-  if (!node.live) return ['wrong', 'gone'];
+  if (node.gone) return ['wrong', 'gone'];
+  if (!node.live) return ['late', node.address === null ? 'never seen' : 'does not answer'];
   const notes = [];
   if (node.coordinator === false) notes.push('does not reach the coordinator');
   if (node.coordinator === null) notes.push('does not answer');
@@ -110,7 +115,7 @@ function stateOf(node) {
 function actions(node) {
   const of = (operation, undo) => ({ operation, node: node.node, ...(undo ? { undo } : {}) });
   const all = [];
-  if (!node.live) {
+  if (node.gone) {
     all.push(['Replace…', `Make the replicas of node ${node.node} anew`, 'The replicas that this node had are given up, and copied to others.', of('replace-storage')]);
   }
   if (node.server_drained || (node.server && node.live)) {

@@ -37,6 +37,8 @@ export class Cluster {
   rate = 0;
   /** What has happened since this page was opened, the newest first. */
   events = [];
+  /** The last hour, and where the nodes' consoles are. */
+  trend;
   #before;
   #counts = [];
 

@@ -12,10 +12,10 @@ const KEPT = 'waltz-lock-names';
 
 const COLUMNS = [
   { name: 'conflicts', width: '9em', isNumber: true, first: -1, title: 'Transactions that it refused since the partition has its server', value: (row) => row.conflicts, show: (row) => `${row.over ? '≤ ' : ''}${number(row.conflicts)}` },
-  { name: 'per second', width: '7em', isNumber: true, first: -1, value: (row) => row.rate, show: (row) => rate(row.rate) },
+  { name: 'per second', isExtra: true, width: '7em', isNumber: true, first: -1, value: (row) => row.rate, show: (row) => rate(row.rate) },
   { name: 'lock', width: '16em', value: (row) => row.name ?? row.lock, text: (row) => `${row.name ?? ''} ${row.lock}`, show: (row) => make('code', '', row.name ?? row.lock) },
   { name: 'partition', width: '6em', isNumber: true, value: (row) => row.partition },
-  { name: 'changed last by', width: '10em', isNumber: true, value: (row) => row.id, show: (row) => number(row.id) },
+  { name: 'changed last by', isExtra: true, width: '10em', isNumber: true, value: (row) => row.id, show: (row) => number(row.id) },
   { name: 'log', width: 'minmax(6em, 1fr)', value: (row) => row.log },
 ];
 

@@ -8,9 +8,9 @@ const COLUMNS = [
   { name: 'behind', width: '8em', isNumber: true, first: -1, title: 'Transactions that it has not applied', value: (row) => row.lag, show: (row) => number(row.lag) },
   { name: 'for', width: '7em', isNumber: true, first: -1, title: 'How long ago the oldest of them was committed', value: (row) => row.lag_seconds, show: (row) => (row.lag_seconds === undefined ? 'unknown' : span(row.lag_seconds)) },
   { name: 'consumer', width: 'minmax(10em, 3fr)', value: (row) => row.name },
-  { name: 'log', width: 'minmax(6em, 2fr)', value: (row) => row.log },
+  { name: 'log', isExtra: true, width: 'minmax(6em, 2fr)', value: (row) => row.log },
   { name: 'partition', width: '6em', isNumber: true, value: (row) => row.partition },
-  { name: 'applied', width: '9em', isNumber: true, first: -1, value: (row) => row.applied, show: (row) => number(row.applied) },
+  { name: 'applied', isExtra: true, width: '9em', isNumber: true, first: -1, value: (row) => row.applied, show: (row) => number(row.applied) },
 ];
 
 export class ConsumersView {

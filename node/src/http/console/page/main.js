@@ -15,15 +15,38 @@ const USUALLY = 1000;
 const MOVING = 250;
 /** And so much later for each partition: a large cluster has much to tell. */
 const REST = 0.2;
+/** How often to ask for the last hour. */
+const TREND = 5000;
+/** So many other nodes are offered when this one is lost. */
+const MOST_LINKS = 3;
 
 const cluster = new Cluster();
 const views = [new ClusterView(), new PartitionsView(), new ConsumersView(), new ConflictsView(), new TransactionsView()];
 let shown;
 let nextLook;
+let lookedBack = 0;
+let troubleShown;
 
-function showTrouble(text) {
+function showTrouble(text, ...links) {
   at('trouble').hidden = !text;
-  at('trouble').textContent = text;
+  if (text !== troubleShown) at('trouble').replaceChildren(text, ...links);
+  troubleShown = text;
+}
+
+/** Links to this view on the other nodes that were up at the last look. */
+function otherConsoles() {
+  const isUp = ({ node }) => cluster.nodes.some((one) => one.node === node && one.live);
+  const others = (cluster.trend?.consoles ?? []).filter((one) => isUp(one) && one.address !== location.host);
+  return others.slice(0, MOST_LINKS).map(({ node, address }) =>
+    Object.assign(make('a', '', `Go to node ${node}`), { href: `${location.protocol}//${address}/${location.hash}` }));
+}
+
+/** Asks for the last hour, as often as it grows. A failure leaves the former one. */
+async function lookBack() {
+  if (Date.now() - lookedBack < TREND) return;
+  lookedBack = Date.now();
+  cluster.trend = await ask('/v1/trend').catch(() => cluster.trend);
+  shown.update(cluster);
 }
 
 async function look() {
@@ -34,10 +57,11 @@ async function look() {
     showTrouble('');
     at('pulse').textContent = `${rate(cluster.rate)}/s`;
     shown.update(cluster);
+    lookBack();
   } catch (error) {
     if (error.status === 401) return askForToken(error.message);
     if (!(error instanceof Unanswered)) throw error;
-    showTrouble(cluster.nodes.length ? `What you see is old: ${error.message}` : error.message);
+    showTrouble(cluster.nodes.length ? `What you see is old: ${error.message}` : error.message, ...otherConsoles());
   }
   const pause = document.hidden ? 10 * USUALLY : cluster.isMoving ? MOVING : USUALLY;
   nextLook = setTimeout(look, pause + REST * cluster.partitions.length);
@@ -64,7 +88,11 @@ function follow() {
   const [name, rest] = location.hash.slice(1).split('?');
   shown = views.find((view) => view.name === name) ?? views[0];
   for (const tab of at('views').children) tab.setAttribute('aria-selected', tab.dataset.view === shown.name);
-  document.querySelector('main').replaceChildren(shown.element);
+  // A view that stays keeps its focus and its place in the list.
+  if (!shown.element.isConnected) {
+    document.querySelector('main').replaceChildren(shown.element);
+    shown.table?.focus();
+  }
   document.title = `${shown.title} – Waltz`;
   shown.show?.(new URLSearchParams(rest));
   shown.update(cluster);

@@ -10,10 +10,10 @@ const COLUMNS = [
   { name: 'log', width: 'minmax(5em, 1fr)', value: (row) => row.log },
   { name: 'partition', width: '6em', isNumber: true, value: (row) => row.partition },
   { name: 'server', width: '4.5em', isNumber: true, value: (row) => row.owner, text: (row) => `server=${row.owner}`, show: (row) => `${row.owner ?? 'none'}` },
-  { name: 'replicas', width: 'minmax(6em, 1fr)', value: (row) => row.replicas.length, text: (row) => row.replicas.map((replica) => `node=${replica.node}`).join(' '), show: (row) => row.replicas.map((replica) => make('span', `replica ${replica.state ? 'late' : ''}`, `${replica.node}`)) },
-  { name: 'lag', width: '4em', isNumber: true, first: -1, title: 'Transactions that the slowest of the joined replicas lacks', value: (row) => row.lag, show: (row) => number(row.lag) },
-  { name: 'per second', width: '7em', isNumber: true, first: -1, value: (row) => row.rate, show: (row) => rate(row.rate) },
-  { name: 'last transaction', width: '9em', isNumber: true, first: -1, value: (row) => row.hwm, show: (row) => number(row.hwm) },
+  { name: 'replicas', isExtra: true, width: 'minmax(6em, 1fr)', value: (row) => row.replicas.length, text: (row) => row.replicas.map((replica) => `node=${replica.node}`).join(' '), show: (row) => row.replicas.map((replica) => make('span', `replica ${replica.state ? 'late' : ''}`, `${replica.node}`)) },
+  { name: 'lag', isExtra: true, width: '4em', isNumber: true, first: -1, title: 'Transactions that the slowest of the joined replicas lacks', value: (row) => row.lag, show: (row) => number(row.lag) },
+  { name: 'per second', isExtra: true, width: '7em', isNumber: true, first: -1, value: (row) => row.rate, show: (row) => rate(row.rate) },
+  { name: 'last transaction', isExtra: true, width: '9em', isNumber: true, first: -1, value: (row) => row.hwm, show: (row) => number(row.hwm) },
 ];
 
 export class PartitionsView {
@@ -25,6 +25,8 @@ export class PartitionsView {
   #details = make('aside', 'details');
   #chosen;
   #told = '';
+  /** The chosen one was just opened, and takes the focus. */
+  #isNew = false;
 
   constructor() {
     this.table = new Table('Partitions', COLUMNS, (row) => this.#go(row));
@@ -37,6 +39,7 @@ export class PartitionsView {
     this.#log.setAttribute('aria-label', 'Log');
     this.#log.addEventListener('input', () => this.#list());
     this.#details.hidden = true;
+    this.#details.tabIndex = -1;
     this.#details.setAttribute('aria-label', 'The chosen partition');
     const tools = make('div', 'tools', this.find, this.#log, this.#count);
     this.element = make('div', 'split', make('section', 'listing', tools, this.table.element), this.#details);
@@ -54,6 +57,7 @@ export class PartitionsView {
     const [log, partition] = [parameters.get('log'), parameters.get('partition')];
     this.#chosen = log && partition ? `${log}/${partition}` : undefined;
     this.#told = '';
+    this.#isNew = true;
     if (parameters.has('find')) this.find.value = parameters.get('find');
     this.#filter();
   }
@@ -91,6 +95,8 @@ export class PartitionsView {
   #tell() {
     const row = this.#cluster.partitions.find((other) => other.key === this.#chosen);
     this.#details.hidden = !row;
+    if (row && this.#isNew) this.#details.focus();
+    this.#isNew &&= !row;
     // While it is the same, buttons stay where they are, and what has the focus keeps it.
     const told = JSON.stringify(row);
     if (!row || told === this.#told) return;

@@ -9,7 +9,7 @@ const SPARE = 8;
 
 /**
  * Columns are objects: `name`; `width` as in a grid; `value`, by which rows are sorted; `show`, what a cell
- * has, if that is not the value; `isNumber`; `first`, the direction in which it sorts first: 1 or -1.
+ * has, if that is not the value; `isNumber`; `isExtra`, if a narrow screen leaves it out; `first`, the direction in which it sorts first: 1 or -1.
  */
 export class Table {
   #columns;
@@ -27,6 +27,7 @@ export class Table {
     this.#open = open;
     this.#sort(0, false);
     const widths = columns.map((column) => column.width).join(' ');
+    const narrow = columns.filter((column) => !column.isExtra).map((column) => (column.isNumber ? 'minmax(0, 1fr)' : 'minmax(0, 2fr)'));
     this.head = make('div', 'table-head');
     this.head.setAttribute('role', 'row');
     this.body = make('div', 'table-body');
@@ -38,6 +39,7 @@ export class Table {
     this.element.setAttribute('role', 'grid');
     this.element.setAttribute('aria-label', label);
     this.element.style.setProperty('--columns', widths);
+    this.element.style.setProperty('--narrow-columns', narrow.join(' '));
     columns.forEach((column, index) => this.head.append(this.#heading(column, index)));
     this.body.addEventListener('scroll', () => this.#draw());
     this.body.addEventListener('keydown', (event) => this.#onKey(event));
@@ -76,7 +78,7 @@ export class Table {
   }
 
   #heading(column, index) {
-    const heading = make('button', column.isNumber ? 'number' : '', column.name);
+    const heading = make('button', classOf(column), column.name);
     heading.type = 'button';
     heading.tabIndex = -1;
     heading.setAttribute('role', 'columnheader');
@@ -130,7 +132,7 @@ export class Table {
   }
 
   #newRow(key) {
-    const element = make('div', 'row', ...this.#columns.map((column) => make('span', column.isNumber ? 'number' : '')));
+    const element = make('div', 'row', ...this.#columns.map((column) => make('span', classOf(column))));
     element.setAttribute('role', 'row');
     element.id = `row-${(Table.#ids += 1)}`;
     for (const cell of element.children) cell.setAttribute('role', 'gridcell');
@@ -185,6 +187,8 @@ export class Table {
     this.#choose(this.#shown[at].key);
   }
 }
+
+const classOf = (column) => [column.isNumber && 'number', column.isExtra && 'extra'].filter(Boolean).join(' ');
 
 /** Numbers by size, texts as people sort them; what is not there comes last. */
 function compare(one, other) {

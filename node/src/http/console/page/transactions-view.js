@@ -1,55 +1,67 @@
-// A browser of one partition's transactions: the newest first, those up to an id or a time, those with a header
-// or a lock, and one of them with its locks and data.
-
+// A browser of a log's transactions, of one partition or all: the newest first, those up to an id or a time, those
+// with a lock, an event, a label, a text or a header, and one of them with its locks and data.
 import { ask, placeOf } from './api.js';
 import { button, choose, labelled, make, select } from './dom.js';
+import { Search } from './search.js';
 import { Table } from './table.js';
-import { moment, number } from './words.js';
+import { count, moment, number } from './words.js';
 
 const COLUMNS = [
-  { name: 'id', width: '8em', isNumber: true, first: -1, value: (row) => row.id, show: (row) => number(row.id) },
-  { name: 'time in UTC', width: '15em', first: -1, value: (row) => row.time ?? '', show: (row) => (row.time ? moment(row.time) : 'unknown') },
-  { name: 'header', width: '6em', isNumber: true, value: (row) => row.header },
-  { name: 'locks', width: '5em', isNumber: true, value: (row) => row.locks.length },
-  { name: 'data', width: 'minmax(8em, 1fr)', value: (row) => preview(row) },
+  { name: 'time in UTC', width: '14em', first: -1, isExtra: true, value: (row) => row.time ?? '', show: (row) => (row.time ? moment(row.time) : 'unknown') },
+  { name: 'partition', width: '5em', isNumber: true, isExtra: true, value: (row) => row.partition },
+  { name: 'id', width: '6em', isNumber: true, first: -1, value: (row) => row.id, show: (row) => number(row.id) },
+  { name: 'event', width: 'minmax(5em, 1fr)', value: (row) => row.event ?? '' },
+  { name: 'header', width: '4.5em', isNumber: true, isExtra: true, value: (row) => row.header },
+  { name: 'locks', width: 'minmax(5em, 1fr)', isExtra: true, value: (row) => row.called },
+  { name: 'data', width: 'minmax(8em, 3fr)', value: (row) => preview(row) },
 ];
 
 /** So much of the data is shown in a row. */
 const PREVIEW = 200;
 
+/** Of a log with more partitions, those that were empty at the last look are not asked. */
+const FEW = 64;
+
 export class TransactionsView {
   name = 'transactions';
   title = 'Transactions';
   #log = select([['default', 'default']]);
-  #partition = field('0', 'The partition’s number', 5);
-  #upto = field('an id or a time', 'The last one to look at: an id, a date and time in UTC, or how long ago, such as 90min', 22);
-  #header = field('any', 'Only with this header', 6);
-  #lock = field('account:7, user=ada', 'Only with this lock: its name, or its hash', 18);
+  #partition = field('all', 'The partition’s number, or nothing for all of them', 5);
+  #upto = field('an id or a time', 'The last one to look at: an id, a date and time in UTC such as 2031-05-01 09:30, or how long ago, such as 90min', 18);
+  /** The fields that the node filters by, under the names of its parameters. */
+  #filter = {
+    lock: field('account:7, user=ada', 'Only with one of these locks: their names, or their hashes', 18),
+    event: field('any', 'Only with one of these event names', 12),
+    label: field('name=text', 'Only with this label', 12),
+    text: field('any', 'Only with this text in the data', 12),
+    header: field('any', 'Only with this header', 5),
+  };
   #state = make('output', 'quiet');
-  #more = button('Look further back', () => this.#search(true));
+  #more = button('Look further back', () => this.#advance());
   #details = make('aside', 'details');
   #cluster;
   #wanted = {};
-  #rows = [];
+  #search;
   #searched;
-  #turn = 0;
+  /** A search of all partitions waits until the node has told which there are. */
+  #isOwed = false;
 
   constructor() {
-    this.find = this.#upto;
-    this.table = new Table('Transactions', COLUMNS, (row) => this.#open(row.id));
-    const form = make('form', 'tools',
-      labelled('Log', this.#log), labelled('partition', this.#partition), labelled('up to', this.#upto),
-      labelled('header', this.#header), labelled('lock', this.#lock), make('button', '', 'Search'), this.#state);
+    this.find = this.#filter.lock;
+    this.table = new Table('Transactions', COLUMNS, (row) => this.#go({ id: row.id, of: row.partition }));
+    const form = make('form', 'tools', labelled('Log', this.#log), labelled('partition', this.#partition), labelled('up to', this.#upto),
+      ...Object.entries(this.#filter).map(([name, input]) => labelled(name, input)), make('button', '', 'Search'), this.#state);
     form.addEventListener('submit', (event) => {
       event.preventDefault();
       this.#go({});
     });
-    [this.#partition.type, this.#partition.min, this.#partition.required] = ['number', 0, true];
+    [this.#partition.type, this.#partition.min] = ['number', 0];
     this.#log.addEventListener('input', () => {
-      this.#partition.value = 0;
+      this.#partition.value = '';
       this.#go({});
     });
     this.#more.hidden = this.#details.hidden = true;
+    this.#details.tabIndex = -1;
     this.#details.setAttribute('aria-label', 'The chosen transaction');
     this.element = make('div', 'split', make('section', 'listing', form, this.table.element, make('p', 'more', this.#more)), this.#details);
   }
@@ -57,19 +69,23 @@ export class TransactionsView {
   update(cluster) {
     this.#cluster = cluster;
     this.#choices();
+    if (this.#isOwed) this.#begin();
   }
 
   show(parameters) {
-    const wanted = Object.fromEntries(parameters);
-    const { log = 'default', partition = '0', upto = '', header = '', lock = '', id } = wanted;
+    const { id, of, ...wanted } = Object.fromEntries(parameters);
+    const { log = 'default', partition = '' } = wanted;
     this.#wanted = { log, partition };
     this.#choices();
-    [this.#upto.value, this.#header.value, this.#lock.value] = [upto, header, lock];
-    const search = JSON.stringify([log, partition, upto, header, lock]);
-    if (search !== this.#searched || id === undefined) this.#search(false);
+    for (const [name, input] of Object.entries({ upto: this.#upto, ...this.#filter })) input.value = wanted[name] ?? '';
+    const search = JSON.stringify(this.#fields());
+    // Who opens or closes a transaction keeps what was found.
+    if (search !== this.#searched || (id === undefined && this.#details.hidden)) this.#begin();
     this.#searched = search;
     this.#details.hidden = id === undefined;
-    if (id !== undefined) this.#tell(log, partition, id);
+    if (id === undefined) return;
+    this.#tell(log, of ?? (partition || '0'), id);
+    this.#details.focus();
   }
 
   close() {
@@ -79,53 +95,55 @@ export class TransactionsView {
 
   /** The logs and partitions that there are, and those that the address names. */
   #choices() {
-    const { log = this.#log.value, partition = this.#partition.value } = this.#wanted;
+    const { log = this.#log.value, partition } = this.#wanted;
     const logs = this.#cluster?.logs ?? [];
     choose(this.#log, logs.length ? logs.map((one) => [one.log, one.log]) : [[log, log]], log);
-    this.#partition.value = partition;
+    if (partition !== undefined) this.#partition.value = partition;
     this.#partition.max = (logs.find((one) => one.log === this.#log.value)?.partitions ?? 1) - 1;
     if (logs.length) this.#wanted = {};
   }
 
+  /** Pairs of a name and what is typed there, where something is. */
+  #fields() {
+    const inputs = { log: this.#log, partition: this.#partition, upto: this.#upto, ...this.#filter };
+    return Object.entries(inputs).map(([name, input]) => [name, input.value.trim()]).filter(([, value]) => value !== '');
+  }
+
   /** Makes the address say what is wanted; the page follows it. */
   #go(more) {
-    const fields = { log: this.#log.value, partition: this.#partition.value, upto: this.#upto.value.trim(), header: this.#header.value.trim(), lock: this.#lock.value.trim(), ...more };
-    const parameters = new URLSearchParams(Object.entries(fields).filter(([, value]) => value !== ''));
-    const address = `#${this.name}?${parameters}`;
-    if (address === location.hash) this.#search(false);
-    else location.hash = address;
+    const address = `#${this.name}?${new URLSearchParams([...this.#fields(), ...Object.entries(more)])}`;
+    if (address !== location.hash) location.hash = address;
+    else if (more.id === undefined) this.#begin();
+    else this.#details.focus();
   }
 
-  #open(id) {
-    this.#go({ id });
+  #begin() {
+    const { log, partition, upto, ...filter } = Object.fromEntries(this.#fields());
+    const all = (this.#cluster?.partitions ?? []).filter((one) => one.log === log);
+    this.#isOwed = partition === undefined && !all.length;
+    if (this.#isOwed) return;
+    const worth = all.filter((one) => all.length <= FEW || one.hwm !== null || !one.open).map((one) => one.partition);
+    const listed = ([name, value]) => (name === 'lock' || name === 'event' ? value.split(/,\s+/) : [value]).map((one) => [name, one]);
+    this.#search?.drop();
+    this.#search = new Search(log, partition === undefined ? worth : [Number(partition)], upto === 'newest' ? '' : upto, Object.entries(filter).flatMap(listed));
+    this.#advance();
   }
 
-  async #search(isFurther) {
-    const mine = (this.#turn += 1);
-    const parameters = new URLSearchParams();
-    const upto = isFurther ? this.#more.value : this.#upto.value.trim();
-    if (upto && upto !== 'newest') parameters.set('upto', upto);
-    if (this.#header.value.trim()) parameters.set('header', this.#header.value.trim());
-    if (this.#lock.value.trim()) parameters.set('lock', this.#lock.value.trim());
-    this.#state.textContent = 'Searching …';
-    this.#state.classList.remove('wrong-text');
-    try {
-      const found = await ask(`${placeOf(this.#log.value, this.#partition.value)}/search?${parameters}`);
-      if (mine !== this.#turn) return;
-      const rows = found.transactions.map((row) => ({ ...row, key: row.id }));
-      this.#rows = isFurther ? [...this.#rows, ...rows] : rows;
-      this.#more.hidden = found.searched === 'none';
-      this.#more.value = found.searched;
-      const end = found.searched === 'none' ? 'the log’s beginning' : `transaction ${number(parseInt(found.searched, 10) + 1)}`;
-      this.#state.textContent = `${number(this.#rows.length)} found, back to ${end}`;
-    } catch (error) {
-      if (mine !== this.#turn) return;
-      this.#rows = [];
-      this.#more.hidden = true;
-      this.#state.textContent = error.message;
-      this.#state.classList.add('wrong-text');
-    }
-    this.table.set(this.#rows);
+  async #advance() {
+    const search = this.#search;
+    this.#more.hidden = true;
+    this.#say('Searching …');
+    const list = () => this.table.set(search.rows.map((row) => ({ ...row, called: called(row.locks, search.names) })));
+    const failure = await search.advance(list).catch((error) => error);
+    if (search !== this.#search) return;
+    list();
+    this.#more.hidden = !search.pending.length || (failure !== undefined && !search.rows.length);
+    this.#say(failure?.message ?? `${number(search.rows.length)} found, ${howFar(search.pending)}`, failure !== undefined);
+  }
+
+  #say(text, isWrong = false) {
+    this.#state.textContent = text;
+    this.#state.classList.toggle('wrong-text', isWrong);
   }
 
   async #tell(log, partition, id) {
@@ -133,8 +151,9 @@ export class TransactionsView {
     const title = make('h2', '', `${log} ${partition}, transaction ${id}`);
     if (told instanceof Error) return this.#details.replaceChildren(title, make('p', 'wrong-text', told.message));
     const locks = told.locks.map((lock) => {
-      const link = make('a', '', make('code', '', lock.id));
-      link.href = `#${this.name}?${new URLSearchParams({ log, partition, lock: lock.id })}`;
+      const name = this.#search?.names[lock.id] ?? lock.id;
+      const link = make('a', '', make('code', '', name));
+      link.href = `#${this.name}?${new URLSearchParams({ log, partition, lock: name })}`;
       link.title = 'Find the transactions with this lock';
       return make('li', '', `${lock.kind} `, link);
     });
@@ -149,6 +168,20 @@ export class TransactionsView {
       make('h3', '', 'Locks'), locks.length ? make('ul', 'locks', ...locks) : make('p', 'quiet', 'None.'),
       make('h3', '', 'Data'), ...dataOf(told));
   }
+}
+
+function howFar(pending) {
+  if (!pending.length) return 'back to the log’s beginning';
+  const [{ partition, upto }] = pending;
+  if (pending.length > 1 || !/^\d+(@|$)/.test(upto ?? '')) return `and ${count(pending.length, 'partition')} may have more`;
+  return `back to transaction ${number(parseInt(upto, 10) + 1)} of partition ${partition}`;
+}
+
+/** The locks that were asked for by their names, and how many others there are. */
+function called(locks, names) {
+  const known = locks.map((lock) => names[lock.id]).filter(Boolean);
+  if (!known.length) return locks.length ? count(locks.length, 'lock') : '';
+  return known.length < locks.length ? `${known.join(', ')} and ${number(locks.length - known.length)} more` : known.join(', ');
 }
 
 function field(placeholder, title, size) {
