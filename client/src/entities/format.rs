@@ -1,4 +1,4 @@
-//! What the log holds of entities.
+//! The format of entities in the log.
 //!
 //! | transaction | event | locks | data |
 //! |---|---|---|---|

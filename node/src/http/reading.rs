@@ -1,4 +1,5 @@
-//! Reads transactions: those after a mark, all or by locks and events, waiting for new ones if there is none, or one by its id.
+//! Reads transactions: those after a mark, all or by locks and events, waiting for new ones if there is none,
+//! or one by its id.
 
 use std::time::Duration;
 

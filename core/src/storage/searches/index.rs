@@ -1,4 +1,4 @@
-//! What a replica knows for searches, and how that follows its journal.
+//! The search index of one replica. It follows the replica's journal.
 
 use std::collections::VecDeque;
 
