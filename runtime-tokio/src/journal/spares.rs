@@ -4,8 +4,6 @@
 //! tries again every now and then, and tells when there is room.
 
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -27,9 +25,7 @@ pub(super) struct Spares {
     state: SpareState,
     /// Dropped first: that ends the thread.
     requests: Option<SyncSender<SpareRequest>>,
-    made: Receiver<io::Result<Spare>>,
-    /// Whether the thread waits for room.
-    is_disk_full: Arc<AtomicBool>,
+    answers: Receiver<Answer>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -42,43 +38,57 @@ enum SpareState {
     GivenUp,
 }
 
+/// What the thread says to a request.
+#[derive(Debug)]
+enum Answer {
+    /// It waits for room, and answers again once there is.
+    DiskIsFull,
+    Made(io::Result<Spare>),
+}
+
 impl Spares {
     /// Starts the thread. `disk` is another handle of the journal's directory. What is said of its
     /// space comes out of the mailbox.
     pub(super) fn start<D: Disk>(disk: D) -> io::Result<(Self, mailbox::Receiver<JournalEvent>)> {
         let (requests, requested) = sync_channel(1);
-        let (finished, made) = sync_channel(1);
+        let (answered, answers) = sync_channel(2);
         let (reports, reported) = mailbox(REPORTS);
-        let is_disk_full = Arc::<AtomicBool>::default();
-        let maker =
-            Maker { disk, requested, finished, reports, is_disk_full: is_disk_full.clone() };
+        let maker = Maker { disk, requested, answered, reports };
         let thread = thread::Builder::new().name("journal-spares".into());
         let thread = Some(thread.spawn(move || maker.run())?);
         let (state, requests) = (SpareState::Idle, Some(requests));
-        Ok((Self { state, requests, made, is_disk_full, thread }, reported))
+        Ok((Self { state, requests, answers, thread }, reported))
     }
 
-    /// Hands over a spare that is ready and has one made when the journal wants one. Never waits.
+    /// Hands over a spare that is ready and has one made when the journal wants one. Waits only as long
+    /// as [`Journal::waits_for_spare`].
     pub(super) fn tend<D: Disk>(&mut self, journal: &mut Journal<D>) {
-        journal.on_space(self.is_disk_full.load(Ordering::Relaxed));
-        if let Ok(made) = self.made.try_recv() {
-            self.state = match made {
-                Ok(spare) => {
-                    journal.add_spare(spare);
-                    SpareState::Idle
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "no spare journal segment can be made ready");
-                    SpareState::GivenUp
-                }
+        loop {
+            if matches!(self.state, SpareState::Idle)
+                && journal.wants_spare()
+                && let Some(requests) = &self.requests
+                && requests.try_send(journal.request_spare()).is_ok()
+            {
+                self.state = SpareState::InTheMaking;
+            }
+            let answer = match self.state {
+                SpareState::InTheMaking if journal.waits_for_spare() => self.answers.recv().ok(),
+                SpareState::InTheMaking => self.answers.try_recv().ok(),
+                SpareState::Idle | SpareState::GivenUp => None,
             };
-        }
-        if matches!(self.state, SpareState::Idle)
-            && journal.wants_spare()
-            && let Some(requests) = &self.requests
-            && requests.try_send(journal.request_spare()).is_ok()
-        {
-            self.state = SpareState::InTheMaking;
+            let Some(answer) = answer else { return };
+            journal.on_space(matches!(answer, Answer::DiskIsFull));
+            match answer {
+                Answer::DiskIsFull => {}
+                Answer::Made(Ok(spare)) => {
+                    journal.add_spare(spare);
+                    self.state = SpareState::Idle;
+                }
+                Answer::Made(Err(error)) => {
+                    tracing::warn!(%error, "no spare journal segment can be made ready");
+                    self.state = SpareState::GivenUp;
+                }
+            }
         }
     }
 }
@@ -96,9 +106,8 @@ impl Drop for Spares {
 struct Maker<D> {
     disk: D,
     requested: Receiver<SpareRequest>,
-    finished: SyncSender<io::Result<Spare>>,
+    answered: SyncSender<Answer>,
     reports: mailbox::Sender<JournalEvent>,
-    is_disk_full: Arc<AtomicBool>,
 }
 
 impl<D: Disk> Maker<D> {
@@ -106,7 +115,7 @@ impl<D: Disk> Maker<D> {
     fn run(mut self) {
         while let Ok(request) = self.requested.recv() {
             let Some(made) = self.make(&request) else { return };
-            if self.finished.send(made).is_err() {
+            if self.answered.send(Answer::Made(made)).is_err() {
                 return;
             }
         }
@@ -118,6 +127,7 @@ impl<D: Disk> Maker<D> {
         if !made.as_ref().is_err_and(is_full) {
             return Some(made);
         }
+        self.answered.send(Answer::DiskIsFull).ok()?;
         self.tell(true);
         while made.as_ref().is_err_and(is_full) {
             match self.requested.recv_timeout(LOOK_AGAIN) {
@@ -131,7 +141,6 @@ impl<D: Disk> Maker<D> {
 
     /// Says whether the disk is full. A loop that is gone needs not know.
     fn tell(&mut self, is_full: bool) {
-        self.is_disk_full.store(is_full, Ordering::Relaxed);
         let _ = self.reports.send(JournalEvent::Space { is_full });
     }
 }

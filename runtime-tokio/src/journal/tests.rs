@@ -1,9 +1,12 @@
 //! Tests the threads over real files, through a disk whose syncs a test can hold back and count.
 
+use std::collections::HashSet;
 use std::fs::File;
 use std::future::poll_fn;
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex};
+use std::thread::{self, ThreadId};
+use std::time::Duration;
 
 use bytes::Bytes;
 use waltz_core::id::{ClusterKey, Epoch, Mark, NodeId, PartitionId, SessionId, TransactionId};
@@ -23,6 +26,10 @@ struct Syncs {
     fail: bool,
     /// No file can be made.
     is_full: bool,
+    /// How long it takes to make a file.
+    making: Duration,
+    /// The threads that have made files.
+    makers: HashSet<ThreadId>,
 }
 
 #[derive(Debug, Clone)]
@@ -69,7 +76,12 @@ impl ReadDisk for TestDisk {
 
 impl Disk for TestDisk {
     fn create_zeroed(&mut self, name: &str, length: u64) -> io::Result<File> {
-        match self.syncs.0.lock().unwrap().is_full {
+        let mut syncs = self.syncs.0.lock().unwrap();
+        syncs.makers.insert(thread::current().id());
+        let Syncs { is_full, making, .. } = *syncs;
+        drop(syncs);
+        thread::sleep(making);
+        match is_full {
             true => Err(io::ErrorKind::StorageFull.into()),
             false => self.disk.create_zeroed(name, length),
         }
@@ -288,6 +300,23 @@ async fn segments_follow_one_another_on_spares_made_beside_the_writing() {
     let names = disk.list().unwrap();
     assert!(names.iter().any(|name| name.starts_with("spare-")), "{names:?}");
     assert_eq!(open(&disk).unwrap().1.len(), 60);
+}
+
+/// Were the reserve used up meanwhile, a disk that turns out to be full would have no room for a start.
+#[tokio::test]
+async fn writing_waits_for_late_spares_and_keeps_its_reserve() {
+    let (_directory, mut disk, mut port) = started();
+    disk.set(|syncs| {
+        syncs.making = Duration::from_millis(100);
+        syncs.makers.clear();
+    });
+    for number in 1..=30 {
+        append(&mut port, number..=number, 10_000);
+        durable(&mut port, number).await;
+        let names = disk.list().unwrap();
+        assert!(names.iter().any(|name| name.starts_with("spare-")), "after {number}: {names:?}");
+    }
+    disk.set(|syncs| assert_eq!(syncs.makers.len(), 1, "the writing thread made segments"));
 }
 
 #[tokio::test]

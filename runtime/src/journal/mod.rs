@@ -257,11 +257,23 @@ impl<D: Disk> Journal<D> {
     /// still a reserve: for records to be moved, two checkpoints, and a segment that gives space back
     /// ([`Self::release`]).
     pub fn wants_spare(&self) -> bool {
-        let wanted = self.tail.as_ref().map_or(0, |tail| {
+        self.missing_spares() > 0
+    }
+
+    /// Whether spares are so late that further batches would use up the reserve before anybody knows
+    /// that the disk has room to replace it. Writing waits then, until a spare is ready or the disk is
+    /// found to be full.
+    pub fn waits_for_spare(&self) -> bool {
+        !self.is_disk_full && self.missing_spares() > 1 + self.checkpoint.segments(self.layout)
+    }
+
+    fn missing_spares(&self) -> usize {
+        let tail = self.tail.as_ref().filter(|_| self.failure.is_none());
+        let wanted = tail.map_or(0, |tail| {
             let is_closing = tail.is_half_full() || tail.header().layout != self.layout;
             1 + usize::from(is_closing) + RESERVED + self.checkpoint.segments(self.layout)
         });
-        self.failure.is_none() && self.spares.len() < wanted
+        wanted.saturating_sub(self.spares.len())
     }
 
     /// What to make ready; meant for another thread. Each request is another file.
