@@ -207,7 +207,7 @@ impl Client {
                 return Submission::ended(Outcome::Failed(error));
             }
         };
-        let partition = context.partition(self.shared.partitions.load(Ordering::Acquire));
+        let partition = context.partition(self.partitions());
         let (waiter, end) = waiter(permit);
         let (call, patience) = (self.shared.next_call(), options.patience);
         let span = submission_span(partition, call);
@@ -449,6 +449,11 @@ impl Client {
     /// newer version of the application ([`NotYetKnown`](crate::NotYetKnown)). For health checks.
     pub fn standstills(&self) -> BTreeMap<PartitionId, String> {
         self.shared.standstills.all()
+    }
+
+    /// How many partitions its log has, as far as this client has heard.
+    pub fn partitions(&self) -> u32 {
+        self.shared.partitions.load(Ordering::Acquire)
     }
 
     /// The partitions that are mounted now: what is committed there is applied, and calls are sent.

@@ -108,7 +108,7 @@ pub use serializer::Json;
 #[cfg(feature = "postcard")]
 pub use serializer::Postcard;
 pub use serializer::{RawBytes, Serializer, Utf8};
-pub use settings::{FromSettings, SettingsError};
+pub use settings::{FromSettings, SettingsError, read_settings};
 pub use standstill::{DatabaseWentBack, NotYetKnown};
 pub use submission::{Append, Submission};
 pub use transaction::Transaction;

@@ -44,7 +44,7 @@ pub trait FromSettings: Sized {
 
 impl FromSettings for ClientConfig {
     fn from_env() -> Result<Self, SettingsError> {
-        of_variables(std::env::vars_os())
+        read_settings(std::env::vars_os(), &[])
     }
 
     fn from_file(path: impl AsRef<Path>) -> Result<Self, SettingsError> {
@@ -141,8 +141,14 @@ struct Settings {
     key: Option<PathBuf>,
 }
 
-fn of_variables(
+/// Reads variables as [`FromSettings::from_env`] does, and then keys with their values, which win. The key
+/// `config` names a file.
+///
+/// # Errors
+/// As there.
+pub fn read_settings(
     variables: impl Iterator<Item = (OsString, OsString)>,
+    given: &[(String, String)],
 ) -> Result<ClientConfig, SettingsError> {
     let mut found = Vec::new();
     for (name, value) in variables {
@@ -169,6 +175,13 @@ fn of_variables(
         } else {
             settings.set(&name, &key.to_lowercase(), value.trim())?;
         }
+    }
+    let is_file = |(key, _): &&(String, String)| key.eq_ignore_ascii_case(FILE);
+    for (_, path) in given.iter().filter(is_file) {
+        settings.read(Path::new(path))?;
+    }
+    for (key, value) in given.iter().filter(|given| !is_file(given)) {
+        settings.set(key, key, value.trim())?;
     }
     settings.finish()
 }
@@ -261,7 +274,7 @@ mod tests {
     const PAGE: &str = include_str!("../../docs/client-settings.md");
 
     fn of(variables: &[(&str, &str)]) -> Result<ClientConfig, SettingsError> {
-        of_variables(variables.iter().map(|(name, value)| (name.into(), value.into())))
+        read_settings(variables.iter().map(|(name, value)| (name.into(), value.into())), &[])
     }
 
     fn of_file(bytes: &[u8]) -> Result<ClientConfig, SettingsError> {

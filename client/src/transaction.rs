@@ -171,6 +171,11 @@ impl Transaction {
         }
     }
 
+    /// Its data, if that rode along.
+    pub fn loaded_bytes(&self) -> Option<Bytes> {
+        self.has_data().then(|| self.data_at_hand())
+    }
+
     /// The data that rode along.
     pub(crate) fn data_at_hand(&self) -> Bytes {
         self.body.slice(self.view().data_offset()..)

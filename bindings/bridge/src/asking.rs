@@ -1,0 +1,100 @@
+//! Tasks for the application's code, and its answers.
+
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::{mpsc, oneshot};
+use waltz_client::{CallbackError, DatabaseWentBack, FeedStart, Mark, NotYetKnown, Start};
+
+use crate::call::Call;
+use crate::draft::Draft;
+use crate::engine::{Listener, locked};
+use crate::fault::Fault;
+use crate::value::{Arguments, Target, Value};
+
+/// What the application's code came to.
+pub(crate) enum Answer {
+    Done,
+    Position(FeedStart),
+    /// With the mark of the state that was read, if it is known.
+    Append(Draft, Option<Mark>),
+    /// After so many transactions of a batch were applied.
+    Failed(usize, CallbackError),
+}
+
+impl Answer {
+    /// The error, where another answer was due.
+    pub(crate) fn into_error(self) -> CallbackError {
+        match self {
+            Self::Failed(_, error) => error,
+            _ => Fault::failed("the language gave the answer to another task").into(),
+        }
+    }
+
+    pub(crate) fn into_result(self) -> Result<(), CallbackError> {
+        match self {
+            Self::Done => Ok(()),
+            other => Err(other.into_error()),
+        }
+    }
+}
+
+/// Takes the answer to one task. Without one, the task fails when this is dropped.
+pub(crate) struct Asker(Mutex<Option<oneshot::Sender<Answer>>>);
+
+impl Target for Asker {
+    fn call(self: Arc<Self>, name: &str, mut arguments: Arguments) -> Result<Call, Fault> {
+        let answer = match name {
+            "done" => Answer::Done,
+            "position" => {
+                let start =
+                    arguments.optional(Arguments::mark)?.map_or(Start::Newest, Start::After);
+                Answer::Position(FeedStart { start, log: arguments.log()? })
+            }
+            "append" => {
+                let at = arguments.optional(Arguments::mark)?;
+                Answer::Append(Draft::take(&mut arguments)?, at)
+            }
+            "fail" => {
+                let (kind, message) = (arguments.text("a kind")?, arguments.text("a message")?);
+                let error = match kind.as_str() {
+                    "not_yet_known" => NotYetKnown::new(message).into(),
+                    "went_back" => DatabaseWentBack::new(message).into(),
+                    _ => Fault::of_application(message).into(),
+                };
+                Answer::Failed(arguments.number("a count")?, error)
+            }
+            _ => return Err(Fault::unknown(name)),
+        };
+        if let Some(asked) = locked(&self.0).take() {
+            // The client may have been closed meanwhile.
+            let _ = asked.send(answer);
+        }
+        Ok(Call::answer(()))
+    }
+}
+
+/// Where tasks are put. The client waits for each answer before it has more for the same partition or context.
+#[derive(Clone)]
+pub(crate) struct Asking {
+    pub(crate) tasks: mpsc::UnboundedSender<Value>,
+    /// A client that closes waits for no answer: its application may close it from within a task.
+    pub(crate) closing: Listener,
+}
+
+impl Asking {
+    /// Tells what needs no answer.
+    pub(crate) fn tell(&self, task: Value) {
+        // Nobody may listen any more.
+        let _ = self.tasks.send(task);
+    }
+
+    pub(crate) async fn ask(&self, task: impl FnOnce(Arc<Asker>) -> Value) -> Answer {
+        let (asked, answer) = oneshot::channel();
+        let asking = async {
+            self.tell(task(Arc::new(Asker(Mutex::new(Some(asked))))));
+            answer.await.ok()
+        };
+        let answer = self.closing.clone().unless(asking).await.flatten();
+        answer.unwrap_or_else(|| Answer::Failed(0, Fault::closed().into()))
+    }
+}

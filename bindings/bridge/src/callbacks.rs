@@ -1,0 +1,73 @@
+//! The client's callbacks, as tasks for the application.
+
+use waltz_client::{
+    CallbackError, ClientCallbacks, CreationId, FeedError, FeedStart, LogFork, Mark, PartitionId,
+    Start, Transaction,
+};
+
+use crate::asking::{Answer, Asking};
+use crate::fault::Fault;
+use crate::value::list;
+
+pub(crate) struct Callbacks(pub(crate) Asking);
+
+impl ClientCallbacks for Callbacks {
+    async fn high_water_mark(&self, partition: PartitionId) -> Result<Mark, CallbackError> {
+        match self.feed_start(partition).await?.start {
+            Start::After(mark) => Ok(mark),
+            Start::Newest => Err("the feed starts at the newest transaction".into()),
+        }
+    }
+
+    async fn feed_start(&self, partition: PartitionId) -> Result<FeedStart, CallbackError> {
+        match self.0.ask(|asker| list!["position", partition, asker]).await {
+            Answer::Position(start) => Ok(start),
+            other => Err(other.into_error()),
+        }
+    }
+
+    async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), CallbackError> {
+        self.0.ask(|asker| list!["follow", partition, asker, log, ()]).await.into_result()
+    }
+
+    /// Applications that store no log are asked for their mark. Others have to compare it as they store the log.
+    async fn follow_fork(
+        &self,
+        partition: PartitionId,
+        fork: &LogFork,
+    ) -> Result<(), CallbackError> {
+        let LogFork { former, log, shared } = *fork;
+        let before = self.feed_start(partition).await?;
+        if let Start::After(mark) = before.start
+            && mark > shared
+            && before.log != Some(log)
+        {
+            return Err(format!("{mark} is applied, and the log forked after {shared}").into());
+        }
+        let task = |asker| list!["follow", partition, asker, log, list![shared, former]];
+        self.0.ask(task).await.into_result()?;
+        match self.feed_start(partition).await?.log {
+            Some(stored) if stored != log => Err(format!("it still follows log {stored}").into()),
+            _ => Ok(()),
+        }
+    }
+
+    async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
+        self.apply_batch(std::slice::from_ref(transaction)).await.1
+    }
+
+    async fn apply_batch(&self, batch: &[Transaction]) -> (usize, Result<(), CallbackError>) {
+        let Some(partition) = batch.first().map(Transaction::partition) else { return (0, Ok(())) };
+        match self.0.ask(|asker| list!["apply", partition, asker, batch.to_vec()]).await {
+            Answer::Failed(applied, error) => (applied, Err(error)),
+            other => other.into_result().map_or_else(|it| (0, Err(it)), |()| (batch.len(), Ok(()))),
+        }
+    }
+
+    fn on_feed_end(&self, partition: PartitionId, error: &FeedError) {
+        self.0.tell(list!["feed_end", partition, Fault::from(error.clone())]);
+    }
+
+    /// The language has reported its own exception.
+    fn uncaught_exception(&self, _: &Transaction, _: &CallbackError) {}
+}

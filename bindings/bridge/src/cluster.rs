@@ -1,0 +1,55 @@
+//! A whole cluster within the tests of an application.
+
+use std::sync::Arc;
+
+use tracing::Dispatch;
+use waltz_client::testing::{TestCluster, TestClusterConfig};
+
+use crate::call::Call;
+use crate::connection::Connection;
+use crate::engine::Engine;
+use crate::fault::Fault;
+use crate::value::{Arguments, Target};
+
+pub(crate) struct Cluster {
+    pub(crate) cluster: TestCluster,
+    engine: Engine,
+}
+
+impl Cluster {
+    /// Takes how many partitions and nodes it has. Each node keeps every partition.
+    pub(crate) fn start(mut arguments: Arguments) -> Result<Call, Fault> {
+        let (partitions, nodes) = (arguments.number("partitions")?, arguments.number("nodes")?);
+        let config = TestClusterConfig { nodes, replicas: nodes, partitions, ..Default::default() };
+        let engine = Engine::start("waltz-cluster", Dispatch::none())?;
+        let entered = engine.handle().enter();
+        let cluster = TestCluster::start_with(config).map_err(Fault::invalid)?;
+        drop(entered);
+        Ok(Call::answer(Arc::new(Self { cluster, engine })))
+    }
+}
+
+impl Target for Cluster {
+    fn call(self: Arc<Self>, name: &str, mut arguments: Arguments) -> Result<Call, Fault> {
+        let cluster = &self.cluster;
+        let _entered = self.engine.handle().enter();
+        match name {
+            "open" => return Connection::open(arguments, Some(self.clone())),
+            "close" => return Ok(self.engine.stop_after(async {})),
+            "restart" => {
+                let kept = self.clone();
+                return Ok(self.engine.spawn(async move {
+                    kept.cluster.restart().await;
+                    Ok(())
+                }));
+            }
+            "lose_appends" => cluster.lose_appends(arguments.number("a count")?),
+            "fail_locks" => cluster.fail_locks(arguments.number("a count")?),
+            "suspend_feeds" => cluster.suspend_feeds(),
+            "resume_feeds" => cluster.resume_feeds(),
+            "drop_connections" => cluster.drop_connections(),
+            _ => return Err(Fault::unknown(name)),
+        }
+        Ok(Call::answer(()))
+    }
+}

@@ -1,0 +1,222 @@
+//! A client with its thread, and the tasks that it has for its application.
+
+use std::sync::{Arc, OnceLock};
+
+use tokio::sync::{Mutex, mpsc};
+use tracing::Dispatch;
+use waltz_client::{
+    Client, ClientCallbacks, ClientConfig, ConnectError, FeedMode, HistoryOptions, NoDatabase,
+    Partitions, Resolution, TransactionId, read_settings,
+};
+
+use crate::asking::Asking;
+use crate::call::Call;
+use crate::callbacks::Callbacks;
+use crate::cluster::Cluster;
+use crate::draft::{Draft, Patience, take_query};
+use crate::engine::{Engine, Signal};
+use crate::fault::{Fault, parse_attempt};
+use crate::feed::{Wanted, end_of};
+use crate::logging::Lines;
+use crate::submitted::{Reporter, Submitted};
+use crate::value::{Arguments, Target, Value, list};
+
+pub(crate) struct Connection {
+    config: ClientConfig,
+    cluster: Option<Arc<Cluster>>,
+    has_callbacks: bool,
+    client: OnceLock<Client>,
+    closing: Signal,
+    /// Its thread has the strong end, so tasks end with that.
+    telling: mpsc::WeakUnboundedSender<Value>,
+    tasks: Mutex<mpsc::UnboundedReceiver<Value>>,
+    engine: Engine,
+}
+
+impl Connection {
+    /// Takes settings, whether the application has callbacks, and whether they get data only when they ask. A
+    /// client of a test cluster heeds no variables.
+    pub(crate) fn open(
+        mut arguments: Arguments,
+        cluster: Option<Arc<Cluster>>,
+    ) -> Result<Call, Fault> {
+        let settings = arguments.pairs("a setting")?;
+        let (tokens, settings): (Vec<_>, Vec<_>) =
+            settings.into_iter().partition(|(key, _)| key == "token");
+        let variables = std::env::vars_os().filter(|_| cluster.is_none());
+        let mut config = read_settings(variables, &settings).map_err(Fault::invalid)?;
+        config = tokens.into_iter().fold(config, |config, (_, token)| config.token(token));
+        if let Some(Cluster { cluster, .. }) = cluster.as_deref() {
+            config.bootstrap = cluster.client_config().bootstrap;
+        }
+        let has_callbacks = arguments.truth();
+        if arguments.truth() {
+            config = config.feed(FeedMode::Headers);
+        }
+        let (closing, (sender, tasks)) = (Signal::new(), mpsc::unbounded_channel());
+        let (telling, tasks, client) = (sender.downgrade(), Mutex::new(tasks), OnceLock::new());
+        let lines = Lines(Asking { tasks: sender, closing: closing.listener() });
+        let engine = Engine::start("waltz-client", Dispatch::new(lines))?;
+        let opened =
+            Self { config, cluster, has_callbacks, client, closing, telling, tasks, engine };
+        Ok(Call::answer(Arc::new(opened)))
+    }
+
+    fn asking(&self) -> Result<Asking, Fault> {
+        let tasks = self.telling.upgrade().ok_or_else(Fault::closed)?;
+        Ok(Asking { tasks, closing: self.closing.listener() })
+    }
+
+    async fn connect(self: Arc<Self>) -> Result<(), Fault> {
+        let client = match self.has_callbacks {
+            true => self.connect_with(Callbacks(self.asking()?)).await?,
+            false => self.connect_with(NoDatabase::newest()).await?,
+        };
+        self.client.set(client).map_err(|_| Fault::invalid("the client is connected already"))
+    }
+
+    async fn connect_with(&self, callbacks: impl ClientCallbacks) -> Result<Client, ConnectError> {
+        match self.cluster.as_deref() {
+            Some(Cluster { cluster, .. }) => cluster.connect(self.config.clone(), callbacks).await,
+            None => Client::connect(self.config.clone(), callbacks).await,
+        }
+    }
+
+    fn close(&self) -> Call {
+        let closed = self.client.get().cloned().map(Client::close);
+        self.closing.give();
+        self.engine.stop_after(async {
+            if let Some(closed) = closed {
+                closed.await;
+            }
+            // Appends on condition tell how they ended.
+            tokio::task::yield_now().await;
+        })
+    }
+
+    fn append(&self, client: &Client, mut arguments: Arguments) -> Result<Call, Fault> {
+        let (partition, at) = (arguments.partition()?, arguments.optional(Arguments::mark)?);
+        let patience = Patience::take(&mut arguments)?;
+        let mut draft = Draft::take(&mut arguments)?;
+        let unless = draft.unless.take();
+        let request = patience.of_append(draft.into_request());
+        Ok(match (unless, at) {
+            (None, None) => Call::append(client.append(partition, request)),
+            (None, Some(at)) => Call::append(client.append(partition, request.at(at))),
+            (Some(query), Some(at)) => {
+                let client = client.clone();
+                self.engine.spawn(async move {
+                    Ok(client.append_unless(partition, request, &query, at).await?)
+                })
+            }
+            (Some(_), None) => {
+                return Err(Fault::invalid("a condition needs `at`, the mark of what was read"));
+            }
+        })
+    }
+
+    fn submit(&self, client: &Client, mut arguments: Arguments) -> Result<Call, Fault> {
+        let how = (arguments.partition()?, Patience::take(&mut arguments)?.of_submission());
+        let reporter = arguments
+            .optional(|it| Ok(Reporter { tasks: self.asking()?, number: it.number("it")? }))?;
+        Ok(Call::answer(Arc::new(Submitted::new(client, how, self.closing.listener(), reporter))))
+    }
+
+    /// The calls that ask the cluster.
+    async fn ask(&self, client: Client, name: &str, mut given: Arguments) -> Result<Value, Fault> {
+        let patience = self.config.request_timeout;
+        Ok(match name {
+            "flush" => client.flush().await?.into(),
+            "end_of" => end_of(&client, given.partition()?, patience).await?.into(),
+            "fetch" => {
+                let (partition, id) = (given.partition()?, TransactionId(given.number("an id")?));
+                vec![client.fetch(partition, id).await?].into()
+            }
+            "history" => {
+                let (partition, query) = (given.partition()?, take_query(&mut given)?);
+                let mut options = HistoryOptions::new().after(given.mark()?);
+                if let Some(limit) = given.optional(|it| it.number("a limit"))? {
+                    options = options.limit(limit);
+                }
+                if given.truth() {
+                    options = options.newest_first();
+                }
+                let history = client.history_with(partition, &query, options).await?;
+                list![history.transactions, history.mark]
+            }
+            "feed" => {
+                let wanted = Wanted::take(&mut given)?;
+                Arc::new(wanted.open(client, patience, self.closing.listener()).await?).into()
+            }
+            "outcome_of" => {
+                match client.outcome_of(&parse_attempt(&given.text("an attempt")?)?).await? {
+                    Resolution::Committed(id) => id.into(),
+                    Resolution::NotCommitted => Value::Nothing,
+                }
+            }
+            "set_partitions" => {
+                let chosen = given.optional(|it| it.each("partitions", Arguments::partition))?;
+                let chosen = chosen.map_or(Partitions::All, Partitions::from_iter);
+                client.set_partitions(chosen).await?.into()
+            }
+            "consumer_positions" => client.consumer_marks(&given.text("a name")?).await?.into(),
+            "advance_consumer" => {
+                let (consumer, partition) = (given.text("a name")?, given.partition()?);
+                match (given.mark()?, given.log()?) {
+                    (mark, None) => client.advance_consumer(partition, consumer, mark).await?,
+                    (mark, Some(log)) => {
+                        client.advance_consumer_of(partition, log, consumer, mark).await?;
+                    }
+                }
+                Value::Nothing
+            }
+            "remove_consumer" => {
+                let (consumer, partition) = (given.text("a name")?, given.partition()?);
+                client.remove_consumer(partition, consumer).await?.into()
+            }
+            _ => return Err(Fault::unknown(name)),
+        })
+    }
+}
+
+impl Target for Connection {
+    fn call(self: Arc<Self>, name: &str, mut arguments: Arguments) -> Result<Call, Fault> {
+        match name {
+            "connect" => return Ok(self.engine.spawn(self.clone().connect())),
+            "close" => return Ok(self.close()),
+            "begin_to_close" => {
+                self.close();
+                return Ok(Call::answer(()));
+            }
+            // A task for the application; nothing once the client has ended.
+            "next" => {
+                return Ok(Call::polled(
+                    async move { Ok(self.tasks.lock().await.recv().await.into()) },
+                ));
+            }
+            _ => {}
+        }
+        let client = self.client.get().ok_or_else(Fault::closed)?;
+        Ok(match name {
+            "append" => self.append(client, arguments)?,
+            "submit" => self.submit(client, arguments)?,
+            "id" => Call::answer(client.id().0),
+            "cluster" => Call::answer(client.cluster_key().map(|key| key.to_string())),
+            "partitions" => Call::answer(client.partitions()),
+            "pending" => Call::answer(client.pending() as u64),
+            "applied" => Call::answer(client.high_water_mark(arguments.partition()?)),
+            "chosen" => Call::answer(match &self.config.partitions {
+                Partitions::All => Value::Nothing,
+                Partitions::Only(chosen) => chosen.iter().copied().collect(),
+            }),
+            "standstills" => {
+                let standstills = client.standstills().into_iter();
+                Call::answer(standstills.map(|(one, why)| list![one, why]).collect::<Value>())
+            }
+            _ => {
+                let (connection, client, name) = (self.clone(), client.clone(), name.to_owned());
+                self.engine.spawn(async move { connection.ask(client, &name, arguments).await })
+            }
+        })
+    }
+}

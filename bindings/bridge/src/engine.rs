@@ -1,0 +1,110 @@
+//! The thread on which a client or a test cluster runs. Each has its own, which ends with it.
+
+use std::pin::pin;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use futures_util::future::{Either, select};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::watch;
+use tracing::Dispatch;
+
+use crate::call::Call;
+use crate::fault::Fault;
+use crate::value::Value;
+
+/// Something that happens once. It has happened, too, when its last [`Signal`] is dropped.
+#[derive(Clone)]
+pub(crate) struct Signal(watch::Sender<bool>);
+
+/// Waits for a [`Signal`].
+#[derive(Clone)]
+pub(crate) struct Listener(watch::Receiver<bool>);
+
+impl Signal {
+    pub(crate) fn new() -> Self {
+        Self(watch::Sender::new(false))
+    }
+
+    pub(crate) fn give(&self) {
+        self.0.send_replace(true);
+    }
+
+    pub(crate) fn listener(&self) -> Listener {
+        Listener(self.0.subscribe())
+    }
+}
+
+impl Listener {
+    pub(crate) fn has_happened(&self) -> bool {
+        *self.0.borrow()
+    }
+
+    pub(crate) async fn happened(mut self) {
+        // An error says that the signal is gone.
+        let _ = self.0.wait_for(|given| *given).await;
+    }
+
+    /// What comes of some work, unless it happens before.
+    pub(crate) async fn unless<T>(self, work: impl Future<Output = T>) -> Option<T> {
+        match select(pin!(self.happened()), pin!(work)).await {
+            Either::Left(_) => None,
+            Either::Right((done, _)) => Some(done),
+        }
+    }
+}
+
+/// A runtime on a thread of its own. It stops when it is dropped.
+pub(crate) struct Engine {
+    handle: Handle,
+    stop: Signal,
+    stopped: Listener,
+}
+
+impl Engine {
+    /// `log` gets what is traced on the thread.
+    pub(crate) fn start(name: &str, log: Dispatch) -> Result<Self, Fault> {
+        let failed = |error| Fault::failed(format!("the thread {name} can't be started: {error}"));
+        let runtime = Builder::new_current_thread().enable_all().build().map_err(failed)?;
+        let (stop, stopped) = (Signal::new(), Signal::new());
+        let (handle, stopping) = (runtime.handle().clone(), stop.listener());
+        let engine = Self { handle, stop, stopped: stopped.listener() };
+        let run = move || {
+            tracing::dispatcher::with_default(&log, || runtime.block_on(stopping.happened()));
+            // A name that is being looked up holds nobody up.
+            runtime.shutdown_background();
+            stopped.give();
+        };
+        std::thread::Builder::new().name(name.to_owned()).spawn(run).map_err(failed)?;
+        Ok(engine)
+    }
+
+    pub(crate) fn handle(&self) -> &Handle {
+        &self.handle
+    }
+
+    /// Runs a call on the thread.
+    pub(crate) fn spawn<T: Into<Value>>(
+        &self,
+        work: impl Future<Output = Result<T, Fault>> + Send + 'static,
+    ) -> Call {
+        Call::spawned(self.handle.spawn(async { work.await.map(Into::into) }))
+    }
+
+    /// Stops after some last work, whether or not anybody waits for the call.
+    pub(crate) fn stop_after(&self, work: impl Future<Output = ()> + Send + 'static) -> Call {
+        let (stop, stopped) = (self.stop.clone(), self.stopped.clone());
+        self.handle.spawn(async move {
+            work.await;
+            stop.give();
+        });
+        Call::polled(async {
+            stopped.happened().await;
+            Ok(Value::Nothing)
+        })
+    }
+}
+
+/// A panic was told to the language where it happened.
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

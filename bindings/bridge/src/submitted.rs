@@ -1,0 +1,135 @@
+//! A decision that was submitted. The language executes it whenever `next` says so.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker, ready};
+
+use tokio::sync::mpsc;
+use waltz_client::{
+    CallbackError, Client, Conflict, Outcome, PartitionId, Submission, SubmitOptions,
+    TransactionBuilder, TransactionContext,
+};
+
+use crate::asking::{Answer, Asking};
+use crate::call::{Call, Ended};
+use crate::engine::{Listener, locked};
+use crate::fault::Fault;
+use crate::value::{Arguments, Target, Value, list};
+
+/// Dropping it withdraws the decision. `None` once it has ended.
+pub(crate) struct Submitted(Mutex<Option<UnderWay>>);
+
+struct UnderWay {
+    submission: Submission,
+    steps: mpsc::UnboundedReceiver<Value>,
+    /// Who waits for the next step.
+    waker: Option<Waker>,
+}
+
+/// Tells among the client's tasks, under a number, when a transaction is committed and applied. So that is in
+/// order with applying it.
+pub(crate) struct Reporter {
+    pub(crate) tasks: Asking,
+    pub(crate) number: u64,
+}
+
+impl Submitted {
+    pub(crate) fn new(
+        client: &Client,
+        (partition, options): (PartitionId, SubmitOptions),
+        closing: Listener,
+        reporter: Option<Reporter>,
+    ) -> Self {
+        let (tasks, steps) = mpsc::unbounded_channel();
+        let decision = Decision { partition, steps: Asking { tasks, closing }, reporter };
+        let submission = client.submit_with(decision, options);
+        Self(Mutex::new(Some(UnderWay { submission, steps, waker: None })))
+    }
+
+    fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Ended> {
+        let mut state = locked(&self.0);
+        let Some(under_way) = &mut *state else { return Poll::Ready(Err(Fault::closed())) };
+        if let Poll::Ready(Some(step)) = under_way.steps.poll_recv(cx) {
+            return Poll::Ready(Ok(step));
+        }
+        under_way.waker = Some(cx.waker().clone());
+        let outcome = ready!(Pin::new(&mut under_way.submission).poll(cx));
+        *state = None;
+        Poll::Ready(match outcome {
+            Outcome::Committed(id) => Ok(list!["end", id]),
+            Outcome::Ignored => Ok(list!["end", ()]),
+            Outcome::Failed(error) => Err(error.into()),
+            Outcome::InDoubt(attempt) => Err(attempt.into()),
+            Outcome::Abandoned => Err(Fault::abandoned()),
+        })
+    }
+}
+
+impl Target for Submitted {
+    fn call(self: Arc<Self>, name: &str, _: Arguments) -> Result<Call, Fault> {
+        match name {
+            "next" => Ok(Call::polled(poll_fn(move |cx| self.poll_next(cx)))),
+            "cancel" => {
+                let waker = locked(&self.0).take().and_then(|under_way| under_way.waker);
+                waker.into_iter().for_each(Waker::wake);
+                Ok(Call::answer(()))
+            }
+            _ => Err(Fault::unknown(name)),
+        }
+    }
+}
+
+struct Decision {
+    partition: PartitionId,
+    steps: Asking,
+    reporter: Option<Reporter>,
+}
+
+impl Decision {
+    fn report(&self, news: &str) {
+        if let Some(Reporter { tasks, number }) = &self.reporter {
+            tasks.tell(list![news, self.partition, *number]);
+        }
+    }
+}
+
+impl TransactionContext for Decision {
+    fn partition(&self, _: u32) -> PartitionId {
+        self.partition
+    }
+
+    async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
+        let mark = builder.high_water_mark();
+        match self.steps.ask(|asker| list!["execute", asker, mark]).await {
+            Answer::Append(draft, at) => {
+                draft.build(builder);
+                builder.computed_at(at.unwrap_or(mark));
+                Ok(true)
+            }
+            other => other.into_result().map(|()| false),
+        }
+    }
+
+    fn on_lock_failure(&mut self, _: &Conflict) {
+        if self.reporter.is_some() {
+            self.steps.tell(list!["conflict"]);
+        }
+    }
+
+    fn on_completion(&mut self, committed: bool) {
+        if committed {
+            self.report("committed");
+        }
+    }
+
+    fn on_application(&mut self) {
+        self.report("applied");
+    }
+}
+
+impl Drop for Decision {
+    fn drop(&mut self) {
+        self.report("gone");
+    }
+}

@@ -1,0 +1,130 @@
+//! Values as bytes; `Request.java` and `Reply.java` are the other side. They are never stored.
+//!
+//! A value is a tag and its content, big-endian. A request is the name of a call and its arguments. A reply is a
+//! byte that says how the call went, and a value.
+
+use bytes::{Buf, BufMut, Bytes};
+use waltz_bridge::{Arguments, Ended, Fault, Value, lock_kind_name, mark_number, micros};
+use waltz_client::Transaction;
+
+use crate::held::{Held, hold};
+
+const NOTHING: u8 = 0;
+const NUMBER: u8 = 1;
+const TEXT: u8 = 2;
+const BYTES: u8 = 3;
+const LIST: u8 = 4;
+const TRANSACTIONS: u8 = 5;
+const OBJECT: u8 = 6;
+
+const RESULT: u8 = 0;
+const FAULT: u8 = 1;
+const UNFINISHED: u8 = 2;
+
+pub(crate) fn request(mut bytes: Bytes) -> Result<(String, Arguments), Fault> {
+    let malformed = || Fault::invalid("the jar and its native library are of different releases");
+    let Some(Value::Text(name)) = take(&mut bytes) else { return Err(malformed()) };
+    let mut arguments = Vec::with_capacity(12);
+    while !bytes.is_empty() {
+        arguments.push(take(&mut bytes).ok_or_else(malformed)?);
+    }
+    Ok((name, arguments.into()))
+}
+
+fn take(bytes: &mut Bytes) -> Option<Value> {
+    Some(match bytes.try_get_u8().ok()? {
+        NOTHING => Value::Nothing,
+        NUMBER => Value::Number(bytes.try_get_i64().ok()?),
+        TEXT => Value::Text(str::from_utf8(&take_bytes(bytes)?).ok()?.to_owned()),
+        BYTES => Value::Bytes(take_bytes(bytes)?),
+        LIST => {
+            let count = bytes.try_get_u32().ok()?;
+            Value::List((0..count).map(|_| take(bytes)).collect::<Option<_>>()?)
+        }
+        _ => return None,
+    })
+}
+
+fn take_bytes(bytes: &mut Bytes) -> Option<Bytes> {
+    let length = bytes.try_get_u32().ok()? as usize;
+    (length <= bytes.len()).then(|| bytes.split_to(length))
+}
+
+pub(crate) fn reply(ended: Ended) -> Vec<u8> {
+    let (status, value) = ended.map_or_else(|fault| (FAULT, fault.into()), |value| (RESULT, value));
+    let mut out = vec![status];
+    put(value, &mut out);
+    out
+}
+
+/// Says under which number a call is held.
+pub(crate) fn unfinished(call: i64) -> Vec<u8> {
+    let mut out = vec![UNFINISHED];
+    put(Value::Number(call), &mut out);
+    out
+}
+
+fn put(value: Value, out: &mut Vec<u8>) {
+    match value {
+        Value::Nothing => out.put_u8(NOTHING),
+        Value::Number(number) => {
+            out.put_u8(NUMBER);
+            out.put_i64(number);
+        }
+        Value::Text(text) => put_bytes(TEXT, text.as_bytes(), out),
+        Value::Bytes(bytes) => put_bytes(BYTES, &bytes, out),
+        Value::List(items) => {
+            put_count(LIST, items.len(), out);
+            items.into_iter().for_each(|item| put(item, out));
+        }
+        Value::Transactions(transactions, _) => {
+            put_count(TRANSACTIONS, transactions.len(), out);
+            transactions.iter().for_each(|transaction| put_transaction(transaction, out));
+        }
+        Value::Object(object) => {
+            out.put_u8(OBJECT);
+            out.put_i64(hold(Held::Object(object)));
+        }
+    }
+}
+
+fn put_count(tag: u8, count: usize, out: &mut Vec<u8>) {
+    out.put_u8(tag);
+    out.put_u32(count.try_into().expect("the client's limits are far below 4 GiB"));
+}
+
+fn put_bytes(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
+    put_count(tag, bytes.len(), out);
+    out.put_slice(bytes);
+}
+
+/// Its numbers, and then values: its event, its labels and locks in turns of name and content, and its data.
+fn put_transaction(transaction: &Transaction, out: &mut Vec<u8>) {
+    let req_id = transaction.req_id();
+    out.put_u64(transaction.id().0);
+    out.put_u64(req_id.client.0);
+    out.put_u64(req_id.generation.0);
+    out.put_u32(req_id.partition.0);
+    out.put_u64(req_id.sequence);
+    out.put_u32(transaction.header());
+    out.put_i64(mark_number(transaction.computed_at()));
+    out.put_i64(transaction.time().map_or(-1, micros));
+    match transaction.event() {
+        Some(event) => put_bytes(TEXT, event.as_bytes(), out),
+        None => out.put_u8(NOTHING),
+    }
+    put_count(LIST, 2 * transaction.labels().count(), out);
+    for text in transaction.labels().flat_map(<[&str; 2]>::from) {
+        put_bytes(TEXT, text.as_bytes(), out);
+    }
+    let locks = transaction.locks();
+    put_count(LIST, 2 * locks.len(), out);
+    for (kind, lock) in locks {
+        put_bytes(TEXT, lock_kind_name(kind).as_bytes(), out);
+        put(lock.0.into(), out);
+    }
+    match transaction.loaded_bytes() {
+        Some(data) => put_bytes(BYTES, &data, out),
+        None => out.put_u8(NOTHING),
+    }
+}

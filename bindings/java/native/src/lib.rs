@@ -1,0 +1,127 @@
+//! The native methods of `waltz.client.Native`: the objects of the bridge, for Java.
+//!
+//! Java knows objects by numbers, so one that was released is refused and never read. A request and its reply
+//! cross as one array of bytes each.
+
+mod codec;
+mod held;
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::Poll;
+use std::time::Duration;
+
+use jni::errors::{Error, ThrowRuntimeExAndDefault};
+use jni::objects::{JByteArray, JClass};
+use jni::sys::jlong;
+use jni::{Env, EnvUnowned, jni_mangle};
+use waltz_bridge::{Call, Completions, Ended, Fault};
+
+use held::Held;
+
+/// How long a thread waits before Java looks whether it was interrupted.
+const LOOK_UP: Duration = Duration::from_millis(100);
+
+type Reply<'local> = Result<JByteArray<'local>, Error>;
+
+fn begin(env: &Env<'_>, target: jlong, request: &JByteArray<'_>) -> Result<Call, Error> {
+    let request = codec::request(env.convert_byte_array(request)?.into());
+    let call = request.and_then(|(name, arguments)| held::object(target)?.call(&name, arguments));
+    Ok(call.unwrap_or_else(|fault| Call::ended(Err(fault))))
+}
+
+/// Null for a call that has not ended.
+fn reply<'local>(env: &mut Env<'local>, polled: Poll<Ended>) -> Reply<'local> {
+    match polled {
+        Poll::Ready(ended) => env.byte_array_from_slice(&codec::reply(ended)),
+        Poll::Pending => Ok(JByteArray::default()),
+    }
+}
+
+/// Calls an object, and waits a moment. A call that takes longer is held.
+#[jni_mangle("waltz.client.Native")]
+pub fn ask<'local>(
+    mut env: EnvUnowned<'local>,
+    _: JClass<'local>,
+    target: jlong,
+    request: JByteArray<'local>,
+    micros: jlong,
+) -> JByteArray<'local> {
+    let ask = |env: &mut Env<'local>| -> Reply<'local> {
+        let mut call = begin(env, target, &request)?;
+        let reply = match call.wait(slice(micros)) {
+            Poll::Ready(ended) => codec::reply(ended),
+            Poll::Pending => codec::unfinished(held::hold(Held::Call(Arc::new(Mutex::new(call))))),
+        };
+        env.byte_array_from_slice(&reply)
+    };
+    env.with_env(ask).resolve::<ThrowRuntimeExAndDefault>()
+}
+
+/// Waits another moment for a call that is held.
+#[jni_mangle("waltz.client.Native")]
+pub fn resume<'local>(
+    mut env: EnvUnowned<'local>,
+    _: JClass<'local>,
+    call: jlong,
+    micros: jlong,
+) -> JByteArray<'local> {
+    let resume = |env: &mut Env<'local>| match held::get(call) {
+        Some(Held::Call(call)) => {
+            reply(env, call.lock().unwrap_or_else(PoisonError::into_inner).wait(slice(micros)))
+        }
+        _ => reply(env, Poll::Ready(Err(Fault::closed()))),
+    };
+    env.with_env(resume).resolve::<ThrowRuntimeExAndDefault>()
+}
+
+/// Calls an object, and adds the call to completions unless it ends at once.
+#[jni_mangle("waltz.client.Native")]
+pub fn start<'local>(
+    mut env: EnvUnowned<'local>,
+    _: JClass<'local>,
+    completions: jlong,
+    number: jlong,
+    target: jlong,
+    request: JByteArray<'local>,
+) -> JByteArray<'local> {
+    let start = |env: &mut Env<'local>| {
+        let polled = match held::get(completions) {
+            Some(Held::Completions(calls)) => calls.add(number, begin(env, target, &request)?),
+            _ => Poll::Ready(Err(Fault::closed())),
+        };
+        reply(env, polled)
+    };
+    env.with_env(start).resolve::<ThrowRuntimeExAndDefault>()
+}
+
+/// Holds the bridge's first object.
+#[jni_mangle("waltz.client.Native")]
+pub fn library<'local>(_: EnvUnowned<'local>, _: JClass<'local>) -> jlong {
+    held::hold(Held::Object(waltz_bridge::library()))
+}
+
+/// Holds new completions.
+#[jni_mangle("waltz.client.Native")]
+pub fn completions<'local>(_: EnvUnowned<'local>, _: JClass<'local>) -> jlong {
+    held::hold(Held::Completions(Arc::new(Completions::default())))
+}
+
+/// Lets go of what is held. That withdraws a call.
+#[jni_mangle("waltz.client.Native")]
+pub fn release<'local>(mut env: EnvUnowned<'local>, _: JClass<'local>, number: jlong) {
+    let release = |_: &mut Env<'local>| -> Result<(), Error> {
+        held::release(number);
+        Ok(())
+    };
+    env.with_env(release).resolve::<ThrowRuntimeExAndDefault>();
+}
+
+/// How many objects and calls are held.
+#[jni_mangle("waltz.client.Native")]
+pub fn held<'local>(_: EnvUnowned<'local>, _: JClass<'local>) -> jlong {
+    held::count().try_into().unwrap_or(jlong::MAX)
+}
+
+fn slice(micros: jlong) -> Duration {
+    Duration::from_micros(micros.max(0).cast_unsigned()).min(LOOK_UP)
+}

@@ -1,0 +1,10 @@
+package waltz.client;
+
+/** The client was closed, and nothing was appended. Connect anew. */
+public final class ClientClosedException extends WaltzClientRuntimeException {
+    private static final long serialVersionUID = 1;
+
+    ClientClosedException(String message) {
+        super(message);
+    }
+}

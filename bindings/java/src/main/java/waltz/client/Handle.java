@@ -1,0 +1,74 @@
+package waltz.client;
+
+import java.time.Duration;
+import java.util.concurrent.TimeoutException;
+
+/** An object of the native library. Once it is released, its calls fail as closed. */
+record Handle(long number) {
+    /** Calls it and waits. An interrupt withdraws the call. */
+    Object ask(String name, Object... arguments) {
+        return ask(Request.of(name, arguments));
+    }
+
+    Object ask(Request request) {
+        try {
+            return askWithin(null, request);
+        } catch (TimeoutException impossible) {
+            throw new AssertionError(impossible);
+        }
+    }
+
+    long askNumber(String name, Object... arguments) {
+        return (Long) ask(name, arguments);
+    }
+
+    /** As {@link #ask}, at most so long; null is for ever. */
+    Object askWithin(Duration patience, Request request) throws TimeoutException {
+        long began = System.nanoTime();
+        Reply reply = new Reply(Native.ask(number, request.bytes(), left(patience, began)));
+        if (!reply.isUnfinished()) {
+            return reply.result();
+        }
+        long call = (Long) reply.result();
+        try {
+            while (!Thread.currentThread().isInterrupted()) {
+                long left = left(patience, began);
+                byte[] ended = Native.resume(call, left);
+                if (ended != null) {
+                    return new Reply(ended).result();
+                }
+                if (left <= 0) {
+                    throw new TimeoutException();
+                }
+            }
+            throw new WaltzClientRuntimeException("interrupted", new InterruptedException());
+        } finally {
+            Native.release(call);
+        }
+    }
+
+    /** Its last call. */
+    void answer(Request request) {
+        ask(request);
+        release();
+    }
+
+    /** Answers a task with what the application has thrown, after so many transactions were applied. */
+    void fail(Throwable error, int applied) {
+        String kind = "error";
+        if (error instanceof NotYetKnownException) {
+            kind = "not_yet_known";
+        } else if (error instanceof DatabaseWentBackException) {
+            kind = "went_back";
+        }
+        answer(Request.of("fail", kind, error.toString(), applied));
+    }
+
+    void release() {
+        Native.release(number);
+    }
+
+    private static long left(Duration patience, long began) {
+        return patience == null ? Long.MAX_VALUE : Request.micros(patience) - (System.nanoTime() - began) / 1000;
+    }
+}

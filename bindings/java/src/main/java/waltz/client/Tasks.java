@@ -1,0 +1,92 @@
+package waltz.client;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.Executor;
+
+/** Gives the tasks of a client to the application. Those of one partition are done in order. */
+final class Tasks implements Runnable {
+    private static final int APPLIED_AT_ONCE = 256;
+
+    private final List<Executor> lanes = new ArrayList<>();
+    private final Handle client;
+    /** Null for a client that has none, and gets no tasks for them. */
+    private final WaltzClientCallbacks callbacks;
+    private final Contexts contexts;
+
+    Tasks(Handle client, WaltzClientCallbacks callbacks, Contexts contexts, Threads threads, int count) {
+        this.client = client;
+        this.callbacks = callbacks;
+        this.contexts = contexts;
+        for (int lane = 0; lane < count; lane++) {
+            lanes.add(threads.pool("waltz-callbacks", 1));
+        }
+    }
+
+    @Override
+    public void run() {
+        Request next = Request.of("next");
+        while (Completions.nextOf(client, next) instanceof List<?> task) {
+            if (task.get(1) instanceof Long partition) {
+                Executor lane = lanes.get((int) (partition % lanes.size()));
+                lane.execute(() -> Threads.tell(() -> perform(task, partition.intValue())));
+            } else {
+                Threads.tell(() -> Threads.LOG.log(levelOf((String) task.get(1)), (String) task.get(2)));
+            }
+        }
+    }
+
+    private void perform(List<?> task, int partition) {
+        Object subject = task.get(2);
+        switch ((String) task.get(0)) {
+            case "apply" -> apply((Handle) subject, Transaction.listOf(task.get(3), client));
+            case "committed" -> contexts.get((Long) subject).onCompletion(true);
+            case "applied" -> contexts.get((Long) subject).onApplication();
+            case "gone" -> contexts.forget((Long) subject);
+            case "feed_end" -> callbacks.onFeedEnd(partition, Reply.exceptionOf(subject));
+            default -> locate(task, partition, (Handle) subject);
+        }
+    }
+
+    private void locate(List<?> task, int partition, Handle asker) {
+        try {
+            if (task.get(0).equals("position")) {
+                Position at = callbacks.getPosition(partition);
+                asker.answer(at == null ? Request.of("position") : Request.of("position", at.mark(), at.log()));
+            } else {
+                Position former =
+                    task.get(4) instanceof List<?> was ? new Position((Long) was.get(0), (String) was.get(1)) : null;
+                callbacks.follow(partition, (String) task.get(3), former);
+                asker.answer(Request.of("done"));
+            }
+        } catch (Throwable error) {
+            asker.fail(error, 0);
+        }
+    }
+
+    private void apply(Handle asker, List<Transaction> ready) {
+        int applied = 0;
+        try {
+            while (applied < ready.size()) {
+                List<Transaction> some = ready.subList(applied, Math.min(ready.size(), applied + APPLIED_AT_ONCE));
+                int count = callbacks.applySome(some);
+                if (count < 1 || count > some.size()) {
+                    throw new IllegalStateException("applySome has applied " + count + " of " + some.size());
+                }
+                applied += count;
+            }
+        } catch (Throwable error) {
+            Transaction failed = ready.get(applied);
+            if (!(error instanceof NotYetKnownException || error instanceof DatabaseWentBackException)) {
+                Threads.tell(() -> callbacks.uncaughtException(failed.getPartitionId(), failed.transactionId, error));
+            }
+            asker.fail(error, applied);
+            return;
+        }
+        asker.answer(Request.of("done"));
+    }
+
+    private static System.Logger.Level levelOf(String name) {
+        return name.equals("WARN") ? System.Logger.Level.WARNING : System.Logger.Level.valueOf(name);
+    }
+}

@@ -1,0 +1,125 @@
+package waltz.client;
+
+import java.time.Instant;
+import java.time.temporal.ChronoUnit;
+import java.util.ArrayList;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+
+/** A committed transaction. */
+public final class Transaction {
+    /** The attempt that appended it. */
+    public final ReqId reqId;
+    /** Its place in its partition. */
+    public final long transactionId;
+
+    private final int header;
+    private final long computedAt;
+    private final long micros;
+    private final String event;
+    /** Names and texts, in turns. */
+    private final List<?> labels;
+    /** Kinds and hashes, in turns. */
+    private final List<?> locks;
+    /** Null if it came without. */
+    private final byte[] fed;
+    private volatile byte[] loaded;
+    private Handle client;
+
+    Transaction(long transactionId, ReqId reqId, int header, long computedAt, long micros, String event,
+        List<?> labels, List<?> locks, byte[] fed) {
+        this.transactionId = transactionId;
+        this.reqId = reqId;
+        this.header = header;
+        this.computedAt = computedAt;
+        this.micros = micros;
+        this.event = event;
+        this.labels = labels;
+        this.locks = locks;
+        this.fed = fed;
+    }
+
+    /** The transactions of a reply, before the application sees them. The client loads what they lack. */
+    @SuppressWarnings("unchecked")
+    static List<Transaction> listOf(Object told, Handle client) {
+        List<Transaction> transactions = (List<Transaction>) told;
+        for (Transaction transaction : transactions) {
+            transaction.client = client;
+        }
+        return transactions;
+    }
+
+    /** Its partition. */
+    public int getPartitionId() {
+        return reqId.partitionId();
+    }
+
+    /** 32 bits that are the application's own. */
+    public int getHeader() {
+        return header;
+    }
+
+    /** The name of its event, or null. */
+    public String getEvent() {
+        return event;
+    }
+
+    /** The texts beside its data, by name. */
+    public Map<String, String> getLabels() {
+        Map<String, String> named = new LinkedHashMap<>();
+        for (int index = 0; index < labels.size(); index += 2) {
+            named.put((String) labels.get(index), (String) labels.get(index + 1));
+        }
+        return named;
+    }
+
+    /** Its locks. */
+    public List<Lock> getLocks() {
+        List<Lock> named = new ArrayList<>();
+        for (int index = 0; index < locks.size(); index += 2) {
+            named.add(new Lock((String) locks.get(index), (Long) locks.get(index + 1)));
+        }
+        return named;
+    }
+
+    /** The mark of the state that it was computed from. */
+    public long getComputedAt() {
+        return computedAt;
+    }
+
+    /** When it was committed. Null for what the first release stored. */
+    public Instant getTime() {
+        return micros < 0 ? null : Instant.EPOCH.plus(micros, ChronoUnit.MICROS);
+    }
+
+    /** Its data, which is not copied. That of a lazy feed is loaded now, and the thread waits. */
+    public byte[] getData() {
+        if (fed != null) {
+            return fed;
+        }
+        if (loaded == null) {
+            loaded = listOf(client.ask("fetch", getPartitionId(), transactionId), client).get(0).getData();
+        }
+        return loaded;
+    }
+
+    /** The value of its data. */
+    public <T> T getTransactionData(Serializer<T> serializer) {
+        return serializer.deserialize(getData());
+    }
+
+    @Override
+    public String toString() {
+        return "transaction " + transactionId + " of partition " + getPartitionId();
+    }
+
+    /**
+     * A lock of a committed transaction.
+     *
+     * @param kind "write", "read" or "append"
+     * @param hash its {@link PartitionLocalLock#hash}
+     */
+    public record Lock(String kind, long hash) {
+    }
+}

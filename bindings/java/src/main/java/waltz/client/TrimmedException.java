@@ -1,0 +1,14 @@
+package waltz.client;
+
+/** What is needed was trimmed. Restore newer data. */
+public final class TrimmedException extends WaltzClientRuntimeException {
+    private static final long serialVersionUID = 1;
+
+    /** The log starts after this mark. */
+    public final long start;
+
+    TrimmedException(String message, long start) {
+        super(message);
+        this.start = start;
+    }
+}

@@ -1,0 +1,124 @@
+package waltz.client;
+
+import java.time.Duration;
+import java.util.Collection;
+import java.util.LinkedHashMap;
+import java.util.Map;
+import java.util.Set;
+import java.util.stream.Collectors;
+
+/**
+ * The settings of a client. {@code client.server}, {@code client.log} and so on are those of the variables
+ * {@code WALTZ_CLIENT_…}, and win over them. {@code client.config} names a file with such settings, and
+ * {@code client.token} is the token itself. Keys that don't begin with {@code client.} are the application's own.
+ */
+public class WaltzClientConfig {
+    /** Addresses of nodes, with commas between them. */
+    public static final String SERVER = "client.server";
+    /** Whether callbacks load the data of a transaction only when they ask for it. */
+    public static final String LAZY = "client.lazy";
+    /** Whether all partitions are mounted. Otherwise {@link WaltzClient#setPartitions} chooses. */
+    public static final String AUTO_MOUNT = "client.autoMount";
+    /** How many threads execute decisions, and contexts after a conflict. */
+    public static final String NUM_TRANSACTION_RETRY_THREADS = "client.numTransactionRetryThreads";
+    /** How many threads call the callbacks. */
+    public static final String NUM_CONSUMER_THREADS = "client.numConsumerThreads";
+    /** With so many contexts under way in a partition, {@link WaltzClient#submit} waits. */
+    public static final String MAX_CONCURRENT_TRANSACTIONS = "client.maxConcurrentTransactions";
+    /** Has no effect: the client finds lost appends by itself. */
+    public static final String LONG_WAIT_THRESHOLD = "client.longWaitThreshold";
+    /** These keys are refused: {@code client.tls_ca}, {@code client.tls_cert} and {@code client.tls_key} name files. */
+    public static final String CLIENT_SSL_CONFIG_PREFIX = "client.ssl.";
+    /** Stands for {@link #SERVER}, and takes addresses of nodes: clients never speak to ZooKeeper. */
+    public static final String ZOOKEEPER_CONNECT_STRING = "zookeeper.connectString";
+    /** Has no effect. */
+    public static final String ZOOKEEPER_SESSION_TIMEOUT = "zookeeper.sessionTimeout";
+    /** Has no effect. */
+    public static final String CLUSTER_ROOT = "cluster.root";
+
+    public static final boolean DEFAULT_AUTO_MOUNT = true;
+    public static final int DEFAULT_NUM_TRANSACTION_RETRY_THREADS = 8;
+    public static final int DEFAULT_NUM_CONSUMER_THREADS = 10;
+    public static final int DEFAULT_MAX_CONCURRENT_TRANSACTIONS = 1024;
+
+    private static final String CLIENT = "client.";
+    private static final Set<String> OF_JAVA = Set.of(LAZY, AUTO_MOUNT, NUM_TRANSACTION_RETRY_THREADS,
+        NUM_CONSUMER_THREADS, MAX_CONCURRENT_TRANSACTIONS, LONG_WAIT_THRESHOLD);
+
+    private final Map<String, String> values = new LinkedHashMap<>();
+    private final Handle cluster;
+
+    /** All is as the variables say. */
+    public WaltzClientConfig() {
+        this(Map.of());
+    }
+
+    /** Values may be texts, numbers, paths, durations and collections. */
+    public WaltzClientConfig(Map<?, ?> configValues) {
+        this("", configValues);
+    }
+
+    /** Reads only the keys that begin with a prefix. */
+    public WaltzClientConfig(String configPrefix, Map<?, ?> configValues) {
+        this(configPrefix, configValues, null);
+    }
+
+    WaltzClientConfig(String prefix, Map<?, ?> configValues, Handle cluster) {
+        this.cluster = cluster;
+        configValues.forEach((key, value) -> {
+            if (key instanceof String name && name.startsWith(prefix) && value != null) {
+                values.put(name.substring(prefix.length()), textOf(value));
+            }
+        });
+    }
+
+    Handle opener() {
+        return cluster == null ? Native.LIBRARY : cluster;
+    }
+
+    /** What the native part reads. It refuses keys that it does not know. */
+    Map<String, String> settings() {
+        Map<String, String> settings = new LinkedHashMap<>();
+        if (values.containsKey(ZOOKEEPER_CONNECT_STRING)) {
+            settings.put("server", values.get(ZOOKEEPER_CONNECT_STRING));
+        }
+        if (!truth(AUTO_MOUNT, DEFAULT_AUTO_MOUNT)) {
+            settings.put("partitions", "none");
+        }
+        values.forEach((key, value) -> {
+            if (key.startsWith(CLIENT_SSL_CONFIG_PREFIX)) {
+                throw new IllegalArgumentException(
+                    key + ": key stores are not read; client.tls_ca, client.tls_cert and client.tls_key name files");
+            }
+            if (key.startsWith(CLIENT) && !OF_JAVA.contains(key)) {
+                settings.put(key.substring(CLIENT.length()), value);
+            }
+        });
+        return settings;
+    }
+
+    boolean truth(String key, boolean otherwise) {
+        String text = values.getOrDefault(key, String.valueOf(otherwise));
+        if (!text.equalsIgnoreCase("true") && !text.equalsIgnoreCase("false")) {
+            throw new IllegalArgumentException(key + ": write true or false, not \"" + text + "\"");
+        }
+        return Boolean.parseBoolean(text);
+    }
+
+    int count(String key, int otherwise) {
+        String text = values.getOrDefault(key, String.valueOf(otherwise));
+        if (!text.matches("0*[1-9][0-9]{0,8}")) {
+            throw new IllegalArgumentException(key + ": write a number from 1 on, not \"" + text + "\"");
+        }
+        return Integer.parseInt(text);
+    }
+
+    private static String textOf(Object value) {
+        if (value instanceof Duration time) {
+            return time.toMillis() + "ms";
+        } else if (value instanceof Collection<?> items) {
+            return items.isEmpty() ? "none" : items.stream().map(String::valueOf).collect(Collectors.joining(","));
+        }
+        return value.toString().strip();
+    }
+}

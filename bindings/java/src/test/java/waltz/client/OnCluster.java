@@ -1,0 +1,50 @@
+package waltz.client;
+
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Timeout;
+
+/** Gives each test a cluster and a client, and sees that nothing is left afterwards. */
+@Timeout(300)
+abstract class OnCluster {
+    static final PartitionLocalLock ACCOUNT = new PartitionLocalLock("account", 7);
+
+    final long held = Native.held();
+    final TestCluster cluster = new TestCluster();
+    final WaltzClient client = new WaltzClient(cluster.config());
+
+    @AfterEach
+    void nothingIsLeft() throws Exception {
+        client.close();
+        cluster.close();
+        until(() -> Thread.getAllStackTraces().keySet().stream().noneMatch(it -> it.getName().startsWith("waltz-")));
+        until(() -> Native.held() == held);
+    }
+
+    static void until(Callable<Boolean> condition) throws Exception {
+        while (!condition.call()) {
+            Thread.sleep(5);
+        }
+    }
+
+    static <T> T failure(Class<T> kind, CompletableFuture<?> future) {
+        return assertInstanceOf(kind, assertThrows(CompletionException.class, future::join).getCause());
+    }
+
+    long append(int partition, String text) {
+        return client.append(partition, new Draft(text)).join();
+    }
+
+    List<String> read(FeedOptions options) {
+        List<String> texts = new ArrayList<>();
+        client.feed(options.untilNow()).forEach(one -> texts.add(one.getTransactionData(Serializer.UTF_8)));
+        return texts;
+    }
+}

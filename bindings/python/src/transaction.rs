@@ -1,0 +1,101 @@
+//! A committed transaction. Python gets each of its parts when it asks for it.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
+use pyo3::prelude::*;
+use pyo3::types::PyBytes;
+use waltz_bridge::{Call, lock_kind_name, mark_number, micros};
+use waltz_client::Client;
+
+use crate::object::wait;
+
+/// A committed transaction.
+#[pyclass(frozen, module = "waltz")]
+pub(crate) struct Transaction {
+    transaction: waltz_client::Transaction,
+    /// For one that came without its data.
+    lazy: Option<Box<Lazy>>,
+}
+
+struct Lazy {
+    client: Option<Client>,
+    data: OnceLock<Py<PyAny>>,
+}
+
+impl Transaction {
+    pub(crate) fn new(transaction: waltz_client::Transaction, client: Option<&Client>) -> Self {
+        let lazy = || Box::new(Lazy { client: client.cloned(), data: OnceLock::new() });
+        Self { lazy: transaction.loaded_bytes().is_none().then(lazy), transaction }
+    }
+}
+
+#[pymethods]
+impl Transaction {
+    /// Its place in its partition.
+    #[getter]
+    fn id(&self) -> u64 {
+        self.transaction.id().0
+    }
+
+    #[getter]
+    fn partition(&self) -> u32 {
+        self.transaction.partition().0
+    }
+
+    /// 32 bits that are the application's own.
+    #[getter]
+    fn header(&self) -> u32 {
+        self.transaction.header()
+    }
+
+    /// The name of its event, if it has one.
+    #[getter]
+    fn event(&self) -> Option<&str> {
+        self.transaction.event()
+    }
+
+    #[getter]
+    fn labels(&self) -> BTreeMap<&str, &str> {
+        self.transaction.labels().collect()
+    }
+
+    /// The kind and `Lock.id` of each of its locks.
+    #[getter]
+    fn locks(&self) -> Vec<(&'static str, u64)> {
+        let locks = self.transaction.locks().into_iter();
+        locks.map(|(kind, lock)| (lock_kind_name(kind), lock.0)).collect()
+    }
+
+    /// The mark of the state that it was computed from.
+    #[getter]
+    fn computed_at(&self) -> i64 {
+        mark_number(self.transaction.computed_at())
+    }
+
+    /// When it was committed, in UTC. The first release kept no times.
+    #[getter]
+    fn time<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
+        let of = |time| py.import("waltz._values")?.call_method1("time_of", (micros(time),));
+        self.transaction.time().map(of).transpose()
+    }
+
+    /// Its data. That of a lazy feed is loaded now, and the thread waits.
+    #[getter]
+    fn data(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        let Some(Lazy { client, data }) = self.lazy.as_deref() else {
+            let data = self.transaction.loaded_bytes().unwrap_or_default();
+            return Ok(PyBytes::new(py, &data).into_any().unbind());
+        };
+        if let Some(data) = data.get() {
+            return Ok(data.clone_ref(py));
+        }
+        let loaded = wait(py, Call::data_of(self.transaction.clone(), client.clone()), None)?;
+        Ok(data.get_or_init(|| loaded).clone_ref(py))
+    }
+
+    fn __repr__(&self) -> String {
+        let event = self.event().map(|event| format!(", event={event:?}")).unwrap_or_default();
+        format!("Transaction(partition={}, id={}{event})", self.partition(), self.id())
+    }
+}

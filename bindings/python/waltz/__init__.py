@@ -1,0 +1,74 @@
+"""The client of Waltz: services append transactions to the log, and build their state from it.
+
+    with waltz.connect("127.0.0.1:7400") as client:
+        client.append(0, "deposit 25", append_locks=[waltz.Lock("account", 7)])
+        for transaction in client.feed(0, until_now=True):
+            print(transaction.id, transaction.data)
+
+`connect_async` gives a client for asyncio, and `waltz.testing` a cluster for tests. The client logs to the
+logger `waltz`.
+"""
+
+from ._async import AsyncClient, AsyncFeed, connect_async
+from ._callbacks import Callbacks
+from ._client import Client, Feed, connect
+from ._database import Database, Statements
+from ._decision import Decided, Decision
+from ._errors import (
+    Closed,
+    Conflict,
+    DatabaseError,
+    DatabaseWentBack,
+    Denied,
+    InDoubt,
+    NotFound,
+    NotYetKnown,
+    OtherLog,
+    Refused,
+    TimedOut,
+    Trimmed,
+    Unavailable,
+    WaltzError,
+)
+from ._native import Pending, Transaction
+from ._values import END, NOTHING, History, Lock, Match, Position, Record, batch, partition_of, records
+
+__all__ = [
+    "END",
+    "NOTHING",
+    "AsyncClient",
+    "AsyncFeed",
+    "Callbacks",
+    "Client",
+    "Closed",
+    "Conflict",
+    "Database",
+    "DatabaseError",
+    "DatabaseWentBack",
+    "Decided",
+    "Decision",
+    "Denied",
+    "Feed",
+    "History",
+    "InDoubt",
+    "Lock",
+    "Match",
+    "NotFound",
+    "NotYetKnown",
+    "OtherLog",
+    "Pending",
+    "Position",
+    "Record",
+    "Refused",
+    "Statements",
+    "TimedOut",
+    "Transaction",
+    "Trimmed",
+    "Unavailable",
+    "WaltzError",
+    "batch",
+    "connect",
+    "connect_async",
+    "partition_of",
+    "records",
+]
