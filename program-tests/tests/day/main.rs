@@ -60,6 +60,8 @@ struct Day {
     random: Random,
     /// How many names were made up.
     names: u32,
+    /// How often the cluster's record was lost.
+    losses: u32,
     churn: u32,
 }
 
@@ -79,7 +81,7 @@ async fn live(directory: &Path, arguments: &Arguments) -> anyhow::Result<()> {
     let began = Instant::now();
     let site = Site::found(directory, arguments.seed.is_multiple_of(2)).await?;
     let (services, random) = (BTreeMap::new(), Random::new(arguments.seed));
-    let mut day = Day { site, services, random, names: 0, churn: arguments.churn };
+    let mut day = Day { site, services, random, names: 0, losses: 0, churn: arguments.churn };
     day.until_whole().await?;
     day.serve(DEFAULT_LOG).await?;
     let (mut chosen, mut taken) = (arguments.steps.iter().copied(), 0);

@@ -12,6 +12,8 @@ use crate::Day;
 
 const MOST_NODES: usize = 5;
 const MOST_LOGS: usize = 4;
+/// How often the cluster's record may be lost. Each loss costs about 3,000 of the cluster's 262,142 numbers of logs.
+const MOST_LOSSES: u32 = 70;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Step {
@@ -76,12 +78,13 @@ impl Day {
             Step::Grow => nodes < MOST_NODES,
             Step::Shrink | Step::Crash | Step::Maintain | Step::Wipe | Step::Replace => nodes > 1,
             Step::Move => nodes > 3,
-            Step::Recover => nodes == 3,
+            Step::RestoreRecord => self.losses < MOST_LOSSES,
+            Step::Recover => nodes == 3 && self.losses < MOST_LOSSES,
             Step::CreateLog | Step::Backup => logs < MOST_LOGS,
             Step::RenameLog => (2..MOST_LOGS).contains(&logs),
             Step::DeleteLog | Step::AddPartition => logs > 1,
             Step::FillDisks => self.site.machines.values().all(|machine| machine.disk.is_some()),
-            Step::Blackout | Step::Readdress | Step::RestoreRecord => true,
+            Step::Blackout | Step::Readdress => true,
             Step::Archive | Step::Sprawl | Step::Churn | Step::Audit => true,
         }
     }
@@ -89,6 +92,7 @@ impl Day {
     /// Takes a step, and waits until the cluster is whole and at work.
     pub(crate) async fn take(&mut self, step: Step) -> anyhow::Result<()> {
         ensure!(self.allows(step), "the cluster lacks the nodes, logs or disks for it");
+        self.losses += u32::from(matches!(step, Step::RestoreRecord | Step::Recover));
         match step {
             Step::Grow => self.grow().await,
             Step::Shrink => self.shrink().await,
