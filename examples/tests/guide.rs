@@ -7,7 +7,8 @@ use std::process::Command;
 use clap::Parser;
 use waltz_server::cli::args::Cli;
 
-const GUIDE: &str = include_str!("../../docs/guide.md");
+const GUIDE: &str =
+    concat!(include_str!("../../docs/guide.md"), include_str!("../../docs/languages.md"));
 
 /// The blocks of this kind, each with the line before it.
 fn blocks(kind: &str) -> Vec<(&'static str, &'static str)> {
@@ -25,7 +26,7 @@ fn blocks(kind: &str) -> Vec<(&'static str, &'static str)> {
 #[test]
 fn excerpts_are_what_the_files_say() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let excerpts = blocks("rust,ignore");
+    let excerpts = ["rust,ignore", "python", "java"].map(blocks).concat();
     assert!(!excerpts.is_empty());
     for (before, excerpt) in excerpts {
         let file = before.strip_prefix("<!-- ").and_then(|rest| rest.strip_suffix(" -->"));

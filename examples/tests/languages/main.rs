@@ -1,0 +1,82 @@
+//! Tests the clients for Java and Python, on real databases and nodes.
+//!
+//! Those that are ignored need a wheel and a jar: `bindings/test` builds them, and runs these.
+
+mod instance;
+mod proxy;
+mod storm;
+
+use std::path::{Path, PathBuf};
+
+use tokio::process::Command;
+use waltz_client::{PartitionLocalLock, partition_of};
+use waltz_databases::{Kind, Server};
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+/// The program `waltz`.
+fn program() -> PathBuf {
+    std::env::var_os("WALTZ_TEST_PROGRAM").expect("bindings/test names the program").into()
+}
+
+/// A server with an empty database, and its URL on a port: not every driver takes a socket.
+async fn database(kind: Kind) -> anyhow::Result<(Server, String)> {
+    let server = Server::start(kind)?;
+    server.create_database("test")?;
+    let url = server.url_at(proxy::start(server.socket()).await?, "test");
+    Ok((server, url))
+}
+
+async fn run_suite(mut command: Command) -> anyhow::Result<()> {
+    let (postgres, mariadb) = (database(Kind::Postgres).await?, database(Kind::MariaDb).await?);
+    command.env("WALTZ_TEST_POSTGRES", &postgres.1).env("WALTZ_TEST_MARIADB", &mariadb.1);
+    let status = command.kill_on_drop(true).status().await?;
+    anyhow::ensure!(status.success(), "{command:?} fails");
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs a wheel"]
+async fn the_tests_of_python_pass() -> anyhow::Result<()> {
+    let mut pytest = Command::new("pytest");
+    pytest.args(["--quiet", "-rs"]).current_dir(root().join("bindings/python"));
+    run_suite(pytest).await
+}
+
+#[tokio::test]
+#[ignore = "needs Maven"]
+async fn the_tests_of_java_pass() -> anyhow::Result<()> {
+    let mut maven = Command::new("mvn");
+    maven.args(["--batch-mode", "surefire:test"]).current_dir(root().join("bindings/java"));
+    run_suite(maven).await
+}
+
+#[test]
+fn partitions_and_locks_are_those_of_the_other_languages() {
+    let vectors = include_str!("../../../bindings/vectors.tsv");
+    assert!(vectors.lines().count() > 1);
+    for line in vectors.lines().skip(1) {
+        let [kind, first, second, result] = line.split('\t').collect::<Vec<_>>()[..] else {
+            panic!("{line} has other columns");
+        };
+        let hash = |lock: PartitionLocalLock| format!("{:016x}", lock.id().0);
+        let computed = match kind {
+            "partition" => partition_of(first, second.parse().unwrap()).0.to_string(),
+            "number" => hash(PartitionLocalLock::new(first, second.parse().unwrap())),
+            _ => hash(PartitionLocalLock::keyed(first, second)),
+        };
+        assert_eq!(computed, result, "{line}");
+    }
+}
+
+#[test]
+fn the_inventory_is_short() {
+    let python = include_str!("../../inventory/inventory.py");
+    let java = include_str!("../../inventory/Inventory.java");
+    for (source, most) in [(python, 99), (java, 149)] {
+        let (_, plumbing) = source.split_once(" Plumbing\n").expect("it says where that begins");
+        assert!(source.lines().count() <= most && plumbing.lines().count() <= 25);
+    }
+}
