@@ -17,6 +17,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use serde::Serialize;
 use tokio::time::Instant;
 use waltz_client::{
     AppendError, ClientError, LockId, Mark, PartitionId, Resolution, Transaction, TransactionId,
@@ -29,14 +30,25 @@ use super::refusal::{Conflict, Refusal};
 use super::wanted::Wanted;
 
 /// How long to try. Who asks is told after that, so that they can ask again.
-const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A transaction in the log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Appended {
-    pub(super) id: TransactionId,
+/// A transaction in the log, as its caller is told.
+#[derive(Debug, Serialize)]
+pub(super) struct InLog {
+    partition: u32,
+    pub(super) id: u64,
+    /// The id of the log that it is in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    log: Option<String>,
     /// Whether an earlier attempt of the same request appended it.
-    pub(super) is_repeated: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    repeated: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Appended {
+    id: TransactionId,
+    is_repeated: bool,
 }
 
 /// Appends a transaction, or finds it appended, and says in which log.
@@ -47,36 +59,26 @@ pub(super) async fn append(
     caller: &Caller,
     partition: PartitionId,
     wanted: &Wanted,
-) -> Result<(Appended, Option<String>), Refusal> {
-    let (log, _) = caller.follow(partition).await?;
-    let mut history = History::new(caller, partition, log, false);
-    let at = match wanted.at {
-        Some(at) => Some(history.take(at).await?),
-        None => None,
-    };
-    let made_at = match wanted.request {
-        Some(request) => Some(history.take(request.made_at).await?),
-        None => None,
-    };
-    let attempt = Attempt { caller, partition, wanted, until: Instant::now() + PATIENCE };
-    let appended = match (wanted.request, made_at, at) {
-        (Some(request), Some(made_at), Some(at)) => {
-            attempt.named(request.lock, made_at, at).await?
-        }
-        _ => match attempt.once(at).await? {
-            Ok(id) => Appended { id, is_repeated: false },
-            Err(standing) => return Err(attempt.refuse(&standing)),
-        },
-    };
-    Ok((appended, history.log()))
+) -> Result<InLog, Refusal> {
+    let attempt = Attempt::prepare(caller, partition, wanted, Instant::now() + PATIENCE).await?;
+    let first = attempt.send().await?;
+    attempt.settle(first).await
 }
 
-struct Attempt<'a> {
+/// One transaction of a caller. Its steps are apart so that many can be sent together, in their order.
+pub(super) struct Attempt<'a> {
     caller: &'a Caller,
     partition: PartitionId,
     wanted: &'a Wanted,
     until: Instant,
+    at: Option<Mark>,
+    log: Option<String>,
+    /// Where an earlier attempt of the request stands, if that is before `at`.
+    found: Option<TransactionId>,
 }
+
+/// What came of sending a transaction once.
+pub(super) struct Sent(Result<Appended, Standing>);
 
 /// What stands against a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,22 +88,74 @@ struct Standing {
     exact: bool,
 }
 
-impl Attempt<'_> {
-    /// Appends what has a name.
-    async fn named(&self, name: LockId, made_at: Mark, at: Mark) -> Result<Appended, Refusal> {
-        let repeated = |id| Ok(Appended { id, is_repeated: true });
-        if let Found { request: Some(id), .. } = self.search(name, made_at, at).await? {
-            return repeated(id);
+impl<'a> Attempt<'a> {
+    /// Does all that has to be done before the transaction is sent.
+    ///
+    /// # Errors
+    /// When its marks are not of this log, or the log can't be searched.
+    pub(super) async fn prepare(
+        caller: &'a Caller,
+        partition: PartitionId,
+        wanted: &'a Wanted,
+        until: Instant,
+    ) -> Result<Self, Refusal> {
+        let mut attempt =
+            Self { caller, partition, wanted, until, at: None, log: None, found: None };
+        attempt.time_left()?;
+        let (log, _) = caller.follow(partition).await?;
+        let mut history = History::new(caller, partition, log, false);
+        if let Some(at) = wanted.at {
+            attempt.at = Some(history.take(at).await?);
         }
-        let mut at = at;
+        if let (Some(request), Some(at)) = (wanted.request, attempt.at) {
+            let made_at = history.take(request.made_at).await?;
+            attempt.found = attempt.search(request.lock, made_at, at).await?.request;
+        }
+        attempt.log = history.log();
+        Ok(attempt)
+    }
+
+    /// Sends the transaction when this is first polled, unless it was found.
+    ///
+    /// # Errors
+    /// As [`append`].
+    pub(super) async fn send(&self) -> Result<Sent, Refusal> {
+        Ok(Sent(match self.found {
+            Some(id) => Ok(Appended { id, is_repeated: true }),
+            None => self.once(self.at).await?.map(|id| Appended { id, is_repeated: false }),
+        }))
+    }
+
+    /// Finds out what it means if something stood against it.
+    ///
+    /// # Errors
+    /// As [`append`].
+    pub(super) async fn settle(&self, Sent(sent): Sent) -> Result<InLog, Refusal> {
+        let appended = match (sent, self.wanted.request, self.at) {
+            (Ok(appended), ..) => appended,
+            (Err(standing), Some(request), Some(at)) => {
+                self.named(request.lock, at, standing).await?
+            }
+            (Err(standing), ..) => return Err(self.refuse(&standing)),
+        };
+        let Appended { id, is_repeated } = appended;
+        let (partition, log) = (self.partition.0, self.log.clone());
+        Ok(InLog { partition, id: id.0, log, repeated: is_repeated })
+    }
+
+    /// Goes on with what has a name, and was refused at a mark.
+    async fn named(
+        &self,
+        name: LockId,
+        mut at: Mark,
+        mut standing: Standing,
+    ) -> Result<Appended, Refusal> {
+        let repeated = |id| Ok(Appended { id, is_repeated: true });
         loop {
-            let standing = match self.once(Some(at)).await? {
-                Ok(id) => return Ok(Appended { id, is_repeated: false }),
-                Err(standing) => standing,
-            };
             if standing.exact && standing.lock == name {
                 return repeated(standing.id);
             }
+            self.time_left()?;
             // Only the newest change is told of, and the request may stand before it.
             let searched = standing.id.mark();
             match self.search(name, at, searched).await? {
@@ -110,6 +164,17 @@ impl Attempt<'_> {
                 // A precaution of the lock table: nothing has changed up to there.
                 Found { .. } => at = searched,
             }
+            standing = match self.once(Some(at)).await? {
+                Ok(id) => return Ok(Appended { id, is_repeated: false }),
+                Err(standing) => standing,
+            };
+        }
+    }
+
+    fn time_left(&self) -> Result<Duration, Refusal> {
+        match self.until.saturating_duration_since(Instant::now()) {
+            Duration::ZERO => Err(Refusal::later("the transaction could not be appended in time")),
+            left => Ok(left),
         }
     }
 
@@ -152,12 +217,8 @@ impl Attempt<'_> {
 
     /// Appends once: the id, or what stands against it.
     async fn once(&self, at: Option<Mark>) -> Result<Result<TransactionId, Standing>, Refusal> {
-        let left = self.until.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            return Err(Refusal::later("the transaction could not be appended in time"));
-        }
         // What got lost is sent again, with the same mark.
-        let request = self.wanted.at(at).retries(u32::MAX).timeout(left);
+        let request = self.wanted.at(at).retries(u32::MAX).timeout(self.time_left()?);
         let (client, partition) = (&self.caller.client, self.partition);
         let appended = match (&self.wanted.unless, at) {
             (Some((query, _)), Some(at)) => {

@@ -26,6 +26,7 @@ mod guard;
 mod history;
 mod hot_locks;
 mod log;
+mod many;
 mod operations;
 mod overview;
 mod place;

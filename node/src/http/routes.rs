@@ -13,19 +13,19 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post, put};
 use bytes::Bytes;
-use serde::Serialize;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG};
 
 use super::answer::{JSON, bytes, json, with_care};
-use super::attempt::{self, Appended};
+use super::attempt;
 use super::callers::{Caller, Callers};
 use super::console;
 use super::consumers;
 use super::feed::Plan;
 use super::guard::{self, Guard};
 use super::hot_locks;
+use super::many;
 use super::operations::Order;
 use super::overview;
 use super::place::{Place, log_of};
@@ -119,6 +119,7 @@ fn routes() -> Vec<(String, MethodRouter<Arc<Front>>)> {
         [
             ("/status", get(tell_status)),
             ("/feed", get(feed_several)),
+            ("/transactions", post(append_many)),
             ("/partitions/{partition}/feed", get(feed_one)),
             ("/partitions/{partition}/transactions", get(read_page).post(append)),
             ("/partitions/{partition}/search", get(search_backwards)),
@@ -221,30 +222,23 @@ async fn operate(State(front): Shared, request: Request) -> Answer {
     order.carry_out(&*front.callers.of(token, order.log()?).await?).await
 }
 
-#[derive(Serialize)]
-struct Answered {
-    partition: u32,
-    id: u64,
-    /// The id of the log that it is in.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    log: Option<String>,
-    /// Whether an earlier attempt of the same request appended it.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    repeated: bool,
-}
-
 async fn append(State(front): Shared, Path(place): Path<Place>, request: Request) -> Answer {
     let (request, body) = request.into_parts();
     let partition = place.partition()?;
     let caller = front.caller(&request, place.log()?).await?;
     let body = front.body(&request, body).await?;
     let wanted = Wanted::read(&request.uri, &request.headers, body)?;
-    let (appended, log) = attempt::append(&caller, partition, &wanted).await?;
-    let Appended { id, is_repeated } = appended;
-    let answer = json(&Answered { partition: partition.0, id: id.0, log, repeated: is_repeated });
-    let at = format!("{}/{id}", request.uri.path());
+    let appended = attempt::append(&caller, partition, &wanted).await?;
+    let (answer, at) = (json(&appended), format!("{}/{}", request.uri.path(), appended.id));
     let at = HeaderValue::from_str(&at).expect("a path is text");
     Ok((StatusCode::CREATED, [(LOCATION, at)], answer).into_response())
+}
+
+async fn append_many(State(front): Shared, Path(place): Path<Place>, request: Request) -> Answer {
+    let (request, body) = request.into_parts();
+    let caller = front.caller(&request, place.log()?).await?;
+    let body = front.body(&request, body).await?;
+    Ok(many::append(&caller, &many::read(&request, &body)?).await)
 }
 
 async fn read_page(State(front): Shared, Path(place): Path<Place>, request: Request) -> Answer {

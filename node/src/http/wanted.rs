@@ -90,6 +90,16 @@ impl Wanted {
         Self::new(posted, data)
     }
 
+    /// Reads one of several transactions of a request.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub(super) fn of_json(json: serde_json::Value) -> Result<Self, Refusal> {
+        let posted = Posted::deserialize(json).map_err(Refusal::wrong)?;
+        let data = data(&posted)?;
+        Self::new(posted, data)
+    }
+
     fn new(posted: Posted, data: Bytes) -> Result<Self, Refusal> {
         let kinds = [
             (LockKind::Write, posted.write),

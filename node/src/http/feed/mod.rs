@@ -68,8 +68,9 @@ impl Plan {
         };
         let form = query.one("data", Form::read)?.unwrap_or_default();
         let filter = Filter::read(&mut query)?;
+        let tells_progress = query.one("progress", str::parse)?.unwrap_or_default();
         query.end()?;
-        Ok(Self { after, writer: Writer::for_whom(&request.headers), form, filter })
+        Ok(Self { after, writer: Writer::for_whom(&request.headers, tells_progress), form, filter })
     }
 
     /// The partitions that it is about.

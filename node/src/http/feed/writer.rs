@@ -26,6 +26,8 @@ const OTHER_LOG: &str = "other-log";
 #[derive(Debug)]
 pub(super) struct Writer {
     is_lines: bool,
+    /// Whether lines without a transaction tell the mark. Events always do.
+    tells_progress: bool,
     text: Vec<u8>,
 }
 
@@ -46,10 +48,10 @@ struct End<'a> {
 
 impl Writer {
     /// Events, unless lines are asked for.
-    pub(super) fn for_whom(headers: &HeaderMap) -> Self {
+    pub(super) fn for_whom(headers: &HeaderMap, tells_progress: bool) -> Self {
         let mut accepted = headers.get_all(ACCEPT).iter().filter_map(|kinds| kinds.to_str().ok());
         let is_lines = accepted.any(|kinds| kinds.contains(LINES) || kinds.contains("jsonl"));
-        Self { is_lines, text: Vec::new() }
+        Self { is_lines, tells_progress, text: Vec::new() }
     }
 
     /// What the answer is called.
@@ -78,8 +80,11 @@ impl Writer {
         }
     }
 
-    /// Writes what the reader passes over: an empty line, or a comment and the mark.
+    /// Writes what the reader passes over: an empty line, or a comment and the mark, or the mark alone.
     pub(super) fn keep_alive(&mut self, marks: &Marks) {
+        if self.is_lines && self.tells_progress {
+            return self.object(&serde_json::json!({"mark": marks.as_text()}));
+        }
         if !self.is_lines {
             self.text.extend_from_slice(b":\nid: ");
             self.text.extend_from_slice(marks.as_text().as_bytes());

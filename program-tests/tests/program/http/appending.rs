@@ -41,6 +41,39 @@ fn a_transaction_is_appended_unless_a_lock_was_changed() {
 }
 
 #[test]
+fn many_transactions_of_a_request_keep_their_order_and_end_one_by_one() {
+    let data = tempfile::tempdir().unwrap();
+    let (_node, address) = node(&data, &[]);
+    let many = |all: &[Value]| {
+        let body = json!({"transactions": all}).to_string();
+        let kind = [("Content-Type", "application/json")];
+        ask(&address, "POST /v1/transactions", &kind, body.as_bytes())
+    };
+    let named = |n| json!({"partition": n % 2, "request": format!("none.{n}"), "data": "x"});
+    let all: Vec<_> = (0..1000).map(named).collect();
+    for repeated in [Value::Null, json!(true)] {
+        let told = many(&all).of_status(200);
+        assert_eq!(told["results"].as_array().unwrap().len(), all.len());
+        for (n, result) in told["results"].as_array().unwrap().iter().enumerate() {
+            let told = ["status", "partition", "id", "repeated"].map(|name| result[name].clone());
+            assert_eq!(told, [json!(201), json!(n % 2), json!(n / 2), repeated.clone()]);
+        }
+    }
+
+    let locked = json!({"partition": 0, "at": 499, "write": ["account:7"], "data": "x"});
+    let told = many(&[locked.clone(), json!({"partition": 7, "data": "x"}), locked]).of_status(200);
+    let statuses = [0, 1, 2].map(|index| told["results"][index]["status"].clone());
+    assert_eq!(statuses, [201, 404, 409]);
+    assert_eq!(told["results"][2]["conflict"]["id"], 500);
+
+    // A request that is wrong appends nothing.
+    let wrong = many(&[named(2000), json!({"data": "x"})]).of_status(400);
+    assert_eq!(wrong["error"], "transactions[1]: name its `partition`");
+    assert_eq!(many(&vec![named(2000); 1001]).status, 400);
+    assert_eq!(post(&address, 0, &json!({"data": "x"})).of_status(201)["id"], 501);
+}
+
+#[test]
 fn events_and_labels_stand_beside_the_data() {
     let data = tempfile::tempdir().unwrap();
     let (_node, address) = node(&data, &[]);

@@ -55,8 +55,8 @@ pub(crate) fn check(request: &str, answer: &Answer) {
     let kind = answer.headers["content-type"].as_str();
     let content = response["content"].get(kind);
     let content = content.unwrap_or_else(|| panic!("{request}: {kind} is not described"));
-    if let Some(schema) = content.get("schema") {
-        check_value(&description, schema, &answer.json(), request);
+    if kind == "application/json" {
+        check_value(&description, &content["schema"], &answer.json(), request);
     }
     for header in response["headers"].as_object().into_iter().flat_map(|headers| headers.keys()) {
         assert!(answer.headers.contains_key(&header.to_lowercase()), "{request} lacks {header}");
@@ -75,12 +75,11 @@ fn check_value(description: &Value, schema: &Value, value: &Value, place: &str) 
         Value::Array(_) => "array",
         Value::Object(_) => "object",
     };
-    let kinds = match &schema["type"] {
-        Value::Array(kinds) => kinds.clone(),
-        one => vec![one.clone()],
-    };
-    let is_known = |known: &Value| known == kind || (known == "number" && kind == "integer");
-    assert!(kinds.iter().any(is_known), "{place}: {value} is none of {kinds:?}");
+    let known = &schema["type"];
+    let fits = known == kind
+        || (known == "number" && kind == "integer")
+        || (kind == "null" && schema["nullable"] == true);
+    assert!(fits, "{place}: {value} is no {known}");
     for item in value.as_array().into_iter().flatten() {
         check_value(description, &schema["items"], item, place);
     }

@@ -62,6 +62,22 @@ fn a_reader_that_stands_still_holds_no_feed_and_misses_nothing() {
 }
 
 #[test]
+fn a_feed_that_matches_nothing_tells_how_far_it_is() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--http=0"]);
+    let address = node.http.as_deref().unwrap();
+    for _ in 0..3 {
+        post(address, 0, &json!({"data": "x"})).of_status(201);
+    }
+    let feeds = ["event=sold", "event=sold&progress=true", "header=9&progress=true"].map(|query| {
+        let request = format!("GET /v1/partitions/0/feed?{query}");
+        begin(address, &request, &[("Accept", "application/x-ndjson")], b"").unwrap().2
+    });
+    let first = feeds.map(|feed| std::io::BufRead::lines(feed).next().unwrap().unwrap());
+    assert_eq!(first, ["", r#"{"mark":"2"}"#, r#"{"mark":"2"}"#]);
+}
+
+#[test]
 fn a_feed_of_lines_says_the_same() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), &["--http=0"]);
