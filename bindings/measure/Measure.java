@@ -11,6 +11,7 @@ import waltz.client.WaltzClientConfig;
 /** Java's part of compare.py: prints appends or records a second. */
 public final class Measure {
     private static final byte[] DATA = new byte[100];
+    private static final int ROUNDS_TO_WARM_UP = 4;
 
     private static final LongAdder COMMITTED = new LongAdder();
     private static final CompletableFuture<Long> FAILED = new CompletableFuture<>();
@@ -24,9 +25,10 @@ public final class Measure {
         Map<String, String> settings = Map.of("client.server", arguments[0], "client.log", arguments[1]);
         try (WaltzClient client = new WaltzClient(new WaltzClientConfig(settings))) {
             if (arguments[2].equals("read")) {
-                // The first two rounds are the compiler's.
-                read(client);
-                read(client);
+                // The first rounds are the compiler's.
+                for (int round = 0; round < ROUNDS_TO_WARM_UP; round++) {
+                    read(client);
+                }
                 System.out.println(read(client));
             } else {
                 System.out.println(append(client, Integer.parseInt(arguments[2]), Integer.parseInt(arguments[3])));

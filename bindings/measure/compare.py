@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
+CLASSES = f"{HERE}/../target/dist/*:{HERE}/../target/measure"
 RECORDS = 1_000_000
 
 
@@ -43,7 +44,7 @@ def one_round(program: Path, server: str, load: list[object]) -> dict[str, float
     else:
         bench, rate = ["append", f"--in-flight={load[0]}", f"--duration={load[1]}s"], "committed_per_second"
     rust = json.loads(run(program, "bench", *bench, f"--server={server}", "--json"))
-    java = ["java", "-cp", f"{HERE}/../target/dist/*", HERE / "Measure.java"]
+    java = ["java", "-cp", CLASSES, "Measure"]
     python = [sys.executable, HERE / "measure.py"]
     others = {"Java": java, "Python": [*python, "threads"], "asyncio": [*python, "asyncio"]}
     rates = {name: float(run(*command, server, "default", *load)) for name, command in others.items()}
@@ -57,6 +58,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=3)
     given = parser.parse_args()
+    run("javac", "-cp", CLASSES, "-d", HERE / "../target/measure", HERE / "Measure.java")
     for load in [[1, given.seconds], [64, given.seconds], [1000, given.seconds], ["read"]]:
         rounds = []
         for _ in range(given.rounds):

@@ -67,26 +67,31 @@ impl Transaction {
     }
 
     /// Its place in the partition.
+    #[inline]
     pub fn id(&self) -> TransactionId {
         self.view().id()
     }
 
     /// Its partition.
+    #[inline]
     pub fn partition(&self) -> PartitionId {
         self.req_id().partition
     }
 
     /// The attempt that appended it.
+    #[inline]
     pub fn req_id(&self) -> ReqId {
         self.view().req_id()
     }
 
     /// The record's header: 32 bits for the application's own use.
+    #[inline]
     pub fn header(&self) -> u32 {
         self.view().header()
     }
 
     /// The mark up to which its client had applied the log when it computed the transaction.
+    #[inline]
     pub fn computed_at(&self) -> Mark {
         self.view().computed_at()
     }
@@ -99,6 +104,7 @@ impl Transaction {
         SystemTime::UNIX_EPOCH.checked_add(Duration::from_micros(micros))
     }
 
+    #[inline]
     pub(crate) fn wall_time(&self) -> Option<WallTime> {
         self.view().time()
     }
@@ -145,6 +151,7 @@ impl Transaction {
     }
 
     /// Whether its data rode along.
+    #[inline]
     pub(crate) fn has_data(&self) -> bool {
         self.loader.is_none()
     }
@@ -155,6 +162,7 @@ impl Transaction {
     }
 
     /// The record, which was verified when it came.
+    #[inline]
     pub(crate) fn view(&self) -> RecordView<'_> {
         RecordView::new(self.head, &self.body)
     }
@@ -172,8 +180,9 @@ impl Transaction {
     }
 
     /// Its data, if that rode along.
-    pub fn loaded_bytes(&self) -> Option<Bytes> {
-        self.has_data().then(|| self.data_at_hand())
+    #[inline]
+    pub fn loaded_bytes(&self) -> Option<&[u8]> {
+        self.has_data().then(|| &self.body[self.view().data_offset()..])
     }
 
     /// The data that rode along.

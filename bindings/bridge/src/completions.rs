@@ -1,9 +1,10 @@
 //! Many calls for which one thread waits: an event loop, or the thread that completes futures.
 
-use std::collections::HashMap;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Wake, Waker};
+
+use rustc_hash::FxHashMap;
 
 use crate::call::{Call, Ended};
 use crate::engine::locked;
@@ -13,7 +14,7 @@ use crate::value::{Arguments, Target, Value};
 /// Calls under numbers that the language has chosen. Those that end together are told together.
 #[derive(Default)]
 pub struct Completions {
-    calls: Mutex<HashMap<i64, (Call, Waker)>>,
+    calls: Mutex<FxHashMap<i64, (Call, Waker)>>,
     woken: Arc<Mutex<Woken>>,
 }
 

@@ -184,6 +184,7 @@ impl Target for Connection {
         match name {
             "connect" => return Ok(self.engine.spawn(self.clone().connect())),
             "close" => return Ok(self.close()),
+            "hold" => return Ok(Call::answer(Arc::new(Hold { _holder: self.engine.hold() }))),
             "begin_to_close" => {
                 self.close();
                 return Ok(Call::answer(()));
@@ -218,5 +219,16 @@ impl Target for Connection {
                 self.engine.spawn(async move { connection.ask(client, &name, arguments).await })
             }
         })
+    }
+}
+
+/// The client's thread goes on when this is dropped.
+struct Hold {
+    _holder: std::sync::mpsc::Sender<()>,
+}
+
+impl Target for Hold {
+    fn call(self: Arc<Self>, name: &str, _: Arguments) -> Result<Call, Fault> {
+        Err(Fault::unknown(name))
     }
 }

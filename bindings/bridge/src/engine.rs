@@ -1,7 +1,8 @@
 //! The thread on which a client or a test cluster runs. Each has its own, which ends with it.
 
 use std::pin::pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
+use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use tokio::runtime::{Builder, Handle};
@@ -11,6 +12,8 @@ use tracing::Dispatch;
 use crate::call::Call;
 use crate::fault::Fault;
 use crate::value::Value;
+
+const LONGEST_HOLD: Duration = Duration::from_millis(2);
 
 /// Something that happens once. It has happened, too, when its last [`Signal`] is dropped.
 #[derive(Clone)]
@@ -88,6 +91,16 @@ impl Engine {
         work: impl Future<Output = Result<T, Fault>> + Send + 'static,
     ) -> Call {
         Call::spawned(self.handle.spawn(async { work.await.map(Into::into) }))
+    }
+
+    /// Has the thread stand still until the sender is dropped, and for [`LONGEST_HOLD`] at most.
+    ///
+    /// An application that is told of many appends at once makes the next ones. Were each sent as it comes, the
+    /// nodes would get small frames, and take twice the processor time.
+    pub(crate) fn hold(&self) -> mpsc::Sender<()> {
+        let (holder, held) = mpsc::channel();
+        self.handle.spawn(async move { held.recv_timeout(LONGEST_HOLD) });
+        holder
     }
 
     /// Stops after some last work, whether or not anybody waits for the call.

@@ -18,7 +18,7 @@ use crate::fault::Fault;
 use crate::value::{Arguments, Target, Value};
 
 /// A batch ends with so many transactions, or bytes of data.
-const BATCH: usize = 1024;
+const BATCH: usize = 512;
 const BATCH_BYTES: usize = 1 << 20;
 /// When a partition without a server is asked for its end again.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
@@ -178,7 +178,7 @@ impl State {
                 return Poll::Pending;
             }
             let Some(Ok(transaction)) = self.next.take_if(|next| next.is_ok()) else { break };
-            bytes += transaction.loaded_bytes().map_or(0, |data| data.len());
+            bytes += transaction.loaded_bytes().map_or(0, <[u8]>::len);
             batch.push(transaction);
         }
         Poll::Ready(match &self.next {

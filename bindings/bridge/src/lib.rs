@@ -24,6 +24,10 @@ mod logging;
 mod submitted;
 mod value;
 
+/// One thread makes an append and another one frees it, which is slow with the system's allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 pub use call::{Call, Ended};
 pub use completions::Completions;
 pub use fault::Fault;

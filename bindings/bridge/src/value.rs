@@ -186,6 +186,9 @@ impl Arguments {
         mut take: impl FnMut(&mut Self) -> Result<T, Fault>,
     ) -> Result<Vec<T>, Fault> {
         let mut items = self.list(what)?;
+        if items.0.len() == 0 {
+            return Ok(Vec::new());
+        }
         std::iter::from_fn(|| (items.0.len() > 0).then(|| take(&mut items))).collect()
     }
 

@@ -85,7 +85,7 @@ impl Transaction {
     fn data(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let Some(Lazy { client, data }) = self.lazy.as_deref() else {
             let data = self.transaction.loaded_bytes().unwrap_or_default();
-            return Ok(PyBytes::new(py, &data).into_any().unbind());
+            return Ok(PyBytes::new(py, data).into_any().unbind());
         };
         if let Some(data) = data.get() {
             return Ok(data.clone_ref(py));

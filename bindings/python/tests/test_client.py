@@ -15,6 +15,7 @@ import pytest
 
 import waltz
 from waltz import Lock, Match
+from waltz.testing import TestCluster
 
 ACCOUNT = Lock("account", 7)
 
@@ -117,6 +118,13 @@ def test_what_is_in_doubt_is_told_later(cluster, client):
     with pytest.raises(waltz.Unavailable):
         client.append(0, "lost")
     assert client.append(0, "sent again", retries=1) == 1
+
+
+def test_an_attempt_that_was_stored_is_read(client):
+    with pytest.raises(waltz.OtherLog, match="sent to cluster 00000000000000c1"):
+        client.outcome_of("c1-c2-3-0-5-6")
+    with pytest.raises(ValueError, match="does not name an attempt"):
+        client.outcome_of("c1-c2")
 
 
 def test_a_decision_runs_on_its_callers_thread_until_it_is_committed(cluster, client):
@@ -238,7 +246,8 @@ def test_a_child_process_is_told_to_connect_anew(client):
         try:
             client.append(0, "x")
         except waltz.Closed:
-            os._exit(0)
+            with TestCluster() as own, waltz.connect(own) as anew:
+                os._exit(anew.append(0, "x"))
         finally:
             os._exit(1)
     assert os.waitpid(child, 0)[1] == 0

@@ -9,7 +9,7 @@ from ._callbacks import Callbacks, in_callback
 from ._connection import Connection, Reading, Server, positions_of
 from ._decision import Decided, Decision
 from ._errors import ApplicationFailed
-from ._loop import Calls, calls_of
+from ._loop import Calls
 from ._native import Object, Transaction
 from ._values import (
     NOTHING,
@@ -39,7 +39,7 @@ async def connect_async(
     """Connects as `connect` does. The client belongs to the running loop."""
     loop = asyncio.get_running_loop()
     client = AsyncClient(server, callbacks, lazy, threads, settings, loop)
-    client._calls = calls_of(loop)
+    client._calls = Calls(client._native, loop)
     try:
         await client._ask("connect")
     except BaseException:
@@ -91,7 +91,7 @@ class AsyncClient(Connection):
     _calls: Calls
 
     def _ask(self, name: str, *arguments: object) -> Awaitable[Any]:
-        return self._calls.ask(self._native, name, *arguments)
+        return self._calls.ask(self._native, name, arguments)
 
     @overload
     async def submit(
@@ -160,11 +160,12 @@ class AsyncClient(Connection):
         retries: int | None = None,
     ) -> int:
         """Appends one transaction, once, and returns its id."""
-        id: int = await self._calls.ask(
-            self._native, "append", partition, at, micros(timeout), retries,
+        arguments = (
+            partition, at, micros(timeout), retries,
             data, header, event, labels.items() if labels else None,
             write_locks, read_locks, append_locks, alternatives(unless),
         )  # fmt: skip
+        id: int = await self._calls.ask(self._native, "append", arguments)
         return id
 
     async def outcome_of(self, attempt: str) -> int | None:
@@ -232,6 +233,7 @@ class AsyncClient(Connection):
     async def close(self) -> None:
         """Ends the client with its feeds and threads. What was sent ends `InDoubt`: `flush` first."""
         await self._ask("close")
+        self._calls.close()
         # Callbacks that are coroutines need the loop to end, and one of them may be closing the client.
         if not in_callback.get():
             await asyncio.to_thread(self._join)

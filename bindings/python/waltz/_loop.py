@@ -1,30 +1,33 @@
-"""Has event loops wait for calls of the native part."""
+"""Has an event loop wait for calls of the native part."""
 
 import asyncio
 import itertools
-import weakref
 from typing import Any
 
 from ._errors import error_of
 from ._native import Completions, Object
 
+# After so many calls have ended together, the client holds back what their tasks append, and sends it together.
+_MANY = 8
+
 
 class Calls:
-    """The calls of one event loop, which is woken once for all that end together."""
+    """The calls of one client. Its loop is woken once for all that end together."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, client: Object, loop: asyncio.AbstractEventLoop) -> None:
+        self._client, self._loop = client, loop
         self._completions = Completions()
         self._numbers = itertools.count()
         self._futures: dict[int, asyncio.Future[Any]] = {}
         loop.add_reader(self._completions.fileno(), self._deliver)
 
-    async def ask(self, target: Object, name: str, *arguments: object) -> Any:
+    async def ask(self, target: Object, name: str, arguments: tuple[object, ...] = ()) -> Any:
         """Cancelling this withdraws the call."""
         number = next(self._numbers)
         result = self._completions.add(number, target, name, arguments)
         if result is not ...:
             return result
-        future = self._futures[number] = asyncio.get_running_loop().create_future()
+        future = self._futures[number] = asyncio.Future(loop=self._loop)
         try:
             return await future
         except BaseException:
@@ -32,9 +35,15 @@ class Calls:
             self._completions.cancel(number)
             raise
 
+    def close(self) -> None:
+        """The client has ended, and all calls with it."""
+        self._deliver()
+        self._loop.remove_reader(self._completions.fileno())
+
     def _deliver(self) -> None:
-        told = iter(self._completions.take())
-        for number, result, fault in zip(told, told, told, strict=True):
+        told = self._completions.take()
+        parts = iter(told)
+        for number, result, fault in zip(parts, parts, parts, strict=True):
             future = self._futures.pop(number)
             if future.cancelled():
                 continue
@@ -42,12 +51,6 @@ class Calls:
                 future.set_result(result)
             else:
                 future.set_exception(error_of(fault))
-
-
-_calls: "weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, Calls]" = weakref.WeakKeyDictionary()
-
-
-def calls_of(loop: asyncio.AbstractEventLoop) -> Calls:
-    if loop not in _calls:
-        _calls[loop] = Calls(loop)
-    return _calls[loop]
+        if len(told) >= 3 * _MANY:
+            # The loop lets go of the hold after those tasks have had their turn.
+            self._loop.call_soon(id, self._client.ask("hold"))

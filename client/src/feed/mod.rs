@@ -202,6 +202,17 @@ impl Feed {
         Some(Ok(batch))
     }
 
+    /// The next transaction of the batch at hand, where nothing is loaded ahead.
+    fn take_plain(&mut self) -> Option<Transaction> {
+        if self.options.loads() || !self.loading.is_empty() {
+            return None;
+        }
+        self.batch.find(|transaction| {
+            self.seen = Some(transaction.id().mark());
+            self.options.passes(transaction)
+        })
+    }
+
     /// Whether the next transaction is at hand.
     fn poll_front(&mut self, cx: &mut Context<'_>) -> bool {
         let _ = self.poll_fill(cx);
@@ -210,7 +221,8 @@ impl Feed {
 
     /// Lets transactions in as far as there is room. Ready with `false`: none will come.
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
-        while self.loading.len() < self.options.prefetch {
+        let room = if self.options.loads() { self.options.prefetch } else { 1 };
+        while self.loading.len() < room {
             let Some(transaction) = self.batch.next() else {
                 // What a search found up to there is in the channel by now.
                 let searched = self.source.searched();
@@ -299,6 +311,9 @@ impl Stream for Feed {
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let feed = self.get_mut();
+        if let Some(transaction) = feed.take_plain() {
+            return Poll::Ready(Some(Ok(transaction)));
+        }
         let filled = feed.poll_fill(cx);
         if feed.loading.is_empty() {
             return match filled {

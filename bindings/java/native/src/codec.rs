@@ -3,7 +3,7 @@
 //! A value is a tag and its content, big-endian. A request is the name of a call and its arguments. A reply is a
 //! byte that says how the call went, and a value.
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, Bytes};
 use waltz_bridge::{Arguments, Ended, Fault, Value, lock_kind_name, mark_number, micros};
 use waltz_client::Transaction;
 
@@ -17,13 +17,16 @@ const LIST: u8 = 4;
 const TRANSACTIONS: u8 = 5;
 const OBJECT: u8 = 6;
 
+/// What most transactions take beside their data, at most.
+const BESIDE_DATA: usize = 128;
+
 const RESULT: u8 = 0;
 const FAULT: u8 = 1;
 const UNFINISHED: u8 = 2;
 
-pub(crate) fn request(mut bytes: Bytes) -> Result<(String, Arguments), Fault> {
+pub(crate) fn request(mut bytes: &[u8]) -> Result<(&str, Arguments), Fault> {
     let malformed = || Fault::invalid("the jar and its native library are of different releases");
-    let Some(Value::Text(name)) = take(&mut bytes) else { return Err(malformed()) };
+    let name = bytes.split_off_first().and_then(|_| take_text(&mut bytes)).ok_or_else(malformed)?;
     let mut arguments = Vec::with_capacity(12);
     while !bytes.is_empty() {
         arguments.push(take(&mut bytes).ok_or_else(malformed)?);
@@ -31,12 +34,12 @@ pub(crate) fn request(mut bytes: Bytes) -> Result<(String, Arguments), Fault> {
     Ok((name, arguments.into()))
 }
 
-fn take(bytes: &mut Bytes) -> Option<Value> {
-    Some(match bytes.try_get_u8().ok()? {
+fn take(bytes: &mut &[u8]) -> Option<Value> {
+    Some(match *bytes.split_off_first()? {
         NOTHING => Value::Nothing,
         NUMBER => Value::Number(bytes.try_get_i64().ok()?),
-        TEXT => Value::Text(str::from_utf8(&take_bytes(bytes)?).ok()?.to_owned()),
-        BYTES => Value::Bytes(take_bytes(bytes)?),
+        TEXT => Value::Text(take_text(bytes)?.to_owned()),
+        BYTES => Value::Bytes(Bytes::copy_from_slice(take_bytes(bytes)?)),
         LIST => {
             let count = bytes.try_get_u32().ok()?;
             Value::List((0..count).map(|_| take(bytes)).collect::<Option<_>>()?)
@@ -45,9 +48,13 @@ fn take(bytes: &mut Bytes) -> Option<Value> {
     })
 }
 
-fn take_bytes(bytes: &mut Bytes) -> Option<Bytes> {
+fn take_bytes<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = bytes.try_get_u32().ok()? as usize;
-    (length <= bytes.len()).then(|| bytes.split_to(length))
+    bytes.split_off(..length)
+}
+
+fn take_text<'a>(bytes: &mut &'a [u8]) -> Option<&'a str> {
+    str::from_utf8(take_bytes(bytes)?).ok()
 }
 
 pub(crate) fn reply(ended: Ended) -> Vec<u8> {
@@ -66,10 +73,10 @@ pub(crate) fn unfinished(call: i64) -> Vec<u8> {
 
 fn put(value: Value, out: &mut Vec<u8>) {
     match value {
-        Value::Nothing => out.put_u8(NOTHING),
+        Value::Nothing => out.push(NOTHING),
         Value::Number(number) => {
-            out.put_u8(NUMBER);
-            out.put_i64(number);
+            out.push(NUMBER);
+            out.extend(number.to_be_bytes());
         }
         Value::Text(text) => put_bytes(TEXT, text.as_bytes(), out),
         Value::Bytes(bytes) => put_bytes(BYTES, &bytes, out),
@@ -78,43 +85,50 @@ fn put(value: Value, out: &mut Vec<u8>) {
             items.into_iter().for_each(|item| put(item, out));
         }
         Value::Transactions(transactions, _) => {
+            let data = transactions.iter().filter_map(Transaction::loaded_bytes);
+            out.reserve(data.map(<[u8]>::len).sum::<usize>() + transactions.len() * BESIDE_DATA);
             put_count(TRANSACTIONS, transactions.len(), out);
             transactions.iter().for_each(|transaction| put_transaction(transaction, out));
         }
         Value::Object(object) => {
-            out.put_u8(OBJECT);
-            out.put_i64(hold(Held::Object(object)));
+            out.push(OBJECT);
+            out.extend(hold(Held::Object(object)).to_be_bytes());
         }
     }
 }
 
 fn put_count(tag: u8, count: usize, out: &mut Vec<u8>) {
-    out.put_u8(tag);
-    out.put_u32(count.try_into().expect("the client's limits are far below 4 GiB"));
+    out.push(tag);
+    let count = u32::try_from(count).expect("the client's limits are far below 4 GiB");
+    out.extend_from_slice(&count.to_be_bytes());
 }
 
 fn put_bytes(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
     put_count(tag, bytes.len(), out);
-    out.put_slice(bytes);
+    out.extend_from_slice(bytes);
 }
 
 /// Its numbers, and then values: its event, its labels and locks in turns of name and content, and its data.
 fn put_transaction(transaction: &Transaction, out: &mut Vec<u8>) {
     let req_id = transaction.req_id();
-    out.put_u64(transaction.id().0);
-    out.put_u64(req_id.client.0);
-    out.put_u64(req_id.generation.0);
-    out.put_u32(req_id.partition.0);
-    out.put_u64(req_id.sequence);
-    out.put_u32(transaction.header());
-    out.put_i64(mark_number(transaction.computed_at()));
-    out.put_i64(transaction.time().map_or(-1, micros));
+    let numbers = [
+        transaction.id().0,
+        req_id.client.0,
+        req_id.generation.0,
+        req_id.partition.0.into(),
+        req_id.sequence,
+        transaction.header().into(),
+        mark_number(transaction.computed_at()).cast_unsigned(),
+        transaction.time().map_or(-1, micros).cast_unsigned(),
+    ];
+    out.extend_from_slice(numbers.map(u64::to_be_bytes).as_flattened());
     match transaction.event() {
         Some(event) => put_bytes(TEXT, event.as_bytes(), out),
-        None => out.put_u8(NOTHING),
+        None => out.push(NOTHING),
     }
-    put_count(LIST, 2 * transaction.labels().count(), out);
-    for text in transaction.labels().flat_map(<[&str; 2]>::from) {
+    let labels: Vec<_> = transaction.labels().collect();
+    put_count(LIST, 2 * labels.len(), out);
+    for text in labels.into_iter().flat_map(<[&str; 2]>::from) {
         put_bytes(TEXT, text.as_bytes(), out);
     }
     let locks = transaction.locks();
@@ -124,7 +138,7 @@ fn put_transaction(transaction: &Transaction, out: &mut Vec<u8>) {
         put(lock.0.into(), out);
     }
     match transaction.loaded_bytes() {
-        Some(data) => put_bytes(BYTES, &data, out),
-        None => out.put_u8(NOTHING),
+        Some(data) => put_bytes(BYTES, data, out),
+        None => out.push(NOTHING),
     }
 }

@@ -24,8 +24,9 @@ const LOOK_UP: Duration = Duration::from_millis(100);
 type Reply<'local> = Result<JByteArray<'local>, Error>;
 
 fn begin(env: &Env<'_>, target: jlong, request: &JByteArray<'_>) -> Result<Call, Error> {
-    let request = codec::request(env.convert_byte_array(request)?.into());
-    let call = request.and_then(|(name, arguments)| held::object(target)?.call(&name, arguments));
+    let request = env.convert_byte_array(request)?;
+    let request = codec::request(&request);
+    let call = request.and_then(|(name, arguments)| held::object(target)?.call(name, arguments));
     Ok(call.unwrap_or_else(|fault| Call::ended(Err(fault))))
 }
 

@@ -8,9 +8,20 @@ import java.util.concurrent.atomic.AtomicLong;
 
 /** Completes the futures of a client on one thread, which is woken once for all calls that end together. */
 final class Completions implements Runnable {
+    /** Of each call that has ended: its number, its result and its fault. */
+    private static final int PARTS = 3;
+    /** While at least so many calls are completed, and at most so many, the client holds back what they append. */
+    private static final int MANY = 8;
+    private static final int TOGETHER = 384;
+
+    private final Handle client;
     private final Handle calls = new Handle(Native.completions());
     private final AtomicLong numbers = new AtomicLong();
     private final Map<Long, Call<?>> waiting = new ConcurrentHashMap<>();
+
+    Completions(Handle client) {
+        this.client = client;
+    }
 
     /** Cancelling the future withdraws the call. */
     <T> CompletableFuture<T> start(Handle target, Request request) {
@@ -42,16 +53,24 @@ final class Completions implements Runnable {
     public void run() {
         Request next = Request.of("next");
         while (nextOf(calls, next) instanceof List<?> told) {
-            for (int index = 0; index < told.size(); index += 3) {
-                Call<?> call = waiting.remove((Long) told.get(index));
-                if (call == null) {
-                    continue;
+            for (int first = 0; first < told.size(); first += PARTS * TOGETHER) {
+                List<?> some = told.subList(first, Math.min(told.size(), first + PARTS * TOGETHER));
+                Handle hold = some.size() < PARTS * MANY ? null : (Handle) client.ask("hold");
+                complete(some);
+                if (hold != null) {
+                    hold.release();
                 }
-                if (told.get(index + 2) == null) {
-                    call.succeed(told.get(index + 1));
-                } else {
-                    call.completeExceptionally(Reply.exceptionOf(told.get(index + 2)));
-                }
+            }
+        }
+    }
+
+    private void complete(List<?> told) {
+        for (int index = 0; index < told.size(); index += PARTS) {
+            Call<?> call = waiting.remove((Long) told.get(index));
+            if (call != null && told.get(index + 2) == null) {
+                call.succeed(told.get(index + 1));
+            } else if (call != null) {
+                call.completeExceptionally(Reply.exceptionOf(told.get(index + 2)));
             }
         }
     }

@@ -107,8 +107,17 @@ public final class Draft {
     }
 
     private Request putInto(Request request) {
-        request.put(data).putNumber(Integer.toUnsignedLong(header)).put(event).put(labels);
-        return request.put(writeLocks).put(readLocks).put(appendLocks).put(unless);
+        request.put(data).putNumber(Integer.toUnsignedLong(header));
+        Object[] parts = {event, labels, writeLocks, readLocks, appendLocks, unless};
+        // Arguments that are left out at the end are null.
+        int count = parts.length;
+        while (count > 0 && parts[count - 1] == null) {
+            count--;
+        }
+        for (int index = 0; index < count; index++) {
+            request.put(parts[index]);
+        }
+        return request;
     }
 
     private static <T> List<T> copyOf(List<T> items) {

@@ -88,8 +88,8 @@ final class Reply {
 
     private Transaction transaction() {
         long id = buffer.getLong();
-        ReqId reqId = new ReqId(buffer.getLong(), buffer.getLong(), buffer.getInt(), buffer.getLong());
-        return new Transaction(id, reqId, buffer.getInt(), buffer.getLong(), buffer.getLong(),
+        ReqId reqId = new ReqId(buffer.getLong(), buffer.getLong(), (int) buffer.getLong(), buffer.getLong());
+        return new Transaction(id, reqId, (int) buffer.getLong(), buffer.getLong(), buffer.getLong(),
             (String) value(), (List<?>) value(), (List<?>) value(), (byte[]) value());
     }
 

@@ -49,7 +49,7 @@ public class WaltzClient implements AutoCloseable {
         Map<String, String> settings = config.settings();
         boolean lazy = config.truth(WaltzClientConfig.LAZY, false);
         client = (Handle) config.opener().ask("open", settings, callbacks != null, lazy);
-        completions = new Completions();
+        completions = new Completions(client);
         submissions = new Submission.Maker(client, completions, threads.pool("waltz-decisions", deciders));
         contexts = new Contexts(submissions, room);
         threads.loop("waltz-tasks", new Tasks(client, callbacks, contexts, threads, appliers));
