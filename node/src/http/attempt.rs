@@ -20,12 +20,13 @@ use axum::http::StatusCode;
 use serde::Serialize;
 use tokio::time::Instant;
 use waltz_client::{
-    AppendError, ClientError, LockId, Mark, PartitionId, Resolution, Transaction, TransactionId,
+    AppendError, ClientError, LockId, Mark, PartitionId, Query, Resolution, Transaction,
+    TransactionId,
 };
 
 use super::callers::Caller;
 use super::history::History;
-use super::log::scan;
+use super::log::{look_up, scan};
 use super::refusal::{Conflict, Refusal};
 use super::wanted::Wanted;
 
@@ -180,29 +181,29 @@ impl<'a> Attempt<'a> {
 
     /// Looks for the request, and for changes of the transaction's locks.
     async fn search(&self, name: LockId, after: Mark, upto: Mark) -> Result<Found, Refusal> {
+        let checked = self.wanted.locks.iter().filter(|(kind, _)| kind.checks());
+        let checked = checked.map(|(_, lock)| Query::new().lock(lock.id));
+        let unless = self.wanted.unless.iter().map(|(query, _)| query.clone());
+        let (request, against) = (Query::new().lock(name), checked.chain(unless).reduce(Query::or));
         let mut found = Found::default();
-        let checked: Vec<_> = self
-            .wanted
-            .locks
-            .iter()
-            .filter(|(kind, _)| kind.checks())
-            .map(|(_, lock)| lock.id)
-            .collect();
-        let see = |transaction: &Transaction| {
+        let mut see = |transaction: &Transaction| {
             let id = transaction.id();
-            if let Some((query, _)) = self.wanted.unless.as_ref()
-                && let Some(lock) = transaction.conflict_with(query)
-            {
-                found.changed = Some(Standing { id, lock, exact: true });
+            if transaction.matches(&request) {
+                found.request = Some(id);
             }
-            for (_, lock) in transaction.locks().into_iter().filter(|(kind, _)| kind.changes()) {
-                if lock == name {
-                    found.request = Some(id);
-                } else if checked.contains(&lock) {
-                    found.changed = Some(Standing { id, lock, exact: true });
-                }
+            if let Some(lock) = against.as_ref().and_then(|query| transaction.conflict_with(query))
+            {
+                let newest = found.changed.filter(|known| known.id > id);
+                found.changed = newest.or(Some(Standing { id, lock, exact: true }));
             }
         };
+        let queries = [Some(&request), against.as_ref()].into_iter().flatten().collect();
+        if let Some(newest) =
+            look_up(&self.caller.client, self.partition, after, upto, queries).await
+        {
+            newest.iter().for_each(&mut see);
+            return Ok(found);
+        }
         scan(&self.caller.client, self.partition, after, upto, see).await.map_err(
             |mut refusal| {
                 if refusal.status == StatusCode::GONE {

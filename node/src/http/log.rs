@@ -3,7 +3,8 @@
 use axum::http::StatusCode;
 use futures_util::stream::{self, Stream, StreamExt};
 use waltz_client::{
-    Client, FeedOptions, FetchError, Mark, PartitionId, Transaction, TransactionId,
+    Client, FeedOptions, FetchError, HistoryOptions, Mark, PartitionId, Query, Transaction,
+    TransactionId,
 };
 
 use super::refusal::Refusal;
@@ -12,6 +13,8 @@ use super::refusal::Refusal;
 pub(super) const AT_ONCE: usize = 16;
 /// Up to so many are asked for one by one. For more it pays to open a feed.
 const FEW: u64 = 256;
+/// The first search of a partition builds its index, which stays in memory. So many are scanned instead.
+const WORTH_AN_INDEX: u64 = 10_000;
 
 /// The transactions between two marks, in order.
 pub(super) fn between(
@@ -26,6 +29,31 @@ pub(super) fn between(
         async move { client.fetch(partition, TransactionId(id)).await }
     };
     stream::iter(after.count()..upto.count()).map(fetch).buffered(AT_ONCE)
+}
+
+/// The newest match of each query between two marks, by the index. `None`: they are to be [scanned](scan), as
+/// they are few, or the index can't tell. It knows no archive, no long query and no server of a former release.
+pub(super) async fn look_up(
+    client: &Client,
+    partition: PartitionId,
+    after: Mark,
+    upto: Mark,
+    queries: Vec<&Query>,
+) -> Option<Vec<Transaction>> {
+    if upto.count().saturating_sub(after.count()) <= WORTH_AN_INDEX {
+        return None;
+    }
+    let mut newest = Vec::new();
+    for query in queries {
+        query.check().ok()?;
+        let options = HistoryOptions::new().after(after).upto(upto).newest_first().limit(1);
+        let history = client.history_with(partition, query, options).await.ok()?;
+        if history.newest != upto {
+            return None;
+        }
+        newest.extend(history.transactions);
+    }
+    Some(newest)
 }
 
 /// Looks at each transaction between two marks, in order. Its data is not there.
