@@ -190,7 +190,12 @@ impl Feed {
             Err(error) => return Some(Err(error)),
         };
         poll_fn(|cx| {
-            while batch.len() < BATCH && self.poll_front(cx) {
+            loop {
+                let room = BATCH - batch.len();
+                batch.extend(std::iter::from_fn(|| self.take_plain()).take(room));
+                if batch.len() == BATCH || !self.poll_front(cx) {
+                    break;
+                }
                 match Pin::new(&mut *self).poll_next(cx) {
                     Poll::Ready(Some(Ok(transaction))) => batch.push(transaction),
                     _ => break,
