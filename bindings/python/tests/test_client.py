@@ -9,6 +9,7 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
+from itertools import islice
 from pathlib import Path
 
 import pytest
@@ -228,16 +229,21 @@ def test_a_client_that_is_forgotten_ends(cluster, until):
     until(lambda: threading.active_count() == 1)
 
 
-def test_a_signal_ends_a_wait(client):
-    def interrupt(*_):
-        raise KeyboardInterrupt
+@pytest.mark.parametrize("count", [0, 3])
+def test_a_signal_ends_a_wait_and_loses_nothing(client, count):
+    def interrupt():
+        os.kill(os.getpid(), signal.SIGINT)
+        for _ in range(count):
+            client.append_nowait(0, "x")
 
-    former = signal.signal(signal.SIGALRM, interrupt)
-    feed = client.feed(0)
+    former = signal.signal(signal.SIGINT, signal.default_int_handler)
+    feed, seen = client.feed(0), []
     with pytest.raises(KeyboardInterrupt):
-        signal.setitimer(signal.ITIMER_REAL, 0.05)
-        list(feed)
-    signal.signal(signal.SIGALRM, former)
+        threading.Timer(0.02, interrupt).start()
+        seen.extend(feed)
+    signal.signal(signal.SIGINT, former)
+    assert (seen, feed.positions[0].mark) == ([], waltz.NOTHING)
+    assert [one.id for one in islice(feed, count)] == list(range(count))
 
 
 @pytest.mark.filterwarnings("ignore:.*fork")

@@ -49,7 +49,7 @@ async def connect_async(
 
 
 class AsyncFeed(Reading):
-    """Committed transactions, in the order of each partition. A wait that is cancelled loses none."""
+    """Committed transactions, in the order of each partition. One task reads it; a cancelled wait loses none."""
 
     def __init__(self, native: Object, client: "AsyncClient") -> None:
         super().__init__(native, client)
@@ -70,9 +70,7 @@ class AsyncFeed(Reading):
     async def _fill(self) -> bool:
         # The wait takes nothing: it may be cancelled after its result has come.
         await self._calls.ask(self._native, "ready")
-        more = self._native.ask("next")
-        self._ready.extend(more or ())
-        return more is not None
+        return self._receive(0)
 
     async def __aenter__(self) -> "AsyncFeed":
         return self

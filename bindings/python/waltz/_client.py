@@ -56,12 +56,9 @@ class Feed(Reading):
 
     def __iter__(self) -> Iterator[Transaction]:
         ready = self._ready
-        while True:
+        while ready or self._receive(None):
             while ready:
                 yield ready.popleft()
-            if (more := self._native.ask("next")) is None:
-                return
-            ready.extend(more)
 
     def next_batch(self, timeout: float | None = None) -> list[Transaction] | None:
         """Waits for transactions, and gives all that are ready. The list is empty after the timeout.
@@ -69,10 +66,9 @@ class Feed(Reading):
         `None` says that the feed has ended.
         """
         try:
-            ready: list[Transaction] | None = self._take_ready() or self._native.ask_within(timeout, "next")
+            return self._take_ready() if self._ready or self._receive(timeout) else None
         except TimeoutError:
             return []
-        return ready
 
     def __enter__(self) -> "Feed":
         return self

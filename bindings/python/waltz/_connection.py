@@ -7,6 +7,8 @@ import threading
 import weakref
 from collections import deque
 from collections.abc import Iterable, Mapping
+from functools import partial
+from itertools import chain, islice
 from typing import Any, TypeAlias
 
 from ._callbacks import Callbacks, Worker
@@ -116,6 +118,13 @@ class Reading:
         self._native.ask("close")
         self._closed_at = self.positions
         self._ready.clear()
+
+    def _receive(self, seconds: float | None) -> bool:
+        """Waits for a batch. False says that the feed has ended."""
+        # No line of Python runs in between: Ctrl-C there would lose the batch, and leave `positions` beyond it.
+        batches = iter(partial(self._native.ask_within, seconds, "next"), None)
+        self._ready.extend(chain.from_iterable(islice(batches, 1)))
+        return bool(self._ready)
 
     def _take_ready(self) -> list[Transaction]:
         ready = list(self._ready)
