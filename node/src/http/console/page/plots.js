@@ -18,7 +18,8 @@ const PLOTS = [
 ];
 
 export class Plots {
-  element = make('div', 'plots');
+  // They have their size before their figures come: what is below them must not move away under a click.
+  element = make('div', 'plots', ...PLOTS.map((plot) => figure(plot, { steps: [] })));
   #shown;
 
   update(trend) {
