@@ -243,8 +243,10 @@ fill_disk() {
   admin partition assign --log bulk --partition 0 --set 5
   for _ in $(seq 32); do printf '%0250000d\n' 0; done > "$day/bulk"
   while ! has_full_disk; do
-    # Records that are on their way when the disk fills up wait for room.
-    timeout 10 "$waltz" append --log bulk --partition 0 - < "$day/bulk" > /dev/null || has_full_disk
+    # Records that are on their way when the disk fills up wait for room. A full disk may get some by itself, from
+    # what was trimmed before, and fills up again then.
+    timeout 10 "$waltz" append --log bulk --partition 0 - < "$day/bulk" > /dev/null 2> "$day/bulk.log" ||
+      has_full_disk || grep -q 'are full' "$day/bulk.log" || { cat "$day/bulk.log" >&2 && false; }
   done
   admin log delete bulk --yes
   eventually has_room

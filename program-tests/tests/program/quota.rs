@@ -14,7 +14,8 @@ const FULL: PartitionId = PartitionId(0);
 const OTHER: PartitionId = PartitionId(1);
 
 async fn append(client: &Client, partition: PartitionId) -> Result<TransactionId, AppendError> {
-    client.append(partition, AppendRequest::new(vec![7; 200_000])).await
+    // Partitions change their servers while nodes come back.
+    client.append(partition, AppendRequest::new(vec![7; 200_000]).retries(u32::MAX)).await
 }
 
 /// Appends until the quota refuses it; how many were taken.

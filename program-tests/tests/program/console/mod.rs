@@ -53,7 +53,7 @@ async fn an_operator_sees_a_failover_and_drains_a_node() {
     browser.until_shown("Node 3 is back");
 
     // The page's own node is lost.
-    browser.until("document.querySelector('.plots svg')");
+    browser.until("!document.querySelector('.plots').ariaBusy");
     cluster.kill(0).await.unwrap();
     browser.until_shown("this node does not answer");
     let link = browser.eval("document.querySelector('#trouble a').href");

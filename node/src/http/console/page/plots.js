@@ -22,9 +22,14 @@ export class Plots {
   element = make('div', 'plots', ...PLOTS.map((plot) => figure(plot, { steps: [] })));
   #shown;
 
+  constructor() {
+    this.element.ariaBusy = 'true';
+  }
+
   update(trend) {
     if (!trend || trend === this.#shown) return;
     this.#shown = trend;
+    this.element.ariaBusy = null;
     this.element.replaceChildren(...PLOTS.map((plot) => figure(plot, trend)));
   }
 }
