@@ -96,7 +96,7 @@ impl Engine {
     /// Has the thread stand still until the sender is dropped, and for [`LONGEST_HOLD`] at most.
     ///
     /// An application that is told of many appends at once makes the next ones. Were each sent as it comes, the
-    /// nodes would get small frames, and take twice the processor time.
+    /// nodes would get small frames, and commit fewer of them in a second.
     pub(crate) fn hold(&self) -> mpsc::Sender<()> {
         let (holder, held) = mpsc::channel();
         self.handle.spawn(async move { held.recv_timeout(LONGEST_HOLD) });

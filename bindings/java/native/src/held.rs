@@ -1,4 +1,4 @@
-//! What Java holds, by numbers that are never given out twice.
+//! The table of Java's objects and calls. No number is given out twice.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
