@@ -4,7 +4,6 @@ use tokio::sync::mpsc::UnboundedSender;
 use waltz_core::client::{Answer, Found, Unanswered};
 use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_core::query::{Order, Query, Search};
-use waltz_core::record::parse;
 use waltz_core::wire::FetchRefusal;
 
 use crate::call::{Call, Question, ask};
@@ -217,7 +216,7 @@ pub(crate) async fn page(
     followed: Option<CreationId>,
 ) -> Result<History, FeedError> {
     let Search { after, upto: wanted, order, .. } = search;
-    let Found { log, upto, page } = match ask(calls, Question::Search { partition, search }).await {
+    let found = match ask(calls, Question::Search { partition, search }).await {
         Ok(Answer::Found(found)) => found,
         Ok(other) => unreachable!("a search is answered by a page, not {other:?}"),
         Err(Unanswered::Refused(FetchRefusal::Trimmed { start })) => {
@@ -225,17 +224,18 @@ pub(crate) async fn page(
         }
         Err(why) => return Err(FeedError::loading(partition, why)),
     };
+    let Found { log, upto, ref page } = found;
     if let Some(client) = followed.filter(|followed| *followed != log) {
         return Err(FeedError::OtherLog { partition, client, log });
     }
     if after > upto && upto < wanted {
         return Err(FeedError::AheadOfLog { partition, client: after, log: upto });
     }
-    let records = parse(&page.records).map(|record| record.expect("the page was verified"));
-    let transactions = records.map(|record| Transaction::of_view(&record, &page.records, None));
+    let mut transactions = Vec::with_capacity(found.matches());
+    transactions.extend(found.records().map(|one| Transaction::of_view(&one, &page.records, None)));
     let (after, mark) = match order {
         Order::OldestFirst => (after, page.reached),
         Order::NewestFirst => (page.reached, upto),
     };
-    Ok(History { transactions: transactions.collect(), after, mark, newest: upto, log })
+    Ok(History { transactions, after, mark, newest: upto, log })
 }

@@ -62,14 +62,15 @@ impl Simulation {
             ChooseByLength, ConditionSeesNewest, CopyAsOwn, CountBeforeJoin, CountLearner,
             CutToLowWater, DropDonor, DuplicateRequest, FailedIsLacking, FeedGap, FeedUncommitted,
             ForgetLocks, ForgetUnarchived, FoundAgain, GiveUpBusy, GiveUpHeld, GiveWayForEver,
-            IgnoreInFlightLocks, IgnoreLockFloor, IndexSurvivesCut, IndexSurvivesReset,
-            JoinAnywhere, JoinBeforeSync, JoinStrangers, KeepLogName, KeepLongerTail, KeepTakeover,
-            LeaseForEver, NeverHeal, OldBytesRevive, OpenBeforeInFlight, PromiseBeforeSync,
-            QuorumMinusOne, ReadyWithoutDrain, ReadyWithoutRound, RepairUnchecked,
-            ReplaceInOneStep, ResolveUndecided, ResumeBlindly, ReturnAlone, ReuseLogName,
-            ReuseSession, SearchSkipsDamage, SearchSkipsTrimmed, SearchWithoutRound, ShareProcess,
-            SkipPromiseCheck, SkipUnarchived, StaleCompletion, SuspectVotes, TrimUncommitted,
-            TrimUnconsumed, TrustSetBack, TrustShedIndex, TrustStaleSet, WithdrawSent,
+            HistoryOutlivesSession, IgnoreInFlightLocks, IgnoreLockFloor, IndexSurvivesCut,
+            IndexSurvivesReset, JoinAnywhere, JoinBeforeSync, JoinStrangers, KeepLogName,
+            KeepLongerTail, KeepTakeover, LeaseForEver, NeverHeal, OldBytesRevive,
+            OpenBeforeInFlight, PromiseBeforeSync, QuorumMinusOne, ReadyWithoutDrain,
+            ReadyWithoutRound, RepairUnchecked, ReplaceInOneStep, ResolveUndecided, ResumeBlindly,
+            ReturnAlone, ReuseLogName, ReuseSession, SearchSkipsDamage, SearchSkipsTrimmed,
+            SearchWithoutRound, ShareProcess, SkipPromiseCheck, SkipUnarchived, StaleCompletion,
+            SuspectVotes, TrimUncommitted, TrimUnconsumed, TrustSetBack, TrustShedIndex,
+            TrustStaleSet, WithdrawSent,
         };
         match bug {
             AcknowledgeBeforeSync
@@ -102,9 +103,11 @@ impl Simulation {
                 Some(Self::Locks)
             }
             OldBytesRevive => Some(Self::Journal),
-            IndexSurvivesCut | IndexSurvivesReset | TrustShedIndex | SearchSkipsDamage => {
-                Some(Self::Searches)
-            }
+            IndexSurvivesCut
+            | IndexSurvivesReset
+            | TrustShedIndex
+            | HistoryOutlivesSession
+            | SearchSkipsDamage => Some(Self::Searches),
             AnswerUnrecorded | FailedIsLacking | FoundAgain | GiveUpBusy | GiveUpHeld
             | LeaseForEver | TrimUnconsumed | KeepTakeover | GiveWayForEver | NeverHeal
             | TrustSetBack | JoinStrangers | ReturnAlone | ReuseLogName | ShareProcess

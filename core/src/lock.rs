@@ -33,7 +33,11 @@ impl LockId {
 
     /// What stands for an event where locks do: the [`stable_hash`] of a byte that is 2, and its name.
     pub fn of_event(name: &str) -> Self {
-        Self(stable_hash([2].into_iter().chain(name.bytes())))
+        Self::of_event_bytes(name.as_bytes())
+    }
+
+    pub(crate) fn of_event_bytes(name: &[u8]) -> Self {
+        Self(stable_hash([2].into_iter().chain(name.iter().copied())))
     }
 }
 

@@ -133,6 +133,8 @@ pub enum PlantedBug {
     IndexSurvivesReset,
     /// An index that gave up a part for its memory says that nothing matches there.
     TrustShedIndex,
+    /// A history that was kept for one session answers the next, which may have another log.
+    HistoryOutlivesSession,
     /// A search leaves out records that can't be read.
     SearchSkipsDamage,
     /// A search begins where the log starts, and does not say that something before was trimmed.
@@ -143,7 +145,7 @@ pub enum PlantedBug {
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 60] = [
+    pub const ALL: [Self; 61] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -201,6 +203,7 @@ impl PlantedBug {
         Self::IndexSurvivesCut,
         Self::IndexSurvivesReset,
         Self::TrustShedIndex,
+        Self::HistoryOutlivesSession,
         Self::SearchSkipsDamage,
         Self::SearchSkipsTrimmed,
         Self::SearchWithoutRound,

@@ -1,5 +1,6 @@
 //! Searches in one replica, while its log grows, is cut, trimmed, moved, damaged, repaired and begun anew, and
-//! while its index is built, is lost with the process, and gives up parts for their memory.
+//! while its index is built, is lost with the process, and gives up parts for their memory. Histories are
+//! asked for again, so that kept ones answer.
 //!
 //! It promises: each page has exactly the records that a scan of the log finds in the part that it covers; a search
 //! fails only where the log was damaged or trimmed, or has another session; once all is repaired, none fails.
@@ -16,7 +17,7 @@ use super::explore::{Broken, Explore, ensure, explore};
 use crate::id::{Mark, TransactionId};
 use crate::log::SetChange;
 use crate::planted::Planted;
-use crate::query::{Order, Page, Search};
+use crate::query::{Order, Page, Query, Search};
 use crate::record::parse;
 use crate::storage::testing::{PARTITION, Rig, append, member, open, replicas, session};
 use crate::storage::{Replica, StorageReply};
@@ -84,6 +85,8 @@ struct Run {
     log: Log,
     epoch: u64,
     asked: BTreeMap<u64, Asked>,
+    /// Every query so far. Some are asked again.
+    queries: Vec<Query>,
     requests: u64,
     has_rotted: bool,
     failures: u64,
@@ -99,6 +102,7 @@ impl Run {
         let mut rig = Rig::of(member(1), planted);
         rig.spacing = 1 << 17;
         rig.config.index_bytes = [1 << 10, 1 << 30, 1 << 30][random.below(3)];
+        rig.config.history_bytes = [0, 8 << 10, 1 << 30, 1 << 30][random.below(4)];
         if random.chance(3) {
             rig.segment_entries = 16;
             rig.config.checkpoints.every_bytes = 64 << 10;
@@ -106,9 +110,21 @@ impl Run {
         }
         rig.restart();
         rig.begin(1, &[], Mark::NONE);
-        let (log, asked) = (Log::new(&mut random), BTreeMap::new());
+        let (log, asked, queries) = (Log::new(&mut random), BTreeMap::new(), Vec::new());
         let (requests, has_rotted, failures, steps) = (0, false, 0, 0);
-        Self { random, weights, rig, log, epoch: 1, asked, requests, has_rotted, failures, steps }
+        Self {
+            random,
+            weights,
+            rig,
+            log,
+            epoch: 1,
+            asked,
+            queries,
+            requests,
+            has_rotted,
+            failures,
+            steps,
+        }
     }
 
     fn replica(&self) -> &Replica {
@@ -217,7 +233,10 @@ impl Run {
     }
 
     fn draw_search(&mut self, start: Mark, durable: Mark) -> Search {
-        let mut search = Search::new(self.log.draw_query(&mut self.random));
+        if self.queries.is_empty() || self.random.chance(3) {
+            self.queries.push(self.log.draw_query(&mut self.random));
+        }
+        let mut search = Search::new(self.queries[self.random.below(self.queries.len())].clone());
         search.with_readers = self.random.chance(4);
         search.after = if self.random.chance(2) { start } else { self.between(start, durable) };
         search.upto =

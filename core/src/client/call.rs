@@ -12,7 +12,7 @@ use crate::lock::{LockId, LockKind};
 use crate::locks::HotLock;
 use crate::membership::{Log, Recollection, Terms};
 use crate::query::Page;
-use crate::record::{Labels, RecordError};
+use crate::record::{Labels, RecordError, Records, said_count};
 use crate::wire::{
     AppendRefusal, ClusterView, ConsumerStatus, FetchRefusal, NodeInspection, NodeStanding,
     NodeStatus, NodeTrend, OperatorRefusal, Refusal, TooLong, Version,
@@ -306,6 +306,18 @@ pub struct Found {
     pub upto: Mark,
     /// The page.
     pub page: Page,
+}
+
+impl Found {
+    /// How many records the page has.
+    pub fn matches(&self) -> usize {
+        said_count(&self.page.records)
+    }
+
+    /// The records of the page.
+    pub fn records(&self) -> Records<'_> {
+        Records::of_verified(&self.page.records)
+    }
 }
 
 /// Why a question has no answer.

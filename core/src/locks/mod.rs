@@ -140,6 +140,9 @@ impl LockTable {
             return (lock, Mark::NONE);
         }
         let mut at = self.changes.newest(lock);
+        if at <= after {
+            return (lock, Mark::NONE);
+        }
         while let Some(former) = self.changes.before(lock, at).filter(|_| at > after) {
             let is_changed = |lock: &LockId| self.changes.before(*lock, at).is_some();
             let is_its = |event: &LockId| self.events.before(*event, at).is_some();
@@ -163,8 +166,8 @@ impl LockTable {
                 self.changes.push(lock, self.last);
             }
         }
-        if let Some(event) = record.labels().event() {
-            self.events.push(LockId::of_event(event), self.last);
+        if let Some(event) = record.labels().event_id() {
+            self.events.push(event, self.last);
         }
         self.forget_up_to(Mark::before(Self::rebuild_from(self.last, self.window)));
         while self.changes.count() > self.window.locks {

@@ -249,6 +249,8 @@ pub struct StorageMeasurements {
     pub moved_bytes: u64,
     /// The memory that the indexes of locks and events take.
     pub index_bytes: u64,
+    /// The memory that histories take which were read lately.
+    pub history_bytes: u64,
     /// The disk has no room for records.
     pub is_full: bool,
 }

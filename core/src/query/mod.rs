@@ -96,13 +96,22 @@ impl Query {
     /// # Errors
     /// The limit that it is over.
     pub fn check(&self) -> Result<(), QueryError> {
-        let parts = self.0.iter().map(|one| 1 + one.events.len() + one.locks.len()).sum();
-        let names = self.0.iter().flat_map(|one| &one.events).map(String::len).sum();
+        let (parts, names) = (self.parts(), self.name_bytes());
         match (parts > PARTS, names > NAME_BYTES) {
             (true, _) => Err(QueryError::Parts(parts)),
             (_, true) => Err(QueryError::Names(names)),
             _ => Ok(()),
         }
+    }
+
+    /// How many alternatives, events and locks it has.
+    pub(crate) fn parts(&self) -> usize {
+        self.0.iter().map(|one| 1 + one.events.len() + one.locks.len()).sum()
+    }
+
+    /// How long the names of its events are together.
+    pub(crate) fn name_bytes(&self) -> usize {
+        self.0.iter().flat_map(|one| &one.events).map(String::len).sum()
     }
 
     /// Whether a record matches. `with_readers`: a lock counts as well if the record only read it.
@@ -114,8 +123,8 @@ impl Query {
     /// [`LockConflict`](crate::locks::LockConflict).
     pub fn lock_of(&self, record: &RecordView<'_>) -> Option<LockId> {
         let matched = self.0.iter().find(|alternative| alternative.matches(record, false))?;
-        let event = record.labels().event().filter(|_| !matched.events.is_empty());
-        Some(matched.locks.first().copied().or(event.map(LockId::of_event)).unwrap_or(LockId(0)))
+        let event = record.labels().event_id().filter(|_| !matched.events.is_empty());
+        Some(matched.locks.first().copied().or(event).unwrap_or(LockId(0)))
     }
 }
 
@@ -123,9 +132,9 @@ impl Alternative {
     fn matches(&self, record: &RecordView<'_>, with_readers: bool) -> bool {
         let counts = |kind: LockKind| with_readers || kind.changes();
         let has = |lock: &LockId| record.locks().any(|(kind, its)| its == *lock && counts(kind));
-        let is_named = |event: &str| self.events.iter().any(|name| name == event);
+        let is_named = |event: &[u8]| self.events.iter().any(|name| name.as_bytes() == event);
         self.locks.iter().all(has)
-            && (self.events.is_empty() || record.labels().event().is_some_and(is_named))
+            && (self.events.is_empty() || record.labels().event_bytes().is_some_and(is_named))
     }
 }
 

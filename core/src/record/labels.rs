@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use bytes::{BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
 
+use crate::lock::LockId;
 use crate::query::{Condition, Query};
 
 /// How many bytes say how long something is.
@@ -88,8 +89,8 @@ impl<'a> LabelsView<'a> {
         let labels = Self(rest.get(..u32::from_le_bytes(*length) as usize)?);
         let (mut rest, mut last) = (labels.0, None);
         while !rest.is_empty() {
-            let (name, _) = (read(&mut rest)?, read(&mut rest)?);
-            if last.replace(name).is_some_and(|last| last >= name) {
+            let (name, text) = (take(&mut rest)?, take(&mut rest)?);
+            if !is_text(name) || !is_text(text) || last.replace(name) >= Some(name) {
                 return None;
             }
         }
@@ -108,13 +109,27 @@ impl<'a> LabelsView<'a> {
 
     /// The event's name.
     pub fn event(self) -> Option<&'a str> {
-        self.pairs().next().filter(|(name, _)| *name == EVENT).map(|(_, event)| event)
+        std::str::from_utf8(self.event_bytes()?).ok()
+    }
+
+    /// The [hash](LockId::of_event) of the event's name.
+    pub(crate) fn event_id(self) -> Option<LockId> {
+        self.event_bytes().map(LockId::of_event_bytes)
+    }
+
+    /// The event's name, where only its bytes matter.
+    #[inline]
+    pub(crate) fn event_bytes(self) -> Option<&'a [u8]> {
+        let mut rest = self.0;
+        take(&mut rest).filter(|name| *name == EVENT.as_bytes()).and_then(|_| take(&mut rest))
     }
 
     /// The text of the condition, which [`Condition::parse`] reads.
     pub fn condition(self) -> Option<&'a str> {
-        let first = self.pairs().find(|(name, _)| *name >= CONDITION);
-        first.filter(|(name, _)| *name == CONDITION).map(|(_, text)| text)
+        let mut rest = self.0;
+        let mut pairs = std::iter::from_fn(|| Some((take(&mut rest)?, take(&mut rest)?)));
+        let (name, text) = pairs.find(|(name, _)| *name >= CONDITION.as_bytes())?;
+        (name == CONDITION.as_bytes()).then(|| std::str::from_utf8(text).ok())?
     }
 
     /// The text of a label.
@@ -141,10 +156,21 @@ impl From<LabelsView<'_>> for Labels {
 
 /// Takes the next text off `rest`.
 fn read<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
+    std::str::from_utf8(take(rest)?).ok()
+}
+
+/// Takes its bytes off, whatever they are.
+#[inline]
+fn take<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (length, after) = rest.split_first_chunk::<LENGTH_BYTES>()?;
     let (text, after) = after.split_at_checked(u32::from_le_bytes(*length) as usize)?;
     *rest = after;
-    std::str::from_utf8(text).ok()
+    Some(text)
+}
+
+/// Whether these bytes are UTF-8. Most labels are short and ASCII, which is seen without a call.
+fn is_text(bytes: &[u8]) -> bool {
+    bytes.is_ascii() || std::str::from_utf8(bytes).is_ok()
 }
 
 #[cfg(test)]

@@ -21,8 +21,6 @@ mod plain;
 mod run;
 mod writer;
 
-use std::iter::repeat_n;
-
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -228,9 +226,12 @@ impl<'a> RecordView<'a> {
 
     /// Its locks, with their kinds.
     pub fn locks(&self) -> impl Iterator<Item = (LockKind, LockId)> + use<'a> {
-        let kinds = LockKind::ALL.into_iter().zip(self.head.locks);
-        let kinds = kinds.flat_map(|(kind, count)| repeat_n(kind, usize::from(count)));
-        kinds.zip(self.body.chunks_exact(8)).map(|(kind, id)| (kind, LockId(u64_at(id, 0))))
+        let [writes, reads, _] = self.head.locks.map(usize::from);
+        let (ids, _) = self.body[..self.lock_count() * 8].as_chunks::<8>();
+        ids.iter().enumerate().map(move |(index, id)| {
+            let kind = usize::from(index >= writes) + usize::from(index >= writes + reads);
+            (LockKind::ALL[kind], LockId(u64::from_le_bytes(*id)))
+        })
     }
 
     /// How many locks it names, all kinds together.
@@ -244,6 +245,7 @@ impl<'a> RecordView<'a> {
     }
 
     /// Its labels, and the name of its event.
+    #[inline]
     pub fn labels(&self) -> LabelsView<'a> {
         LabelsView::of_verified(&self.body[self.lock_count() * 8..self.data_offset()])
     }

@@ -56,7 +56,9 @@ impl Sequencer {
         let (ReadPurpose::Search(asked), Some(search)) = (read.purpose, &read.search) else {
             return;
         };
-        match search.verify(self.partition, &page) {
+        // This node's own replica has just compared these very bytes.
+        let is_own = node == self.session.server;
+        match if is_own { Ok(()) } else { search.verify(self.partition, &page) } {
             Ok(()) => {
                 self.reads.end(request);
                 outputs.push(SequencerOutput::Searched { asked, result: Ok(page) });

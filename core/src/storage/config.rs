@@ -17,12 +17,14 @@ pub struct StorageConfig {
     pub space: SpaceConfig,
     /// The memory that the indexes of locks and events take together.
     pub index_bytes: u64,
+    /// The memory for histories that were read lately.
+    pub history_bytes: u64,
 }
 
 impl Default for StorageConfig {
     fn default() -> Self {
         let (scrub, checkpoints, space) = Default::default();
-        Self { scrub, checkpoints, space, index_bytes: 512 << 20 }
+        Self { scrub, checkpoints, space, index_bytes: 512 << 20, history_bytes: 256 << 20 }
     }
 }
 

@@ -16,6 +16,7 @@ impl Storage {
             scrub_bytes,
             moved_bytes: self.moves.bytes(),
             index_bytes: self.index_bytes().sum(),
+            history_bytes: self.searches.history_bytes(),
             is_full: self.is_full,
         }
     }

@@ -198,7 +198,7 @@ impl Storage {
         self.member = Some(member);
         self.scrub.configure(config.scrub);
         self.moves.configure(config.space);
-        self.bound_indexes(config.index_bytes);
+        self.searches.bound(&config);
         for hosted in self.hosted.values_mut() {
             hosted.weigh(config.space.quota_bytes);
         }

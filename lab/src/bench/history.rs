@@ -1,5 +1,7 @@
 //! `waltz bench history`
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
@@ -26,6 +28,8 @@ const EVENTS_EACH: u64 = 20;
 const AT_ONCE: u64 = 1000;
 /// How many callers decide about one entity.
 const CROWD: u32 = 1000;
+/// A prime: steps of this length come to each entity once, and never to neighbours in a row.
+const STRIDE: u128 = 2_654_435_761;
 
 #[derive(Debug, Args)]
 pub struct HistoryBench {
@@ -62,7 +66,9 @@ struct Row {
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Work {
-    /// Reads the events of a random entity.
+    /// Reads the events of an entity that nobody has read yet, so that all come from the journal.
+    First,
+    /// Reads those of a random entity.
     Read,
     /// Reads them, and appends another one on condition that none was added.
     Decide,
@@ -90,6 +96,8 @@ struct Store {
     /// Tells them from those of other runs in the same log.
     name: String,
     entities: u64,
+    /// How many of them were read for the first time.
+    firsts: Arc<AtomicU64>,
     partitions: u32,
     payload: Bytes,
 }
@@ -123,11 +131,19 @@ impl Store {
         Ok(history)
     }
 
+    /// An entity to work on. Of unread ones, only until `most` were read.
+    fn draw(&self, work: Work, most: u64, random: &mut Random) -> Option<u64> {
+        let Work::First = work else { return Some(random.bits() % self.entities) };
+        let next = |read| (read < most).then_some(read + 1);
+        let read = self.firsts.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).ok()?;
+        Some((u128::from(read) * STRIDE % u128::from(self.entities)) as u64)
+    }
+
     /// Does some work once. Whether it met a conflict.
-    async fn work(&self, work: Work, random: u64) -> anyhow::Result<bool> {
-        let (partition, lock) = self.place(random % self.entities);
+    async fn work(&self, work: Work, entity: u64) -> anyhow::Result<bool> {
+        let (partition, lock) = self.place(entity);
         match work {
-            Work::Read => drop(self.read(partition, &Query::new().lock(lock)).await?),
+            Work::First | Work::Read => drop(self.read(partition, &Query::new().lock(lock)).await?),
             Work::Decide => {
                 let query = Query::new().lock(lock);
                 let mark = self.read(partition, &query).await?.mark;
@@ -146,13 +162,20 @@ impl Store {
     }
 
     async fn measure(&self, work: Work, callers: u32, duration: Duration) -> anyhow::Result<Row> {
+        // One row of first reads takes up to half of the entities, and the next one all others.
+        let (most, duration) = match (work, self.firsts.load(Ordering::Relaxed)) {
+            (Work::First, 1..) => (self.entities, Duration::MAX),
+            _ => (self.entities.div_ceil(2), duration),
+        };
         let (began, mut tasks) = (Instant::now(), JoinSet::new());
         for caller in 0..callers {
             let (store, mut random) = (self.clone(), Random::new(u64::from(caller) + 1));
             tasks.spawn(async move {
                 let (mut took, mut conflicts, mut last) = (Vec::new(), 0, Instant::now());
-                while last - began < duration {
-                    conflicts += u64::from(store.work(work, random.bits()).await?);
+                while last - began < duration
+                    && let Some(entity) = store.draw(work, most, &mut random)
+                {
+                    conflicts += u64::from(store.work(work, entity).await?);
                     let before = std::mem::replace(&mut last, Instant::now());
                     took.push(last - before);
                 }
@@ -181,19 +204,20 @@ pub(super) async fn run(HistoryBench { bench, events }: HistoryBench) -> anyhow:
         name: format!("bench-{}", client.id()),
         client,
         entities: events / EVENTS_EACH,
+        firsts: Arc::default(),
         partitions: bench.partitions,
         payload: load::payload(bench.payload),
     };
     store.fill().await?;
     let began = Instant::now();
     for entity in 0..u64::from(bench.partitions) {
-        store.work(Work::Read, entity).await?;
+        store.work(Work::Read, entity % store.entities).await?;
     }
     let first_read_ms = began.elapsed().as_secs_f64() * 1e3 / f64::from(bench.partitions);
     target.wait_until_quiet().await;
     let (many, mut rows) = (bench.in_flight, Vec::new());
-    let all = [(Work::Read, 1), (Work::Read, many), (Work::Decide, many), (Work::Crowd, CROWD)];
-    for (work, callers) in all {
+    let reads = [(Work::First, 1), (Work::First, many), (Work::Read, 1), (Work::Read, many)];
+    for (work, callers) in reads.into_iter().chain([(Work::Decide, many), (Work::Crowd, CROWD)]) {
         rows.push(store.measure(work, callers, bench.duration).await?);
     }
     store.client.close().await;

@@ -262,6 +262,9 @@ section! {
         /// How much memory the indexes of locks and events may take, in each shard. Only partitions that
         /// are searched have one. Beyond it, searches read the oldest transactions one by one. Units: K, M, G.
         index_memory: Bytes = "512M";
+        /// How much memory each shard gives to histories that were read lately. Reading one of them again
+        /// takes only its new transactions from the disk. 0 keeps none. Units: K, M, G.
+        history_memory: Bytes = "256M";
     }
 }
 

@@ -56,6 +56,7 @@ fn defaults_are_those_of_the_machines() {
     let storage = waltz_core::storage::StorageConfig::default();
     assert_eq!(settings.storage.checkpoint_every.0, storage.checkpoints.every_bytes);
     assert_eq!(settings.storage.index_memory.0, storage.index_bytes);
+    assert_eq!(settings.storage.history_memory.0, storage.history_bytes);
     assert_eq!(settings.storage.slack.0, storage.space.slack_bytes);
     let moved = u64::from(storage.space.bytes_per_second);
     assert_eq!(settings.storage.moved_bytes_per_second.0, moved);

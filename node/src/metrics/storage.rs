@@ -57,6 +57,10 @@ fn replicas(snapshot: &Snapshot<'_>) -> Vec<Metric> {
         "waltz_index_bytes",
         "The memory that the indexes of locks and events take, in bytes.",
     );
+    let histories = Metric::gauge(
+        "waltz_history_bytes",
+        "The memory that histories take which were read lately, in bytes.",
+    );
     let checkpoints = Metric::counter("waltz_checkpoints", "Checkpoints that were begun, ever.");
     let rounds = Metric::counter("waltz_scrub_rounds", "Rounds of the scrub over all records.");
     let bytes = Metric::counter("waltz_scrub_bytes", "Bytes that the scrub has read.");
@@ -70,6 +74,7 @@ fn replicas(snapshot: &Snapshot<'_>) -> Vec<Metric> {
         moved.value(node.map(|node| node.storage.moved_bytes)),
         full.value(node.map(|node| node.storage.is_full)),
         index.value(node.map(|node| node.storage.index_bytes)),
+        histories.value(node.map(|node| node.storage.history_bytes)),
         checkpoints.value(node.map(|node| node.storage.checkpoints)),
         rounds.value(node.map(|node| node.storage.scrub_rounds)),
         bytes.value(node.map(|node| node.storage.scrub_bytes)),

@@ -104,7 +104,8 @@ fn storage_config(settings: &StorageSettings) -> Result<StorageConfig, Conflict>
             "storage.moved_bytes_per_second is 0, so old segments could not be removed; set more",
         ));
     }
-    let mut config = StorageConfig { index_bytes: settings.index_memory.0, ..Default::default() };
+    let (index_bytes, history_bytes) = (settings.index_memory.0, settings.history_memory.0);
+    let mut config = StorageConfig { index_bytes, history_bytes, ..Default::default() };
     config.checkpoints.every_bytes = every_bytes;
     let quota_bytes = settings.partition_quota.map_or(u64::MAX, |quota| quota.0);
     if quota_bytes == 0 {

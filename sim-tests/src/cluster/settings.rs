@@ -28,7 +28,7 @@ impl Cluster {
             SpaceConfig { segment_bytes, slack_bytes, bytes_per_second: 1 << 20, quota_bytes };
         // So little that indexes give up their oldest parts.
         let index_bytes = if self.plan.tight { 1 << 10 } else { 1 << 20 };
-        StorageConfig { scrub, checkpoints, space, index_bytes }
+        StorageConfig { scrub, checkpoints, space, index_bytes, history_bytes: 4 * index_bytes }
     }
 
     pub(super) fn config(&self, index: u32) -> NodeConfig {

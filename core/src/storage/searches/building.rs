@@ -43,7 +43,7 @@ pub(super) struct Building {
     /// Searches that wait for an index, and for how many reads they have.
     pub(super) early: Vec<(Asked, u32)>,
     /// The most bytes that all indexes take.
-    bound: u64,
+    pub(super) bound: u64,
     /// By how much they may have grown since they were summed up.
     grown: u64,
     /// Whether the operator was told that they came to the bound.
@@ -51,11 +51,6 @@ pub(super) struct Building {
 }
 
 impl Storage {
-    /// Sets how much memory the indexes may take.
-    pub(in crate::storage) fn bound_indexes(&mut self, bytes: u64) {
-        self.searches.building.bound = bytes;
-    }
-
     /// What each index takes in memory.
     pub(in crate::storage) fn index_bytes(&self) -> impl Iterator<Item = u64> {
         let hosted = self.searches.indexed.iter().filter_map(|one| self.hosted.get(one));
@@ -254,6 +249,7 @@ impl Storage {
             assert!(self.searches.indexed.contains(partition), "every index counts");
             index.postings.assert_sound();
         }
+        self.searches.kept.assert_sound();
         let Building { behind, under_way, early, .. } = &self.searches.building;
         assert!(under_way.is_some() || behind.is_empty(), "whoever is behind gets a turn");
         assert!(under_way.is_some() || early.is_empty(), "whoever waits, waits for a read");

@@ -3,13 +3,14 @@
 //! A replica gets an index when a server first asks for one, so a log that nobody searches costs nothing. The
 //! index is in memory only and is a function of the log: it reads what is there (`building.rs`), and then follows
 //! what becomes durable (`index.rs`). It names candidates (`postings.rs`), which a page reads and compares
-//! (`page.rs`).
+//! (`page.rs`). Whole histories stay in memory for a while (`kept.rs`).
 //!
 //! Invariant: a search is answered only by a replica that has joined the asking session, and has promised no
 //! other since. So what the replica lacks, the session's log lacks as well.
 
 mod building;
 mod index;
+mod kept;
 mod layouts;
 mod page;
 mod postings;
@@ -19,13 +20,14 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Asker, Replica, Storage, StorageReply};
+use super::{Asker, Replica, Storage, StorageConfig, StorageReply};
 use crate::id::PartitionId;
 use crate::io::{Caller, Context, Ticket};
 use crate::query::{Page, Search};
 use crate::wire::ReplicaAnswer;
 use building::Building;
 pub(super) use index::SearchIndex;
+use kept::Kept;
 use page::{Plan, Rot};
 
 /// How many pages are read at a time.
@@ -81,9 +83,20 @@ pub(super) struct Searches {
     waiting: VecDeque<Asked>,
     under_way: VecDeque<(Ticket, Asked, Plan)>,
     building: Building,
+    kept: Kept,
 }
 
 impl Searches {
+    /// Sets how much memory the indexes and the kept histories may take.
+    pub(super) fn bound(&mut self, config: &StorageConfig) {
+        (self.building.bound, self.kept.bound) = (config.index_bytes, config.history_bytes);
+    }
+
+    /// What the kept histories take in memory.
+    pub(super) fn history_bytes(&self) -> u64 {
+        self.kept.bytes()
+    }
+
     /// Drops the searches of a caller that is gone. Those that are read go on to count.
     pub(super) fn forget(&mut self, caller: Caller) {
         self.waiting.retain(|asked| asked.asker.to != caller);
@@ -115,6 +128,7 @@ impl Storage {
         while self.searches.under_way.len() < UNDER_WAY
             && let Some(asked) = self.searches.waiting.pop_front()
         {
+            let known = self.searches.kept.recall(asked.asker, &asked.search, self.planted);
             let (replica, index) = match self.searchable(&asked) {
                 Ok(searchable) => searchable,
                 Err(refusal) => {
@@ -126,9 +140,9 @@ impl Storage {
                 self.await_index(cx, asked, replies);
                 continue;
             }
-            let plan = Plan::new(&asked.search, replica, index);
+            let plan = Plan::new(&asked.search, known, replica, index);
             match plan.places() {
-                places if places.is_empty() => self.finish_search(&asked, &plan, &[], replies),
+                places if places.is_empty() => self.finish_search(asked, &plan, &[], replies),
                 places => self.searches.under_way.push_back((cx.read(places), asked, plan)),
             }
         }
@@ -157,7 +171,7 @@ impl Storage {
             match (self.searchable(&asked), result) {
                 (Err(refusal), _) => replies.push(*refusal),
                 (Ok(_), Ok(parts)) if parts.len() == plan.bodies().count() => {
-                    self.finish_search(&asked, &plan, parts, replies);
+                    self.finish_search(asked, &plan, parts, replies);
                 }
                 (Ok(_), _) => {
                     plan.bodies().for_each(|body| self.scrub.probe(asked.asker.partition, body));
@@ -174,18 +188,23 @@ impl Storage {
 
     fn finish_search(
         &mut self,
-        asked: &Asked,
+        asked: Asked,
         plan: &Plan,
         parts: &[Bytes],
         replies: &mut Vec<StorageReply>,
     ) {
-        replies.push(match plan.page(&asked.search, parts, self.planted) {
-            Ok(page) => asked.answer(page),
-            Err(Rot { body, fault }) => {
-                self.scrub.probe(asked.asker.partition, body);
-                asked.failed(format!("records are corrupt: {fault}"))
+        let partition = asked.asker.partition;
+        match plan.page(&asked.search, parts, self.planted) {
+            Ok(found) => {
+                replies.push(asked.answer(found.page.clone()));
+                let start = self.hosted[&partition].replica.summary().start;
+                self.searches.kept.keep(asked.asker, asked.search, start, &found);
             }
-        });
+            Err(Rot { body, fault }) => {
+                self.scrub.probe(partition, body);
+                replies.push(asked.failed(format!("records are corrupt: {fault}")));
+            }
+        }
     }
 }
 

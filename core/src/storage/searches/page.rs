@@ -36,9 +36,18 @@ struct Stretch {
 /// Records that match: their heads, and their locks, labels and data.
 type Matches = Vec<(RecordHead, Bytes)>;
 
+/// A page, and how many records it has.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Found {
+    pub(super) page: Page,
+    pub(super) matches: u64,
+}
+
 /// What is read for a page.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Plan {
+    /// How the page begins. Only the rest is read.
+    known: Found,
     /// In the order of the search.
     stretches: Vec<Stretch>,
     /// Up to here nothing else can match.
@@ -53,11 +62,19 @@ pub(super) struct Rot {
 
 impl Plan {
     /// Plans the first page of a search within the durable records of a replica.
-    pub(super) fn new(search: &Search, replica: &Replica, index: &SearchIndex) -> Self {
-        let mut candidates = Candidates::new(&index.postings, search);
-        let (mut after, mut upto) = (search.after, search.upto);
-        let (mut stretches, mut bytes) = (Vec::new(), 0);
+    pub(super) fn new(
+        search: &Search,
+        known: Found,
+        replica: &Replica,
+        index: &SearchIndex,
+    ) -> Self {
         let is_forward = search.order == Order::OldestFirst;
+        let mut after = if is_forward { known.page.reached } else { search.after };
+        if after >= search.upto {
+            return Self { reached: known.page.reached, known, stretches: Vec::new() };
+        }
+        let (mut candidates, mut upto) = (Candidates::new(&index.postings, search), search.upto);
+        let (mut stretches, mut bytes) = (Vec::new(), 0);
         while after < upto && bytes < READ_BYTES && stretches.len() < STRETCHES {
             let from = if is_forward { after.next() } else { TransactionId(upto.count() - 1) };
             let is_searched = |id: &TransactionId| !after.includes(*id) && upto.includes(*id);
@@ -76,7 +93,7 @@ impl Plan {
                 break;
             }
         }
-        Self { stretches, reached: if is_forward { after } else { upto } }
+        Self { known, stretches, reached: if is_forward { after } else { upto } }
     }
 
     /// What to ask the journal for.
@@ -95,9 +112,11 @@ impl Plan {
         search: &Search,
         parts: &[Bytes],
         planted: Planted,
-    ) -> Result<Page, Rot> {
-        let (mut found, mut left) = (Vec::new(), search.limit);
-        let (mut reached, mut bytes, mut taken) = (self.reached, 0, 0);
+    ) -> Result<Found, Rot> {
+        let Found { page: Page { records: known, .. }, matches } = &self.known;
+        let mut found = Vec::with_capacity(self.stretches.len());
+        let (mut reached, mut left) = (self.reached, search.limit - matches);
+        let (mut bytes, mut taken) = (known.len(), 0);
         'stretches: for (stretch, part) in self.stretches.iter().zip(parts) {
             match stretch.matches(search, part, &mut found) {
                 Err(_) if planted.has(PlantedBug::SearchSkipsDamage) => {}
@@ -109,7 +128,7 @@ impl Plan {
             while let Some((head, body)) = found.get(taken) {
                 let record = RecordView::new(*head, body);
                 // What matches next is left to the next page.
-                if left == 0 || taken > 0 && bytes + record.plain_bytes() > PAGE_BYTES {
+                if left == 0 || bytes > 0 && bytes + record.plain_bytes() > PAGE_BYTES {
                     reached = match search.order {
                         Order::OldestFirst => Mark::before(record.id()),
                         Order::NewestFirst => record.id().mark(),
@@ -119,12 +138,17 @@ impl Plan {
                 (bytes, left, taken) = (bytes + record.plain_bytes(), left - 1, taken + 1);
             }
         }
+        let matches = matches + taken as u64;
+        if taken == 0 {
+            return Ok(Found { page: Page { reached, records: known.clone() }, matches });
+        }
         let mut records = BytesMut::with_capacity(bytes);
+        records.extend_from_slice(known);
         for (head, body) in &found[..taken] {
             let record = RecordView::new(*head, body);
             append_with_id(&record, record.id(), record.time(), &mut records);
         }
-        Ok(Page { reached, records: records.freeze() })
+        Ok(Found { page: Page { reached, records: records.freeze() }, matches })
     }
 }
 

@@ -103,14 +103,16 @@ impl Part {
         let (shift, mut own) = (next.first - self.first, self.postings.len());
         self.postings.reserve_exact(next.postings.len());
         self.postings.resize(own + next.postings.len(), 0);
-        // From the end, into the new room.
-        for (left, posting) in next.postings.iter().enumerate().rev() {
-            let posting = posting + shift;
-            while own > 0 && self.postings[own - 1] > posting {
-                self.postings[own + left] = self.postings[own - 1];
-                own -= 1;
-            }
-            self.postings[own + left] = posting;
+        // From the end, into the new room. Which side comes next can't be guessed, so nothing branches on it.
+        let (postings, mut other) = (&mut self.postings[..], next.postings.len());
+        while own > 0 && other > 0 {
+            let (ours, theirs) = (postings[own - 1], next.postings[other - 1] + shift);
+            postings[own + other - 1] = ours.max(theirs);
+            own -= usize::from(ours > theirs);
+            other -= usize::from(ours <= theirs);
+        }
+        for (room, posting) in postings.iter_mut().zip(&next.postings[..other]) {
+            *room = posting + shift;
         }
         self.end = next.end;
     }
@@ -160,7 +162,7 @@ impl Postings {
             if id.0.is_multiple_of(GRAIN) {
                 self.events.clear();
             }
-            let event = record.labels().event().map(|name| Term::Event(LockId::of_event(name)));
+            let event = record.labels().event_id().map(Term::Event);
             if let Some(event) = event.filter(|event| !self.events.contains(&event.key())) {
                 self.events.push(event.key());
                 post(event);
