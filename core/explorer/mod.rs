@@ -63,14 +63,14 @@ impl Simulation {
             CutToLowWater, DropDonor, DuplicateRequest, FailedIsLacking, FeedGap, FeedUncommitted,
             ForgetLocks, ForgetUnarchived, FoundAgain, GiveUpBusy, GiveUpHeld, GiveWayForEver,
             HistoryOutlivesSession, IgnoreInFlightLocks, IgnoreLockFloor, IndexSurvivesCut,
-            IndexSurvivesReset, JoinAnywhere, JoinBeforeSync, JoinStrangers, KeepLogName,
-            KeepLongerTail, KeepTakeover, LeaseForEver, NeverHeal, OldBytesRevive,
+            IndexSurvivesReset, JoinAnywhere, JoinBeforeSync, JoinStrangers, KeepDoubles,
+            KeepLogName, KeepLongerTail, KeepTakeover, LeaseForEver, NeverHeal, OldBytesRevive,
             OpenBeforeInFlight, PromiseBeforeSync, QuorumMinusOne, ReadyWithoutDrain,
-            ReadyWithoutRound, RepairUnchecked, ReplaceInOneStep, ResolveUndecided, ResumeBlindly,
-            ReturnAlone, ReuseLogName, ReuseSession, SearchSkipsDamage, SearchSkipsTrimmed,
-            SearchWithoutRound, ShareProcess, SkipPromiseCheck, SkipUnarchived, StaleCompletion,
-            SuspectVotes, TrimUncommitted, TrimUnconsumed, TrustSetBack, TrustShedIndex,
-            TrustStaleSet, WithdrawSent,
+            ReadyWithoutRound, RepairUnchecked, ReplaceInOneStep, ResolveUndecided, ResumeAtLogEnd,
+            ResumeBlindly, ReturnAlone, ReuseLogName, ReuseSession, SearchSkipsDamage,
+            SearchSkipsTrimmed, SearchWithoutRound, ShareProcess, SkipPromiseCheck, SkipUnarchived,
+            StaleCompletion, SuspectVotes, TrimBeforeArchive, TrimUnarchived, TrimUncommitted,
+            TrimUnconsumed, TrustSetBack, TrustShedIndex, TrustStaleSet, WithdrawSent,
         };
         match bug {
             AcknowledgeBeforeSync
@@ -111,7 +111,8 @@ impl Simulation {
             AnswerUnrecorded | FailedIsLacking | FoundAgain | GiveUpBusy | GiveUpHeld
             | LeaseForEver | TrimUnconsumed | KeepTakeover | GiveWayForEver | NeverHeal
             | TrustSetBack | JoinStrangers | ReturnAlone | ReuseLogName | ShareProcess
-            | KeepLogName | ConditionSeesNewest | SearchSkipsTrimmed | SearchWithoutRound => None,
+            | KeepLogName | ConditionSeesNewest | SearchSkipsTrimmed | SearchWithoutRound
+            | ResumeAtLogEnd | KeepDoubles | TrimUnarchived | TrimBeforeArchive => None,
         }
     }
 

@@ -9,6 +9,7 @@
 
 pub mod access;
 pub mod address;
+pub mod archiving;
 pub mod client;
 pub mod coordinator;
 pub mod council;

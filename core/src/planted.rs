@@ -141,11 +141,19 @@ pub enum PlantedBug {
     SearchSkipsTrimmed,
     /// A search tells the log's end without a quorum round.
     SearchWithoutRound,
+    /// An archiver whose last turn failed goes on at the log's end, and leaves a gap.
+    ResumeAtLogEnd,
+    /// An archiver leaves the pieces that another one contains.
+    KeepDoubles,
+    /// An archiver lets records be trimmed before it has written them.
+    TrimUnarchived,
+    /// A server that archives trims a log before the archive is registered there.
+    TrimBeforeArchive,
 }
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 61] = [
+    pub const ALL: [Self; 65] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -207,6 +215,10 @@ impl PlantedBug {
         Self::SearchSkipsDamage,
         Self::SearchSkipsTrimmed,
         Self::SearchWithoutRound,
+        Self::ResumeAtLogEnd,
+        Self::KeepDoubles,
+        Self::TrimUnarchived,
+        Self::TrimBeforeArchive,
     ];
 }
 

@@ -11,6 +11,7 @@
 
 #![allow(missing_docs, reason = "only this workspace reads it")]
 
+pub mod archive_claim;
 pub mod checks;
 pub mod config;
 pub mod connect;

@@ -2,13 +2,15 @@
 //!
 //! An object is there whole or not at all. A request takes its time, is slow or fails now and then,
 //! and is refused while the store is away. A failed write may have been carried out.
+//!
+//! A store that is *tardy* may also carry a failed write out later, and lists a new object only after a while.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use waltz_core::time::Random;
+use waltz_core::time::{Random, Time};
 
 use crate::alarm::VirtualTime;
 use crate::chance::{Chance, Latency};
@@ -27,6 +29,8 @@ pub struct StoreQuality {
     pub failing: Chance,
     /// Every request is refused.
     pub is_away: bool,
+    /// How long it takes for that, if it is tardy.
+    pub tardy: Option<Latency>,
 }
 
 impl Default for StoreQuality {
@@ -38,6 +42,7 @@ impl Default for StoreQuality {
             slow_latency: Latency::micros(100_000, 1_000_000),
             failing: Chance::NEVER,
             is_away: false,
+            tardy: None,
         }
     }
 }
@@ -68,7 +73,10 @@ impl std::error::Error for StoreError {}
 struct State {
     random: Random,
     quality: StoreQuality,
-    objects: BTreeMap<String, Bytes>,
+    /// With the time from which on each is listed.
+    objects: BTreeMap<String, (Bytes, Time)>,
+    /// Failed writes that are still to be carried out, and when.
+    late: Vec<(Time, String, Bytes)>,
 }
 
 /// The store; clones share it.
@@ -88,7 +96,8 @@ impl fmt::Debug for SimStore {
 impl SimStore {
     pub(crate) fn new(time: VirtualTime, random: Random, trace: Trace) -> Self {
         let (quality, objects) = (StoreQuality::default(), BTreeMap::new());
-        Self { time, trace, state: Arc::new(Mutex::new(State { random, quality, objects })) }
+        let state = State { random, quality, objects, late: Vec::new() };
+        Self { time, trace, state: Arc::new(Mutex::new(state)) }
     }
 
     /// Changes how well it works.
@@ -113,12 +122,33 @@ impl SimStore {
             Err(StoreError::Failed) => Chance::percent(50).strikes(&mut state.random),
             Err(_) => false,
         };
-        if is_written {
-            let text = format_args!("{name} is stored, {} bytes", bytes.len());
-            self.trace.record(self.time.now(), Event::world(text));
-            state.objects.insert(name.to_owned(), bytes);
+        let (now, tardy) = (self.time.now(), state.quality.tardy);
+        let later = tardy.map(|tardy| now + tardy.draw(&mut state.random));
+        match later {
+            _ if is_written => self.store(&mut state, name, (bytes, later.unwrap_or(now))),
+            Some(later) => state.late.push((later, name.to_owned(), bytes)),
+            None => {}
         }
         outcome
+    }
+
+    fn store(&self, state: &mut State, name: &str, object: (Bytes, Time)) {
+        let text = format_args!("{name} is stored, {} bytes", object.0.len());
+        self.trace.record(self.time.now(), Event::world(text));
+        // One that is listed stays so.
+        let listed = state.objects.get(name).map_or(object.1, |(_, listed)| *listed);
+        state.objects.insert(name.to_owned(), (object.0, listed));
+    }
+
+    /// Removes an object, if it is there.
+    ///
+    /// # Errors
+    /// When the store is away or fails.
+    pub async fn remove(&self, name: &str) -> Result<(), StoreError> {
+        self.request().await?;
+        self.lock().objects.remove(name);
+        self.trace.record(self.time.now(), Event::world(format_args!("{name} is removed")));
+        Ok(())
     }
 
     /// Reads an object.
@@ -127,7 +157,7 @@ impl SimStore {
     /// When the store is away or fails, or has no such object.
     pub async fn get(&self, name: &str) -> Result<Bytes, StoreError> {
         self.request().await?;
-        self.lock().objects.get(name).cloned().ok_or(StoreError::Absent)
+        self.lock().objects.get(name).map(|(bytes, _)| bytes.clone()).ok_or(StoreError::Absent)
     }
 
     /// The names of all objects that begin like this, ascending.
@@ -137,8 +167,10 @@ impl SimStore {
     pub async fn list(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
         self.request().await?;
         let state = self.lock();
-        let names = state.objects.range(prefix.to_owned()..).map(|(name, _)| name);
-        Ok(names.take_while(|name| name.starts_with(prefix)).cloned().collect())
+        let objects = state.objects.range(prefix.to_owned()..);
+        let objects = objects.take_while(|(name, _)| name.starts_with(prefix));
+        let listed = objects.filter(|(_, (_, listed))| *listed <= self.time.now());
+        Ok(listed.map(|(name, _)| name.clone()).collect())
     }
 
     /// Takes the time of a request, and says whether it fails.
@@ -150,7 +182,11 @@ impl SimStore {
             latency.draw(&mut state.random)
         };
         madsim::time::sleep(latency).await;
-        let state = &mut *self.lock();
+        let (state, now) = (&mut *self.lock(), self.time.now());
+        for (_, name, bytes) in state.late.extract_if(.., |late| late.0 <= now).collect::<Vec<_>>()
+        {
+            self.store(state, &name, (bytes, now));
+        }
         if state.quality.is_away {
             return Err(StoreError::Away);
         }

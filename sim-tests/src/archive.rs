@@ -1,23 +1,27 @@
 //! The archive of a run: the production code of pieces and reader, over the simulated store.
 
 use std::fmt;
-use std::ops::AddAssign;
+use std::ops::{AddAssign, Range};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use waltz_archive::{ArchiveReader, LogName, Piece, PieceStore, PieceWriter, SoundPiece};
+use waltz_archive::stream::StreamError;
+use waltz_archive::{ArchiveReader, LogName, Piece, PieceStore, PieceWriter};
+use waltz_core::id::TransactionId;
 use waltz_core::io::{ArchiveFailure, ArchiveRead, ArchiveTicket};
 use waltz_core::record::parse;
 use waltz_runtime::{ArchiveEvent, ArchivePort};
-use waltz_runtime_sim::SimStore;
+use waltz_runtime_sim::{SimStore, StoreError};
 
 /// What an archive was asked for, and what it gave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ArchiveUse {
-    /// Pieces that were written and read back.
+    /// Pieces that were written.
     pub pieces: u64,
+    /// Those that were removed, as another one has their records.
+    pub removed: u64,
     /// Reads that nodes began.
     pub reads: u64,
     /// Those whose node ended before they did, or that had no end when the run had.
@@ -33,6 +37,7 @@ pub struct ArchiveUse {
 impl AddAssign for ArchiveUse {
     fn add_assign(&mut self, other: Self) {
         self.pieces += other.pieces;
+        self.removed += other.removed;
         self.reads += other.reads;
         self.unanswered += other.unanswered;
         self.failed += other.failed;
@@ -43,10 +48,10 @@ impl AddAssign for ArchiveUse {
 
 impl fmt::Display for ArchiveUse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { pieces, reads, unanswered, failed, lacking, records } = self;
+        let Self { pieces, removed, reads, unanswered, failed, lacking, records } = self;
         write!(
             f,
-            "archive {pieces} pieces, {reads} reads ({records} records, {failed} failed, {lacking} \
+            "archive {pieces} pieces ({removed} removed), {reads} reads ({records} records, {failed} failed, {lacking} \
              lacking, {unanswered} unanswered)"
         )
     }
@@ -80,13 +85,9 @@ impl Archive {
     ///
     /// # Errors
     /// When that can't be done now, in words.
-    pub(crate) async fn write(&self, log: LogName, writer: PieceWriter) -> Result<(), String> {
+    pub(crate) async fn finish(&self, log: LogName, writer: PieceWriter) -> Result<(), String> {
         let Some((piece, bytes)) = writer.end() else { return Ok(()) };
-        let stored = self.store.put(&object(log, piece), bytes).await;
-        stored.map_err(|error| error.to_string())?;
-        self.read(log, piece).await?;
-        self.lock().pieces += 1;
-        Ok(())
+        self.write(log, piece, bytes).await.map(drop).map_err(|error| error.to_string())
     }
 
     fn count(&self, result: &Result<Bytes, ArchiveFailure>) {
@@ -104,18 +105,67 @@ impl Archive {
     }
 }
 
-impl PieceStore for Archive {
-    type Error = String;
+/// Why a piece can't be had.
+#[derive(Debug)]
+pub(crate) enum PieceError {
+    Store(StoreError),
+    Damaged(StreamError),
+}
 
-    async fn pieces(&self, log: LogName) -> Result<Vec<Piece>, String> {
+impl fmt::Display for PieceError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Store(error) => error.fmt(f),
+            Self::Damaged(error) => error.fmt(f),
+        }
+    }
+}
+
+impl PieceStore for Archive {
+    type Error = PieceError;
+
+    async fn list(&self, log: LogName, from: TransactionId) -> Result<Vec<Piece>, PieceError> {
         let folder = folder(log);
-        let names = self.store.list(&folder).await.map_err(|error| error.to_string())?;
-        Ok(names.iter().filter_map(|name| Piece::parse(name.strip_prefix(&folder)?)).collect())
+        let names = self.store.list(&folder).await.map_err(PieceError::Store)?;
+        let pieces = names.iter().filter_map(|name| Piece::parse(name.strip_prefix(&folder)?));
+        Ok(pieces.filter(|piece| piece.first >= from).collect())
     }
 
-    async fn read(&self, log: LogName, piece: Piece) -> Result<SoundPiece, String> {
-        let bytes = self.store.get(&object(log, piece)).await.map_err(|error| error.to_string())?;
-        SoundPiece::verify(log, piece, bytes).map_err(|error| error.to_string())
+    async fn get(
+        &self,
+        log: LogName,
+        piece: Piece,
+        range: Option<Range<u64>>,
+    ) -> Result<Bytes, PieceError> {
+        let bytes = self.store.get(&object(log, piece)).await.map_err(PieceError::Store)?;
+        let Range { start, end } = range.unwrap_or(0..u64::MAX);
+        let [start, end] = [start, end].map(|at| at.min(bytes.len() as u64) as usize);
+        Ok(bytes.slice(start..end))
+    }
+
+    async fn put(&self, log: LogName, piece: Piece, bytes: Bytes) -> Result<(), PieceError> {
+        self.store.put(&object(log, piece), bytes).await.map_err(PieceError::Store)?;
+        self.lock().pieces += 1;
+        Ok(())
+    }
+
+    async fn remove(&self, log: LogName, piece: Piece) -> Result<(), PieceError> {
+        self.store.remove(&object(log, piece)).await.map_err(PieceError::Store)?;
+        self.lock().removed += 1;
+        Ok(())
+    }
+
+    /// A run has one store, and nobody mounts another.
+    async fn confirm(&self) -> Result<(), PieceError> {
+        Ok(())
+    }
+
+    fn damaged(&self, _: LogName, _: Piece, source: StreamError) -> PieceError {
+        PieceError::Damaged(source)
+    }
+
+    fn is_of_piece(error: &PieceError) -> bool {
+        matches!(error, PieceError::Store(StoreError::Absent) | PieceError::Damaged(_))
     }
 }
 
@@ -155,6 +205,7 @@ impl ArchivePort for SimArchivePort {
             archive.count(&result);
             // A node that is gone needs no answer.
             let _ = answers.send(ArchiveEvent { ticket, result });
+            reader.read_ahead(ticket.partition, read).await;
         }));
     }
 

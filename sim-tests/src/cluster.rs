@@ -22,6 +22,7 @@ use waltz_runtime::{ArchivePort, CoordinatorPort, JournalPort};
 use waltz_runtime_sim::{Crash, DiskCopy, Event, SimHost, SimWorld};
 
 use crate::archive::Archive;
+use crate::archiving;
 use crate::auditor::Auditor;
 use crate::coordinator::Outside;
 use crate::copies::Copies;
@@ -426,6 +427,11 @@ impl Cluster {
             let event = partition.map_or(event, |partition| event.of(partition));
             trace.record(sim.now(), event);
         };
+        if let Some(store) = self.archive.clone().filter(|_| self.plan.archiving) {
+            let (config, report) = (archiving::config(&self.plan, disk.node), report.clone());
+            let archiver = archiving::work(config, host.runtime(), address(index), store, report);
+            drop(madsim::task::spawn(archiver));
+        }
         let (report, stop) = (Box::new(report), std::future::pending());
         Err(Failure::Disk(run_recorded_node(node, recorder, world, report, stop).await))
     }

@@ -288,10 +288,12 @@ impl History {
 }
 
 impl DiskHistory {
-    /// Whether replicas have written nothing to a disk since it was like this, but what was on its way then.
+    /// Whether replicas have written nothing to a disk since it was like this, but what was on its way then. A
+    /// copy of the record does not count: only a disk that does not keep the record yet is set back.
     fn may_become(&self, later: &Self) -> bool {
         let pending = self.pending.iter().map(|(_, entry)| &entry.head);
-        let is_replica = |head: &&EntryHead| head.partition().is_some();
+        let is_replica =
+            |head: &&EntryHead| head.partition().is_some_and(|one| one != PartitionId::RECORD);
         let mut known = self.durable.iter().chain(pending).filter(is_replica);
         later.durable.iter().filter(is_replica).all(|head| known.next() == Some(head))
     }

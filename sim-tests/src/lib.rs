@@ -19,6 +19,7 @@ compile_error!(
 );
 
 mod archive;
+mod archiving;
 mod auditor;
 mod calm;
 mod chaos;

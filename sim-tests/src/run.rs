@@ -15,6 +15,7 @@ use waltz_core::time::Time;
 use waltz_runtime_sim::{SimWorld, simulate};
 
 use crate::archive::{Archive, ArchiveUse};
+use crate::archiving;
 use crate::calm::Calm;
 use crate::chaos::storm;
 use crate::checks::{self, Evidence, longest_logs};
@@ -253,7 +254,7 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
             unsettled
         }
     });
-    let retains = plan.forgets() && !plan.trims();
+    let retains = plan.forgets() && !plan.trims() && !plan.archiving;
     if retains {
         clerk.hold_logs().await;
     }
@@ -268,6 +269,10 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         Ok(Err(error)) => finished.unfinished.push(format!("the storm itself failed: {error}")),
         Err(_) => finished.unfinished.push("the storm did not end".to_owned()),
     }
+    let archived = match cluster.archive().filter(|_| plan.archiving) {
+        Some(archive) => archiving::comes_to_order(archive, &history, &witness).await,
+        None => Vec::new(),
+    };
     if let Some(newcomers) = newcomers {
         finished.unfinished.extend(newcomers.await.expect("nobody ends them"));
     }
@@ -303,6 +308,7 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     let mut violations = cluster.violations();
     violations.extend(history.violations());
     violations.extend(witness.violations());
+    violations.extend(archived);
     violations.extend(checks::all(&evidence));
     let summary = Summary {
         committed: evidence.longest_logs().values().map(|log| log.len() as u64).sum(),

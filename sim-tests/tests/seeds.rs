@@ -96,7 +96,7 @@ fn each_planted_bug_is_caught_within_two_hundred_seeds() {
 #[test]
 fn rules_without_a_smaller_simulation_show_in_clusters() {
     // Nodes miss a dead one before its lease ends, and say so; the conformance suite shows that leases end.
-    // The others show where operators, several logs or searches are at work, in tests of their own here.
+    // The others show where operators, several logs, searches or archivers are at work, in tests of their own here.
     let elsewhere = [
         PlantedBug::LeaseForEver,
         PlantedBug::JoinStrangers,
@@ -106,6 +106,10 @@ fn rules_without_a_smaller_simulation_show_in_clusters() {
         PlantedBug::ConditionSeesNewest,
         PlantedBug::SearchSkipsTrimmed,
         PlantedBug::SearchWithoutRound,
+        PlantedBug::ResumeAtLogEnd,
+        PlantedBug::KeepDoubles,
+        PlantedBug::TrimUnarchived,
+        PlantedBug::TrimBeforeArchive,
     ];
     let shown = |bug: &PlantedBug| Simulation::of(*bug).is_none() && !elsewhere.contains(bug);
     for bug in PlantedBug::ALL.into_iter().filter(shown) {
@@ -120,6 +124,16 @@ fn histories_are_complete_and_conditions_are_exact() {
     assert_all_hold(0..300, with("histories=1"));
     for bug in [ConditionSeesNewest, SearchSkipsTrimmed, SearchWithoutRound] {
         assert_caught(bug, 300, with("histories=1"));
+    }
+}
+
+#[test]
+fn servers_archive_each_record_once_before_they_trim_it() {
+    use PlantedBug::{KeepDoubles, ResumeAtLogEnd, TrimBeforeArchive, TrimUnarchived};
+
+    assert_all_hold(0..200, with("archiving=1"));
+    for bug in [ResumeAtLogEnd, KeepDoubles, TrimUnarchived, TrimBeforeArchive] {
+        assert_caught(bug, 200, with("archiving=1"));
     }
 }
 

@@ -188,11 +188,12 @@ impl Directory {
 
     /// Up to where all those have a partition's log for whom it is kept: trims by age, size and consumers wait
     /// for the slowest. They are the registered consumers, and where the log's terms keep all of it, somebody who
-    /// has nothing.
-    pub fn kept_for(&self, partition: PartitionId) -> BTreeSet<Mark> {
+    /// has nothing. So has an `awaited` consumer until it is registered.
+    pub fn kept_for(&self, partition: PartitionId, awaited: Option<&str>) -> BTreeSet<Mark> {
         let consumers = self.consumers(partition);
         let is_registered = |name: &str| consumers.is_some_and(|all| all.applied(name).is_some());
-        let keep_all = self.terms().keep_all(partition.log(), is_registered);
+        let keep_all = self.terms().keep_all(partition.log(), is_registered)
+            || awaited.is_some_and(|name| !is_registered(name));
         let consumed = self.consumed(partition).map(|(_, mark)| mark);
         consumed.chain(keep_all.then_some(Mark::NONE)).collect()
     }

@@ -75,6 +75,9 @@ pub struct NodeConfig {
     /// nodes. Without it, nothing is replaced but by command, not even on a node that is back with an
     /// empty disk.
     pub heal_after: Option<Duration>,
+    /// Whether the node writes the partitions that it serves to the archive. It trims nothing of a partition by
+    /// age, size or consumers before the archive is registered there, whatever the cluster's record says.
+    pub archives: bool,
     /// The newest version of the protocol to speak, one [that is spoken](Version::is_spoken). It
     /// is held back while a cluster is upgraded, so that the former release can still come back.
     pub newest: Version,
@@ -116,6 +119,7 @@ impl NodeConfig {
             preferred: BTreeSet::new(),
             locality: Locality::default(),
             heal_after: Some(HEAL_AFTER),
+            archives: false,
             newest: Version::NEWEST,
             links: LinkConfig::default(),
             access: AccessConfig::default(),

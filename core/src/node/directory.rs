@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::links::Peer;
 use super::timers::Alarm;
 use super::{Body, Context};
+use crate::archiving::ARCHIVE_CONSUMER;
 use crate::id::{NodeId, PartitionId};
 use crate::io::{Address, Level};
 use crate::lineage::ForkPoint;
@@ -14,6 +15,7 @@ use crate::log::SetChange;
 use crate::membership::{Edit, PartitionMeta};
 use crate::partition::instructions::Instructions;
 use crate::partition::server::{PartitionOutputs, PartitionServer};
+use crate::planted::PlantedBug;
 use crate::sequencer::Driver;
 use crate::wire::MountRefusal;
 
@@ -92,11 +94,13 @@ impl Body {
         let Some(hint) = directory.partition(partition).map(hint) else {
             return;
         };
+        let archives =
+            self.config.archives && !self.config.planted.has(PlantedBug::TrimBeforeArchive);
         let instructions = Instructions {
             fork: hint.version.fork(),
             forks: directory.terms().forks(partition).cloned().unwrap_or_default(),
             target: directory.target(partition).cloned(),
-            kept_for: directory.kept_for(partition),
+            kept_for: directory.kept_for(partition, archives.then_some(ARCHIVE_CONSUMER)),
             settings: directory
                 .logs()
                 .get(partition.log())

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use thiserror::Error;
+use waltz_core::id::ArchiveId;
 
 use crate::stream::StreamError;
 
@@ -35,6 +36,14 @@ pub enum ArchiveError {
     /// A local archive's directory does not exist. It is not made: perhaps it was to be mounted.
     #[error("the archive's directory {} is not there; make it, or mount its disk", .0.display())]
     Absent(PathBuf),
+    /// Something else is where the archive was.
+    #[error("{url} is not archive {expected} any more; mount or name that one again")]
+    Replaced {
+        /// Where it was.
+        url: String,
+        /// Its identity.
+        expected: ArchiveId,
+    },
     /// The bucket does not exist. It is not made either.
     #[error(
         "can't {action} {object}: the store has no such bucket: {source}; make it, or name another \

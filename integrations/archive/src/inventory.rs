@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use crate::{Archive, ArchiveError, LogName, Piece};
+use crate::{Archive, ArchiveError, LogName, Piece, PieceStore};
 
 /// All pieces of an archive, log by log.
 #[derive(Debug)]
@@ -29,6 +29,8 @@ pub struct LogLine {
     pub objects: usize,
     /// How many bytes they have.
     pub bytes: u64,
+    /// How many records are there once more, in objects that overlap.
+    pub doubles: u64,
     /// How many of the objects are not sound, if they were read.
     pub unsound: Option<usize>,
     /// The ids between first and last that no object has, or no sound one if they were read.
@@ -61,8 +63,8 @@ impl Inventory {
         let (mut errors, mut unsound) = (Vec::new(), BTreeSet::new());
         for (log, pieces) in &self.logs {
             for piece in pieces.keys() {
-                match archive.read(*log, *piece).await {
-                    Ok(_) => {}
+                match read_or_joined(archive, *log, *piece).await {
+                    Ok(()) => {}
                     Err(error) if error.is_of_object() => {
                         unsound.insert((*log, *piece));
                         errors.push(error);
@@ -87,7 +89,11 @@ impl Inventory {
         };
         let (first, last) = (pieces.keys().next()?.first.0, pieces.keys().map(|p| p.last.0).max()?);
         let sound = pieces.keys().filter(|piece| !is_unsound(piece));
+        let absent = missing(first, last, pieces.keys().map(|piece| (piece.first.0, piece.last.0)));
+        let absent: u64 = absent.iter().map(|(first, last)| last - first + 1).sum();
+        let stored = pieces.keys().map(Piece::count).fold(0, u64::saturating_add);
         Some(LogLine {
+            doubles: stored - (last - first + 1 - absent),
             partition: log.partition.0,
             creation: log.creation.to_string(),
             first,
@@ -100,6 +106,23 @@ impl Inventory {
                 .then(|| pieces.keys().filter(|p| is_unsound(p)).count()),
             missing: missing(first, last, sound.map(|piece| (piece.first.0, piece.last.0))),
         })
+    }
+}
+
+/// Reads a piece. Where a node has joined it with others since it was listed, reads the piece that has its records now.
+async fn read_or_joined(
+    archive: &Archive,
+    log: LogName,
+    mut piece: Piece,
+) -> Result<(), ArchiveError> {
+    loop {
+        let missing = match archive.read(log, piece).await {
+            Err(missing @ ArchiveError::Missing { .. }) => missing,
+            read => return read.map(drop),
+        };
+        let is_around =
+            |one: &Piece| *one != piece && one.contains(piece.first) && one.contains(piece.last);
+        piece = archive.pieces(log).await?.into_keys().find(is_around).ok_or(missing)?;
     }
 }
 
@@ -123,6 +146,7 @@ mod tests {
     use waltz_s3_server::S3Server;
 
     use super::*;
+    use crate::testing::{LOG, piece};
 
     #[test]
     fn what_no_object_has_is_told() {
@@ -131,6 +155,22 @@ mod tests {
         assert_eq!(of(&[(5, 9), (7, 12), (8, 8), (13, 20)]), []);
         assert_eq!(of(&[(5, 9), (12, 18)]), [(10, 11), (19, 20)]);
         assert_eq!(of(&[]), [(5, 20)]);
+    }
+
+    #[tokio::test]
+    async fn pieces_that_are_joined_while_they_are_verified_are_sound() {
+        let directory = tempfile::tempdir().unwrap();
+        let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
+        for (name, bytes) in [0..4, 2..9].map(piece) {
+            archive.write(LOG, name, bytes).await.unwrap();
+        }
+        let mut inventory = Inventory::take(&archive).await.unwrap();
+        assert_eq!(inventory.lines()[0].doubles, 2);
+        archive.remove(LOG, piece(0..4).0).await.unwrap();
+        assert_eq!(inventory.verify(&archive, || {}).await.unwrap().len(), 1, "it is lost");
+        let (name, bytes) = piece(0..9);
+        archive.write(LOG, name, bytes).await.unwrap();
+        assert!(inventory.verify(&archive, || {}).await.unwrap().is_empty());
     }
 
     #[tokio::test]

@@ -1,15 +1,17 @@
-//! The archive of Waltz: it writes trimmed history to an object store, and reads it again.
+//! The archive of Waltz: it writes history to an object store, and reads it again.
 //!
-//! It knows no cluster: an operator's command writes (`waltz admin partition trim --archive`), and
-//! a node reads the records that its machine asks for through `StorePort`. They are verified here,
-//! and once more by the machine. Only the feature `store` knows where the objects are: the rest
-//! reads and writes them over any [`PieceStore`], in the simulation, too.
+//! A node's [`Archiver`] writes it, or an operator's command. A node reads the records that its machine asks for
+//! through `StorePort`. They are verified here, and once more by the machine. Only the feature `store` knows where the
+//! objects are: the rest reads and writes them over any [`PieceStore`], in the simulation, too.
 
+mod archiver;
+mod blocks;
 #[cfg(feature = "store")]
 mod error;
 #[cfg(feature = "store")]
 mod inventory;
 mod piece;
+mod piece_store;
 #[cfg(feature = "store")]
 mod port;
 mod reader;
@@ -27,14 +29,16 @@ pub mod stream;
 #[cfg(test)]
 mod testing;
 
+pub use archiver::{Archiver, ArchiverConfig};
 #[cfg(feature = "store")]
 pub use error::ArchiveError;
 #[cfg(feature = "store")]
 pub use inventory::{Inventory, LogLine};
-pub use piece::{LogName, PIECE_BYTES, Piece, PieceWriter, SoundPiece};
+pub use piece::{LogName, PIECE_BYTES, Piece, PieceFormat, PieceWriter, SoundPiece};
+pub use piece_store::PieceStore;
 #[cfg(feature = "store")]
 pub use port::StorePort;
-pub use reader::{ArchiveReader, PieceStore};
+pub use reader::ArchiveReader;
 pub use statistics::ArchiveStatistics;
 #[cfg(feature = "store")]
 pub use store::Archive;

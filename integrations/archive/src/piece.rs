@@ -9,12 +9,14 @@
 //!   archive names no cluster and no log, and several clusters may share it.
 //! - The name ends with the ids of the first and the last record, so names sort as ids do. Readers ignore objects of
 //!   any other name.
-//! - A piece has about 32 MiB at most, or one longer record. The records of a damaged piece are written again, under
+//! - A piece has about 32 MiB of records, or fewer. The records of a damaged piece are written again, under
 //!   the same name or another one. Pieces may overlap, because equal ids hold equal records.
 //! - `PREFIX/archive-id` names the archive: 16 random hexadecimal digits and a line feed. The first writer makes it,
 //!   and nobody changes it. An archive that only the first release has written to has none, and is still read.
+//! - `PREFIX/archive-owner` has the name of the cluster whose nodes write the archive, if those of any do.
 //!
-//! A piece is a stream of records (`stream.rs`) with these fields, which have to agree with its name:
+//! `blocks.rs` has the format of pieces. One of the first format is a stream of records (`stream.rs`) with these
+//! fields. In both formats they have to agree with its name.
 //!
 //! ```text
 //!  0  magic      "WALTZARC"
@@ -29,12 +31,15 @@
 use std::fmt;
 
 use bytes::Bytes;
-use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_core::id::{CreationId, IdRange, Mark, PartitionId, TransactionId};
+use waltz_core::wire::Version;
 
+use crate::blocks::{self, BlockWriter, Index};
 use crate::stream::{Format, Holding, RecordReader, RecordWriter, StreamError};
 
-const FORMAT: Format = Format { magic: *b"WALTZARC", version: 1 };
-/// A piece is begun anew once it has about so many bytes; it has one record at least.
+pub(crate) const MAGIC: [u8; 8] = *b"WALTZARC";
+const FORMAT: Format = Format { magic: MAGIC, version: 1 };
+/// A piece is begun anew once its records have so many bytes; it has one record at least.
 pub const PIECE_BYTES: usize = 32 << 20;
 const SUFFIX: &str = ".waltz";
 
@@ -101,58 +106,141 @@ impl Piece {
         let (first, last) = (TransactionId(id(first)?), TransactionId(id(last)?));
         (first <= last && last.0 < u64::MAX).then_some(Self { first, last })
     }
+
+    /// Makes sure that the fields in an object say that it is this piece of this log.
+    pub(crate) fn check_fields(self, log: LogName, bytes: [u8; 20]) -> Result<(), StreamError> {
+        match fields(bytes) {
+            (Holding { first, .. }, said) if (said, first) == (log, self.first) => Ok(()),
+            (Holding { first, .. }, said) => {
+                Err(misnamed(format!("it says that it begins with {first} of {said}")))
+            }
+        }
+    }
+
+    /// Makes sure that an object with so many records can be this piece.
+    pub(crate) fn check_count(self, found: u64) -> Result<(), StreamError> {
+        match self.count() {
+            named if named == found => Ok(()),
+            named => Err(misnamed(format!("it holds {found} records, and its name says {named}"))),
+        }
+    }
+}
+
+fn misnamed(reason: String) -> StreamError {
+    StreamError::Damaged { offset: 12, reason }
+}
+
+impl fmt::Display for Piece {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.file_name())
+    }
+}
+
+impl From<IdRange> for Piece {
+    fn from(IdRange { first, last }: IdRange) -> Self {
+        Self { first, last }
+    }
+}
+
+impl From<Piece> for IdRange {
+    fn from(Piece { first, last }: Piece) -> Self {
+        Self { first, last }
+    }
+}
+
+/// The formats of pieces.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PieceFormat {
+    /// The first one: records as they are. Such a piece is read whole.
+    Plain,
+    /// Compressed blocks with an index.
+    Compressed,
+}
+
+impl PieceFormat {
+    /// The newest one that a node reads which speaks this version of the protocol.
+    pub fn known_to(node: Version) -> Self {
+        if node >= Version::QUERIES { Self::Compressed } else { Self::Plain }
+    }
 }
 
 /// Writes a piece.
 #[derive(Debug)]
 pub struct PieceWriter {
     first: TransactionId,
-    records: RecordWriter<Vec<u8>>,
+    next: TransactionId,
+    plain_bytes: u64,
+    out: Out,
+}
+
+#[derive(Debug)]
+enum Out {
+    Plain(RecordWriter<Vec<u8>>),
+    Compressed(BlockWriter),
 }
 
 impl PieceWriter {
     /// Begins a piece with the record of this id.
-    pub fn new(log: LogName, first: TransactionId) -> Self {
+    pub fn new(format: PieceFormat, log: LogName, first: TransactionId) -> Self {
         let mut fields = Vec::with_capacity(20);
         fields.extend_from_slice(&log.partition.0.to_le_bytes());
         fields.extend_from_slice(&log.creation.0.to_le_bytes());
         fields.extend_from_slice(&first.0.to_le_bytes());
-        let records = RecordWriter::begin(Vec::new(), FORMAT, &fields).expect(IN_MEMORY);
-        Self { first, records }
+        let out = match format {
+            PieceFormat::Plain => {
+                Out::Plain(RecordWriter::begin(Vec::new(), FORMAT, &fields).expect(IN_MEMORY))
+            }
+            PieceFormat::Compressed => Out::Compressed(BlockWriter::new(&fields)),
+        };
+        Self { first, next: first, plain_bytes: 0, out }
     }
 
     /// Adds the log's next record.
     pub fn push(&mut self, record: &[u8]) {
-        self.records.push(record).expect(IN_MEMORY);
+        (self.next, self.plain_bytes) = (self.next.next(), self.plain_bytes + record.len() as u64);
+        match &mut self.out {
+            Out::Plain(records) => records.push(record).expect(IN_MEMORY),
+            Out::Compressed(blocks) => blocks.push(record),
+        }
     }
 
     /// The id of the record that comes next.
     pub fn next(&self) -> TransactionId {
-        TransactionId(self.first.0 + self.records.count())
+        self.next
+    }
+
+    /// How many bytes its records have.
+    pub fn plain_bytes(&self) -> u64 {
+        self.plain_bytes
     }
 
     /// Whether it is long enough.
     pub fn is_full(&self) -> bool {
-        self.records.out().len() >= PIECE_BYTES
+        self.plain_bytes >= PIECE_BYTES as u64
     }
 
     /// Ends the piece, unless it is empty.
     pub fn end(self) -> Option<(Piece, Bytes)> {
-        let last = Mark::before(self.next()).id().filter(|last| *last >= self.first)?;
-        let bytes = self.records.end().expect(IN_MEMORY);
+        let last = Mark::before(self.next).id().filter(|last| *last >= self.first)?;
+        let bytes = match self.out {
+            Out::Plain(records) => records.end().expect(IN_MEMORY),
+            Out::Compressed(blocks) => blocks.end(),
+        };
         Some((Piece { first: self.first, last }, Bytes::from(bytes)))
     }
 }
 
 const IN_MEMORY: &str = "memory takes what is written";
 
-/// A piece that was read and is sound.
+/// A piece that was read and is sound, or some of its blocks.
 #[derive(Debug, Clone)]
 pub struct SoundPiece {
     piece: Piece,
     bytes: Bytes,
     /// Where each record begins, and where the last one ends.
     offsets: Vec<usize>,
+    /// What the store has given for it.
+    stored_bytes: usize,
 }
 
 impl SoundPiece {
@@ -161,21 +249,37 @@ impl SoundPiece {
     /// # Errors
     /// When they are not.
     pub fn verify(log: LogName, piece: Piece, bytes: Bytes) -> Result<Self, StreamError> {
-        let (mut reader, said) = RecordReader::open(&bytes[..], FORMAT, fields)?;
-        let wrong = |reason| Err(StreamError::Damaged { offset: 12, reason });
-        if said != log || reader.holding().first != piece.first {
-            let first = reader.holding().first;
-            return wrong(format!("it says that it begins with {first} of {said}"));
+        if let Some(index) = Index::parse(log, piece, &bytes)? {
+            let blocks = index.from(piece.first, usize::MAX);
+            let begin = index.place(&blocks).start as usize;
+            let sound = index.unpack(blocks, &bytes[begin..])?;
+            return Ok(Self { stored_bytes: bytes.len(), ..sound });
         }
+        let opened = RecordReader::open(&bytes[..], FORMAT, |said| (fields(said).0, said));
+        let (mut reader, said) = opened.map_err(|error| match error {
+            StreamError::Version { found, .. } => {
+                StreamError::Version { found, read: blocks::VERSION }
+            }
+            error => error,
+        })?;
+        piece.check_fields(log, said)?;
         let mut offsets = vec![offset(&reader)];
         while reader.next_record()?.is_some() {
             offsets.push(offset(&reader));
         }
-        if reader.count() != piece.count() {
-            let (found, named) = (reader.count(), piece.count());
-            return wrong(format!("it holds {found} records, and its name says {named}"));
-        }
-        Ok(Self { piece, bytes, offsets })
+        piece.check_count(reader.count())?;
+        let stored_bytes = bytes.len();
+        Ok(Self::of_verified(piece, bytes, offsets, stored_bytes))
+    }
+
+    pub(crate) fn of_verified(
+        piece: Piece,
+        bytes: Bytes,
+        offsets: Vec<usize>,
+        stored_bytes: usize,
+    ) -> Self {
+        assert_eq!(offsets.len() as u64, piece.count() + 1, "each record has its place");
+        Self { piece, bytes, offsets, stored_bytes }
     }
 
     /// Which records it holds.
@@ -183,9 +287,19 @@ impl SoundPiece {
         self.piece
     }
 
-    /// How long it is, in bytes.
+    /// How many bytes it has in the store.
     pub fn bytes(&self) -> usize {
-        self.bytes.len()
+        self.stored_bytes
+    }
+
+    /// How many its records have.
+    pub fn plain_bytes(&self) -> u64 {
+        (self.offsets[self.offsets.len() - 1] - self.offsets[0]) as u64
+    }
+
+    /// One record, if it holds it.
+    pub fn record(&self, id: TransactionId) -> Option<Bytes> {
+        self.records(id, id.mark(), 0)
     }
 
     /// Records from `first` on, end to end: no more than up to `to`, and no more than `max_bytes` but
@@ -218,7 +332,7 @@ fn fields(bytes: [u8; 20]) -> (Holding, LogName) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{LOG, piece, record};
+    use crate::testing::{FORMATS, LOG, piece, piece_in, record};
 
     fn verify(bytes: &[u8]) -> Result<SoundPiece, StreamError> {
         SoundPiece::verify(LOG, piece(10..14).0, Bytes::copy_from_slice(bytes))
@@ -240,34 +354,64 @@ mod tests {
         assert_eq!(read(11, 99, two).unwrap(), [record(11), record(12)].concat());
         assert_eq!(read(11, 99, two - 1).unwrap(), record(11));
         assert_eq!((read(9, 13, 1), read(14, 99, 1), read(12, 11, 1)), (None, None, None));
-        assert!(PieceWriter::new(LOG, TransactionId(3)).end().is_none());
+        assert!(PieceWriter::new(PieceFormat::Compressed, LOG, TransactionId(3)).end().is_none());
+    }
+
+    /// Stores have these files. A change of what is written is a new format.
+    #[test]
+    fn the_golden_piece_of_each_format_is_read_and_written_the_same() {
+        let golden: [&[u8]; 2] =
+            [include_bytes!("../golden/1.waltz"), include_bytes!("../golden/2.waltz")];
+        let all: Vec<_> = (10..14).flat_map(record).collect();
+        for bytes in golden {
+            let read =
+                verify(bytes).unwrap().records(TransactionId(10), TransactionId(13).mark(), 999);
+            assert_eq!(read.unwrap(), all);
+        }
+        assert_eq!(piece_in(PieceFormat::Plain, 10..14).1, golden[0]);
+        // What follows depends on the version of zstd.
+        assert_eq!(piece_in(PieceFormat::Compressed, 10..14).1[..44], golden[1][..44]);
     }
 
     #[test]
     fn no_changed_missing_or_added_byte_goes_unnoticed() {
-        let (_, sound) = piece(10..14);
-        for at in 0..sound.len() {
-            for bit in 0..8 {
-                let mut bytes = sound.to_vec();
-                bytes[at] ^= 1 << bit;
-                assert!(verify(&bytes).is_err(), "bit {bit} of {at}");
+        for (_, sound) in FORMATS.map(|format| piece_in(format, 10..14)) {
+            for at in 0..sound.len() {
+                for bit in 0..8 {
+                    let mut bytes = sound.to_vec();
+                    bytes[at] ^= 1 << bit;
+                    assert!(verify(&bytes).is_err(), "bit {bit} of {at}");
+                }
+                assert!(verify(&sound[..at]).is_err(), "cut at {at}");
             }
-            assert!(verify(&sound[..at]).is_err(), "cut at {at}");
+            assert!(verify(&[&sound[..], b"x"].concat()).is_err());
         }
-        assert!(verify(&[&sound[..], b"x"].concat()).is_err());
+    }
+
+    #[test]
+    fn an_index_with_a_right_checksum_and_wrong_numbers_is_refused() {
+        let (_, sound) = piece(10..14);
+        for (at, number) in [36, 40, 44].into_iter().flat_map(|at| [0, 3, !0].map(|n| (at, n))) {
+            let mut bytes = sound.to_vec();
+            bytes[at..at + 4].copy_from_slice(&u32::to_le_bytes(number));
+            let checksum = crc32c::crc32c(&bytes[..60]);
+            bytes[60..64].copy_from_slice(&checksum.to_le_bytes());
+            assert!(verify(&bytes).is_err(), "{number} at {at}");
+        }
     }
 
     #[test]
     fn a_piece_of_another_log_or_another_name_is_refused() {
-        let (name, bytes) = piece(10..14);
-        let other = LogName { creation: CreationId(4), ..LOG };
-        let error = SoundPiece::verify(other, name, bytes.clone()).unwrap_err();
-        assert!(error.to_string().contains("creation-"), "{error}");
-        let longer = Piece { last: TransactionId(14), ..name };
-        let error = SoundPiece::verify(LOG, longer, bytes.clone()).unwrap_err();
-        assert!(error.to_string().contains("holds 4 records"), "{error}");
-        let later = Piece { first: TransactionId(11), last: TransactionId(14) };
-        assert!(SoundPiece::verify(LOG, later, bytes).is_err());
+        for (name, bytes) in FORMATS.map(|format| piece_in(format, 10..14)) {
+            let other = LogName { creation: CreationId(4), ..LOG };
+            let error = SoundPiece::verify(other, name, bytes.clone()).unwrap_err();
+            assert!(error.to_string().contains("creation-"), "{error}");
+            let longer = Piece { last: TransactionId(14), ..name };
+            let error = SoundPiece::verify(LOG, longer, bytes.clone()).unwrap_err();
+            assert!(error.to_string().contains("holds 4 records"), "{error}");
+            let later = Piece { first: TransactionId(11), last: TransactionId(14) };
+            assert!(SoundPiece::verify(LOG, later, bytes).is_err());
+        }
     }
 
     #[test]

@@ -96,6 +96,8 @@ async fn serve(
             // A node that is gone needs no answer.
             let _ = answers.send(ArchiveEvent { ticket, result });
             drop(turn);
+            // Each load ahead follows one of those that are kept, so these are bounded, too.
+            let _ = timeout(PATIENCE, reader.read_ahead(ticket.partition, read)).await;
         });
     }
 }
@@ -123,6 +125,7 @@ mod tests {
     use waltz_core::id::{Epoch, Mark, NodeId, SessionId, TransactionId};
 
     use super::*;
+    use crate::piece_store::PieceStore;
     use crate::testing::{LOG, piece, record};
 
     #[tokio::test]
@@ -130,7 +133,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
         let (name, bytes) = piece(0..3);
-        let length = bytes.len() as u64;
+        let blocks = bytes.len() as u64 - 64;
         archive.write(LOG, name, bytes).await.unwrap();
         let mut port = StorePort::start(archive).unwrap();
         let session = SessionId { epoch: Epoch(1), server: NodeId(1), nonce: 0 };
@@ -165,6 +168,6 @@ mod tests {
         let counted = port.statistics();
         assert_eq!((counted.reads(), counted.failed_reads()), (6, 1));
         assert!(counted.objects() >= 1, "reads at the same time may load one each");
-        assert_eq!(counted.bytes(), counted.objects() * length);
+        assert_eq!(counted.bytes(), counted.objects() * blocks);
     }
 }

@@ -1,38 +1,31 @@
-//! Reads an archive by id. The list of pieces, and the last ones read, stay in memory, so that a
-//! feed that goes through a piece loads it once.
+//! Reads an archive by id. One record costs the index of its piece and one block. A reader that goes on where the
+//! last load ended gets more each time, and the next load begins before it is wanted. What was read lately stays in
+//! memory.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
-use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use waltz_core::id::{Mark, PartitionId, TransactionId};
 use waltz_core::io::{ArchiveFailure, ArchiveRead};
 
-use crate::piece::{LogName, Piece, SoundPiece};
+use crate::blocks::{HEAD_BYTES, Index};
+use crate::piece::{LogName, PIECE_BYTES, Piece, SoundPiece};
+use crate::piece_store::PieceStore;
 use crate::statistics::ArchiveStatistics;
 
-/// So many pieces are kept.
-const KEPT: usize = 4;
+/// So many bytes of records are kept.
+const KEPT_BYTES: u64 = 4 * PIECE_BYTES as u64;
+/// In no more loads than these. Of as many pieces the index is kept.
+const KEPT: usize = 256;
 /// Of so many logs it is known which pieces they have.
 const LISTED: usize = 64;
-
-/// Where pieces are.
-pub trait PieceStore: Send + Sync + 'static {
-    /// Why it can't be asked, or a piece is not sound.
-    type Error: fmt::Display + Send;
-
-    /// One log's pieces. They may overlap.
-    fn pieces(&self, log: LogName) -> impl Future<Output = Result<Vec<Piece>, Self::Error>> + Send;
-
-    /// Reads a piece, and verifies all of it.
-    fn read(
-        &self,
-        log: LogName,
-        piece: Piece,
-    ) -> impl Future<Output = Result<SoundPiece, Self::Error>> + Send;
-}
+/// A load that follows another is so many times as long.
+const GROWTH: usize = 4;
+/// Up to so many bytes of records.
+const LONGEST_LOAD: usize = 8 << 20;
+/// A reader is taken to go on once its loads have come to so many bytes.
+const SCAN_BYTES: u64 = 256 << 10;
 
 /// Reads records of an archive.
 #[derive(Debug)]
@@ -47,7 +40,11 @@ struct Memory {
     /// The pieces of logs, as they were listed last.
     listed: BTreeMap<LogName, Vec<Piece>>,
     /// The one read last is the last one.
+    indexes: VecDeque<(LogName, Piece, Index)>,
+    /// Here, too.
     kept: VecDeque<(LogName, SoundPiece)>,
+    /// Who loads a record holds its lock, so that another read of it waits and loads nothing.
+    loading: BTreeMap<(LogName, TransactionId), Arc<tokio::sync::Mutex<()>>>,
 }
 
 impl<A: PieceStore> ArchiveReader<A> {
@@ -79,6 +76,15 @@ impl<A: PieceStore> ArchiveReader<A> {
         }
     }
 
+    /// Loads what the next read will want, if this one is part of a scan. If that fails, so will the read.
+    pub async fn read_ahead(&self, partition: PartitionId, read: ArchiveRead) {
+        let log = LogName { partition: partition.within_log(), creation: read.creation };
+        let next = self.lock().after_scanned(log, read.first);
+        if let Some(next) = next.filter(|next| read.to.includes(*next)) {
+            let _ = self.read(log, next, next.mark(), 0).await;
+        }
+    }
+
     /// Records from `first` on, end to end: up to `to` at most, and no more than `max_bytes` but one
     /// at least. `None`: the archive does not have `first`.
     ///
@@ -91,24 +97,78 @@ impl<A: PieceStore> ArchiveReader<A> {
         to: Mark,
         max_bytes: u32,
     ) -> Result<Option<Bytes>, A::Error> {
+        let loading = self.lock().loading_of(log, first);
+        let _alone = loading.lock().await;
         if let Some(records) = self.lock().find(log, first, to, max_bytes) {
             return Ok(Some(records));
         }
+        let sound = match self.load(log, first).await {
+            // What was listed may have been joined since, or replaced by what is sound.
+            Err(error) if A::is_of_piece(&error) => self.load(log, first).await?,
+            loaded => loaded?,
+        };
+        let Some(sound) = sound else { return Ok(None) };
+        self.statistics.loaded(sound.bytes());
+        let records = sound.records(first, to, max_bytes);
+        self.lock().keep(log, sound);
+        Ok(records)
+    }
+
+    /// Loads a record and its neighbours, from the first piece that has them sound.
+    async fn load(&self, log: LogName, id: TransactionId) -> Result<Option<SoundPiece>, A::Error> {
         let mut failure = None;
-        for piece in self.holding(log, first).await? {
-            match self.archive.read(log, piece).await {
-                Ok(sound) => {
-                    self.statistics.loaded(sound.bytes());
-                    let records = sound.records(first, to, max_bytes);
-                    self.lock().keep(log, sound);
-                    return Ok(records);
+        for piece in self.holding(log, id).await? {
+            let wanted = (self.lock().bytes_before(log, id) * GROWTH).min(LONGEST_LOAD);
+            let loaded = match self.load_from(log, piece, id, wanted).await {
+                // The damage may be in a later block.
+                Err(error) if wanted > 0 && A::is_of_piece(&error) => {
+                    self.load_from(log, piece, id, 0).await
                 }
+                loaded => loaded,
+            };
+            match loaded {
+                Ok(sound) => return Ok(Some(sound)),
                 Err(error) => failure = failure.or(Some(error)),
             }
         }
-        // What is listed may have been removed, or replaced by what is sound.
         self.lock().listed.remove(&log);
         failure.map_or(Ok(None), Err)
+    }
+
+    /// Loads the block with a record, and later ones up to so many bytes of records. A piece without blocks is
+    /// loaded whole.
+    async fn load_from(
+        &self,
+        log: LogName,
+        piece: Piece,
+        id: TransactionId,
+        plain_bytes: usize,
+    ) -> Result<SoundPiece, A::Error> {
+        let damaged = |source| self.archive.damaged(log, piece, source);
+        // It comes back if it fits what the store has now.
+        let known = self.lock().take_index(log, piece);
+        let (index, head) = match known {
+            Some(index) => (index, Bytes::new()),
+            None => {
+                let head = self.archive.get(log, piece, Some(0..HEAD_BYTES)).await?;
+                match Index::parse(log, piece, &head).map_err(damaged)? {
+                    Some(index) => (index, head),
+                    None if (head.len() as u64) < HEAD_BYTES => {
+                        return SoundPiece::verify(log, piece, head).map_err(damaged);
+                    }
+                    None => return self.archive.read(log, piece).await,
+                }
+            }
+        };
+        let blocks = index.from(id, plain_bytes);
+        let place = index.place(&blocks);
+        let bytes = match place.end <= head.len() as u64 {
+            true => head.slice(place.start as usize..place.end as usize),
+            false => self.archive.get(log, piece, Some(place)).await?,
+        };
+        let sound = index.unpack(blocks, &bytes).map_err(damaged)?;
+        self.lock().keep_index(log, piece, index);
+        Ok(sound)
     }
 
     /// The pieces that hold a record by their names, the ones that reach furthest first.
@@ -117,7 +177,7 @@ impl<A: PieceStore> ArchiveReader<A> {
         if !known.is_empty() {
             return Ok(known);
         }
-        let pieces = self.archive.pieces(log).await?;
+        let pieces = self.archive.list(log, TransactionId::FIRST).await?;
         let mut memory = self.lock();
         if memory.listed.len() >= LISTED {
             memory.listed.clear();
@@ -141,18 +201,57 @@ impl Memory {
     ) -> Option<Bytes> {
         let holds =
             |(of, sound): &(LogName, SoundPiece)| *of == log && sound.piece().contains(first);
-        let at = self.kept.iter().position(holds)?;
+        let at = self.kept.iter().rposition(holds)?;
         let (_, sound) = self.kept.remove(at)?;
         let records = sound.records(first, to, max_bytes);
-        self.keep(log, sound);
+        self.kept.push_back((log, sound));
         records
     }
 
     fn keep(&mut self, log: LogName, sound: SoundPiece) {
-        if self.kept.len() >= KEPT {
-            self.kept.pop_front();
-        }
         self.kept.push_back((log, sound));
+        let mut bytes: u64 = self.kept.iter().map(|(_, sound)| sound.plain_bytes()).sum();
+        while self.kept.len() > KEPT || bytes > KEPT_BYTES && self.kept.len() > 1 {
+            bytes -= self.kept.pop_front().map_or(0, |(_, sound)| sound.plain_bytes());
+        }
+    }
+
+    fn kept_of(&self, log: LogName) -> impl Iterator<Item = &SoundPiece> {
+        self.kept.iter().rev().filter(move |(of, _)| *of == log).map(|(_, sound)| sound)
+    }
+
+    /// How many bytes of records the load had that ended right before an id; 0 if none did.
+    fn bytes_before(&self, log: LogName, id: TransactionId) -> usize {
+        let former = self.kept_of(log).find(|sound| sound.piece().last.next() == id);
+        former.map_or(0, |sound| sound.plain_bytes() as usize)
+    }
+
+    /// The first record after the load that has this one, if that was part of a scan and nobody loads the next.
+    fn after_scanned(&self, log: LogName, id: TransactionId) -> Option<TransactionId> {
+        let sound = self.kept_of(log).find(|sound| sound.piece().contains(id))?;
+        let (Piece { first, last }, bytes) = (sound.piece(), sound.plain_bytes());
+        let is_scan = bytes >= SCAN_BYTES && self.bytes_before(log, first) > 0;
+        let lock = self.loading.get(&(log, last.next()));
+        let is_loading = lock.is_some_and(|lock| Arc::strong_count(lock) > 1);
+        (is_scan && !is_loading).then(|| last.next())
+    }
+
+    fn loading_of(&mut self, log: LogName, id: TransactionId) -> Arc<tokio::sync::Mutex<()>> {
+        self.loading.retain(|_, lock| Arc::strong_count(lock) > 1);
+        self.loading.entry((log, id)).or_default().clone()
+    }
+
+    fn take_index(&mut self, log: LogName, piece: Piece) -> Option<Index> {
+        let at = self.indexes.iter().rposition(|known| (known.0, known.1) == (log, piece))?;
+        self.indexes.remove(at).map(|(.., index)| index)
+    }
+
+    fn keep_index(&mut self, log: LogName, piece: Piece, index: Index) {
+        self.take_index(log, piece);
+        if self.indexes.len() >= KEPT {
+            self.indexes.pop_front();
+        }
+        self.indexes.push_back((log, piece, index));
     }
 
     fn holding(&self, log: LogName, id: TransactionId) -> Vec<Piece> {
@@ -167,8 +266,9 @@ impl Memory {
 mod tests {
     use super::*;
     use crate::error::ArchiveError;
+    use crate::piece::PieceFormat;
     use crate::store::Archive;
-    use crate::testing::{LOG, piece, record};
+    use crate::testing::{LOG, piece, piece_in, record};
 
     /// What a reader reads from 0 on, until there is nothing more or it fails.
     async fn all(reader: &ArchiveReader<Archive>, to: u64) -> (Vec<u8>, Option<ArchiveError>) {
@@ -207,7 +307,49 @@ mod tests {
         let (_directory, reader) = rig(&[0..10, 8..20, 20..31, 31..40, 40..45, 45..60]).await;
         let (read, error) = all(&reader, 50).await;
         assert!(error.is_none() && read == records(0..50), "{error:?}");
-        assert_eq!(reader.lock().kept.len(), KEPT);
+    }
+
+    #[tokio::test]
+    async fn one_record_costs_one_block_and_a_scan_few_loads() {
+        let (_directory, reader) = rig(std::slice::from_ref(&(0..200_000))).await;
+        let (id, counted) = (TransactionId(123_456), reader.statistics());
+        assert_eq!(reader.read(LOG, id, id.mark(), 0).await.unwrap().unwrap(), record(id.0));
+        assert!(counted.objects() == 1 && counted.bytes() < 64 << 10, "{counted:?}");
+        let (mut next, to) = (TransactionId(0), Mark::before(TransactionId(200_000)));
+        let mut loads = 0;
+        while to.includes(next) {
+            let before = counted.objects();
+            let read = ArchiveRead { creation: LOG.creation, first: next, to, max_bytes: 1 << 20 };
+            let bytes = reader.answer(LOG.partition, read).await.unwrap();
+            loads += counted.objects() - before;
+            let after = next.0 + (bytes.len() / record(0).len()) as u64;
+            assert!(bytes == records(next.0..after), "from {next}");
+            reader.read_ahead(LOG.partition, read).await;
+            next = TransactionId(after);
+        }
+        assert_eq!(loads, 2, "all later loads were made ahead");
+        assert!(counted.objects() <= 7, "{counted:?}");
+    }
+
+    #[tokio::test]
+    async fn pieces_of_both_formats_follow_each_other() {
+        let (_directory, reader) = rig(&[0..10, 1000..1010]).await;
+        for ids in [10..20, 20..1000] {
+            let (name, bytes) = piece_in(PieceFormat::Plain, ids);
+            reader.archive.write(LOG, name, bytes).await.unwrap();
+        }
+        assert!(all(&reader, 1010).await.0 == records(0..1010));
+    }
+
+    #[tokio::test]
+    async fn pieces_that_were_joined_since_they_were_listed_are_found() {
+        let (_directory, reader) = rig(&[0..10, 10..20]).await;
+        assert_eq!(all(&reader, 5).await.0, records(0..5));
+        let (name, bytes) = piece(0..20);
+        reader.archive.write(LOG, name, bytes).await.unwrap();
+        reader.archive.remove(LOG, piece(10..20).0).await.unwrap();
+        let (read, error) = all(&reader, 20).await;
+        assert!(error.is_none() && read == records(0..20), "{error:?}");
     }
 
     #[tokio::test]
@@ -226,7 +368,7 @@ mod tests {
         let (longer, _) = piece(5..15);
         let place = reader.archive.place(LOG, longer);
         let mut bytes = std::fs::read(&place).unwrap();
-        bytes[700] ^= 1;
+        bytes[100] ^= 1;
         std::fs::write(&place, bytes).unwrap();
         let (read, error) = all(&reader, 15).await;
         assert_eq!(read, records(0..10));

@@ -4,6 +4,7 @@ use waltz_core::id::{Mark, TransactionId};
 use waltz_s3_server::S3Server;
 
 use crate::error::ArchiveError;
+use crate::piece_store::PieceStore;
 use crate::reader::ArchiveReader;
 use crate::store::Archive;
 use crate::testing::{LOG, piece, record};
@@ -97,6 +98,8 @@ async fn a_changed_object_is_named_and_so_is_one_that_is_gone() {
     let error = archive.read(LOG, name).await.unwrap_err();
     assert!(matches!(error, ArchiveError::Damaged { .. }), "{error:?}");
     assert_says(&error, &[&archive.place(LOG, name), "no sound piece"]);
+    std::fs::write(&file, b"").unwrap();
+    assert_eq!(archive.get(LOG, name, Some(0..9)).await.unwrap(), "", "it ends before that");
     std::fs::remove_file(&file).unwrap();
     let error = archive.read(LOG, name).await.unwrap_err();
     assert!(matches!(error, ArchiveError::Missing { .. }), "{error:?}");

@@ -1,8 +1,8 @@
-//! Counts the reads of an archive, for code that watches the node from another thread.
+//! Counts the reads and writes of an archive, for code that watches the node from another thread.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Counts since the node began to read an archive. Each is exact; those that belong together may be
+/// Counts since the node began to use an archive. Each is exact; those that belong together may be
 /// read a moment apart.
 #[derive(Debug, Default)]
 pub struct ArchiveStatistics {
@@ -10,6 +10,9 @@ pub struct ArchiveStatistics {
     failed_reads: AtomicU64,
     objects: AtomicU64,
     bytes: AtomicU64,
+    written_objects: AtomicU64,
+    written_bytes: AtomicU64,
+    failed_writes: AtomicU64,
 }
 
 impl ArchiveStatistics {
@@ -23,7 +26,7 @@ impl ArchiveStatistics {
         self.failed_reads.load(Relaxed)
     }
 
-    /// Objects that were read from the store and were sound. Other reads found theirs in memory.
+    /// Objects, or parts of them, that were read from the store and were sound. Other reads found theirs in memory.
     pub fn objects(&self) -> u64 {
         self.objects.load(Relaxed)
     }
@@ -31,6 +34,31 @@ impl ArchiveStatistics {
     /// Bytes of these objects.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Relaxed)
+    }
+
+    /// Objects that the node has written and read back.
+    pub fn written_objects(&self) -> u64 {
+        self.written_objects.load(Relaxed)
+    }
+
+    /// Their bytes.
+    pub fn written_bytes(&self) -> u64 {
+        self.written_bytes.load(Relaxed)
+    }
+
+    /// How often the node could not write what the archive lacks.
+    pub fn failed_writes(&self) -> u64 {
+        self.failed_writes.load(Relaxed)
+    }
+
+    /// Counts one more of those.
+    pub fn write_failed(&self) {
+        self.failed_writes.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn written(&self, bytes: usize) {
+        self.written_objects.fetch_add(1, Relaxed);
+        self.written_bytes.fetch_add(bytes as u64, Relaxed);
     }
 
     #[cfg(feature = "store")]

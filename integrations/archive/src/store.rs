@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::ops::Range;
 use std::path::{Component, PathBuf};
 use std::sync::Arc;
 
@@ -9,18 +10,20 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use object_store::local::LocalFileSystem;
 use object_store::path::{Path, PathPart};
-use object_store::{ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{GetOptions, ObjectStore, ObjectStoreExt, PutMode};
 use url::Url;
-use waltz_core::id::ArchiveId;
+use waltz_core::id::{ArchiveId, TransactionId};
 
 use crate::error::ArchiveError;
-use crate::piece::{LogName, Piece, SoundPiece};
-use crate::reader::PieceStore;
+use crate::piece::{LogName, Piece};
+use crate::piece_store::PieceStore;
 use crate::s3;
 use crate::stream::StreamError;
 
 /// The object that says which archive it is, in 16 hexadecimal digits.
 const IDENTITY: &str = "archive-id";
+/// The object that names the cluster whose nodes write the archive.
+const OWNER: &str = "archive-owner";
 
 /// One store, with the patience that reading takes, and with that of writing.
 pub(crate) type Stores = (Arc<dyn ObjectStore>, Arc<dyn ObjectStore>);
@@ -37,6 +40,8 @@ pub struct Archive {
     url: String,
     /// A local one's directory.
     directory: Option<PathBuf>,
+    /// Which archive it has to be.
+    expected: Option<ArchiveId>,
 }
 
 impl Archive {
@@ -85,7 +90,8 @@ impl Archive {
                 let (store, uploads) = s3::connect(&parsed, variables).map_err(wrong)?;
                 let folder = Path::from_url_path(parsed.path());
                 let folder = folder.map_err(|error| wrong(error.to_string()))?;
-                Ok(Self { store, uploads, folder, url: parsed.to_string(), directory: None })
+                let url = parsed.to_string();
+                Ok(Self { store, uploads, folder, url, directory: None, expected: None })
             }
             other => Err(wrong(format!("archives of {other:?} are not known"))),
         }
@@ -96,7 +102,14 @@ impl Archive {
         // What was uploaded may be trimmed: it has to be on the disk.
         let store = Arc::new(LocalFileSystem::new().with_fsync(true));
         let url = directory.display().to_string();
-        Ok(Self { uploads: store.clone(), store, folder, url, directory: Some(directory) })
+        let directory = Some(directory);
+        Ok(Self { uploads: store.clone(), store, folder, url, directory, expected: None })
+    }
+
+    /// The same, which [confirms](PieceStore::confirm) that it has this identity.
+    #[must_use]
+    pub fn expecting(self, identity: ArchiveId) -> Self {
+        Self { expected: Some(identity), ..self }
     }
 
     /// Where it is, for people.
@@ -109,7 +122,7 @@ impl Archive {
     /// # Errors
     /// When the store can't tell.
     pub async fn logs(&self) -> Result<BTreeMap<LogName, BTreeMap<Piece, u64>>, ArchiveError> {
-        self.list(&self.folder).await
+        self.list_in(&self.folder, None).await
     }
 
     /// One log's pieces, with their lengths in bytes. They may overlap.
@@ -117,17 +130,22 @@ impl Archive {
     /// # Errors
     /// When the store can't tell.
     pub async fn pieces(&self, log: LogName) -> Result<BTreeMap<Piece, u64>, ArchiveError> {
-        let mut logs = self.list(&self.of_log(log)).await?;
+        let mut logs = self.list_in(&self.of_log(log), None).await?;
         Ok(logs.remove(&log).unwrap_or_default())
     }
 
-    async fn list(
+    /// The pieces in a folder; of those whose names come after another, if one is given.
+    async fn list_in(
         &self,
         folder: &Path,
+        after: Option<&Path>,
     ) -> Result<BTreeMap<LogName, BTreeMap<Piece, u64>>, ArchiveError> {
         self.require_directory()?;
         let mut logs = BTreeMap::<_, BTreeMap<_, _>>::new();
-        let mut objects = self.store.list(Some(folder));
+        let mut objects = match after {
+            Some(after) => self.store.list_with_offset(Some(folder), after),
+            None => self.store.list(Some(folder)),
+        };
         while let Some(object) =
             objects.try_next().await.map_err(|source| self.failed("list", folder, source))?
         {
@@ -146,35 +164,6 @@ impl Archive {
         };
         let log = LogName::parse(partition.as_ref(), creation.as_ref())?;
         Some((log, Piece::parse(file.as_ref())?))
-    }
-
-    /// Reads a piece, and verifies all of it.
-    ///
-    /// # Errors
-    /// When it can't be read or is not sound.
-    pub async fn read(&self, log: LogName, piece: Piece) -> Result<SoundPiece, ArchiveError> {
-        let object = self.object(log, piece);
-        let failed = |source| self.failed("read", &object, source);
-        let bytes = self.store.get(&object).await.map_err(failed)?.bytes().await.map_err(failed)?;
-        let sound = SoundPiece::verify(log, piece, bytes);
-        sound.map_err(|source| ArchiveError::Damaged { object: self.shown(&object), source })
-    }
-
-    /// Writes a piece, then reads it back and verifies it.
-    ///
-    /// # Errors
-    /// When it can't be written or read, or is not sound then.
-    pub async fn write(
-        &self,
-        log: LogName,
-        piece: Piece,
-        bytes: Bytes,
-    ) -> Result<SoundPiece, ArchiveError> {
-        self.require_directory()?;
-        let object = self.object(log, piece);
-        let written = self.uploads.put(&object, bytes.into()).await;
-        written.map_err(|source| self.failed("write", &object, source))?;
-        self.read(log, piece).await
     }
 
     /// Which archive it is, wherever it is mounted or copied to. `None`: it is empty, or was only written to by
@@ -204,9 +193,35 @@ impl Archive {
         if let Some(identity) = self.identity().await? {
             return Ok(identity);
         }
-        let object = self.folder.clone().join(IDENTITY);
         let identity = getrandom::u64().expect("the operating system provides random numbers");
-        let text = format!("{}\n", ArchiveId(identity));
+        self.create(IDENTITY, format!("{}\n", ArchiveId(identity))).await?;
+        self.read_identity().await
+    }
+
+    /// The name of the cluster whose nodes write it, if those of any do.
+    ///
+    /// # Errors
+    /// When the store can't tell.
+    pub async fn owner(&self) -> Result<Option<String>, ArchiveError> {
+        match self.fetch(&self.folder.clone().join(OWNER), None).await {
+            Ok(name) => Ok(Some(String::from_utf8_lossy(&name).trim().to_owned())),
+            Err(ArchiveError::Missing { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Says that the nodes of this cluster write it, unless it has an owner.
+    ///
+    /// # Errors
+    /// When the store takes nothing.
+    pub async fn own(&self, cluster: &str) -> Result<(), ArchiveError> {
+        self.create(OWNER, format!("{cluster}\n")).await
+    }
+
+    /// Writes an object beside the logs, unless there is one of this name.
+    async fn create(&self, name: &str, text: String) -> Result<(), ArchiveError> {
+        self.require_directory()?;
+        let object = self.folder.clone().join(name);
         let created =
             self.uploads.put_opts(&object, text.clone().into(), PutMode::Create.into()).await;
         match created {
@@ -218,14 +233,26 @@ impl Archive {
             Ok(_) | Err(object_store::Error::AlreadyExists { .. }) => {}
             Err(source) => return Err(self.failed("write", &object, source)),
         }
-        self.read_identity().await
+        Ok(())
+    }
+
+    async fn fetch(&self, object: &Path, range: Option<Range<u64>>) -> Result<Bytes, ArchiveError> {
+        self.require_directory()?;
+        let failed = |source| self.failed("read", object, source);
+        let options = GetOptions { range: range.clone().map(Into::into), ..GetOptions::default() };
+        match self.store.get_opts(object, options).await {
+            Ok(found) => found.bytes().await.map_err(failed),
+            // Stores refuse a range that begins beyond the object. That is for its reader to judge.
+            Err(source @ object_store::Error::Generic { .. }) if is_beyond(&source) => {
+                range.map(|_| Bytes::new()).ok_or_else(|| failed(source))
+            }
+            Err(source) => Err(failed(source)),
+        }
     }
 
     async fn read_identity(&self) -> Result<ArchiveId, ArchiveError> {
-        self.require_directory()?;
         let object = self.folder.clone().join(IDENTITY);
-        let failed = |source| self.failed("read", &object, source);
-        let bytes = self.store.get(&object).await.map_err(failed)?.bytes().await.map_err(failed)?;
+        let bytes = self.fetch(&object, None).await?;
         let digits = std::str::from_utf8(&bytes).unwrap_or_default().trim();
         let number = (digits.len() == 16).then(|| u64::from_str_radix(digits, 16).ok()).flatten();
         number.map(ArchiveId).ok_or_else(|| {
@@ -284,15 +311,60 @@ impl Archive {
     }
 }
 
+/// Whether a store says that an object ends before the range that was asked for.
+fn is_beyond(error: &object_store::Error) -> bool {
+    let text = format!("{error:?}");
+    ["InvalidRange", "RangeNotSatisfiable", "StartTooLarge"].iter().any(|sign| text.contains(sign))
+}
+
 impl PieceStore for Archive {
     type Error = ArchiveError;
 
-    async fn pieces(&self, log: LogName) -> Result<Vec<Piece>, ArchiveError> {
-        Ok(Self::pieces(self, log).await?.into_keys().collect())
+    async fn list(&self, log: LogName, from: TransactionId) -> Result<Vec<Piece>, ArchiveError> {
+        let after = self.of_log(log).join(format!("{:020}", from.0));
+        let after = Some(&after).filter(|_| from > TransactionId::FIRST);
+        let mut logs = self.list_in(&self.of_log(log), after).await?;
+        Ok(logs.remove(&log).unwrap_or_default().into_keys().collect())
     }
 
-    async fn read(&self, log: LogName, piece: Piece) -> Result<SoundPiece, ArchiveError> {
-        Self::read(self, log, piece).await
+    async fn get(
+        &self,
+        log: LogName,
+        piece: Piece,
+        range: Option<Range<u64>>,
+    ) -> Result<Bytes, ArchiveError> {
+        self.fetch(&self.object(log, piece), range).await
+    }
+
+    async fn put(&self, log: LogName, piece: Piece, bytes: Bytes) -> Result<(), ArchiveError> {
+        self.require_directory()?;
+        let object = self.object(log, piece);
+        let written = self.uploads.put(&object, bytes.into()).await;
+        written.map(drop).map_err(|source| self.failed("write", &object, source))
+    }
+
+    async fn remove(&self, log: LogName, piece: Piece) -> Result<(), ArchiveError> {
+        let object = self.object(log, piece);
+        match self.store.delete(&object).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(source) => Err(self.failed("remove", &object, source)),
+        }
+    }
+
+    async fn confirm(&self) -> Result<(), ArchiveError> {
+        let Some(expected) = self.expected else { return Ok(()) };
+        match self.identity().await? == Some(expected) {
+            true => Ok(()),
+            false => Err(ArchiveError::Replaced { url: self.url.clone(), expected }),
+        }
+    }
+
+    fn damaged(&self, log: LogName, piece: Piece, source: StreamError) -> ArchiveError {
+        ArchiveError::Damaged { object: self.place(log, piece), source }
+    }
+
+    fn is_of_piece(error: &ArchiveError) -> bool {
+        error.is_of_object()
     }
 }
 
@@ -316,6 +388,8 @@ mod tests {
         assert_eq!(logs.keys().collect::<Vec<_>>(), [&LOG]);
         let pieces: Vec<_> = logs[&LOG].keys().map(|piece| (piece.first.0, piece.last.0)).collect();
         assert_eq!(pieces, [(0, 9), (8, 11), (10, 13)]);
+        let later = archive.list(LOG, TransactionId(8)).await.unwrap();
+        assert_eq!(later.len(), 2, "{later:?}");
         let again = Archive::open(Url::from_file_path(directory.path()).unwrap().as_ref());
         assert_eq!(again.unwrap().pieces(LOG).await.unwrap(), logs[&LOG]);
     }
@@ -330,6 +404,8 @@ mod tests {
         std::fs::write(&place, b"WALTZARC and something else").unwrap();
         let error = archive.read(LOG, name).await.unwrap_err().to_string();
         assert!(error.contains(&place) && error.contains("version"), "{error}");
+        std::fs::write(&place, b"").unwrap();
+        assert_eq!(archive.get(LOG, name, Some(0..9)).await.unwrap(), "", "it ends before that");
         std::fs::remove_file(&place).unwrap();
         let error = archive.read(LOG, name).await.unwrap_err().to_string();
         assert!(error.contains(&place), "{error}");

@@ -22,7 +22,7 @@ use waltz_core::id::{PartitionId, TransactionId};
 use waltz_core::record::{HEADER_BYTES, RecordView};
 
 /// Records are longer nowhere: what says otherwise is damage, and nothing is allocated for it.
-const LONGEST_RECORD: u32 = 16 << 20;
+pub(crate) const LONGEST_RECORD: u32 = 16 << 20;
 
 /// What kind of stream it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,11 +52,11 @@ pub enum StreamError {
     #[error("it does not begin as one")]
     Magic,
     /// Another program wrote it.
-    #[error("it has format version {found}, and this program reads version {read}")]
+    #[error("it has format version {found}, and the newest that this program reads is {read}")]
     Version {
         /// Its version.
         found: u32,
-        /// The one that is read.
+        /// The newest one that is read.
         read: u32,
     },
     /// Bytes are not what was written.
@@ -104,11 +104,6 @@ impl<W: Write> RecordWriter<W> {
     /// How many records there are so far.
     pub fn count(&self) -> u64 {
         self.count
-    }
-
-    /// What is written to.
-    pub fn out(&self) -> &W {
-        &self.out
     }
 
     /// Ends the stream.

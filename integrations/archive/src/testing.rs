@@ -6,7 +6,7 @@ use waltz_core::limits::Limits;
 use waltz_core::lock::{LockId, LockKind};
 use waltz_core::record::{Labels, NewRecord, RecordView, append_with_id};
 
-use crate::piece::{LogName, Piece, PieceWriter};
+use crate::piece::{LogName, Piece, PieceFormat, PieceWriter};
 
 pub(crate) const LOG: LogName = LogName { partition: PartitionId(3), creation: CreationId(0xc5) };
 
@@ -27,8 +27,14 @@ pub(crate) fn record(id: u64) -> Bytes {
     out.freeze()
 }
 
+pub(crate) const FORMATS: [PieceFormat; 2] = [PieceFormat::Plain, PieceFormat::Compressed];
+
 pub(crate) fn piece(ids: std::ops::Range<u64>) -> (Piece, Bytes) {
-    let mut writer = PieceWriter::new(LOG, TransactionId(ids.start));
+    piece_in(PieceFormat::Compressed, ids)
+}
+
+pub(crate) fn piece_in(format: PieceFormat, ids: std::ops::Range<u64>) -> (Piece, Bytes) {
+    let mut writer = PieceWriter::new(format, LOG, TransactionId(ids.start));
     ids.for_each(|id| writer.push(&record(id)));
     writer.end().unwrap()
 }

@@ -44,7 +44,7 @@ pub use sections::{
     StorageSettings, TlsSettings,
 };
 pub use values::{
-    Address, ArchiveUrl, Bytes, Listen, LocalityName, LogFilter, LogFormat, Names, Period,
+    Address, ArchiveUrl, Bytes, Keep, Listen, LocalityName, LogFilter, LogFormat, Names, Period,
     Protocol, RecordBytes, Role, Roles, TlsClients, UnknownsRole,
 };
 

@@ -14,8 +14,8 @@ use serde::de::value::MapDeserializer;
 use super::Section;
 use super::key::section;
 use super::values::{
-    Address, ArchiveUrl, Bytes, HealAfter, Listen, LocalityName, LogFilter, LogFormat, LogRates,
-    Names, Period, Protocol, RecordBytes, Roles, TlsClients, UnknownsRole,
+    Address, ArchiveUrl, Bytes, HealAfter, Keep, Listen, LocalityName, LogFilter, LogFormat,
+    LogRates, Names, Period, Protocol, RecordBytes, Roles, TlsClients, UnknownsRole,
 };
 use crate::values::Coordinator;
 
@@ -233,13 +233,18 @@ section! {
 }
 
 section! {
-    /// The archive, from which consumers get transactions that were trimmed. `waltz admin partition
-    /// trim --archive` and `waltz archive follow` write it. Give all nodes that serve partitions
-    /// the same. The variables AWS_* say how to reach S3.
+    /// The archive, from which consumers get transactions that were trimmed. With `keep`, the nodes
+    /// write it by themselves. Give all nodes the same. The variables AWS_* say how to reach S3.
     "archive" => ArchiveSettings {
         /// The archive that trimmed transactions are read from: a directory, or s3://BUCKET/FOLDER.
         /// Without it, trimmed transactions can't be read.
         url: Option<ArchiveUrl>, such as "s3://backups/waltz", flag "archive" "URL";
+        /// Write all logs to the archive, and keep this much of each partition on the nodes: a size (K,
+        /// M, G, T), a time, or all. Without it, the archive is only read.
+        keep: Option<Keep>, such as "50G", flag "archive-keep" "SIZE|TIME";
+        /// How long a committed transaction may be missing from the archive. Each partition with new
+        /// transactions gets an object after half of this time.
+        lag: Period = "1m", flag "archive-lag" "TIME";
     }
 }
 

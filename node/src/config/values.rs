@@ -48,6 +48,7 @@ read_from_text! {
         "off" => Ok(HealAfter(None)),
         text => parse_duration(text).map(|time| HealAfter(Some(time))),
     };
+    Keep: Keep::read;
     LogRates: LogRates::read;
     Listen: |text| parse_listen(text).map(Listen);
     LocalityName: LocalityName::read;
@@ -80,6 +81,28 @@ pub struct Listen(pub SocketAddr);
 /// What names an archive, checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveUrl(pub String);
+
+/// What nodes keep of a log that the archive has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Keep {
+    /// All of it.
+    All,
+    /// About so many of its newest bytes.
+    Bytes(u64),
+    /// What is younger than this.
+    Age(Duration),
+}
+
+impl Keep {
+    fn read(text: &str) -> Result<Self, String> {
+        match (text.trim(), parse_bytes(text), parse_duration(text)) {
+            ("all", ..) => Ok(Self::All),
+            (_, Ok(bytes), _) => Ok(Self::Bytes(bytes)),
+            (.., Ok(age)) => Ok(Self::Age(age)),
+            _ => Err(format!("{text:?} is neither a size such as 50G, a time such as 7d, nor all")),
+        }
+    }
+}
 
 /// A number of bytes, written as `1500`, `64M` or `10G`; the units are powers of 1024.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -41,22 +41,20 @@ mod trend;
 mod wanted;
 mod words;
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use waltz_client::{ClientConfig, FeedMode, Limits, Partitions, TlsFiles};
+use waltz_client::{ClientConfig, FeedMode, Limits};
 use waltz_runtime_tokio::Tls;
 
-use crate::config::{Settings, cluster_key};
+use crate::config::Settings;
 use crate::door::Door;
 use crate::endpoint::Endpoint;
+use crate::serve::own_client;
 use callers::Callers;
 use guard::Guard;
 use routes::{Front, router};
-
-/// How long the cluster may take to answer a question.
-const PATIENCE: Duration = Duration::from_secs(10);
 
 /// How much of each partition a feed holds in memory before its reader takes it, and about as much again is
 /// on its way there.
@@ -95,32 +93,8 @@ pub(crate) fn start(
 
 /// How the cluster is asked: at this node first.
 fn client_config(settings: &Settings, node: SocketAddr, record: u32) -> ClientConfig {
-    let advertised = settings.node.advertise.as_ref().map(|address| address.0.clone());
-    let here = match node {
-        SocketAddr::V4(node) if node.ip().is_unspecified() => {
-            SocketAddr::from((Ipv4Addr::LOCALHOST, node.port()))
-        }
-        SocketAddr::V6(node) if node.ip().is_unspecified() => {
-            SocketAddr::from((Ipv6Addr::LOCALHOST, node.port()))
-        }
-        node => node,
-    };
-    // A certificate is for the name that others know.
-    let addresses = match (&settings.tls.authorities, advertised) {
-        (Some(_), Some(advertised)) => vec![advertised],
-        (_, advertised) => [here.to_string()].into_iter().chain(advertised).collect(),
-    };
     let (credit_bytes, batch_bytes) = (FEED_BYTES, FEED_BYTES / 4);
-    let config = ClientConfig { credit_bytes, batch_bytes, ..ClientConfig::new(addresses) }
-        .cluster(cluster_key(&settings.cluster.name))
-        .partitions(Partitions::none())
+    ClientConfig { credit_bytes, batch_bytes, ..own_client::config(settings, node) }
         .feed(FeedMode::Headers)
         .limits(Limits { record, ..Limits::WIDEST })
-        .connect_timeout(PATIENCE)
-        .mount_timeout(PATIENCE)
-        .request_timeout(PATIENCE);
-    match &settings.tls.authorities {
-        Some(authorities) => config.tls(TlsFiles::new(authorities)),
-        None => config,
-    }
 }

@@ -7,7 +7,6 @@ use serde::Serialize;
 use waltz_client::{ClientError, OperateError};
 use waltz_core::membership::ALL_LOGS;
 
-use super::PATIENCE;
 use super::answer::json;
 use super::callers::Caller;
 use super::place::named_log;
@@ -15,6 +14,7 @@ use super::query::Query;
 use super::refusal::Refusal;
 use crate::exit::explain;
 use crate::operate::operation::{Operation, Outcome};
+use crate::serve::own_client::PATIENCE;
 
 #[derive(Serialize)]
 struct Answer {

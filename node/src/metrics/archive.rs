@@ -1,4 +1,4 @@
-//! The metrics of a node's reads from the archive.
+//! The metrics of a node's reads from the archive, and of its writes.
 
 use super::Snapshot;
 use super::metric::Metric;
@@ -18,7 +18,7 @@ pub(super) fn metrics(snapshot: &Snapshot<'_>) -> Vec<Metric> {
         .value(archive.map(|archive| archive.failed_reads())),
         Metric::counter(
             "waltz_archive_objects",
-            "Objects that were read from the archive, as they were not in memory.",
+            "Objects or parts of them that were read from the archive, as they were not in memory.",
         )
         .value(archive.map(|archive| archive.objects())),
         Metric::counter(
@@ -26,5 +26,17 @@ pub(super) fn metrics(snapshot: &Snapshot<'_>) -> Vec<Metric> {
             "Bytes of the objects that were read from the archive.",
         )
         .value(archive.map(|archive| archive.bytes())),
+        Metric::counter(
+            "waltz_archive_written_objects",
+            "Objects that were written to the archive.",
+        )
+        .value(archive.map(|archive| archive.written_objects())),
+        Metric::counter("waltz_archive_written_bytes", "Bytes of these objects, compressed.")
+            .value(archive.map(|archive| archive.written_bytes())),
+        Metric::counter(
+            "waltz_archive_failed_writes",
+            "Attempts to write the archive that failed. The node's log says why.",
+        )
+        .value(archive.map(|archive| archive.failed_writes())),
     ]
 }

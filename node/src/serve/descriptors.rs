@@ -13,6 +13,8 @@ use crate::values::Coordinator;
 const ALWAYS: u64 = 32;
 /// What reading an archive takes.
 const ARCHIVE: u64 = 8;
+/// What writing it takes: requests to the store, a runtime, and connections to nodes.
+const ARCHIVER: u64 = 24;
 /// What it takes to ask a coordinator outside of the cluster.
 const COORDINATOR: u64 = 4;
 
@@ -65,6 +67,7 @@ impl Shares {
         let nodes = (limit / 16 / shards).clamp(4, 512);
         let own = ALWAYS
             + settings.archive.url.as_ref().map_or(0, |_| ARCHIVE)
+            + settings.archive.keep.map_or(0, |_| ARCHIVER)
             + if is_outside { COORDINATOR } else { 0 };
         let of_process = health + HTTP * http + arriving;
         let left = limit.saturating_sub(shards * (own + 2 * nodes) + of_process);

@@ -5,12 +5,14 @@
 //!                listener ─▶ dispatcher ───┘   (one shard has the listener itself)
 //! ```
 
+mod archiver;
 mod coordinator;
 mod descriptors;
 mod http;
 mod journal;
 mod leaving;
 mod node;
+pub(crate) mod own_client;
 mod rates;
 mod ready;
 mod recording;
@@ -95,7 +97,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     let shards = shards::of(&settings, listen)?;
     let _named = shards[0].named().entered();
     let shares = Shares::claim(&settings, shards.len() as u32);
-    let access = security::access(&settings.access)?;
+    let access = security::access(&settings)?;
     let tls = security::tls(&settings.tls)?;
     let http_tls = security::http_tls(&settings)?;
     let certificates: Vec<_> = tls.iter().chain(&http_tls).cloned().collect();
@@ -118,7 +120,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     // Whoever hears that the node is ready may want it to stop at once.
     let signals = runtime.block_on(async { StopSignals::hear() })?;
     announce(&settings, addresses, args.json)?;
-    let ready = opened.into_iter().map(|shard| shard.ready(health.is_some()));
+    let ready = opened.into_iter().map(|shard| shard.ready(listen, health.is_some()));
     let (shards, watched): (Vec<_>, Vec<_>) =
         ready.collect::<anyhow::Result<Vec<_>>>()?.into_iter().unzip();
     if let Some(health) = health {

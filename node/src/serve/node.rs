@@ -14,9 +14,11 @@ use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::storage::{SpaceConfig, StorageConfig};
 use waltz_core::wire::Version;
 
-use super::{coordinator, rates, security, shards};
+use super::{archiver, coordinator, rates, security, shards};
 use crate::config::cluster_key;
-use crate::config::{LimitSettings, LocalityName, NodeSettings, Role, Settings, StorageSettings};
+use crate::config::{
+    Keep, LimitSettings, LocalityName, NodeSettings, Role, Settings, StorageSettings,
+};
 use crate::values::Coordinator;
 
 /// Settings that don't go together, each of which could be right.
@@ -54,6 +56,7 @@ pub fn node_config(settings: &Settings, listen: SocketAddr) -> Result<NodeConfig
     rates::check(&settings.limits)?;
     coordinator::check(settings)?;
     shards::check(settings)?;
+    archiver::check(settings)?;
     let address = node.advertise.as_ref().map_or_else(|| listen.to_string(), |to| to.0.clone());
     let (id, cluster) = (NodeId(node.id), cluster_key(&settings.cluster.name));
     let coordinator = coordinator_at(settings)?;
@@ -66,6 +69,12 @@ pub fn node_config(settings: &Settings, listen: SocketAddr) -> Result<NodeConfig
         age: retention.age.map(|age| age.0),
         consumed: retention.consumed,
     };
+    config.archives = settings.archive.keep.is_some();
+    match settings.archive.keep {
+        Some(Keep::Bytes(bytes)) => config.partition.retention.bytes = Some(bytes),
+        Some(Keep::Age(age)) => config.partition.retention.age = Some(age),
+        Some(Keep::All) | None => {}
+    }
     config.log_rates.clone_from(&settings.limits.log_rates.0);
     config.partition.locks = LockWindow {
         records: settings.limits.lock_transactions.get().into(),

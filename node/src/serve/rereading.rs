@@ -116,6 +116,6 @@ impl Rereading {
 
     fn access(&self) -> anyhow::Result<AccessConfig> {
         security::check(&self.settings, self.listen)?;
-        security::access(&self.settings.access)
+        security::access(&self.settings)
     }
 }

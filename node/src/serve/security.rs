@@ -52,15 +52,13 @@ pub(super) fn http_tls(settings: &Settings) -> anyhow::Result<Option<Tls>> {
 /// When settings don't go together, or leave a node open beyond its machine.
 pub(super) fn check(settings: &Settings, listen: SocketAddr) -> Result<(), Conflict> {
     let (is_secured, access) = (tls_files(&settings.tls)?.is_some(), &settings.access);
-    let has_names = names(access).any(|(names, _)| !names.is_empty()) || !access.logs.0.is_empty();
-    if has_names && !is_secured {
+    if has_names(access) && !is_secured {
         return Err(Conflict::new(
             "access rules name certificates, and TLS is off: turn it on with --tls-cert, --tls-key \
              and --tls-ca (section tls)",
         ));
     }
-    let has_rules = has_names || access.tokens.is_some() || access.anyone.is_some();
-    if access.insecure || listen.ip().is_loopback() || (is_secured && has_rules) {
+    if access.insecure || listen.ip().is_loopback() || (is_secured && has_rules(access)) {
         return Ok(());
     }
     Err(Conflict::new(format_args!(
@@ -70,13 +68,23 @@ pub(super) fn check(settings: &Settings, listen: SocketAddr) -> Result<(), Confl
     )))
 }
 
-/// The rules.
+fn has_names(access: &AccessSettings) -> bool {
+    names(access).any(|(names, _)| !names.is_empty()) || !access.logs.0.is_empty()
+}
+
+/// Whether anybody is refused anything.
+pub(super) fn has_rules(access: &AccessSettings) -> bool {
+    has_names(access) || access.tokens.is_some() || access.anyone.is_some()
+}
+
+/// The rules. Where nodes write the archive, they are operators as well: they read all logs, and advance a consumer.
 ///
 /// # Errors
 /// When the file of tokens can't be read, or a line of it is none.
-pub(super) fn access(settings: &AccessSettings) -> anyhow::Result<AccessConfig> {
-    let mut access = AccessConfig::default();
-    for (names, role) in names(settings) {
+pub(super) fn access(settings: &Settings) -> anyhow::Result<AccessConfig> {
+    let archivers = settings.archive.keep.map(|_| (&settings.access.nodes.0[..], Role::Admin));
+    let (settings, mut access) = (&settings.access, AccessConfig::default());
+    for (names, role) in names(settings).chain(archivers) {
         for name in names {
             access.allow(Bearer::Name(name.clone()), role);
         }
@@ -98,7 +106,11 @@ pub(super) fn access(settings: &AccessSettings) -> anyhow::Result<AccessConfig> 
     Ok(access)
 }
 
-fn tls_files(settings: &TlsSettings) -> Result<Option<TlsFiles>, Conflict> {
+/// The files by which the node proves itself, and checks others.
+///
+/// # Errors
+/// When only some of them are named.
+pub(super) fn tls_files(settings: &TlsSettings) -> Result<Option<TlsFiles>, Conflict> {
     match (&settings.certificate, &settings.key, &settings.authorities) {
         (None, None, None) => Ok(None),
         (Some(certificate), Some(key), Some(authorities)) => {

@@ -23,7 +23,7 @@ use super::leaving::{Leaving, come_back};
 use super::recording::{Recordings, flight_recorder};
 use super::rereading::NewRules;
 use super::shards::Shard;
-use super::{journal, limits, node_config, rates};
+use super::{archiver, journal, limits, node_config, rates};
 use crate::config::{ArchiveUrl, LogFormat, Settings};
 use crate::health::{Watched, observer};
 
@@ -118,13 +118,21 @@ pub(super) struct Ready {
 }
 
 impl Opened {
-    /// Has it read the archive if there is one, and answer those who watch it if anybody does.
+    /// Has it read and write the archive if there is one, and answer those who watch it if anybody does.
     ///
     /// # Errors
     /// When the archive can't be used.
-    pub(super) fn ready(self, is_watched: bool) -> anyhow::Result<(Ready, Option<Watched>)> {
+    pub(super) fn ready(
+        self,
+        listen: SocketAddr,
+        is_watched: bool,
+    ) -> anyhow::Result<(Ready, Option<Watched>)> {
         let settings = &self.shard.settings;
         let archive = settings.archive.url.as_ref().map(archive).transpose()?;
+        if let Some(port) = &archive {
+            archiver::start(&self.shard, listen, port.statistics())
+                .context("could not start to write the archive")?;
+        }
         let (observer, watched) = is_watched
             .then(|| {
                 let (port, watcher) = observer(settings.health.patience.0);
@@ -237,7 +245,7 @@ fn recorder(
 }
 
 /// People read what a partition is called, programs its number, and beside it the name that tells its log.
-fn log(format: LogFormat, report: Report, names: &LogNames) {
+pub(super) fn log(format: LogFormat, report: Report, names: &LogNames) {
     let Report { level, partition, peer, text } = report;
     let (number, peer) = (partition.map(|partition| partition.0), peer.map(|peer| peer.0));
     let named = partition.filter(|partition| partition.log() != LogId::DEFAULT);

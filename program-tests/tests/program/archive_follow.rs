@@ -14,7 +14,7 @@ use super::support::{Node, WALTZ, assert_fails, json_lines, signal, waltz};
 const KEPT: &str = "--retain-bytes=1K";
 
 /// Appends so many transactions, a hundred at a time: retention tells no finer parts from each other.
-fn append(node: &Node, partition: u32, count: u32) {
+pub(crate) fn append(node: &Node, partition: u32, count: u32) {
     let partition = format!("--partition={partition}");
     for first in (0..count).step_by(100) {
         let numbers = first..count.min(first + 100);
@@ -24,13 +24,13 @@ fn append(node: &Node, partition: u32, count: u32) {
     }
 }
 
-fn log(node: &Node, partition: u32) -> Vec<Value> {
+pub(crate) fn log(node: &Node, partition: u32) -> Vec<Value> {
     let partition = format!("--partition={partition}");
     json_lines(&node.run(["feed", &partition, "--data", "--json"]))
 }
 
 /// The log's start and end.
-fn bounds(node: &Node, partition: u32) -> (u64, u64) {
+pub(crate) fn bounds(node: &Node, partition: u32) -> (u64, u64) {
     let partition = format!("--partition={partition}");
     let described = node.run(["admin", "partition", "describe", &partition, "--json"]);
     let described = &json_lines(&described)[0];
@@ -75,7 +75,7 @@ impl Drop for Follow {
     }
 }
 
-fn wait_until(mut is_so: impl FnMut() -> bool, what: &str) {
+pub(crate) fn wait_until(mut is_so: impl FnMut() -> bool, what: &str) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !is_so() {
         assert!(Instant::now() < deadline, "{what}");

@@ -13,6 +13,8 @@ use super::health::{HEALTH, get, total};
 use super::support::{Node, WALTZ, assert_fails, json_lines, stdout};
 
 const ARCHIVE: &str = "s3://backups/of/waltz";
+/// What an object has before its only block.
+const INDEX_BYTES: f64 = 64.0;
 
 type Variables = Vec<(String, String)>;
 
@@ -148,7 +150,7 @@ fn a_consumer_that_begins_below_the_start_is_fed_everything() {
     let [reads, failed, objects, bytes] = rig.metrics();
     let length = fs::metadata(rig.object()).unwrap().len() as f64;
     assert!(reads >= objects && objects >= 1.0, "{reads} {objects}");
-    assert_eq!((failed, bytes), (0.0, objects * length));
+    assert_eq!((failed, bytes), (0.0, objects * (length - INDEX_BYTES)));
 
     let listed = &json_lines(&rig.run(&["archive", "list", "--json", ARCHIVE]))[0];
     assert_eq!((&listed["first"], &listed["last"]), (&0.into(), &399.into()));

@@ -13,9 +13,10 @@ const FAILING_REQUESTS: u32 = 10;
 /// And so many are slow: what is read may be trimmed meanwhile, and who reads it killed or replaced.
 const SLOW_REQUESTS: u32 = 20;
 
-/// The archive's store is slow and fails now and then.
-pub(super) fn wear_archive(world: &SimWorld) {
+/// The archive's store is slow and fails now and then. A tardy one also writes and lists late.
+pub(super) fn wear_archive(world: &SimWorld, is_tardy: bool) {
     world.store().change_quality(|quality| {
+        quality.tardy = is_tardy.then_some(Latency::micros(0, 600_000));
         quality.failing = Chance::percent(FAILING_REQUESTS);
         quality.slow = Chance::percent(SLOW_REQUESTS);
     });

@@ -33,7 +33,7 @@ pub(crate) async fn storm(operator: &Operator, clients: &[Address]) -> Vec<Strin
     let seed = world.random().bits();
     network::set_weather(world, plan);
     if plan.archive {
-        disk::wear_archive(world);
+        disk::wear_archive(world, plan.archiving);
     }
     let mut injectors = Vec::new();
     for (fault, strength) in &plan.faults {

@@ -4,7 +4,7 @@
 //! with the first record. Once the faults have stopped, it has been shown each trimmed one. Promise
 //! 9 says that it was shown the rest, and promise 1 that all of them are the log's.
 
-use waltz_core::id::{PartitionId, TransactionId};
+use waltz_core::id::{Mark, PartitionId, TransactionId};
 
 use super::Evidence;
 
@@ -22,7 +22,12 @@ pub(super) fn check(evidence: &Evidence) -> Vec<String> {
         let shown = evidence.late.get(&partition);
         let dense = shown.into_iter().flatten().zip((0..).map(TransactionId));
         let count = dense.take_while(|(id, expected)| *id == expected).count() as u64;
-        let trimmed = evidence.start(partition);
+        let mut trimmed = evidence.start(partition);
+        if evidence.plan.archiving {
+            // Servers go on to trim what is appended after the last one has left.
+            trimmed =
+                trimmed.min(shown.and_then(|ids| ids.last()).map_or(Mark::NONE, |id| id.mark()));
+        }
         if count < trimmed.count() {
             broken.push(format!(
                 "who came last was shown {count} records of {partition}, trimmed up to {trimmed}"

@@ -75,6 +75,7 @@ impl Cluster {
             pace.quieten(&mut config);
             config.access = upheaval::access();
         }
+        config.archives = self.plan.archiving;
         if self.plan.archive {
             Arc::make_mut(&mut config.partition.mounts).archive_reads = ARCHIVE_READS;
         }

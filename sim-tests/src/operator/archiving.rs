@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use madsim::time::timeout;
-use waltz_archive::{LogName, Piece, PieceStore, PieceWriter};
+use waltz_archive::{LogName, Piece, PieceFormat, PieceStore, PieceWriter};
 use waltz_client::{FeedOptions, Mark, PartitionId};
 use waltz_core::id::TransactionId;
 
@@ -43,10 +43,11 @@ impl Operator {
         let client = self.lock().client.clone().ok_or("there is no client yet")?;
         let creation = self.history.creation(partition).ok_or("there is no log yet")?;
         let log = LogName { partition, creation };
-        let next = end(archive.pieces(log).await?);
+        let pieces = archive.list(log, TransactionId::FIRST).await;
+        let next = end(pieces.map_err(|error| error.to_string())?);
         let options = FeedOptions::new().until_now();
         let mut feed = client.feed_with(partition, Mark::before(next), options);
-        let mut writer = PieceWriter::new(log, next);
+        let mut writer = PieceWriter::new(PieceFormat::Plain, log, next);
         let mut first = next;
         while to.includes(writer.next()) {
             let next = feed.next().await.ok_or("the log ends")?;
@@ -54,8 +55,10 @@ impl Operator {
             writer.push(&next.record().await.map_err(|error| error.to_string())?);
             let following = writer.next();
             if following.0 - first.0 == PIECE_RECORDS || !to.includes(following) {
-                let full = std::mem::replace(&mut writer, PieceWriter::new(log, following));
-                archive.write(log, full).await?;
+                // Readers meet both formats.
+                let next = PieceWriter::new(PieceFormat::Compressed, log, following);
+                let full = std::mem::replace(&mut writer, next);
+                archive.finish(log, full).await?;
                 first = following;
             }
         }

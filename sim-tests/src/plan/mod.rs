@@ -133,6 +133,8 @@ pub struct Plan {
     pub outside: bool,
     /// Whether what is trimmed is in an archive, from which everyone can be fed.
     pub archive: bool,
+    /// Whether the servers write it by themselves.
+    pub archiving: bool,
     /// What servers keep of the logs, where no operator trims them. All who follow the logs are
     /// registered then.
     pub retention: RetentionConfig,
@@ -196,6 +198,7 @@ impl Plan {
             tight: below(random, 100) < 50,
             outside: below(random, 100) < 30,
             archive,
+            archiving: false,
             retention: retention::draw(seed, is_trimmed),
             logs: false,
             upheaval: None,

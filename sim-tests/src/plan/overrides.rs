@@ -55,6 +55,8 @@ pub struct Overrides {
     pub outside: Option<u32>,
     /// Whether there is an archive, if logs are trimmed: 1 or 0.
     pub archive: Option<u32>,
+    /// Servers write an archive by themselves, and trim what it has: 1 or 0.
+    pub archiving: Option<u32>,
     /// Whether servers trim the logs, in seeds in which they do: 1 or 0.
     pub retention: Option<u32>,
     /// Whether nothing fails: 0 for a storm, 1 for clients that do as in a storm, 2 for some that never
@@ -132,6 +134,9 @@ impl Overrides {
         if let Some(calm) = self.calm {
             calm::prepare(plan, Calm::numbered(calm));
         }
+        if self.archiving.is_some_and(|archiving| archiving != 0) {
+            crate::archiving::prepare(plan);
+        }
         if self.histories.is_some_and(|histories| histories != 0) {
             plan.workload = WorkloadKind::Histories;
         }
@@ -146,7 +151,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 21] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 22] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -160,6 +165,7 @@ impl Overrides {
             ("story", self.story),
             ("outside", self.outside),
             ("archive", self.archive),
+            ("archiving", self.archiving),
             ("retention", self.retention),
             ("calm", self.calm),
             ("logs", self.logs),
@@ -186,6 +192,7 @@ impl Overrides {
             "story" => Some(&mut self.story),
             "outside" => Some(&mut self.outside),
             "archive" => Some(&mut self.archive),
+            "archiving" => Some(&mut self.archiving),
             "retention" => Some(&mut self.retention),
             "calm" => Some(&mut self.calm),
             "logs" => Some(&mut self.logs),

@@ -13,19 +13,19 @@ use std::time::Duration;
 use anyhow::ensure;
 use clap::Args;
 use indicatif::ProgressBar;
-use waltz_archive::{Archive, LogName};
+use waltz_archive::{Archive, LogName, PieceFormat};
 use waltz_client::{
     ArchiveId, Client, LogId, Mark, NoDatabase, PartitionId, PartitionStatus, Partitions,
 };
 use waltz_core::duration::parse_duration;
 use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG};
+use waltz_node::archive_claim::{Claim, logs_of};
 use waltz_node::connect::{ServerArgs, connect};
 use waltz_node::exit::{Exit, explain};
 use waltz_node::output::Output;
 use waltz_node::survey::describe;
 use waltz_node::values::ranges::PartitionRanges;
 
-use super::claim::{Claim, logs_of};
 use super::logs::{Logs, wait_until_served};
 use super::upload::{Archived, ArchivedLine, Upload};
 
@@ -159,7 +159,9 @@ impl Follower {
         let (logs, mut exit) = (Logs::ask(client).await?, Exit::Success);
         for partition in partitions {
             let outcome = match logs.of(partition).await {
-                Ok((name, status)) => self.bring_up(identity, log, name, status).await,
+                Ok((name, status)) => {
+                    self.bring_up((identity, logs.format()), log, name, status).await
+                }
                 Err(error) => Err(error),
             };
             if let Err(error) = outcome {
@@ -179,7 +181,7 @@ impl Follower {
 
     async fn bring_up(
         &mut self,
-        identity: ArchiveId,
+        (identity, format): (ArchiveId, PieceFormat),
         followed: &Followed,
         log: LogName,
         status: &PartitionStatus,
@@ -202,7 +204,7 @@ impl Follower {
             false => ProgressBar::hidden(),
         };
         let timeout = self.args.server.timeout;
-        let upload = Upload { client, archive, log, start, to, accept_gap, timeout };
+        let upload = Upload { client, archive, format, log, start, to, accept_gap, timeout };
         let added = match archived {
             Some(_) => upload.write(start.next(), &bar).await?,
             None => upload.run(&bar).await?,

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
-use waltz_archive::LogName;
+use waltz_archive::{LogName, PieceFormat};
 use waltz_client::{
     Client, CreationId, FeedError, FeedOptions, Member, NodeInspection, PartitionId,
     PartitionStatus, Start,
 };
+use waltz_core::wire::Version;
 use waltz_node::survey::{Survey, inspect_all};
 
 /// What the nodes say of the partitions of the log that a client uses, by their numbers within it.
@@ -27,6 +28,13 @@ impl<'a> Logs<'a> {
         let survey = Survey::take(client).await?;
         let served = survey.served().into_iter().map(|(id, status)| (id, status.clone())).collect();
         Ok(Self { client, survey, served })
+    }
+
+    /// The newest format of pieces that all nodes read which have answered.
+    pub fn format(&self) -> PieceFormat {
+        PieceFormat::known_to(
+            self.survey.versions.values().copied().min().unwrap_or(Version::OLDEST),
+        )
     }
 
     /// A partition's log, and how its server says that it is.

@@ -1,6 +1,5 @@
 //! `waltz archive`: shows and verifies an archive without a cluster, and archives logs.
 
-mod claim;
 mod follow;
 mod logs;
 mod upload;
@@ -11,7 +10,6 @@ use waltz_archive::{Archive, Inventory};
 use waltz_node::exit::Exit;
 use waltz_node::output::{Output, Table};
 
-pub use claim::check;
 pub use logs::{Logs, wait_until_served};
 pub use upload::{Archived, ArchivedLine, Upload};
 

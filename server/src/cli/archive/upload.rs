@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use indicatif::ProgressBar;
 use serde::Serialize;
-use waltz_archive::{Archive, ArchiveError, LogName, Piece, PieceWriter};
+use waltz_archive::{Archive, ArchiveError, LogName, Piece, PieceFormat, PieceStore, PieceWriter};
 use waltz_client::{Client, Mark, TransactionId};
 
 use super::super::log::Log;
@@ -18,6 +18,8 @@ pub struct Upload<'a> {
     pub client: &'a Client,
     /// Where it goes.
     pub archive: &'a Archive,
+    /// In which format.
+    pub format: PieceFormat,
     /// Whose log it is.
     pub log: LogName,
     /// What was trimmed of it.
@@ -156,7 +158,8 @@ impl Upload<'_> {
         let begin = Mark::before(next);
         let of = (self.log.partition, self.log.creation);
         let mut log = Log::of(self.client, of, begin, self.timeout);
-        let (mut writer, mut archived) = (PieceWriter::new(self.log, next), Archived::default());
+        let (mut writer, mut archived) =
+            (PieceWriter::new(self.format, self.log, next), Archived::default());
         while writer.next() <= self.to {
             let Some(batch) = log.next_batch().await? else {
                 let (partition, end) = (self.log.partition.0, Mark::before(writer.next()));
@@ -172,7 +175,10 @@ impl Upload<'_> {
                 writer.push(&record);
                 if writer.is_full() {
                     let next = writer.next();
-                    let full = std::mem::replace(&mut writer, PieceWriter::new(self.log, next));
+                    let full = std::mem::replace(
+                        &mut writer,
+                        PieceWriter::new(self.format, self.log, next),
+                    );
                     self.store(full, &mut archived, bar).await?;
                 }
             }

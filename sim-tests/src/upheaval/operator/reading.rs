@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use waltz_archive::{LogName, PieceWriter};
+use waltz_archive::{LogName, PieceFormat, PieceWriter};
 use waltz_client::{
     CreationId, FeedOptions, LogId, Mark, OperatorRequest, PartitionId, TransactionId,
 };
@@ -30,13 +30,14 @@ impl Operator {
         while let Some(transaction) = feed.next().await {
             let transaction = transaction.map_err(|error| error.to_string())?;
             let log = LogName { partition: P, creation: feed.log().expect("it has answered") };
-            let (_, writer) =
-                piece.get_or_insert_with(|| (log, PieceWriter::new(log, start.next())));
+            let (_, writer) = piece.get_or_insert_with(|| {
+                (log, PieceWriter::new(PieceFormat::Compressed, log, start.next()))
+            });
             writer.push(&transaction.record().await.map_err(|error| error.to_string())?);
         }
         let Some((log, writer)) = piece else { return Ok(()) };
         let start = Mark::before(writer.next());
-        self.cluster.archive().expect("upheavals have one").write(log, writer).await?;
+        self.cluster.archive().expect("upheavals have one").finish(log, writer).await?;
         let answer = client.operate(OperatorRequest::Trim { partition, start }).await;
         self.note(format_args!("trims {name} up to {start}: {answer:?}"));
         Ok(())

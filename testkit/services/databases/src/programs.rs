@@ -57,11 +57,16 @@ pub fn has(programs: &[Program]) -> bool {
         .try_for_each(|(program, package)| find_or_install(program, package).map(drop));
     let Err(error) = found else { return true };
     assert!(env::var_os("CI").is_none(), "{error}");
+    skip(error);
+    false
+}
+
+/// Says that this test does nothing, and why.
+pub(crate) fn skip(why: impl std::fmt::Display) {
     let thread = std::thread::current();
     let test = thread.name().unwrap_or("a test");
     // Nothing can be done about an error here.
-    let _ = writeln!(std::io::stderr(), "SKIPPED: {test}: {error}");
-    false
+    let _ = writeln!(std::io::stderr(), "SKIPPED: {test}: {why}");
 }
 
 /// Ends a test that lacks [what it needs](has).
@@ -90,7 +95,7 @@ fn install(package: &str) -> Result<(), String> {
     apt(&["install", "--yes", "--no-install-recommends", package])
 }
 
-fn find(program: &str) -> Option<PathBuf> {
+pub(crate) fn find(program: &str) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
     postgres_directories(Path::new(POSTGRES_DIRECTORY))
         .into_iter()

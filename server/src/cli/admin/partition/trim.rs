@@ -3,15 +3,16 @@
 use anyhow::{Context, ensure};
 use clap::Args;
 use indicatif::ProgressBar;
-use waltz_archive::{Archive, LogName};
+use waltz_archive::{Archive, LogName, PieceFormat};
 use waltz_client::{Mark, OperatorRequest, PartitionStatus, TransactionId};
+use waltz_node::archive_claim::check;
 use waltz_node::exit::Exit;
 use waltz_node::operate::operator::Operator;
 use waltz_node::survey::describe;
 use waltz_node::values::ranges::PartitionRanges;
 
 use super::super::operator::ChangeArgs;
-use crate::cli::archive::{ArchivedLine, Logs, Upload, check, wait_until_served};
+use crate::cli::archive::{ArchivedLine, Logs, Upload, wait_until_served};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -74,7 +75,7 @@ pub(super) async fn run(args: &TrimArgs) -> anyhow::Result<Exit> {
     for partition in partitions {
         if let Some((archive, logs)) = &logs {
             let kept = match logs.of(partition).await {
-                Ok(log) => keep(&mut operator, args, archive, log).await,
+                Ok(log) => keep(&mut operator, args, (archive, logs.format()), log).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = kept {
@@ -94,7 +95,7 @@ pub(super) async fn run(args: &TrimArgs) -> anyhow::Result<Exit> {
 async fn keep(
     operator: &mut Operator,
     args: &TrimArgs,
-    archive: &Archive,
+    (archive, format): (&Archive, PieceFormat),
     (log, status): (LogName, &PartitionStatus),
 ) -> anyhow::Result<()> {
     let to = TransactionId(args.to);
@@ -106,7 +107,7 @@ async fn keep(
             let bar = ProgressBar::new(0).with_message("transactions in the archive");
             let timeout = args.change.server.timeout;
             archive.identify().await?;
-            let upload = Upload { client, archive, log, start, to, accept_gap, timeout };
+            let upload = Upload { client, archive, format, log, start, to, accept_gap, timeout };
             let archived = upload.run(&bar).await;
             let archived =
                 archived.context("nothing was trimmed; run the command again to go on")?;

@@ -7,19 +7,22 @@ use waltz_client::{
     ArchiveId, ArchiveTerms, Client, ClientError, LogId, OperateError, OperatorRequest, TermsChange,
 };
 use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG};
-use waltz_node::survey::terms;
+
+use crate::survey::terms;
 
 /// An archive that logs are to be in.
 #[derive(Debug)]
-pub(super) struct Claim<'a> {
-    pub(super) client: &'a Client,
-    pub(super) archive: &'a Archive,
+pub struct Claim<'a> {
+    /// Asks the cluster.
+    pub client: &'a Client,
+    /// The archive.
+    pub archive: &'a Archive,
     /// The name that the archive is registered by as a consumer.
-    pub(super) consumer: &'a str,
+    pub consumer: &'a str,
     /// The log that the client uses, by its name.
-    pub(super) log: Option<&'a str>,
+    pub log: Option<&'a str>,
     /// Whether all partitions have to be there, also those that are added.
-    pub(super) is_whole: bool,
+    pub is_whole: bool,
 }
 
 impl Claim<'_> {
@@ -28,7 +31,7 @@ impl Claim<'_> {
     ///
     /// # Errors
     /// When they are kept for another archive under its name, or that can't be recorded.
-    pub(super) async fn make(&self) -> anyhow::Result<ArchiveId> {
+    pub async fn make(&self) -> anyhow::Result<ArchiveId> {
         let Self { client, archive, consumer, log, is_whole } = *self;
         let logs = logs_of(client, log).await?;
         let terms = terms(client).await?;
@@ -98,10 +101,10 @@ fn other_archive(
 }
 
 /// The logs whose partitions a client of this one sees, with their names.
-pub(super) async fn logs_of(
-    client: &Client,
-    log: Option<&str>,
-) -> anyhow::Result<Vec<(LogId, String)>> {
+///
+/// # Errors
+/// When no node tells, or the cluster has no such log.
+pub async fn logs_of(client: &Client, log: Option<&str>) -> anyhow::Result<Vec<(LogId, String)>> {
     let default = (LogId::DEFAULT, DEFAULT_LOG.to_owned());
     let named = async || {
         let logs = client.logs().await?;

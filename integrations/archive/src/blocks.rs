@@ -1,0 +1,237 @@
+//! The second format of pieces: records in small compressed blocks, and an index of these in front. A reader takes
+//! the index and then the blocks that it wants, by two requests. All numbers are little-endian.
+//!
+//! ```text
+//!  0  magic      "WALTZARC"
+//!  8  version    u32 (2)
+//! 12  partition  u32
+//! 16  creation   u64  which log of that number
+//! 24  first      u64  the id of the first record
+//! 32  blocks     u32  how many there are
+//! 36  for each block, 24 bytes:
+//!       records   u32  how many it has
+//!       plain     u32  their bytes
+//!       stored    u32  the block's bytes
+//!       checksum  u32  CRC32C of the block
+//!       time      u64  of its first record, in µs since 1970; 0 if that has none
+//!  …  checksum   u32  CRC32C of everything before
+//!     blocks, end to end: each is one frame of zstd, of plain records end to end
+//! ```
+//!
+//! A block ends with the record that brings it to 128 KiB.
+
+use std::ops::Range;
+
+use bytes::{BufMut, Bytes};
+use waltz_core::id::TransactionId;
+use waltz_core::record::RecordView;
+use zstd::bulk::{Compressor, Decompressor};
+
+use crate::piece::{LogName, MAGIC, PIECE_BYTES, Piece, SoundPiece};
+use crate::stream::{LONGEST_RECORD, StreamError};
+
+pub(crate) const VERSION: u32 = 2;
+const BLOCK_BYTES: usize = 128 << 10;
+/// Higher levels take twice the time, and make records a twentieth shorter.
+const LEVEL: i32 = 1;
+const FIXED_BYTES: usize = 36;
+const ENTRY_BYTES: usize = 24;
+/// No piece has more bytes of records: what says otherwise is damage, and nothing is allocated for it.
+const LONGEST_PIECE: usize = 4 * PIECE_BYTES;
+/// The index of every piece is within so many of its first bytes.
+pub(crate) const HEAD_BYTES: u64 = 32 << 10;
+const _: () = assert!((LONGEST_PIECE / BLOCK_BYTES + 3) * ENTRY_BYTES < HEAD_BYTES as usize);
+
+/// Writes the blocks of a piece.
+pub(crate) struct BlockWriter {
+    head: Vec<u8>,
+    blocks: Vec<u8>,
+    /// The records of the next block.
+    open: Vec<u8>,
+    records: u32,
+    compressor: Compressor<'static>,
+}
+
+impl std::fmt::Debug for BlockWriter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("BlockWriter").finish_non_exhaustive()
+    }
+}
+
+impl BlockWriter {
+    /// Begins a piece with these fields: partition, creation and first id.
+    pub(crate) fn new(fields: &[u8]) -> Self {
+        let head = [&MAGIC[..], &VERSION.to_le_bytes(), fields, &[0; 4]].concat();
+        let compressor = Compressor::new(LEVEL).expect("zstd has this level");
+        Self { head, blocks: Vec::new(), open: Vec::new(), records: 0, compressor }
+    }
+
+    pub(crate) fn push(&mut self, record: &[u8]) {
+        self.open.extend_from_slice(record);
+        self.records += 1;
+        if self.open.len() >= BLOCK_BYTES {
+            self.end_block();
+        }
+    }
+
+    fn end_block(&mut self) {
+        let block = self.compressor.compress(&self.open).expect("zstd takes any bytes");
+        let time = RecordView::parse(&self.open).ok().and_then(|(first, _)| first.time());
+        self.head.put_u32_le(std::mem::take(&mut self.records));
+        self.head.put_u32_le(self.open.len() as u32);
+        self.head.put_u32_le(block.len() as u32);
+        self.head.put_u32_le(crc32c::crc32c(&block));
+        self.head.put_u64_le(time.map_or(0, |time| time.0));
+        self.blocks.extend_from_slice(&block);
+        self.open.clear();
+    }
+
+    pub(crate) fn end(mut self) -> Vec<u8> {
+        if self.records > 0 {
+            self.end_block();
+        }
+        let mut piece = self.head;
+        let count = ((piece.len() - FIXED_BYTES) / ENTRY_BYTES) as u32;
+        piece[32..FIXED_BYTES].copy_from_slice(&count.to_le_bytes());
+        piece.put_u32_le(crc32c::crc32c(&piece));
+        piece.extend_from_slice(&self.blocks);
+        piece
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Block {
+    ids: Piece,
+    plain: usize,
+    /// Where it is in the piece.
+    place: Range<u64>,
+    checksum: u32,
+}
+
+/// The index of a piece, verified.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Index {
+    log: LogName,
+    /// One at least.
+    blocks: Vec<Block>,
+}
+
+impl Index {
+    /// The index in the first bytes of this piece of this log; none if they are not of this format.
+    pub(crate) fn parse(
+        log: LogName,
+        piece: Piece,
+        head: &[u8],
+    ) -> Result<Option<Self>, StreamError> {
+        let damaged =
+            |offset: usize, reason| StreamError::Damaged { offset: offset as u64, reason };
+        let cut_short = || damaged(head.len(), "its index is cut short".to_owned());
+        if !head.starts_with(&[&MAGIC[..], &VERSION.to_le_bytes()].concat()) {
+            return Ok(None);
+        }
+        let count = u32_at(head.get(..FIXED_BYTES).ok_or_else(cut_short)?, 32) as usize;
+        let end = count.saturating_mul(ENTRY_BYTES).saturating_add(FIXED_BYTES);
+        let (index, rest) = head.split_at_checked(end).ok_or_else(cut_short)?;
+        if u32_at(rest.get(..4).ok_or_else(cut_short)?, 0) != crc32c::crc32c(index) {
+            let reason = "the checksum of its index is not what was written".to_owned();
+            return Err(damaged(end, reason));
+        }
+        piece.check_fields(log, *index[12..].first_chunk().expect("the fixed part is there"))?;
+        let (mut blocks, mut records, mut offset) = (Vec::new(), 0, end as u64 + 4);
+        let mut left = LONGEST_PIECE;
+        for entry in index[FIXED_BYTES..].chunks_exact(ENTRY_BYTES) {
+            let [held, plain, stored, checksum] = [0, 4, 8, 12].map(|at| u32_at(entry, at));
+            let most = left.min(BLOCK_BYTES + LONGEST_RECORD as usize);
+            if held == 0 || plain as usize > most || stored as usize > 2 * most {
+                let reason = format!("no block has {held} records of {plain} bytes in {stored}");
+                return Err(damaged(FIXED_BYTES, reason));
+            }
+            let first = TransactionId(piece.first.0.saturating_add(records));
+            let ids = Piece { first, last: TransactionId(first.0.saturating_add(held as u64 - 1)) };
+            let (place, plain) = (offset..offset + u64::from(stored), plain as usize);
+            (records, offset, left) = (records + u64::from(held), place.end, left - plain);
+            blocks.push(Block { ids, plain, place, checksum });
+        }
+        piece.check_count(records)?;
+        Ok(Some(Self { log, blocks }))
+    }
+
+    /// How many bytes the piece's records have.
+    pub(crate) fn plain_bytes(&self) -> usize {
+        self.blocks.iter().map(|block| block.plain).sum()
+    }
+
+    /// The block with a record of the piece, and as many after it as fit in so many bytes of records.
+    pub(crate) fn from(&self, id: TransactionId, plain_bytes: usize) -> Range<usize> {
+        let first = self.blocks.partition_point(|block| block.ids.last < id);
+        let sums = self.blocks[first..].iter().scan(0, |sum, block| {
+            *sum += block.plain;
+            Some(*sum)
+        });
+        first..first + sums.take_while(|sum| *sum <= plain_bytes).count().max(1)
+    }
+
+    /// Where these blocks are in the piece.
+    pub(crate) fn place(&self, blocks: &Range<usize>) -> Range<u64> {
+        self.blocks[blocks.start].place.start..self.blocks[blocks.end - 1].place.end
+    }
+
+    /// Verifies that bytes are these blocks and nothing more, and that each has the records that it should.
+    pub(crate) fn unpack(
+        &self,
+        blocks: Range<usize>,
+        bytes: &[u8],
+    ) -> Result<SoundPiece, StreamError> {
+        let (place, blocks) = (self.place(&blocks), &self.blocks[blocks]);
+        if bytes.len() as u64 != place.end - place.start {
+            let reason = format!("its blocks are to end at byte {}", place.end);
+            return Err(StreamError::Damaged { offset: place.start + bytes.len() as u64, reason });
+        }
+        let mut plain = vec![0; blocks.iter().map(|block| block.plain).sum()];
+        let (mut decompressor, mut offsets) = (Decompressor::new()?, vec![0]);
+        let mut begin = 0;
+        for block in blocks {
+            let damaged = |reason| StreamError::Damaged { offset: block.place.start, reason };
+            let stored = &bytes[(block.place.start - place.start) as usize..]
+                [..(block.place.end - block.place.start) as usize];
+            if crc32c::crc32c(stored) != block.checksum {
+                return Err(damaged("the checksum of a block is not what was written".to_owned()));
+            }
+            let records = &mut plain[begin..begin + block.plain];
+            let length = decompressor.decompress_to_buffer(stored, records);
+            if length.map_err(|error| damaged(error.to_string()))? != block.plain {
+                return Err(damaged("a block is shorter than its index says".to_owned()));
+            }
+            begin += block.plain;
+            self.check(block, records, |left| offsets.push(begin - left)).map_err(damaged)?;
+        }
+        let ids = Piece { first: blocks[0].ids.first, last: blocks[blocks.len() - 1].ids.last };
+        Ok(SoundPiece::of_verified(ids, Bytes::from(plain), offsets, bytes.len()))
+    }
+
+    /// Whether these are the records of a block. After each one it tells how many bytes are left.
+    fn check(
+        &self,
+        block: &Block,
+        mut records: &[u8],
+        mut passed: impl FnMut(usize),
+    ) -> Result<(), String> {
+        for expected in (block.ids.first.0..=block.ids.last.0).map(TransactionId) {
+            let (record, rest) = RecordView::parse(records).map_err(|error| error.to_string())?;
+            let (id, partition) = (record.id(), record.req_id().partition);
+            if (id, partition) != (expected, self.log.partition) {
+                return Err(format!("record {id} of {partition} is where {expected} belongs"));
+            }
+            records = rest;
+            passed(rest.len());
+        }
+        match records.is_empty() {
+            true => Ok(()),
+            false => Err("a block goes on after its last record".to_owned()),
+        }
+    }
+}
+
+fn u32_at(bytes: &[u8], at: usize) -> u32 {
+    u32::from_le_bytes(std::array::from_fn(|index| bytes[at + index]))
+}

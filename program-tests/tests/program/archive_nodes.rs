@@ -1,0 +1,208 @@
+//! Tests nodes that write the archive by themselves.
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::archive_follow::{append, bounds, log, wait_until};
+use super::health::{HEALTH, get, total};
+use super::security::Authority;
+use super::support::{Node, assert_fails, json_lines, waltz};
+
+/// Directories for nodes, and an archive.
+struct Site(tempfile::TempDir);
+
+impl Site {
+    fn new() -> Self {
+        let site = Self(tempfile::tempdir().unwrap());
+        fs::create_dir(site.path("archive")).unwrap();
+        site
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    /// Starts the node of this directory, which keeps a kibibyte of each partition.
+    fn start(&self, name: &str, more: &[&str]) -> Node {
+        let archive = format!("--archive={}", self.path("archive").display());
+        let args = [&archive, "--partitions=1", HEALTH];
+        let usual = [("WALTZ_ARCHIVE__KEEP", "1K"), ("WALTZ_ARCHIVE__LAG", "200ms")];
+        let usual = usual.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let said = File::create(self.path(&format!("{name}.log"))).unwrap();
+        Node::start_in(&usual, &self.path(name), &[&args, more].concat(), said.into())
+    }
+
+    fn until_said(&self, name: &str, text: &str) {
+        let said = || fs::read_to_string(self.path(&format!("{name}.log"))).unwrap();
+        wait_until(|| said().contains(text), text);
+    }
+
+    fn lines(&self) -> Vec<Value> {
+        json_lines(&waltz(["archive", "list", self.path("archive").to_str().unwrap(), "--json"]))
+    }
+
+    /// Waits until the archive has logs with so many transactions, each of them once, and no others.
+    fn until_archived(&self, expected: &[u64]) {
+        let count = |line: &Value| {
+            let is_whole = line["first"] == 0 && line["missing"] == Value::Array(vec![]);
+            line["last"].as_u64().filter(|_| is_whole && line["doubles"] == 0).map(|last| last + 1)
+        };
+        let is_so = || {
+            let mut counts: Vec<_> = self.lines().iter().map(count).collect();
+            counts.sort_unstable();
+            counts.into_iter().eq(expected.iter().copied().map(Some))
+        };
+        wait_until(is_so, &format!("the archive has {expected:?}"));
+    }
+}
+
+#[test]
+fn all_logs_are_archived_and_read_from_their_beginning_also_those_made_later() {
+    let site = Site::new();
+    let node = site.start("node", &[]);
+    append(&node, 0, 300);
+    assert!(node.run(["admin", "log", "create", "orders", "--partitions=2"]).status.success());
+    let orders: String = (0..500).map(|number| format!("order {number}\n")).collect();
+    let appended = node.run_with_input(["append", "--log=orders", "--partition=1", "-"], orders);
+    assert!(appended.status.success(), "{appended:?}");
+    let last = node.run(["append", "--log=orders", "--partition=1", "--data", &"x".repeat(2000)]);
+    assert!(last.status.success(), "{last:?}");
+    site.until_archived(&[300, 501]);
+    let describe = ["admin", "partition", "describe", "--log=orders", "--partition=1", "--json"];
+    let is_trimmed = || json_lines(&node.run(describe))[0]["start"].is_u64();
+    wait_until(|| bounds(&node, 0).0 > 0 && is_trimmed(), "both logs are trimmed");
+    assert_eq!(log(&node, 0).len(), 300);
+    let fed = json_lines(&node.run(["feed", "--log=orders", "--partition=1", "--data", "--json"]));
+    assert_eq!((fed.len(), &fed[7]["data"]), (501, &Value::from("order 7")));
+    let (_, metrics) = get(&node, "/metrics");
+    let written = total(&metrics, "waltz_archive_written_bytes_total");
+    assert!((1.0..801.0 * 80.0 / 3.0).contains(&written), "{written} bytes are not a third");
+}
+
+#[test]
+fn a_log_with_a_past_is_not_trimmed_while_the_archive_is_away() {
+    let site = Site::new();
+    let before = Node::start(&site.path("node"), &["--partitions=1"]);
+    append(&before, 0, 300);
+    drop(before);
+    fs::remove_dir(site.path("archive")).unwrap();
+    let node = site.start("node", &[]);
+    append(&node, 0, 300);
+    site.until_said("node", "is not there; make it, or mount its disk");
+    assert_eq!(bounds(&node, 0), (0, 600));
+    assert!(total(&get(&node, "/metrics").1, "waltz_archive_failed_writes_total") > 0.0);
+    fs::create_dir(site.path("archive")).unwrap();
+    site.until_archived(&[600]);
+
+    // Its disk is not mounted any more, and an empty directory is left.
+    fs::rename(site.path("archive"), site.path("disk")).unwrap();
+    fs::create_dir(site.path("archive")).unwrap();
+    append(&node, 0, 300);
+    site.until_said("node", "any more; mount or name that one again");
+    assert!(bounds(&node, 0).0 <= 600);
+    fs::remove_dir(site.path("archive")).expect("nothing was written there");
+    fs::rename(site.path("disk"), site.path("archive")).unwrap();
+    site.until_said("node", "the archive is written again");
+    site.until_archived(&[900]);
+    assert_eq!(log(&node, 0).len(), 900);
+}
+
+#[test]
+fn the_objects_of_a_quiet_log_are_joined() {
+    let site = Site::new();
+    let node = site.start("node", &[]);
+    for count in 1..=20 {
+        append(&node, 0, 1);
+        site.until_archived(&[count]);
+    }
+    wait_until(|| site.lines()[0]["objects"] == 5, "sixteen objects have become one");
+    assert!(waltz(["archive", "verify", site.path("archive").to_str().unwrap()]).status.success());
+}
+
+#[test]
+fn another_cluster_is_refused() {
+    let site = Site::new();
+    let first = site.start("first", &["--cluster=bank"]);
+    wait_until(|| site.path("archive/archive-owner").exists(), "the archive has its owner");
+    let second = site.start("second", &[]);
+    append(&second, 0, 300);
+    site.until_said("second", "belongs to another cluster, which is called \"bank\"");
+    assert_eq!((bounds(&second, 0), site.lines().len()), ((0, 300), 0));
+    drop(first);
+}
+
+#[test]
+fn a_copy_of_the_cluster_is_refused_and_trims_nothing_of_its_own() {
+    let site = Site::new();
+    let node = site.start("node", &[]);
+    append(&node, 0, 100);
+    site.until_archived(&[100]);
+    drop(node);
+    let copied = Command::new("cp").arg("-r").args([site.path("node"), site.path("copy")]).status();
+    assert!(copied.unwrap().success());
+    let node = site.start("node", &[]);
+    append(&node, 0, 100);
+    site.until_archived(&[200]);
+    drop(node);
+    let copy = site.start("copy", &[]);
+    append(&copy, 0, 300);
+    site.until_said("copy", "a copy of this cluster writes there, too");
+    assert!(bounds(&copy, 0).0 <= 100);
+    site.until_archived(&[200]);
+}
+
+#[test]
+fn commands_archive_beside_the_nodes_and_a_trim_without_the_archive_leaves_a_hole_that_is_told() {
+    let site = Site::new();
+    let archive = site.path("archive").display().to_string();
+    let node = site.start("node", &["--archive-lag=1h", "--archive-keep=all"]);
+    append(&node, 0, 1);
+    site.until_archived(&[1]);
+    append(&node, 0, 99);
+    assert!(node.run(["archive", "follow", &archive, "--once"]).status.success());
+    append(&node, 0, 100);
+    let trim = ["admin", "partition", "trim", "--partition=0", "--to=149", "--yes"];
+    assert!(node.run(trim).status.success());
+    append(&node, 0, 1);
+    drop(node);
+    let _node = site.start("node", &[]);
+    site.until_said("node", "transactions 100 to 149 were trimmed by command");
+    wait_until(|| site.lines()[0]["last"] == 200, "the archive goes on");
+    assert_eq!(site.lines()[0]["missing"], serde_json::json!([[100, 149]]));
+}
+
+#[test]
+fn nodes_with_certificates_archive_without_a_further_rule() {
+    let (site, authority) = (Site::new(), Authority::new("ours"));
+    let (own, writer) = (authority.flags("node"), authority.flags("writer"));
+    let rules = ["--allow-node=node", "--allow-writer=writer"];
+    let node = site.start("node", &own.iter().map(String::as_str).chain(rules).collect::<Vec<_>>());
+    let appended =
+        node.run(["append", "--partition=0", "--data=x", &writer[0], &writer[1], &writer[2]]);
+    assert!(appended.status.success(), "{appended:?}");
+    site.until_archived(&[1]);
+}
+
+#[test]
+fn settings_that_do_not_go_together_are_named() {
+    let site = Site::new();
+    let data = format!("--data={}", site.path("node").display());
+    let archive = format!("--archive={}", site.path("archive").display());
+    for (one, other, expected) in [
+        ("--archive-keep=7d", "--archive-lag=1s", "needs an archive to write"),
+        ("--archive-keep=much", &archive, "neither a size such as 50G, a time such as 7d, nor all"),
+    ] {
+        assert_fails(&waltz(["serve", "--listen=127.0.0.1:0", &data, one, other]), 2, expected);
+    }
+    for (other, expected) in [
+        ("--retain-age=1d", "both say how long it is kept"),
+        ("--archive-lag=0s", "of 100ms at least"),
+        ("--protocol-version=10", "what former releases can't read"),
+    ] {
+        let serve = ["serve", "--listen=127.0.0.1:0", &data, &archive, "--archive-keep=7d", other];
+        assert_fails(&waltz(serve), 2, expected);
+    }
+}

@@ -1,0 +1,105 @@
+//! Kills nodes that write the archive, and takes its store away, while appends run.
+
+use std::fs;
+use std::process::{Command, Output};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+use tokio::time::sleep;
+use waltz_client::PartitionId;
+use waltz_databases::{Seaweed, ServerTls};
+use waltz_lab::cluster::{LocalCluster, Place};
+
+use super::load;
+use super::security::Authority;
+use super::services::storm;
+use super::support::{WALTZ, json_lines};
+
+const NODES: u32 = 3;
+const PARTITION: PartitionId = PartitionId(0);
+/// The store is away during every so many kills.
+const KILLS_AN_OUTAGE: usize = 4;
+/// Nodes keep 64 KiB, and a transaction takes more than its 8 bytes of data.
+const MOST_KEPT: u64 = 8 << 10;
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Every acknowledged transaction is read back, nearly all of them from the archive, which has each once.
+async fn weather(url: &str, variables: &[(String, String)], take_away: impl Fn(bool)) {
+    let directory = tempfile::tempdir().unwrap();
+    let mut plan = load::plan(directory.path(), NODES, 1);
+    let set = variables.iter().map(|(name, value)| format!("{name}={value}"));
+    let prefix = ["env".to_owned()].into_iter().chain(set).collect();
+    plan.places = vec![Place { prefix, ..Place::default() }; NODES as usize];
+    let settings = [&format!("--archive={url}"), "--archive-keep=64K", "--archive-lag=1s"];
+    plan.arguments = settings.map(str::to_owned).into();
+    let mut cluster = LocalCluster::start(&plan).await.unwrap();
+    let addresses = cluster.addresses();
+    let run = |args: &[&str]| -> Output {
+        Command::new(WALTZ).args(args).envs(variables.iter().cloned()).output().unwrap()
+    };
+    let server = format!("--server={}", addresses.join(","));
+    let status = || json_lines(&run(&["status", "--json", &server]))[0]["partitions"][0].clone();
+    let (end, mut kills) = (Instant::now() + storm(), 0);
+    load::check(addresses.clone(), PARTITION, async || {
+        while Instant::now() < end || kills < KILLS_AN_OUTAGE {
+            load::grow(addresses.clone(), PARTITION, 3_000).await;
+            let is_outage = kills % KILLS_AN_OUTAGE == 1;
+            if is_outage {
+                take_away(true);
+                load::grow(addresses.clone(), PARTITION, 3_000).await;
+            }
+            let victim = status()["owner"].as_u64().map_or(0, |node| node as usize - 1);
+            cluster.kill(victim).await.unwrap();
+            kills += 1;
+            load::grow(addresses.clone(), PARTITION, 3_000).await;
+            if is_outage {
+                take_away(false);
+            }
+            cluster.restart(victim).await.unwrap();
+        }
+    })
+    .await;
+    let end = Instant::now() + PATIENCE;
+    loop {
+        let (status, archived) = (status(), json_lines(&run(&["archive", "list", url, "--json"])));
+        let kept = status["hwm"].as_u64().zip(status["start"].as_u64()).map(|(to, from)| to - from);
+        if let [line] = &archived[..]
+            && (&line["last"], &line["doubles"]) == (&status["hwm"], &Value::from(0))
+            && kept.is_some_and(|kept| kept < MOST_KEPT)
+        {
+            assert_eq!((&line["first"], &line["missing"]), (&0.into(), &Value::Array(vec![])));
+            println!("{kills} kills, {} outages: {line}", (kills + 2) / KILLS_AN_OUTAGE);
+            break;
+        }
+        assert!(Instant::now() < end, "{archived:?} of {status}");
+        sleep(Duration::from_millis(100)).await;
+    }
+    let verified = run(&["archive", "verify", url]);
+    assert!(verified.status.success(), "{verified:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_has_each_transaction_once() {
+    let directory = tempfile::tempdir().unwrap();
+    // A link stands for a mount: a write that is under way can't make the directory anew.
+    let [disk, empty, archive, next] =
+        ["disk", "empty", "archive", "next"].map(|name| directory.path().join(name));
+    [&disk, &empty].into_iter().for_each(|made| fs::create_dir(made).unwrap());
+    let unmount = |is_away| {
+        std::os::unix::fs::symlink(if is_away { &empty } else { &disk }, &next).unwrap();
+        fs::rename(&next, &archive).unwrap();
+    };
+    unmount(false);
+    weather(archive.to_str().unwrap(), &[], unmount).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn seaweedfs_behind_tls_has_each_transaction_once() {
+    let authority = Authority::new("stores");
+    authority.flags("store");
+    let [authorities, certificate, key] =
+        ["ca.pem", "store.pem", "store.key"].map(|name| authority.path().join(name));
+    let tls = ServerTls { authorities, certificate, key };
+    let Some(store) = Seaweed::start("backups", &tls).unwrap() else { return };
+    weather("s3://backups/waltz", store.variables(), |is_away| store.hang(is_away).unwrap()).await;
+}

@@ -1,0 +1,103 @@
+//! Runs in which the servers write the archive by themselves and trim their logs, over a store that fails, carries
+//! out requests late, and lists late.
+//!
+//! Readers go through the archive as in other runs with one. At the end it has each committed record once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use madsim::time::{Instant, sleep};
+use waltz_archive::{Archiver, ArchiverConfig, LogName, Piece, PieceStore};
+use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
+use waltz_core::archiving::PieceSizes;
+use waltz_core::id::{NodeId, TransactionId};
+use waltz_core::io::{Address, Report};
+use waltz_core::membership::ALL_LOGS;
+use waltz_core::partition::retention::RetentionConfig;
+use waltz_core::words::LogNames;
+use waltz_runtime::Runtime;
+
+use crate::archive::Archive;
+use crate::history::History;
+use crate::plan::{FaultKind, Plan, Strength};
+use crate::witness::Witness;
+
+/// How long the archive may take to come to order once nothing fails.
+const PATIENCE: Duration = Duration::from_secs(60);
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The store is away about this often, in milliseconds.
+const OUTAGES: Strength = Strength(4_000);
+
+/// Makes a plan one of these runs.
+pub(crate) fn prepare(plan: &mut Plan) {
+    (plan.archiving, plan.archive, plan.old) = (true, true, false);
+    plan.faults.remove(&FaultKind::Trim);
+    plan.faults.entry(FaultKind::ArchiveOutage).or_insert(OUTAGES);
+    if plan.retention.bytes.is_none() && plan.retention.age.is_none() {
+        plan.retention = RetentionConfig { bytes: Some(512), ..plan.retention };
+    }
+}
+
+/// The settings of a node's archiver: pieces are so small that a run has full ones, and joins others.
+pub(crate) fn config(plan: &Plan, node: NodeId) -> ArchiverConfig {
+    let sizes = PieceSizes { bytes: 4 << 10, joined: 3 };
+    let config = ArchiverConfig::new(node, Duration::from_secs(1));
+    ArchiverConfig { sizes, urgent_bytes: sizes.bytes, planted: plan.planted, ..config }
+}
+
+/// The archiver of a node at this address. It ends with the node's process.
+pub(crate) async fn work(
+    config: ArchiverConfig,
+    runtime: impl Runtime,
+    Address(node): Address,
+    store: Archive,
+    report: impl Fn(Report, &LogNames) + Send + Sync,
+) {
+    let own = ClientConfig::new([node]).partitions(Partitions::none()).log(ALL_LOGS);
+    let client = loop {
+        match Client::connect_on(runtime.clone(), own.clone(), NoDatabase::newest()).await {
+            Ok(client) => break client,
+            Err(_) => sleep(LOOK_EVERY).await,
+        }
+    };
+    let archiver = Archiver { config, runtime, client, store, statistics: Arc::default() };
+    archiver.run(report).await;
+}
+
+/// Waits until the archive has each record once that anybody was shown. What is wrong if it never has.
+pub(crate) async fn comes_to_order(
+    archive: &Archive,
+    history: &History,
+    witness: &Witness,
+) -> Vec<String> {
+    let end = Instant::now() + PATIENCE;
+    let counts = witness.shown().into_keys().map(|(partition, id)| (partition, id.0 + 1));
+    let shown: BTreeMap<_, _> = counts.collect();
+    loop {
+        let mut wrong = Vec::new();
+        for (partition, records) in shown.clone() {
+            let creation = history.creation(partition).expect("who was shown a log has one");
+            let fault = fault(archive, LogName { partition, creation }, records).await.err();
+            wrong.extend(fault.map(|fault| format!("the archive of {partition} {fault}")));
+        }
+        if wrong.is_empty() || Instant::now() >= end {
+            return wrong;
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+async fn fault(archive: &Archive, log: LogName, records: u64) -> Result<(), String> {
+    let mut next = TransactionId::FIRST;
+    let pieces = archive.list(log, next).await.map_err(|error| format!("is away: {error}"))?;
+    for piece @ Piece { first, last } in pieces {
+        match first.cmp(&next) {
+            std::cmp::Ordering::Less => return Err(format!("has {first} twice")),
+            std::cmp::Ordering::Greater => return Err(format!("lacks {next}, and has {first}")),
+            std::cmp::Ordering::Equal => next = last.next(),
+        }
+        archive.read(log, piece).await.map_err(|error| format!("can't be read: {error}"))?;
+    }
+    if next.0 < records { Err(format!("ends before {next} of {records}")) } else { Ok(()) }
+}
