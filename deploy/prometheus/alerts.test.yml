@@ -178,3 +178,14 @@ tests:
         exp_samples:
           - { labels: '{alertname="WaltzNodeRestarts", instance="a:1"}', value: 1 }
           - { labels: '{alertname="WaltzCertificateEnds", instance="a:2"}', value: 1 }
+
+  - name: an archive that stays away is told of, and one that failed once is not
+    interval: 15s
+    input_series:
+      - { series: 'waltz_archive_failed_writes_total{job="waltz", instance="a:1"}', values: "0+1x40" }
+      - { series: 'waltz_archive_failed_writes_total{job="waltz", instance="a:2"}', values: "0 1x40" }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="WaltzArchiveFails", alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{instance="a:1"}', value: 1 }

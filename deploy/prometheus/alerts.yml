@@ -108,6 +108,13 @@ groups:
         annotations:
           summary: "Consumer {{ $labels.consumer }} of cluster {{ $labels.cluster }} is over an hour behind"
           action: "See whether it runs: nothing that it has not applied is trimmed by age or size. Remove it if it is gone for good."
+      - alert: WaltzArchiveFails
+        expr: sum by (job, instance) (increase(waltz_archive_failed_writes_total[3m])) > 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} can't write the archive"
+          action: "Its log says why. Nodes trim nothing that the archive lacks, so their disks fill meanwhile."
       - alert: WaltzDamage
         expr: sum by (job, instance) (waltz_stored_damaged_records) > 0
         for: 10m

@@ -132,6 +132,8 @@ fn servers_archive_each_record_once_before_they_trim_it() {
     use PlantedBug::{KeepDoubles, ResumeAtLogEnd, TrimBeforeArchive, TrimUnarchived};
 
     assert_all_hold(0..200, with("archiving=1"));
+    // A server of the first release feeds records without their times, which are the archive's all the same.
+    assert_all_hold(356..357, with("archiving=1"));
     for bug in [ResumeAtLogEnd, KeepDoubles, TrimUnarchived, TrimBeforeArchive] {
         assert_caught(bug, 200, with("archiving=1"));
     }

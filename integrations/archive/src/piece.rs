@@ -31,7 +31,8 @@
 use std::fmt;
 
 use bytes::Bytes;
-use waltz_core::id::{CreationId, IdRange, Mark, PartitionId, TransactionId};
+use waltz_core::id::{CreationId, IdRange, Mark, PartitionId, ReqId, TransactionId};
+use waltz_core::record::RecordView;
 use waltz_core::wire::Version;
 
 use crate::blocks::{self, BlockWriter, Index};
@@ -300,6 +301,12 @@ impl SoundPiece {
     /// One record, if it holds it.
     pub fn record(&self, id: TransactionId) -> Option<Bytes> {
         self.records(id, id.mark(), 0)
+    }
+
+    /// The attempt that appended a record, if it holds that. Logs that agree on one agree on all records before it.
+    pub fn attempt(&self, id: TransactionId) -> Option<ReqId> {
+        let record = self.record(id)?;
+        Some(RecordView::parse(&record).expect("it was verified").0.req_id())
     }
 
     /// Records from `first` on, end to end: no more than up to `to`, and no more than `max_bytes` but

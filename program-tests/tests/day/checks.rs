@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
+use waltz_core::archiving::ARCHIVE_CONSUMER;
 use waltz_core::id::SHARD_NUMBERS;
 use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG};
 use waltz_node::status::ClusterStatus;
@@ -105,9 +106,25 @@ impl Day {
         Ok(())
     }
 
+    /// Waits until the nodes have written all that is committed to the archive.
+    async fn until_archived(&self) -> anyhow::Result<()> {
+        until(async || {
+            for status in self.survey().await?.served().values() {
+                let archive = status.consumers.iter().find(|(name, _)| name == ARCHIVE_CONSUMER);
+                let archived = archive.map_or(status.start, |(_, mark)| *mark);
+                ensure!(archived == status.committed, "the archive is behind: {status:?}");
+            }
+            Ok(())
+        })
+        .await
+    }
+
     /// Stops everything, and verifies disks and archive.
     pub(crate) async fn end(&mut self) -> anyhow::Result<()> {
         self.stop_services().await?;
+        if self.site.archives {
+            self.until_archived().await?;
+        }
         self.site.waltz("archive follow archive --log=* --once").await?;
         for number in self.site.numbers() {
             self.site.node(number).stop(PATIENCE).await?;

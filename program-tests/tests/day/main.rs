@@ -39,7 +39,8 @@ struct Arguments {
     /// No step begins after this time.
     #[arg(long, default_value = "1m", value_parser = parse_duration)]
     duration: Duration,
-    /// What the steps follow from. With an even one, the cluster begins with data of the first release.
+    /// What the steps follow from. With an even one, the cluster begins with data of the first release. With 0,
+    /// 1, 4, 5 and so on, its nodes write the archive by themselves.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// These steps in this order, in place of random ones.
@@ -79,7 +80,8 @@ async fn main() -> anyhow::Result<()> {
 
 async fn live(directory: &Path, arguments: &Arguments) -> anyhow::Result<()> {
     let began = Instant::now();
-    let site = Site::found(directory, arguments.seed.is_multiple_of(2)).await?;
+    let (is_old, archives) = (arguments.seed.is_multiple_of(2), arguments.seed % 4 < 2);
+    let site = Site::found(directory, is_old, archives).await?;
     let (services, random) = (BTreeMap::new(), Random::new(arguments.seed));
     let mut day = Day { site, services, random, names: 0, losses: 0, churn: arguments.churn };
     day.until_whole().await?;

@@ -25,6 +25,8 @@ const WALTZ: &str = env!("CARGO_BIN_EXE_waltz-tested");
 pub(crate) const DISK_MEBIBYTES: u64 = 3000;
 /// What would take days takes seconds with these.
 const SETTINGS: &str = "[storage]\nslack = \"256M\"\ncheckpoint_every = \"32M\"\n";
+/// Only the steps of a day trim, so that they know what is left.
+const ARCHIVING: &str = "[archive]\nkeep = \"all\"\nlag = \"2s\"\n";
 
 /// A node with what it stands on.
 pub(crate) struct Machine {
@@ -43,20 +45,27 @@ pub(crate) struct Site {
     last: u32,
     /// Whether the first release made the cluster.
     pub(crate) is_old: bool,
+    /// Whether its nodes write the archive.
+    pub(crate) archives: bool,
 }
 
 impl Site {
-    /// Starts a cluster of one node, with nothing or with data of the first release.
-    pub(crate) async fn found(directory: &Path, is_old: bool) -> anyhow::Result<Self> {
+    /// Starts a cluster of one node, with nothing or with data of the first release. Its nodes may write
+    /// the archive by themselves.
+    pub(crate) async fn found(
+        directory: &Path,
+        is_old: bool,
+        archives: bool,
+    ) -> anyhow::Result<Self> {
         let (settings, archive) = (directory.join("waltz.toml"), directory.join("archive"));
-        fs::write(&settings, SETTINGS)?;
+        fs::write(&settings, [SETTINGS, if archives { ARCHIVING } else { "" }].concat())?;
         let arguments = vec![
             format!("--config={}", settings.display()),
             format!("--archive={}", archive.display()),
         ];
         let plan = ClusterPlan { partitions: 2, arguments, ..ClusterPlan::new(WALTZ, directory) };
         let mut site =
-            Self { plan, machines: BTreeMap::new(), former: Vec::new(), last: 0, is_old };
+            Self { plan, machines: BTreeMap::new(), former: Vec::new(), last: 0, is_old, archives };
         let founder = site.add()?;
         if is_old {
             first_release::data("data", site.node(founder).data_directory());

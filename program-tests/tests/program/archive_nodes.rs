@@ -164,14 +164,15 @@ fn commands_archive_beside_the_nodes_and_a_trim_without_the_archive_leaves_a_hol
     append(&node, 0, 99);
     assert!(node.run(["archive", "follow", &archive, "--once"]).status.success());
     append(&node, 0, 100);
-    let trim = ["admin", "partition", "trim", "--partition=0", "--to=149", "--yes"];
+    let trim = ["admin", "partition", "trim", "--partition=0", "--to=199", "--yes"];
     assert!(node.run(trim).status.success());
-    append(&node, 0, 1);
+    wait_until(|| bounds(&node, 0).0 == 200, "all is trimmed");
     drop(node);
-    let _node = site.start("node", &[]);
-    site.until_said("node", "transactions 100 to 149 were trimmed by command");
+    let node = site.start("node", &[]);
+    site.until_said("node", "transactions 100 to 199 were trimmed by command");
+    append(&node, 0, 1);
     wait_until(|| site.lines()[0]["last"] == 200, "the archive goes on");
-    assert_eq!(site.lines()[0]["missing"], serde_json::json!([[100, 149]]));
+    assert_eq!(site.lines()[0]["missing"], serde_json::json!([[100, 199]]));
 }
 
 #[test]

@@ -88,7 +88,7 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
     ) -> Result<(), Failure> {
         let (start, committed) = (followed.status.start, followed.status.committed);
         for _ in 0..PIECES {
-            let mut archived = followed.archived.unwrap_or(start);
+            let archived = followed.archived.unwrap_or(start);
             if archived >= committed {
                 return Ok(());
             }
@@ -101,7 +101,8 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
                 let partition = Some(followed.status.partition);
                 self.tell(report, Report { level: Level::Warning, partition, peer: None, text })
                     .await;
-                archived = start;
+                self.advance(followed, log, start).await?;
+                continue;
             }
             if self.config.planted.has(PlantedBug::TrimUnarchived) {
                 self.advance(followed, log, committed).await?;
@@ -134,13 +135,12 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
             Err(error) if S::is_of_piece(&error) => return Ok(None),
             read => read.map_err(of_store)?,
         };
-        // A record names the attempt that appended it. So logs that agree on one agree on all before it.
         let id = piece.last.min(followed.status.committed.id().unwrap_or(piece.last));
         if !followed.status.start.includes(id) {
             let mut feed = self.feed(followed, log, Mark::before(id)).await?;
             let own = self.next_batch(&mut feed).await?.into_iter().next();
             let own = own.ok_or_else(|| of_cluster(format_args!("its log ends before {id}")))?;
-            if Some(own.record().await.map_err(of_cluster)?) != sound.record(id) {
+            if Some(own.req_id()) != sound.attempt(id) {
                 return Err(foreign(log, id));
             }
         }

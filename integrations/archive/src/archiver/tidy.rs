@@ -118,5 +118,5 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
 /// Makes sure that another piece has the last record of one, too.
 fn agree(log: LogName, one: &SoundPiece, other: &SoundPiece) -> Result<(), Failure> {
     let id = one.piece().last;
-    if one.record(id) == other.record(id) { Ok(()) } else { Err(foreign(log, id)) }
+    if one.attempt(id) == other.attempt(id) { Ok(()) } else { Err(foreign(log, id)) }
 }
