@@ -24,6 +24,7 @@ const MOST_KEPT: u64 = 8 << 10;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Every acknowledged transaction is read back, nearly all of them from the archive, which has each once.
+#[expect(clippy::print_stdout, reason = "a long run tells how much it has tried")]
 async fn weather(url: &str, variables: &[(String, String)], take_away: impl Fn(bool)) {
     let directory = tempfile::tempdir().unwrap();
     let mut plan = load::plan(directory.path(), NODES, 1);
