@@ -32,7 +32,7 @@ use crate::stream::{LONGEST_RECORD, StreamError};
 
 pub(crate) const VERSION: u32 = 2;
 const BLOCK_BYTES: usize = 128 << 10;
-/// Higher levels take twice the time, and make records a twentieth shorter.
+/// The fastest ordinary level, as the archiver shares its processors with appends.
 const LEVEL: i32 = 1;
 const FIXED_BYTES: usize = 36;
 const ENTRY_BYTES: usize = 24;

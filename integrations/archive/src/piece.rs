@@ -5,8 +5,8 @@
 //! PREFIX/partition-3/creation-00000000000000c5/00000000000000000100-00000000000000000199.waltz
 //! ```
 //!
-//! - `creation-` is followed by the random number that a partition gets when it is created. It tells logs apart: an
-//!   archive names no cluster and no log, and several clusters may share it.
+//! - `creation-` is followed by the random number that a partition gets when it is created. It tells logs apart, also
+//!   those of several clusters.
 //! - The name ends with the ids of the first and the last record, so names sort as ids do. Readers ignore objects of
 //!   any other name.
 //! - A piece has about 32 MiB of records, or fewer. The records of a damaged piece are written again, under
