@@ -140,10 +140,9 @@ impl LockTable {
             return (lock, Mark::NONE);
         }
         let mut at = self.changes.newest(lock);
-        if at <= after {
-            return (lock, Mark::NONE);
-        }
-        while let Some(former) = self.changes.before(lock, at).filter(|_| at > after) {
+        while at > after
+            && let Some(former) = self.changes.before(lock, at)
+        {
             let is_changed = |lock: &LockId| self.changes.before(*lock, at).is_some();
             let is_its = |event: &LockId| self.events.before(*event, at).is_some();
             if locks.iter().all(is_changed) && (events.is_empty() || events.iter().any(is_its)) {

@@ -1,4 +1,4 @@
-//! What an archive needs of a store: pieces that are listed, read in parts, written and removed.
+//! The store of an archive: it lists, reads, writes and removes pieces.
 
 use std::fmt;
 use std::future::Future;

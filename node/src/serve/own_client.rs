@@ -1,4 +1,4 @@
-//! How a node reaches itself as a client, for its HTTP interface and its archiver.
+//! The settings of a node's own clients: its HTTP interface and its archiver use them.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;

@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use waltz_client::{Client, PartitionStatus};
 use waltz_core::archiving::{ARCHIVE_CONSUMER, PieceSizes};
-use waltz_core::id::{CreationId, Mark, NodeId, PartitionId, SessionId, TransactionId};
+use waltz_core::id::{CreationId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
 use waltz_core::planted::Planted;
 use waltz_core::time::Time;
@@ -131,10 +131,6 @@ impl Followed {
         }
     }
 
-    fn session(&self) -> Option<SessionId> {
-        self.status.session
-    }
-
     /// Takes in what the node says.
     fn hear(&mut self, status: PartitionStatus) {
         let registered = status.consumers.iter().find(|(name, _)| name == ARCHIVE_CONSUMER);
@@ -239,7 +235,7 @@ fn follow(followed: &mut BTreeMap<PartitionId, Followed>, served: Vec<PartitionS
     for status in served.into_iter().filter(|status| status.open) {
         let one = followed.entry(status.partition);
         let one = one.or_insert_with(|| Followed::new(status.clone(), now));
-        if one.session() != status.session {
+        if one.status.session != status.session {
             *one = Followed::new(status.clone(), now);
         }
         one.hear(status);
