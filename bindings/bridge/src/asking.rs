@@ -1,7 +1,9 @@
 //! Tasks for the application's code, and its answers.
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 
+use futures_util::future::{Either, select};
 use tokio::sync::{mpsc, oneshot};
 use waltz_client::{CallbackError, DatabaseWentBack, FeedStart, Mark, NotYetKnown, Start};
 
@@ -92,7 +94,11 @@ impl Asking {
         let (asked, answer) = oneshot::channel();
         let asking = async {
             self.tell(task(Arc::new(Asker(Mutex::new(Some(asked))))));
-            answer.await.ok()
+            // A task that is told while its receiver is dropped stays in the channel, with its asker.
+            match select(answer, pin!(self.tasks.closed())).await {
+                Either::Left((answer, _)) => answer.ok(),
+                Either::Right(_) => None,
+            }
         };
         let answer = self.closing.clone().unless(asking).await.flatten();
         answer.unwrap_or_else(|| Answer::Failed(0, Fault::closed().into()))

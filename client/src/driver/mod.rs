@@ -4,6 +4,7 @@
 //!
 //! It decides nothing about the protocol.
 
+mod calls;
 pub(crate) mod erased;
 mod execution;
 mod seat;
@@ -37,6 +38,7 @@ use crate::error::{AppendError, CallbackError, ClientEnd, FeedError};
 use crate::feed::Begun;
 use crate::telemetry::{Count, Tally, Telemetry};
 use crate::transaction::Loader;
+use calls::Calls;
 use erased::AnyCallbacks;
 use execution::{Due, Executed};
 use seat::Seat;
@@ -72,7 +74,7 @@ pub(crate) fn start<R: Runtime>(
         net: runtime.net(),
         timer: runtime.timer(),
         wake: None,
-        calls: Some(handles.calls),
+        calls: Some(handles.calls.into()),
         events,
         sender: Some(sender),
         slots: Slots::default(),
@@ -116,7 +118,7 @@ struct Driver<R: Runtime> {
     timer: R::Timer,
     wake: Option<Time>,
     /// `None` once closing.
-    calls: Option<UnboundedReceiver<Call>>,
+    calls: Option<Calls>,
     events: UnboundedReceiver<Event>,
     /// `None` once closed and every call has ended: when the last task has dropped its own, all of
     /// them have been told.
@@ -185,7 +187,7 @@ impl<R: Runtime> Driver<R> {
     fn poll_turn(&mut self, cx: &mut Context<'_>, turn: &mut Turn) -> Poll<()> {
         let mut ready = self.net.poll(cx, &mut turn.net).is_ready();
         if let Some(calls) = &mut self.calls
-            && let Poll::Ready(count) = calls.poll_recv_many(cx, &mut turn.calls, PER_TURN)
+            && let Poll::Ready(count) = calls.poll(cx, &mut turn.calls, PER_TURN)
         {
             turn.abandoned = count == 0;
             ready = true;
@@ -326,8 +328,7 @@ impl<R: Runtime> Driver<R> {
     /// Ends everything: calls made from now on fail, those made before are ended by the machine.
     fn close(&mut self, now: Time, effects: &mut Vec<ClientEffect>) {
         let Some(mut calls) = self.calls.take() else { return };
-        calls.close();
-        while let Ok(call) = calls.try_recv() {
+        for call in calls.close() {
             match call {
                 Call::Close { done } => self.closers.push(done),
                 call => {
