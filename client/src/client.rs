@@ -15,7 +15,7 @@ use waltz_core::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId, Tra
 use waltz_core::locks::HotLock;
 use waltz_core::membership::{Log, Recollection, Terms};
 use waltz_core::wire::{
-    ClusterView, ConsumerStatus, NodeInspection, NodeStanding, NodeStatus, NodeTrend,
+    ClusterView, ConsumerStatus, Lineages, NodeInspection, NodeStanding, NodeStatus, NodeTrend,
     OperatorRequest, Version,
 };
 use waltz_runtime::Runtime;
@@ -404,6 +404,18 @@ impl Client {
         match self.ask_node(None, NodeQuestion::Terms).await? {
             Answer::Terms(terms) => Ok(terms),
             other => unreachable!("terms are told, not {other:?}"),
+        }
+    }
+
+    /// The names that the log of a partition has had, or those of all partitions, and whether the cluster is being
+    /// copied from an archive.
+    ///
+    /// # Errors
+    /// When no node answers in time, or it is of a release that does not tell.
+    pub async fn lineages(&self, only: Option<PartitionId>) -> Result<Lineages, ClientError> {
+        match self.ask_node(None, NodeQuestion::Lineages(only)).await? {
+            Answer::Lineages(lineages) => Ok(lineages),
+            other => unreachable!("lineages are told, not {other:?}"),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Reads by lock and event, and appends on condition that nothing was added to what was read.
 
+mod archived;
+
 use tokio::sync::mpsc::UnboundedSender;
 use waltz_core::client::{Answer, Found, Unanswered};
 use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
@@ -128,7 +130,8 @@ impl Client {
     ///
     /// # Errors
     /// When there is no such partition, or nobody answers in time. [`FeedError::Trimmed`] when a part of what
-    /// was asked for is trimmed: no history leaves something out in silence.
+    /// was asked for is trimmed and in no archive: no history leaves something out in silence. An archive has no
+    /// index, so all of its transactions between the marks are read, and the call waits while it is away.
     pub async fn history(
         &self,
         partition: PartitionId,
@@ -149,7 +152,7 @@ impl Client {
     ) -> Result<History, FeedError> {
         let HistoryOptions { search, log, is_partial } = options;
         let mut search = Search { query: query.clone(), ..search };
-        let mut history = page(&self.calls, partition, search.clone(), log).await?;
+        let mut history = self.page(partition, &search, log, is_partial).await?;
         search.upto = history.newest;
         let mut found = history.transactions.len();
         loop {
@@ -158,7 +161,7 @@ impl Client {
             if is_partial || search.is_over() {
                 return Ok(history);
             }
-            let more = page(&self.calls, partition, search.clone(), Some(history.log)).await?;
+            let more = self.page(partition, &search, Some(history.log), false).await?;
             found = more.transactions.len();
             history.transactions.extend(more.transactions);
             history.after = history.after.min(more.after);
@@ -174,7 +177,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::append`]. [`AppendError::Conflict`] names a transaction that matches; it is a precaution only
-    /// where the log can't be searched, as after a trim.
+    /// where the log can't be searched, as after a trim without an archive.
     pub async fn append_unless(
         &self,
         partition: PartitionId,

@@ -123,11 +123,12 @@ pub use waltz_core::id::{
 };
 pub use waltz_core::io::Address;
 pub use waltz_core::limits::Limits;
+pub use waltz_core::lineage::Lineage;
 pub use waltz_core::lock::{LockId, LockKind};
 pub use waltz_core::locks::HotLock;
 pub use waltz_core::measure::TrendStep;
 pub use waltz_core::membership::{
-    ArchiveTerms, Cluster, Locality, Log, LogChange, LogSettings, LogTerms, Operations,
+    ArchiveTerms, Cluster, CopyStep, Locality, Log, LogChange, LogSettings, LogTerms, Operations,
     PartitionMeta, PlacementStorage, Terms, TermsChange,
 };
 pub use waltz_core::planted::Planted;
@@ -135,7 +136,7 @@ pub use waltz_core::query::{Alternative, Query, QueryError};
 pub use waltz_core::record::RecordError;
 pub use waltz_core::tls::{CertificateFiles, TlsFiles};
 pub use waltz_core::wire::{
-    AppendRefusal, ClusterView, ConsumerLag, ConsumerStatus, FeedMode, KnownPartition,
+    AppendRefusal, ClusterView, ConsumerLag, ConsumerStatus, FeedMode, KnownPartition, Lineages,
     NodeInspection, NodeRegistration, NodeStanding, NodeStatus, NodeTrend, NodeView,
     OperatorRefusal, OperatorRequest, PartitionStatus, PartitionView, Refusal, ReplicaInspection,
     ReplicaStatus, TooLong, Version,

@@ -59,18 +59,19 @@ impl Simulation {
     pub fn of(bug: PlantedBug) -> Option<Self> {
         use PlantedBug::{
             AcceptStaleMount, AcknowledgeBeforeSync, AnswerUnrecorded, ChangeBeforeCommitted,
-            ChooseByLength, ConditionSeesNewest, CopyAsOwn, CountBeforeJoin, CountLearner,
-            CutToLowWater, DropDonor, DuplicateRequest, FailedIsLacking, FeedGap, FeedUncommitted,
-            ForgetLocks, ForgetUnarchived, FoundAgain, GiveUpBusy, GiveUpHeld, GiveWayForEver,
-            HistoryOutlivesSession, IgnoreInFlightLocks, IgnoreLockFloor, IndexSurvivesCut,
-            IndexSurvivesReset, JoinAnywhere, JoinBeforeSync, JoinStrangers, KeepDoubles,
-            KeepLogName, KeepLongerTail, KeepTakeover, LeaseForEver, NeverHeal, OldBytesRevive,
-            OpenBeforeInFlight, PromiseBeforeSync, QuorumMinusOne, ReadyWithoutDrain,
-            ReadyWithoutRound, RepairUnchecked, ReplaceInOneStep, ResolveUndecided, ResumeAtLogEnd,
-            ResumeBlindly, ReturnAlone, ReuseLogName, ReuseSession, SearchSkipsDamage,
-            SearchSkipsTrimmed, SearchWithoutRound, ShareProcess, SkipPromiseCheck, SkipUnarchived,
-            StaleCompletion, SuspectVotes, TrimBeforeArchive, TrimUnarchived, TrimUncommitted,
-            TrimUnconsumed, TrustSetBack, TrustShedIndex, TrustStaleSet, WithdrawSent,
+            ChooseByLength, ConditionSeesNewest, CopyAfterAnything, CopyAsOwn, CountBeforeJoin,
+            CountLearner, CutToLowWater, DropDonor, DuplicateRequest, FailedIsLacking, FeedGap,
+            FeedUncommitted, ForgetLocks, ForgetUnarchived, FoundAgain, GiveUpBusy, GiveUpHeld,
+            GiveWayForEver, HistoryOutlivesSession, IgnoreInFlightLocks, IgnoreLockFloor,
+            IndexSurvivesCut, IndexSurvivesReset, JoinAnywhere, JoinBeforeSync, JoinStrangers,
+            KeepDoubles, KeepLogName, KeepLongerTail, KeepTakeover, LeaseForEver, NeverHeal,
+            OldBytesRevive, OpenBeforeInFlight, PromiseBeforeSync, QuorumMinusOne,
+            ReadyWithoutDrain, ReadyWithoutRound, RepairUnchecked, ReplaceInOneStep,
+            ResolveUndecided, ResumeAtLogEnd, ResumeBlindly, ReturnAlone, ReuseLogName,
+            ReuseSession, SearchSkipsDamage, SearchSkipsTrimmed, SearchWithoutRound, ShareProcess,
+            SkipPromiseCheck, SkipUnarchived, StaleCompletion, SuspectVotes, TrimBeforeArchive,
+            TrimUnarchived, TrimUncommitted, TrimUnconsumed, TrustSetBack, TrustShedIndex,
+            TrustStaleSet, WithdrawSent,
         };
         match bug {
             AcknowledgeBeforeSync
@@ -112,7 +113,8 @@ impl Simulation {
             | LeaseForEver | TrimUnconsumed | KeepTakeover | GiveWayForEver | NeverHeal
             | TrustSetBack | JoinStrangers | ReturnAlone | ReuseLogName | ShareProcess
             | KeepLogName | ConditionSeesNewest | SearchSkipsTrimmed | SearchWithoutRound
-            | ResumeAtLogEnd | KeepDoubles | TrimUnarchived | TrimBeforeArchive => None,
+            | ResumeAtLogEnd | KeepDoubles | TrimUnarchived | TrimBeforeArchive
+            | CopyAfterAnything => None,
         }
     }
 

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A mark of a former log is one of today's log as long as it is not beyond a fork between the two. Marks
-//! beyond that can't be compared.
+//! beyond that can't be compared. A log that was copied from an archive forks from the original where the copy ends.
 
 use serde::{Deserialize, Serialize};
 
@@ -67,6 +67,30 @@ impl Forks {
     }
 }
 
+/// The origin of a partition that is copied from another cluster's.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Descent {
+    /// The names of the original.
+    pub original: Lineage,
+    /// What the archive lacks at the original's beginning. The copy begins after it, as if it was trimmed.
+    pub start: Mark,
+    /// Where the copy ends, once it has.
+    pub end: Option<Mark>,
+}
+
+impl Descent {
+    /// The names of the copy that has this creation, and then those of the original.
+    pub fn lineage(&self, creation: CreationId, mut own: Lineage) -> Lineage {
+        // Of a copy that has forked since, nothing is known unless all of its forks are.
+        let Some(end) = self.end.map(|end| own.translated(creation, end)) else { return own };
+        if own.log == creation || own.forked_after(creation).is_some() {
+            let names = self.original.names().map(|(log, shared)| (log, shared.unwrap_or(end)));
+            own.former.extend(names.map(|(log, shared)| (log, shared.min(end))));
+        }
+        own
+    }
+}
+
 /// The names that a partition's log has had, as far as they are known.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
@@ -79,6 +103,22 @@ impl Lineage {
     /// A log that never forked.
     pub fn unforked(log: CreationId) -> Self {
         Self { log, former: Vec::new() }
+    }
+
+    /// A log with these former names, the newest one first, and up to where each of them is the same.
+    pub fn new(log: CreationId, former: Vec<(CreationId, Mark)>) -> Self {
+        Self { log, former }
+    }
+
+    /// All names, the newest one first. The former ones tell up to where they are today's log.
+    pub fn names(&self) -> impl Iterator<Item = (CreationId, Option<Mark>)> + '_ {
+        let former = self.former.iter().map(|(log, shared)| (*log, Some(*shared)));
+        [(self.log, None)].into_iter().chain(former)
+    }
+
+    /// Whether a transaction of the log of this name is one of today's log.
+    pub fn has(&self, log: CreationId, id: TransactionId) -> bool {
+        self.translated(log, id.mark()).includes(id)
     }
 
     /// The log's name today.
@@ -164,6 +204,26 @@ mod tests {
         let lineage = forks(&[(0, 3, 10), (8, 9, 20)]).lineage(CREATION, Fork(9));
         assert_eq!(lineage.forked_after(CREATION), None);
         assert_eq!(lineage.forked_after(CREATION.forked(Fork(8))), Some(mark(20)));
+    }
+
+    #[test]
+    fn a_copy_is_its_original_up_to_where_it_ended_or_has_forked() {
+        let original = forks(&[(0, 3, 4)]).lineage(CREATION, Fork(3));
+        let (copy, copied) = (CreationId(99), original.log());
+        let mut descent = Descent { original, start: Mark::NONE, end: None };
+        let own = Lineage::unforked(copy);
+        assert_eq!(descent.lineage(copy, own.clone()), own, "it is not complete");
+        descent.end = Some(mark(10));
+        let shared = |own| {
+            let lineage = descent.lineage(copy, own);
+            [copied, CREATION].map(|log| lineage.forked_after(log))
+        };
+        assert_eq!(shared(own), [Some(mark(10)), Some(mark(4))]);
+        assert_eq!(
+            shared(forks(&[(0, 2, 7)]).lineage(copy, Fork(2))),
+            [7, 4].map(|at| Some(mark(at)))
+        );
+        assert_eq!(shared(Forks::default().lineage(copy, Fork(2))), [None, None]);
     }
 
     #[test]

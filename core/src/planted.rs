@@ -149,11 +149,13 @@ pub enum PlantedBug {
     TrimUnarchived,
     /// A server that archives trims a log before the archive is registered there.
     TrimBeforeArchive,
+    /// A server adds copied records after whatever record its log ends with.
+    CopyAfterAnything,
 }
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 65] = [
+    pub const ALL: [Self; 66] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -219,6 +221,7 @@ impl PlantedBug {
         Self::KeepDoubles,
         Self::TrimUnarchived,
         Self::TrimBeforeArchive,
+        Self::CopyAfterAnything,
     ];
 }
 

@@ -46,7 +46,7 @@ impl Version {
     /// Also which release a node runs, and who keeps the cluster's record, for operators; and trims of
     /// replicas that have not joined.
     pub const STANDING: Self = Self(12);
-    /// Also searches by locks and events, records with conditions, and a node's last hour.
+    /// Also searches by locks and events, records with conditions, a node's last hour, and copies of archives.
     pub const QUERIES: Self = Self(13);
     /// The oldest version this program speaks.
     pub const OLDEST: Self = Self::RELEASED;

@@ -6,6 +6,7 @@ use waltz_archive::Archive;
 use waltz_client::{
     ArchiveId, ArchiveTerms, Client, ClientError, LogId, OperateError, OperatorRequest, TermsChange,
 };
+use waltz_core::archiving::ARCHIVE_CONSUMER;
 use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG};
 
 use crate::survey::terms;
@@ -33,8 +34,9 @@ impl Claim<'_> {
     /// When they are kept for another archive under its name, or that can't be recorded.
     pub async fn make(&self) -> anyhow::Result<ArchiveId> {
         let Self { client, archive, consumer, log, is_whole } = *self;
-        let logs = logs_of(client, log).await?;
+        let mut logs = logs_of(client, log).await?;
         let terms = terms(client).await?;
+        logs.retain(|(log, _)| consumer != ARCHIVE_CONSUMER || !terms.is_exempt(*log));
         let found = archive.identity().await?;
         for (log, name) in &logs {
             let known = terms.archives(*log).get(consumer).map(|terms| terms.archive);

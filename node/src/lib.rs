@@ -12,6 +12,7 @@
 #![allow(missing_docs, reason = "only this workspace reads it")]
 
 pub mod archive_claim;
+pub mod census;
 pub mod checks;
 pub mod config;
 pub mod connect;

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
-use rustix::fs::FallocateFlags;
+use rustix::fs::{FallocateFlags, StatVfs, statvfs};
 use rustix::io::Errno;
 use thiserror::Error;
 use waltz_runtime::disk::{Disk, ReadDisk};
@@ -59,6 +59,8 @@ pub enum DiskError {
 pub struct FileDisk {
     directory: Arc<Directory>,
     uncached: Uncached,
+    /// It is nearly full while its file system has less room, in bytes.
+    least_free: u64,
 }
 
 #[derive(Debug)]
@@ -90,7 +92,13 @@ impl FileDisk {
         }
         remove_unfinished(&entries).map_err(failed("removing unfinished files"))?;
         let directory = Arc::new(Directory { entries, _lock: lock });
-        Ok(Self { directory, uncached: Uncached::default() })
+        Ok(Self { directory, uncached: Uncached::default(), least_free: 0 })
+    }
+
+    /// The same, which [is nearly full](Disk::is_nearly_full) while its file system has less room than this.
+    #[must_use]
+    pub fn keeping_free(self, bytes: u64) -> Self {
+        Self { least_free: bytes, ..self }
     }
 
     /// Where it is.
@@ -131,6 +139,11 @@ impl ReadDisk for FileDisk {
 }
 
 impl Disk for FileDisk {
+    fn is_nearly_full(&self) -> bool {
+        let is_short = |it: StatVfs| it.f_bavail.saturating_mul(it.f_frsize) < self.least_free;
+        self.least_free > 0 && statvfs(self.path()).is_ok_and(is_short)
+    }
+
     fn create_zeroed(&mut self, name: &str, length: u64) -> io::Result<File> {
         let (entries, unfinished) = (&self.directory.entries, format!("{name}{UNFINISHED}"));
         let created = entries.create(&unfinished).and_then(|file| {

@@ -34,6 +34,10 @@ pub trait Disk: ReadDisk {
     /// Creates a file of `length` zero bytes under this name, durable (directory entry included)
     /// when it returns. An existing file of that name is replaced.
     fn create_zeroed(&mut self, name: &str, length: u64) -> io::Result<Self::File>;
+    /// Whether it is to count as full, although files can still be made.
+    fn is_nearly_full(&self) -> bool {
+        false
+    }
     /// Renames a file, durably.
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a file, durably.

@@ -43,7 +43,7 @@ pub(crate) fn prepare(plan: &mut Plan) {
 pub(crate) fn config(plan: &Plan, node: NodeId) -> ArchiverConfig {
     let sizes = PieceSizes { bytes: 4 << 10, joined: 3 };
     let config = ArchiverConfig::new(node, Duration::from_secs(1));
-    ArchiverConfig { sizes, urgent_bytes: sizes.bytes, planted: plan.planted, ..config }
+    ArchiverConfig { sizes, planted: plan.planted, ..config }
 }
 
 /// The archiver of a node at this address. It ends with the node's process.

@@ -27,6 +27,7 @@ pub mod checks;
 mod cluster;
 mod coordinator;
 mod copies;
+mod copying;
 mod disk_log;
 mod history;
 mod opening;

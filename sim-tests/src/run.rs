@@ -29,7 +29,7 @@ use crate::upheaval::Pace;
 use crate::witness::Witness;
 use crate::workloads::followers::Followers;
 use crate::workloads::{self, Stage};
-use crate::{shards, upheaval};
+use crate::{copying, shards, upheaval};
 
 /// No run takes this long of virtual time beside the hours that it is to last; a live-lock ends here.
 const LIMIT: Duration = Duration::from_secs(900);
@@ -254,6 +254,14 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
             unsettled
         }
     });
+    if plan.copying {
+        let (committed, mut violations) = copying::perform(&stage).await;
+        violations.extend(chaos.await.expect("the storm ends"));
+        violations.extend(cluster.violations());
+        violations.extend(history.violations());
+        remains.recordings.gather().await;
+        return (Summary { committed, ..Summary::of(&world, &cluster) }, violations);
+    }
     let retains = plan.forgets() && !plan.trims() && !plan.archiving;
     if retains {
         clerk.hold_logs().await;

@@ -110,6 +110,7 @@ fn rules_without_a_smaller_simulation_show_in_clusters() {
         PlantedBug::KeepDoubles,
         PlantedBug::TrimUnarchived,
         PlantedBug::TrimBeforeArchive,
+        PlantedBug::CopyAfterAnything,
     ];
     let shown = |bug: &PlantedBug| Simulation::of(*bug).is_none() && !elsewhere.contains(bug);
     for bug in PlantedBug::ALL.into_iter().filter(shown) {
@@ -137,6 +138,12 @@ fn servers_archive_each_record_once_before_they_trim_it() {
     for bug in [ResumeAtLogEnd, KeepDoubles, TrimUnarchived, TrimBeforeArchive] {
         assert_caught(bug, 200, with("archiving=1"));
     }
+}
+
+#[test]
+fn a_copy_is_one_original_record_for_record() {
+    assert_all_hold(0..100, with("copying=1"));
+    assert_caught(PlantedBug::CopyAfterAnything, 20, with("copying=1"));
 }
 
 #[test]

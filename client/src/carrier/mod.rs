@@ -30,9 +30,10 @@ use futures_core::Stream;
 use thiserror::Error;
 use tokio::sync::watch;
 use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_core::lineage::Lineage;
 
 use crate::client::Client;
-use crate::error::{CallbackError, FeedError, FetchError, Outcome, SubmitError};
+use crate::error::{CallbackError, ClientError, FeedError, FetchError, Outcome, SubmitError};
 use crate::feed::{Feed, FeedOptions};
 use crate::named::NamedLog;
 use crate::transaction::Transaction;
@@ -197,12 +198,12 @@ impl<R: Recipient> Carrier<R> {
 
     async fn carry(&self) -> Result<Infallible, CarrierError> {
         let mut feed = self.begin().await?;
-        let mut attempts = 0;
+        let (mut attempts, mut lineage) = (0, None);
         loop {
             match self.next(&mut feed).await {
                 Some(Ok(sent)) => {
                     attempts = 0;
-                    self.carry_one(&feed, sent).await?;
+                    self.carry_one(&feed, sent, &mut lineage).await?;
                 }
                 Some(Err(FeedError::TimedOut(reason))) => {
                     self.fail(&mut attempts, None, reason).await?;
@@ -268,7 +269,13 @@ impl<R: Recipient> Carrier<R> {
         });
     }
 
-    async fn carry_one(&self, feed: &Feed, sent: Transaction) -> Result<(), CarrierError> {
+    /// `known` keeps the names of the log from one transaction to the next.
+    async fn carry_one(
+        &self,
+        feed: &Feed,
+        sent: Transaction,
+        known: &mut Option<Lineage>,
+    ) -> Result<(), CarrierError> {
         let (id, mut attempts) = (sent.id(), 0);
         let destinations = loop {
             match self.recipient.destinations(&sent, self.partitions()).await {
@@ -282,18 +289,46 @@ impl<R: Recipient> Carrier<R> {
         })?;
         let origin = Origin { log, partition: self.from, id };
         for at in destinations {
-            self.give(Delivery { sent: sent.clone(), origin, at }).await?;
+            self.give(Delivery { sent: sent.clone(), origin, at }, known).await?;
         }
         self.advance(feed);
         Ok(())
     }
 
+    /// The names that the log of an origin has had, as far as a node knows them that knows it by this one.
+    async fn lineage(&self, origin: Origin) -> Result<Lineage, CarrierError> {
+        let mut attempts = 0;
+        loop {
+            let told = match self.sender.lineages(Some(self.from)).await {
+                Ok(told) => told.partitions.into_iter().map(|(_, lineage)| lineage).next(),
+                // Former releases don't tell.
+                Err(ClientError::Refused(_)) => None,
+                Err(error) => {
+                    self.fail(&mut attempts, Some(origin.id), error.to_string()).await?;
+                    continue;
+                }
+            };
+            let told = told.filter(|lineage| lineage.log() == origin.log);
+            return Ok(told.unwrap_or(Lineage::unforked(origin.log)));
+        }
+    }
+
     /// Gives once, whoever else tries, and waits until the application has applied it.
-    async fn give(&self, delivery: Delivery) -> Result<(), CarrierError> {
+    async fn give(
+        &self,
+        delivery: Delivery,
+        known: &mut Option<Lineage>,
+    ) -> Result<(), CarrierError> {
         let (origin, at, mut attempts) = (delivery.origin, delivery.at, 0);
         let id = loop {
+            // After a failure they are asked for again: a copy gets its original's names when it is complete.
+            let lineage = match known.take().filter(|it| it.log() == origin.log && attempts == 0) {
+                Some(lineage) => lineage,
+                None => self.lineage(origin).await?,
+            };
+            *known = Some(lineage.clone());
             let (recipient, delivery) = (self.recipient.clone(), delivery.clone());
-            let reason = match self.client.submit(Give { recipient, delivery }).await {
+            let reason = match self.client.submit(Give { recipient, delivery, lineage }).await {
                 Outcome::Ignored => return Ok(()),
                 Outcome::Committed(id) => break id,
                 Outcome::Failed(SubmitError::Closed) | Outcome::Abandoned => {

@@ -4,6 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use waltz_core::id::PartitionId;
+use waltz_core::lineage::Lineage;
 
 use super::origin::Origin;
 use crate::context::{TransactionBuilder, TransactionContext};
@@ -85,6 +86,8 @@ pub struct Delivery {
 pub(super) struct Give<R> {
     pub(super) recipient: Arc<R>,
     pub(super) delivery: Delivery,
+    /// The names of the log that it was sent in.
+    pub(super) lineage: Lineage,
 }
 
 impl<R: Recipient> TransactionContext for Give<R> {
@@ -94,14 +97,23 @@ impl<R: Recipient> TransactionContext for Give<R> {
 
     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
         let origin = self.delivery.origin;
-        match self.recipient.last_received_by(builder, origin.partition).await? {
-            Some(last) if last.log != origin.log => return Err(other_log(last, origin).into()),
+        let last = self.recipient.last_received_by(builder, origin.partition).await?;
+        match last {
+            Some(last) if !self.lineage.has(last.log, last.id) => {
+                return Err(other_log(last, origin).into());
+            }
             Some(last) if last.id >= origin.id => return Ok(false),
             _ => {}
         }
         // Whoever gives something of that partition changes it: of two carriers one is refused, applies
         // what the other has given, and finds it above.
         builder.write_lock(origin.lock());
+        if last.is_none_or(|last| last.log != origin.log) {
+            // So is one that knows the log by a former name.
+            for (log, _) in self.lineage.names().skip(1) {
+                builder.write_lock(Origin { log, ..origin }.lock());
+            }
+        }
         self.recipient.receive(&self.delivery, builder).await?;
         Ok(true)
     }
@@ -109,8 +121,8 @@ impl<R: Recipient> TransactionContext for Give<R> {
 
 fn other_log(last: Origin, origin: Origin) -> String {
     format!(
-        "the application has received up to {last}, and {origin} is of another log: it was made anew, or \
-         restored from a backup. Nothing is given before the application stores what it has received of \
+        "the application has received up to {last}, and {origin} is of a log that lacks it: that was made \
+         anew, or has lost it. Nothing is given before the application stores what it has received of \
          the new one"
     )
 }

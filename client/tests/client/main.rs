@@ -15,6 +15,7 @@ mod logs;
 mod metrics;
 mod newest;
 mod other_log;
+mod purses;
 mod readme;
 mod released;
 mod statements;

@@ -140,6 +140,7 @@ impl Server {
             | ClientRequest::Logs { .. }
             | ClientRequest::HotLocks { .. }
             | ClientRequest::Trend { .. }
+            | ClientRequest::Lineages { .. }
             | ClientRequest::Terms { .. }
             | ClientRequest::Standing { .. }
             | ClientRequest::Recollect { .. }

@@ -14,8 +14,8 @@ use crate::membership::{Log, Recollection, Terms};
 use crate::query::Page;
 use crate::record::{Labels, RecordError, Records, said_count};
 use crate::wire::{
-    AppendRefusal, ClusterView, ConsumerStatus, FetchRefusal, NodeInspection, NodeStanding,
-    NodeStatus, NodeTrend, OperatorRefusal, Refusal, TooLong, Version,
+    AppendRefusal, ClusterView, ConsumerStatus, FetchRefusal, Lineages, NodeInspection,
+    NodeStanding, NodeStatus, NodeTrend, OperatorRefusal, Refusal, TooLong, Version,
 };
 
 /// Numbers the calls of one client; ascending in the order they were made.
@@ -291,6 +291,8 @@ pub enum Answer {
     Standing(Box<NodeStanding>),
     /// What one node's partitions did in the last hour.
     Trend(NodeTrend),
+    /// The names that logs have had.
+    Lineages(Lineages),
     /// What became of an attempt.
     Resolved(Resolution),
     /// The first page of a search.

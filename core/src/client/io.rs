@@ -223,6 +223,8 @@ pub enum NodeQuestion {
     Standing,
     /// What its partitions did in the last hour.
     Trend,
+    /// The names that the log of one partition has had, or those of all.
+    Lineages(Option<PartitionId>),
 }
 
 /// Something a client wants done.

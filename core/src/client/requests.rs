@@ -231,6 +231,7 @@ impl Requests {
                 | (NodeQuestion::Logs, Answer::Logs(_))
                 | (NodeQuestion::HotLocks, Answer::HotLocks(_))
                 | (NodeQuestion::Trend, Answer::Trend(_))
+                | (NodeQuestion::Lineages(_), Answer::Lineages(_))
                 | (NodeQuestion::Terms, Answer::Terms(_))
                 | (NodeQuestion::Recollection, Answer::Recollection(_))
                 | (NodeQuestion::Standing, Answer::Standing(_))
@@ -398,6 +399,9 @@ impl What {
                 ClientRequest::HotLocks { call }
             }
             Self::AskNode { question: NodeQuestion::Trend, .. } => ClientRequest::Trend { call },
+            Self::AskNode { question: NodeQuestion::Lineages(partition), .. } => {
+                ClientRequest::Lineages { call, partition: *partition }
+            }
             Self::AskNode { question: NodeQuestion::Terms, .. } => ClientRequest::Terms { call },
             Self::AskNode { question: NodeQuestion::Recollection, .. } => {
                 ClientRequest::Recollect { call }

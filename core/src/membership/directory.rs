@@ -6,8 +6,10 @@ use std::sync::LazyLock;
 use serde::{Deserialize, Serialize};
 
 use crate::address::Address;
-use crate::id::{CreationId, Generation, LogId, Mark, Member, NodeId, PartitionId, StorageId};
-use crate::lineage::Lineage;
+use crate::id::{
+    ArchiveId, CreationId, Generation, LogId, Mark, Member, NodeId, PartitionId, StorageId,
+};
+use crate::lineage::{Descent, Lineage};
 use crate::membership::heirs::{Claim, Lost};
 use crate::membership::schema::{Facts, Loads};
 use crate::membership::{
@@ -147,10 +149,24 @@ impl Directory {
     /// The names that a partition's log has had.
     pub fn lineage(&self, partition: PartitionId) -> Option<Lineage> {
         let PartitionMeta { creation, version, .. } = self.partition(partition)?;
-        Some(match self.terms().forks(partition) {
+        let own = match self.terms().forks(partition) {
             Some(forks) => forks.lineage(*creation, version.fork()),
             None => Lineage::unforked(creation.forked(version.fork())),
+        };
+        Some(match self.descent(partition) {
+            Some(descent) => descent.lineage(*creation, own),
+            None => own,
         })
+    }
+
+    /// Which log a partition is a copy of, if it is one.
+    pub fn descent(&self, partition: PartitionId) -> Option<&Descent> {
+        self.facts.descents.get(&partition)
+    }
+
+    /// The archive that the cluster is being copied from.
+    pub fn source(&self) -> Option<ArchiveId> {
+        self.facts.source.get(&()).copied()
     }
 
     /// The log that a registered consumer's mark is of, if it is another one than the partition's.

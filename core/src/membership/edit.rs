@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{CreationId, LogId, Mark, NodeId, PartitionId, ReplicaSet, SetVersion};
-use crate::lineage::ForkPoint;
+use crate::id::{ArchiveId, CreationId, LogId, Mark, NodeId, PartitionId, ReplicaSet, SetVersion};
+use crate::lineage::{Descent, ForkPoint, Lineage};
 use crate::membership::OperatorRefusal;
 use crate::membership::schema::Facts;
 use crate::membership::{
@@ -107,6 +107,14 @@ pub enum Edit {
         /// Where.
         point: ForkPoint,
     },
+    /// The cluster is copied from an archive.
+    Source(ArchiveId),
+    /// A log is made under the number of its original.
+    CopyLog { id: LogId, log: Log },
+    /// A partition is copied from this log. Once it is to begin after some mark, that stays.
+    Descend { partition: PartitionId, original: Lineage, start: Mark },
+    /// The copy of a partition ends here.
+    Copied { partition: PartitionId, end: Mark },
 }
 
 /// An operator's setting of a node.
@@ -136,7 +144,12 @@ impl Edit {
             Self::Operate { node, .. } => Name::Operations(*node),
             Self::Region { partition, .. } => Name::Region(*partition),
             Self::Loads(_) => Name::Loads,
+            Self::Source(_) => Name::Source,
+            Self::Descend { partition, .. } | Self::Copied { partition, .. } => {
+                Name::Descent(*partition)
+            }
             Self::CreateLog(_)
+            | Self::CopyLog { .. }
             | Self::AlterLog { .. }
             | Self::DeleteLog { .. }
             | Self::RestoreLogs(_)
@@ -221,6 +234,26 @@ impl Edit {
             Self::Terms(change) => facts.terms.entry(()).or_default().change(change)?,
             Self::Fork { partition, point } => {
                 facts.terms.entry(()).or_default().fork(*partition, *point);
+            }
+            Self::Source(archive) => {
+                if let Some(other) = facts.source.insert((), *archive).filter(|it| it != archive) {
+                    let reason = format!("the cluster is a copy of archive {other}");
+                    return Err(OperatorRefusal::Refused { reason });
+                }
+            }
+            Self::CopyLog { id, log } => {
+                facts.logs.entry(()).or_default().create_as(*id, log.clone())?;
+            }
+            Self::Descend { partition, original, start } => {
+                let known = facts.descents.get(partition);
+                let begun = known.map(|known| known.start).filter(|start| *start > Mark::NONE);
+                let end = known.filter(|known| known.original == *original).and_then(|it| it.end);
+                let (original, start) = (original.clone(), begun.unwrap_or(*start));
+                let descent = Descent { original, start, end };
+                facts.descents.insert(*partition, descent);
+            }
+            Self::Copied { partition, end } => {
+                facts.descents.entry(*partition).and_modify(|descent| descent.end = Some(*end));
             }
             Self::Delete(name) => facts.remove(*name),
             Self::Restore(fact) if facts.is_newer_than(fact) => {}

@@ -155,6 +155,19 @@ impl Logs {
         Ok(self.last)
     }
 
+    /// Adds a log under the number that its original has in another cluster.
+    ///
+    /// # Errors
+    /// As [`Self::create`], and when a log has had this number or a higher one.
+    pub fn create_as(&mut self, id: LogId, log: Log) -> Result<(), OperatorRefusal> {
+        if id <= self.last {
+            let reason = format!("this cluster has given log number {} out already", id.0);
+            return Err(OperatorRefusal::Refused { reason });
+        }
+        self.last = LogId(id.0 - 1);
+        self.create(log).map(drop)
+    }
+
     /// Changes a log.
     ///
     /// # Errors

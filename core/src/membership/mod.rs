@@ -59,7 +59,7 @@ pub use logs::{
     WHILE_NAMED, is_log_name,
 };
 pub use operations::{Locality, LocalityError, MAX_LOCALITY_NAME, Operations, is_locality_name};
-pub use orders::edits_of;
+pub use orders::{CopyStep, edits_of};
 pub use placement::{Placed, PlacementError, PlacementStorage, PlacementWish, place, relieve};
 pub use processes::Processes;
 pub use recollection::Recollection;

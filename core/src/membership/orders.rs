@@ -2,10 +2,12 @@
 
 mod cluster;
 mod consumers;
+mod copying;
 mod logs;
 mod nodes;
 
 pub(super) use cluster::RESTORED;
+pub use copying::CopyStep;
 use std::collections::BTreeSet;
 
 use crate::id::{Member, NodeId, PartitionId, ReplicaSet};
@@ -97,6 +99,7 @@ pub fn edits_of(
             return cluster::recall(directory, recollection, partitions);
         }
         OperatorRequest::ChangeTerms { change } => Edit::Terms(change),
+        OperatorRequest::Copy { step } => return copying::steps(directory, step),
         // That was done already, or is under way.
         OperatorRequest::RecoverCluster { .. } => return Ok(Vec::new()),
     };

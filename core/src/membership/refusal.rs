@@ -291,6 +291,24 @@ pub enum OperatorRefusal {
         /// The one that is known.
         known: ArchiveId,
     },
+    /// The cluster is not being copied from an archive, as far as the node knows.
+    #[error("the cluster is no copy of an archive, or has taken over already")]
+    NoCopy,
+    /// Copied records don't follow the log's last one.
+    #[error("the log ends at {end}, and the copied records don't follow there")]
+    CopyElsewhere {
+        /// Where it ends.
+        end: Mark,
+    },
+    /// The log's last record is not the original's.
+    #[error(
+        "transaction {end} of this cluster is not the archive's: somebody has appended here, or the \
+         original was recovered by force. Begin again with empty nodes"
+    )]
+    CopyDiffers {
+        /// That record.
+        end: Mark,
+    },
 }
 
 fn of_log(log: &Option<CreationId>) -> String {

@@ -4,11 +4,11 @@ mod words;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Log, LogChange, PartitionMeta, Recollection, Scope, TermsChange};
+use super::{CopyStep, Log, LogChange, PartitionMeta, Recollection, Scope, TermsChange};
 use crate::id::{CreationId, Generation, LogId, Mark, NodeId, PartitionId, SetVersion};
 
-/// Something an operator wants. Any node answers but for [`Self::Trim`] and [`Self::SetConsumer`],
-/// which the partition's server does.
+/// Something an operator wants. Any node answers but for [`Self::Trim`], [`Self::SetConsumer`] and
+/// [`CopyStep::Records`], which the partition's server does.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperatorRequest {
     /// Keep a partition's replicas on exactly these nodes, on the disks that they have now. The
@@ -174,6 +174,11 @@ pub enum OperatorRequest {
         /// What is to be changed.
         change: TermsChange,
     },
+    /// Copy an archive into the cluster.
+    Copy {
+        /// The next step of that.
+        step: CopyStep,
+    },
 }
 
 /// A partition as disks know it, when the coordinator lost its record.
@@ -199,6 +204,7 @@ impl OperatorRequest {
             | Self::RemoveConsumer { partition, .. }
             | Self::SetConsumer { partition, .. }
             | Self::PreferRegion { partition, .. } => Some(*partition),
+            Self::Copy { step } => step.partition(),
             Self::AddPartitions { .. }
             | Self::DrainServer { .. }
             | Self::DrainStorage { .. }
@@ -226,6 +232,7 @@ impl OperatorRequest {
                     TermsChange::Archive { log, .. }
                     | TermsChange::NoArchive { log, .. }
                     | TermsChange::Confirm { log }
+                    | TermsChange::Exempt { log, .. }
                     | TermsChange::Forget { log },
             } => vec![*log],
             _ => self.partition().into_iter().map(PartitionId::log).collect(),
@@ -246,7 +253,9 @@ impl OperatorRequest {
     /// The partition whose server alone can answer it, if that is so.
     pub fn served(&self) -> Option<PartitionId> {
         match self {
-            Self::Trim { partition, .. } | Self::SetConsumer { partition, .. } => Some(*partition),
+            Self::Trim { partition, .. }
+            | Self::SetConsumer { partition, .. }
+            | Self::Copy { step: CopyStep::Records { partition, .. } } => Some(*partition),
             _ => None,
         }
     }
@@ -264,6 +273,9 @@ impl OperatorRequest {
             | Self::PreferRegion { partition, .. } => *partition = scope.id(*partition),
             Self::Prefer { partitions, .. } => {
                 partitions.iter_mut().for_each(|partition| *partition = scope.id(*partition));
+            }
+            Self::Copy { step } => {
+                step.partitions_mut().into_iter().for_each(|one| *one = scope.id(*one));
             }
             Self::SetLoads { loads } => {
                 loads.iter_mut().for_each(|(partition, _)| *partition = scope.id(*partition));

@@ -15,8 +15,10 @@ use self::declare::{Subject, about, declare_record, decode, encode};
 use crate::address::Address;
 use crate::coordinator::Key;
 use crate::id::{
-    CreationId, Epoch, Generation, NodeId, PartitionId, ReplicaSet, SetVersion, StorageId,
+    ArchiveId, CreationId, Epoch, Generation, NodeId, PartitionId, ReplicaSet, SetVersion,
+    StorageId,
 };
+use crate::lineage::Descent;
 use crate::membership::{ConsumerLogs, Consumers, Locality, Logs, Operations, Seats, Terms};
 
 /// The most partitions of a cluster: what is told of all of them must fit one long message.
@@ -63,6 +65,10 @@ declare_record! {
     Terms                         = terms:         Terms,         [Weighed Shown Deleted];
     /// How many replicas a partition is to get, while it has fewer since it was made.
     Growth(of: PartitionId)       = growths:       u32,           [Planned Weighed Deleted];
+    /// The archive that the cluster is copied from, until it takes appends.
+    Source                        = source:        ArchiveId,     [Shown Deleted];
+    /// Which log a partition is a copy of.
+    Descent(of: PartitionId)      = descents:      Descent,       [Obeyed Deleted];
 }
 
 /// What the values of a key are to the nodes.
@@ -188,6 +194,7 @@ pub struct DiskRecord {
 mod tests {
     use super::*;
     use crate::id::TransactionId;
+    use crate::lineage::Lineage;
     use crate::membership::{ArchiveTerms, Log, LogSettings, Seat, TermsChange};
 
     fn logs() -> Logs {
@@ -218,7 +225,7 @@ mod tests {
     }
 
     fn facts() -> Vec<Fact> {
-        let partition = PartitionId(7);
+        let (partition, mark) = (PartitionId(7), |id| TransactionId(id).mark());
         let replicas =
             ReplicaSet(vec![crate::id::Member { node: NodeId(2), storage: StorageId(u64::MAX) }]);
         let mut consumers = Consumers::default();
@@ -291,6 +298,15 @@ mod tests {
                 }],
             }),
             Fact::Growth(partition, 3),
+            Fact::Source(ArchiveId(5)),
+            Fact::Descent(
+                partition,
+                Descent {
+                    original: Lineage::new(CreationId(9), vec![(CreationId(8), mark(3))]),
+                    start: mark(1),
+                    end: Some(mark(6)),
+                },
+            ),
         ]
     }
 
@@ -306,7 +322,7 @@ mod tests {
     /// Whoever changes an encoding adds a version, and reads this one as well.
     #[test]
     fn facts_are_recorded_as_former_releases_do() {
-        let recorded: [(&str, &[u8]); 19] = [
+        let recorded: [(&str, &[u8]); 21] = [
             ("cluster", b"\x01\x04\x03"),
             ("nodes/3", b"\x01\x01\x06host:1\x00\x01\x01\x07"),
             ("storages/3", b"\x01\x05\x00\x01"),
@@ -331,6 +347,8 @@ mod tests {
             ),
             ("council", b"\x01\t\x03\x01\x02\x05\x01\x06host:1"),
             ("growths/7", b"\x01\x03"),
+            ("source", b"\x01\x05"),
+            ("descents/7", b"\x01\t\x01\x08\x04\x02\x01\x07"),
         ];
         assert_eq!(facts().len(), recorded.len(), "every key has its row");
         for (fact, (key, value)) in facts().into_iter().zip(recorded) {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::orders::RESTORED;
 use super::{DEFAULT_LOG, MAX_CONSUMER_NAME, MAX_CONSUMERS, OperatorRefusal};
+use crate::archiving::ARCHIVE_CONSUMER;
 use crate::id::{ArchiveId, Fork, Generation, LogId, PartitionId};
 use crate::lineage::{ForkPoint, Forks};
 use crate::lock::LockId;
@@ -55,6 +56,11 @@ pub struct ArchiveTerms {
     /// Whether all partitions have to be there, also those that are added. Otherwise it is those in which the
     /// archive is registered as a consumer.
     pub is_whole: bool,
+}
+
+impl ArchiveTerms {
+    /// Under the name of the nodes' archive: the log need not be in it. No archive has this identity.
+    const NONE: Self = Self { archive: ArchiveId(0), is_whole: false };
 }
 
 /// A change of the terms.
@@ -113,6 +119,13 @@ pub enum TermsChange {
         /// The log.
         log: LogId,
     },
+    /// The nodes leave a log out of the archive that they write, and trim it all the same; or no longer.
+    Exempt {
+        /// The log.
+        log: LogId,
+        /// Whether it is left out.
+        is_exempt: bool,
+    },
 }
 
 impl Terms {
@@ -126,7 +139,16 @@ impl Terms {
         let whole = |archive| ArchiveTerms { archive, is_whole: true };
         let new = self.new_logs.iter().map(|(name, archive)| (name.as_str(), whole(*archive)));
         let own = self.of(log).into_iter().flat_map(|terms| &terms.archives);
-        new.chain(own.map(|(name, terms)| (name.as_str(), *terms))).collect()
+        let mut all: BTreeMap<_, _> =
+            new.chain(own.map(|(name, it)| (name.as_str(), *it))).collect();
+        all.retain(|_, terms| *terms != ArchiveTerms::NONE);
+        all
+    }
+
+    /// Whether nodes leave a log out of the archive that they write.
+    pub fn is_exempt(&self, log: LogId) -> bool {
+        let own = self.of(log).and_then(|terms| terms.archives.get(ARCHIVE_CONSUMER));
+        own == Some(&ArchiveTerms::NONE)
     }
 
     /// The archives that logs have to be in which are made from now on, by the same names.
@@ -224,9 +246,12 @@ impl Terms {
                     forks.points().for_each(|point| self.fork(*partition, point));
                 }
                 for (log, remembered) in &terms.logs {
+                    // It may have been taken back since, and an archive too many loses nothing.
+                    let archives =
+                        remembered.archives.iter().filter(|(_, it)| **it != ArchiveTerms::NONE);
                     let terms = self.logs.entry(*log).or_default();
                     terms.is_held |= remembered.is_held;
-                    for (consumer, archive) in &remembered.archives {
+                    for (consumer, archive) in archives {
                         terms.archives.entry(consumer.clone()).or_insert(*archive);
                     }
                 }
@@ -244,6 +269,14 @@ impl Terms {
                 if let Some(terms) = self.logs.get_mut(log) {
                     terms.is_held = false;
                 }
+            }
+            TermsChange::Exempt { log, is_exempt } if self.is_exempt(*log) == *is_exempt => {}
+            TermsChange::Exempt { log, is_exempt } => {
+                let archives = &mut self.logs.entry(*log).or_default().archives;
+                match is_exempt {
+                    true => archives.insert(ARCHIVE_CONSUMER.to_owned(), ArchiveTerms::NONE),
+                    false => archives.remove(ARCHIVE_CONSUMER),
+                };
             }
             TermsChange::Forget { log } => _ = self.logs.remove(log),
         }

@@ -7,8 +7,9 @@ use super::Body;
 use crate::access::{AccessConfig, AccessRefusal, Role};
 use crate::id::ClientId;
 use crate::io::{ConnectionId, Context, Level};
+use crate::membership::CopyStep;
 use crate::partition::refuse::refuse_appends;
-use crate::wire::{AppendRefusal, ClientRequest, Message, ServerReply};
+use crate::wire::{AppendRefusal, ClientRequest, Message, OperatorRequest, ServerReply};
 
 impl Body {
     /// The request, if whoever asks may ask it. Otherwise it is answered here: what a client lacks
@@ -28,7 +29,9 @@ impl Body {
         let rights = self.links.rights(conn);
         let needed = Role::needed_for(&request)?;
         if rights.may(needed) || self.may_in_its_log(conn, needed, &request) {
-            if let (Role::Admin, ClientRequest::Operate { request, .. }) = (needed, &request) {
+            if let (Role::Admin, ClientRequest::Operate { request, .. }) = (needed, &request)
+                && !matches!(request, OperatorRequest::Copy { step: CopyStep::Records { .. } })
+            {
                 let (who, wish) = (self.links.shown(conn), request.told(&self.names));
                 let text = format!("audit: {who} asks for {wish}");
                 cx.report(Level::Info, request.partition(), text);

@@ -8,15 +8,15 @@ use super::Body;
 use crate::id::{ClientId, Mark, Member, PartitionId};
 use crate::io::{ConnectionId, Context};
 use crate::locks::HotLock;
-use crate::membership::Scope;
+use crate::membership::{CopyStep, Scope};
 use crate::outputs::Letter;
 use crate::partition::refuse::{refuse, refuse_appends};
 use crate::partition::server::{PartitionOutputs, PartitionServer};
 use crate::record::{HEADER_BYTES, said_count};
 use crate::time::WallTime;
 use crate::wire::{
-    AppendRefusal, ClientRequest, ConsumerStatus, FetchRefusal, Message, MountRefusal, NodeStatus,
-    OperatorRequest, PartitionStatus, ServerReply,
+    AppendRefusal, ClientRequest, ConsumerStatus, FetchRefusal, Lineages, Message, MountRefusal,
+    NodeStatus, OperatorRequest, PartitionStatus, ServerReply,
 };
 
 /// How many hot locks a node tells of.
@@ -88,6 +88,11 @@ impl Body {
                 self.links.send(cx, conn, &Message::Server(reply));
                 return;
             }
+            ClientRequest::Lineages { call, partition } => {
+                let reply = self.lineages(*call, *partition);
+                self.links.send(cx, conn, &Message::Server(reply));
+                return;
+            }
             ClientRequest::Status { call } => {
                 let status = self.status(self.links.scope(conn));
                 let reply = ServerReply::Status { call: *call, status };
@@ -112,9 +117,12 @@ impl Body {
                 self.links.send(cx, conn, &Message::Server(reply));
                 return;
             }
-            ClientRequest::Operate { request: OperatorRequest::Trim { partition, .. }, .. } => {
-                *partition
-            }
+            ClientRequest::Operate {
+                request:
+                    OperatorRequest::Trim { partition, .. }
+                    | OperatorRequest::Copy { step: CopyStep::Records { partition, .. } },
+                ..
+            } => *partition,
             ClientRequest::Operate { call, request } => {
                 let (call, request) = (*call, request.clone());
                 return match self.check_consumer(&request) {
@@ -159,6 +167,21 @@ impl Body {
             cluster: self.agent.directory().view(scope),
             partitions: self.partitions.values().map(|server| self.partition(server)).collect(),
             coordinator: self.agent.is_synced(),
+        }
+    }
+
+    fn lineages(&self, call: u64, only: Option<PartitionId>) -> ServerReply {
+        let directory = self.agent.directory();
+        if directory.cluster().is_none() {
+            // This node has not heard yet; another one may have.
+            return ServerReply::FetchRefused { call, reason: FetchRefusal::NotOwner };
+        }
+        let all = directory.partitions().map(|(partition, _)| partition);
+        let asked = only.into_iter().chain(all.take_while(|_| only.is_none()));
+        let partitions = asked.filter_map(|one| Some((one, directory.lineage(one)?))).collect();
+        ServerReply::Lineages {
+            call,
+            lineages: Lineages { source: directory.source(), partitions },
         }
     }
 

@@ -78,6 +78,9 @@ pub struct NodeConfig {
     /// Whether the node writes the partitions that it serves to the archive. It trims nothing of a partition by
     /// age, size or consumers before the archive is registered there, whatever the cluster's record says.
     pub archives: bool,
+    /// The bytes of records that a disk is to keep of all partitions together. They get equal shares, by which
+    /// those are trimmed whose logs name no size.
+    pub kept_bytes: Option<u64>,
     /// The newest version of the protocol to speak, one [that is spoken](Version::is_spoken). It
     /// is held back while a cluster is upgraded, so that the former release can still come back.
     pub newest: Version,
@@ -120,6 +123,7 @@ impl NodeConfig {
             locality: Locality::default(),
             heal_after: Some(HEAL_AFTER),
             archives: false,
+            kept_bytes: None,
             newest: Version::NEWEST,
             links: LinkConfig::default(),
             access: AccessConfig::default(),

@@ -26,6 +26,7 @@ impl Body {
         self.take_over(cx);
         self.watch_majorities(cx);
         self.watch_returned();
+        self.share_disk();
         self.serve_assigned(cx);
         let served: Vec<_> = self.partitions.keys().copied().collect();
         for partition in served {
@@ -47,6 +48,17 @@ impl Body {
         if names != self.names {
             self.names = names;
         }
+    }
+
+    /// Each partition may keep so much that the disk with most replicas has no more than it is to.
+    fn share_disk(&mut self) {
+        let Some(bytes) = self.config.kept_bytes else { return };
+        let mut counts = BTreeMap::<NodeId, u64>::new();
+        for node in self.agent.directory().partitions().flat_map(|(_, meta)| meta.replicas.nodes())
+        {
+            *counts.entry(node).or_default() += 1;
+        }
+        self.share_bytes = Some((bytes / counts.into_values().max().unwrap_or(1)).max(1));
     }
 
     /// Begins to serve what is newly assigned here, and ends what no longer is.
@@ -94,18 +106,23 @@ impl Body {
         let Some(hint) = directory.partition(partition).map(hint) else {
             return;
         };
-        let archives =
-            self.config.archives && !self.config.planted.has(PlantedBug::TrimBeforeArchive);
+        let archives = self.config.archives
+            && !directory.terms().is_exempt(partition.log())
+            && !self.config.planted.has(PlantedBug::TrimBeforeArchive);
+        let mut settings = directory
+            .logs()
+            .get(partition.log())
+            .map(|log| log.settings.clone())
+            .unwrap_or_default();
+        settings.retain_bytes = settings.retain_bytes.or(self.share_bytes);
         let instructions = Instructions {
             fork: hint.version.fork(),
             forks: directory.terms().forks(partition).cloned().unwrap_or_default(),
+            descent: directory.descent(partition).cloned(),
+            is_copy: directory.source().is_some(),
             target: directory.target(partition).cloned(),
             kept_for: directory.kept_for(partition, archives.then_some(ARCHIVE_CONSUMER)),
-            settings: directory
-                .logs()
-                .get(partition.log())
-                .map(|log| log.settings.clone())
-                .unwrap_or_default(),
+            settings,
         };
         self.with_partition(cx, partition, |server, cx, out| {
             server.on_instructions(cx, hint, instructions, out);

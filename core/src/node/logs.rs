@@ -128,12 +128,19 @@ impl Body {
         });
     }
 
-    /// Whether every node can tell the partitions of named logs from others.
+    /// Whether every node can tell the partitions of named logs from others, and a copy from a cluster that takes
+    /// appends.
     pub(super) fn check_version(&self, request: &OperatorRequest) -> Result<(), OperatorRefusal> {
         let needed = request.since();
         let oldest = self.links.oldest_node().into_iter().chain([self.config.newest]).min();
         match oldest.filter(|oldest| needed == Version::LOGS && *oldest < needed) {
             Some(spoken) => Err(OperatorRefusal::NodeTooOld { needed, spoken }),
+            None if matches!(request, OperatorRequest::Copy { .. }) && oldest < Some(needed) => {
+                let reason = format!(
+                    "some node does not speak version {needed} of the protocol: upgrade it first"
+                );
+                Err(OperatorRefusal::Refused { reason })
+            }
             None => Ok(()),
         }
     }

@@ -99,6 +99,8 @@ struct Body {
     log_rates: LogRates,
     /// What logs are called.
     names: LogNames,
+    /// The part of each partition in [`NodeConfig::kept_bytes`].
+    share_bytes: Option<u64>,
     /// What operators asked for and has not ended.
     operators: Operators,
     /// Replicas whose disks were found to be gone, and that was reported.
@@ -185,6 +187,7 @@ impl Node {
             told: BTreeMap::new(),
             log_rates: LogRates::default(),
             names: LogNames::default(),
+            share_bytes: None,
             operators: Operators::default(),
             replaced: BTreeSet::new(),
             takeovers: Takeovers::default(),

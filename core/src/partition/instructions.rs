@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{Fork, Mark, NodeId, ReplicaSet};
 use crate::io::{ConnectionId, Context};
-use crate::lineage::Forks;
+use crate::lineage::{Descent, Forks};
 use crate::log::SetChange;
 use crate::membership::{LogSettings, Target};
 use crate::outputs::Letter;
@@ -27,12 +27,23 @@ pub struct Instructions {
     pub fork: Fork,
     /// The forks that are known.
     pub forks: Forks,
+    /// Which log it is a copy of, if it is one.
+    pub descent: Option<Descent>,
+    /// Whether the cluster is being copied from an archive.
+    pub is_copy: bool,
     /// The replicas that an operator wants, if one has said so.
     pub target: Option<Target>,
     /// Up to where those have the log for whom it is kept: only commands trim more.
     pub kept_for: BTreeSet<Mark>,
     /// What operators want of its log.
     pub settings: LogSettings,
+}
+
+impl Instructions {
+    /// The mark that the log begins after.
+    pub(super) fn start(&self) -> Mark {
+        self.descent.as_ref().map_or(Mark::NONE, |descent| descent.start)
+    }
 }
 
 impl PartitionServer {
@@ -65,6 +76,11 @@ impl PartitionServer {
             lineage.into_iter().for_each(|lineage| serving.mounts.learn(lineage));
             serving.expect_consumers(&self.instructions.kept_for);
             serving.retention.configure(retention, cx.now);
+            serving.copying.is_on = self.instructions.is_copy;
+        }
+        let start = self.instructions.start();
+        if self.sequencer_mut().is_some_and(|sequencer| !sequencer.begin_after(start)) {
+            return self.over(cx, None, format!("its log is to begin after {start}"), outputs);
         }
         if matches!(self.state, State::Opening(_)) && self.survivors() != forced {
             let reason = "an operator has decided how it is recovered".to_owned();

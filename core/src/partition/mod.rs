@@ -6,6 +6,7 @@
 //! composes them with a session and a lock table.
 
 mod archive;
+mod copying;
 mod counting;
 mod former;
 pub mod instructions;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::archive::Archive;
+use super::copying::Copying;
 use super::counting::Admissions;
 use super::mounts::Mounts;
 use super::patience::Opening;
@@ -47,8 +48,8 @@ impl PartitionServer {
             }
         };
         let locks = LockTable::new(self.config.locks, floor).with_planted(planted);
-        self.state =
-            State::Rebuilding { sequencer, locks: Box::new(locks), times: Times::default() };
+        let (locks, times) = (Box::new(locks), Times::default());
+        self.state = State::Rebuilding { sequencer, locks, times, last: None };
         self.opening = Opening::default();
         // The log is committed, and so is the set it ends with, whoever changed it.
         self.on_set_committed(set, outputs);
@@ -71,7 +72,7 @@ impl PartitionServer {
             return;
         }
         outputs.push(PartitionOutput::Serving);
-        let State::Rebuilding { sequencer, locks, times } =
+        let State::Rebuilding { sequencer, locks, times, last } =
             std::mem::replace(&mut self.state, State::Seeking)
         else {
             unreachable!("checked above");
@@ -97,6 +98,7 @@ impl PartitionServer {
             retention,
             waiting: Waiting::default(),
             times,
+            copying: Copying::new(self.instructions.is_copy, last),
             admissions: Admissions::default(),
             counts: self.counts.take().unwrap_or_default(),
             retry_at: None,
@@ -115,9 +117,10 @@ impl PartitionServer {
         next: &mut SequencerOutputs,
         outputs: &mut PartitionOutputs,
     ) {
-        if let State::Rebuilding { locks, times, .. } = &mut self.state {
+        if let State::Rebuilding { locks, times, last, .. } = &mut self.state {
             for record in run.records() {
                 times.note(record.time());
+                *last = Some(record.req_id());
                 locks.note(record.id(), &record);
             }
         }

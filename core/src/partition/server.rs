@@ -25,7 +25,7 @@ use super::retention::RetentionConfig;
 use super::serving::{Append, Serving};
 use super::times::Times;
 use crate::id::{
-    ClientId, CreationId, Epoch, Fork, Generation, Mark, NodeId, PartitionId, SessionId,
+    ClientId, CreationId, Epoch, Fork, Generation, Mark, NodeId, PartitionId, ReqId, SessionId,
 };
 use crate::io::{ConnectionId, Context, Level};
 use crate::limits::Limits;
@@ -33,11 +33,12 @@ use crate::lineage::{ForkPoint, Lineage};
 use crate::locks::{LockTable, LockWindow};
 use crate::log::SetChange;
 use crate::measure::PartitionCounts;
+use crate::membership::CopyStep;
 use crate::outputs::{Letter, Outputs};
 use crate::planted::{Planted, PlantedBug};
 use crate::sequencer::{Driver, Sequencer, SequencerConfig, SequencerOutput, SequencerOutputs};
 use crate::time::Time;
-use crate::wire::{ClientRequest, MountRefusal, ReplicaRequest, Version};
+use crate::wire::{ClientRequest, MountRefusal, OperatorRequest, ReplicaRequest, Version};
 
 /// How a partition is served.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,10 +102,17 @@ pub type PartitionOutputs = Outputs<PartitionOutput>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum State {
-    Resting { until: Time },
+    Resting {
+        until: Time,
+    },
     Seeking,
     Opening(Box<Sequencer>),
-    Rebuilding { sequencer: Box<Sequencer>, locks: Box<LockTable>, times: Times },
+    Rebuilding {
+        sequencer: Box<Sequencer>,
+        locks: Box<LockTable>,
+        times: Times,
+        last: Option<ReqId>,
+    },
     Serving(Box<Serving>),
 }
 
@@ -184,6 +192,7 @@ impl PartitionServer {
         if let Some(survivors) = self.survivors() {
             sequencer.force(survivors.nodes().collect());
         }
+        sequencer.begin_after(self.instructions.start());
         sequencer.aim(self.aim(), &mut said);
         for (node, version) in reachable {
             sequencer.on_reachable(node, version, &mut said);
@@ -244,6 +253,15 @@ impl PartitionServer {
                 return self.settle(cx, next, outputs);
             }
             ClientRequest::Current { call, .. } => mounts.current(conn, call, &mut said),
+            ClientRequest::Operate {
+                call,
+                request:
+                    OperatorRequest::Copy { step: CopyStep::Records { after, previous, records, .. } },
+            } => {
+                let mut next = SequencerOutputs::new();
+                serving.copy((conn, call), (after, previous), &records, &mut next, outputs);
+                return self.settle(cx, next, outputs);
+            }
             ClientRequest::Operate { call, request } => {
                 return self.on_operator(cx, conn, call, &request, outputs);
             }
@@ -255,6 +273,7 @@ impl PartitionServer {
             | ClientRequest::Logs { .. }
             | ClientRequest::HotLocks { .. }
             | ClientRequest::Trend { .. }
+            | ClientRequest::Lineages { .. }
             | ClientRequest::Terms { .. }
             | ClientRequest::Standing { .. }
             | ClientRequest::Recollect { .. }
@@ -345,6 +364,7 @@ impl PartitionServer {
             let mut said = MountsOutputs::new();
             self.counts = Some(serving.counts);
             serving.searches.end(outputs);
+            serving.copying.end(outputs);
             serving.mounts.end(reason, &mut said);
             outputs.pass_on(said);
         }
@@ -395,7 +415,11 @@ impl PartitionServer {
     pub(super) fn lineage(&self, fork: Fork) -> Lineage {
         let mut forks = self.instructions.forks.clone();
         self.fork.into_iter().for_each(|point| forks.add(point));
-        forks.lineage(self.creation, fork)
+        let own = forks.lineage(self.creation, fork);
+        match &self.instructions.descent {
+            Some(descent) => descent.lineage(self.creation, own),
+            None => own,
+        }
     }
 
     pub(super) fn over(

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::archive::Archive;
+use super::copying::{Copying, READ_ONLY};
 use super::counting::Admissions;
 use super::mounts::{MountName, Mounts, MountsOutput, MountsOutputs};
 use super::retention::Retention;
@@ -43,6 +44,7 @@ pub(super) struct Serving {
     pub(super) retention: Retention,
     pub(super) waiting: Waiting,
     pub(super) times: Times,
+    pub(super) copying: Copying,
     pub(super) admissions: Admissions,
     /// The partition's, while it is served.
     pub(super) counts: Box<PartitionCounts>,
@@ -92,7 +94,10 @@ impl Serving {
     ) {
         let mut said = MountsOutputs::new();
         match output {
-            SequencerOutput::Committed(run) => self.on_committed(now, &run, &mut said),
+            SequencerOutput::Committed(run) => {
+                self.on_committed(now, &run, &mut said);
+                self.copying.committed(run.last(), outputs);
+            }
             SequencerOutput::Confirmed { round, committed } => {
                 self.unanswered_since = None;
                 self.mounts.confirmed(round, committed, &mut said);
@@ -241,6 +246,8 @@ impl Serving {
             }
             let refusal = if !admitted || req_id.generation != generation {
                 Some(AppendRefusal::Stale)
+            } else if self.copying.is_on {
+                Some(AppendRefusal::Limit(READ_ONLY.to_owned()))
             } else if record.is_labelled() && !self.sequencer.speaks(Version::LABELS) {
                 let reason = "a replica's node keeps no labels yet; upgrade it first";
                 Some(AppendRefusal::Limit(reason.to_owned()))
@@ -314,6 +321,7 @@ impl Serving {
             Ok(()) => {
                 let id = self.sequencer.append(record, time, &mut sent);
                 self.counts.appended += 1;
+                self.copying.last = Some(record.req_id());
                 self.admissions.admitted(id, append.at);
                 if !self.planted.has(PlantedBug::IgnoreInFlightLocks) {
                     self.locks.note(id, record);

@@ -93,6 +93,8 @@ pub struct Sequencer {
     survivors: Option<BTreeSet<NodeId>>,
     /// Where the log forks with the first set of this session, if it does.
     fork: Option<ForkPoint>,
+    /// An empty log begins after this mark.
+    begin: Mark,
     target: Option<ReplicaSet>,
     phase: Phase,
     replicas: BTreeMap<NodeId, Box<Progress>>,
@@ -129,6 +131,7 @@ impl Sequencer {
             hint,
             survivors: None,
             fork: None,
+            begin: Mark::NONE,
             target: None,
             phase: Phase::Opening { votes: Votes::new() },
             replicas,

@@ -11,7 +11,7 @@ use super::choose::{
 };
 use super::{Phase, Progress, Sequencer, SequencerOutput, SequencerOutputs, Stage};
 use crate::hash::stable_hash;
-use crate::id::{Mark, Member, NodeId, ReplicaSet, SetVersion};
+use crate::id::{Mark, Member, NodeId, ReplicaSet, SetVersion, TransactionId};
 use crate::lineage::ForkPoint;
 use crate::log::{LogSummary, SetChange};
 use crate::planted::PlantedBug;
@@ -63,8 +63,23 @@ impl Sequencer {
         }
     }
 
+    /// Has the log begin after a mark if it is empty, as if all up to there was trimmed. False: this session has
+    /// chosen an empty log already, so only the next one can.
+    pub fn begin_after(&mut self, start: Mark) -> bool {
+        self.begin = start;
+        start == Mark::NONE || self.log().is_none_or(|log| log.last > Mark::NONE)
+    }
+
     /// Makes the choice if it stands.
     pub(super) fn decide(&mut self, now: Time, outputs: &mut SequencerOutputs) {
+        if let Phase::Opening { votes } = &mut self.phase {
+            // A replica that has only begun there knows of no record. Others may have joined an empty log since.
+            let has_only_begun =
+                |log: &LogSummary| (log.start, log.last) == (self.begin, self.begin);
+            for vote in votes.values_mut().filter(|vote| has_only_begun(&vote.log)) {
+                vote.low_water = Mark::NONE;
+            }
+        }
         let Phase::Opening { votes } = &self.phase else {
             return;
         };
@@ -167,7 +182,11 @@ impl Sequencer {
     }
 
     /// The choice is made, once. Whoever has answered is asked to adopt it.
-    fn choose(&mut self, source: NodeId, log: LogSummary, outputs: &mut SequencerOutputs) {
+    fn choose(&mut self, source: NodeId, mut log: LogSummary, outputs: &mut SequencerOutputs) {
+        if log.last == Mark::NONE && self.begin > Mark::NONE {
+            log.extend(self.session, TransactionId::FIRST, self.begin);
+            log.trim(self.begin);
+        }
         let phase = Phase::Chosen { log: log.clone(), source };
         let Phase::Opening { votes } = std::mem::replace(&mut self.phase, phase) else {
             unreachable!("the choice is made once");

@@ -44,7 +44,7 @@ use crate::locks::HotLock;
 use crate::membership::{Log, LogRefusal, Recollection, Terms};
 use crate::query::Search;
 use crate::wire::{
-    ClusterView, ConsumerStatus, NodeInspection, NodeStanding, NodeStatus, NodeTrend,
+    ClusterView, ConsumerStatus, Lineages, NodeInspection, NodeStanding, NodeStatus, NodeTrend,
     OperatorRefusal, OperatorRequest,
 };
 
@@ -209,6 +209,13 @@ pub enum ClientRequest {
     Trend {
         /// Numbers the call.
         call: u64,
+    },
+    /// The names that logs have had. Answered by `Lineages`.
+    Lineages {
+        /// Numbers the call.
+        call: u64,
+        /// The one partition that is meant, unless all are.
+        partition: Option<PartitionId>,
     },
 }
 
@@ -420,6 +427,13 @@ pub enum ServerReply {
         call: u64,
         /// That.
         trend: NodeTrend,
+    },
+    /// The names that logs have had.
+    Lineages {
+        /// The call.
+        call: u64,
+        /// Those.
+        lineages: Lineages,
     },
 }
 

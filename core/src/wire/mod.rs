@@ -50,7 +50,7 @@ pub use inspection::{NodeInspection, NodeRegistration, NodeStanding, ReplicaInsp
 pub use preface::{PREFACE_BYTES, may_be_preface, preface, shard_of};
 pub use replica::{FromReplica, MAX_RANGES, ReplicaAnswer, ReplicaRequest, ToReplica};
 pub use status::{
-    ConsumerLag, ConsumerStatus, NodeStatus, NodeTrend, PartitionStatus, ReplicaStatus,
+    ConsumerLag, ConsumerStatus, Lineages, NodeStatus, NodeTrend, PartitionStatus, ReplicaStatus,
 };
 pub use versions::records_for;
 

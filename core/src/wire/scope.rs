@@ -22,6 +22,7 @@ impl ClientRequest {
             | Self::Fetch { partition, .. }
             | Self::Search { partition, .. }
             | Self::Current { partition, .. } => *partition = scope.id(*partition),
+            Self::Lineages { partition, .. } => *partition = partition.map(|one| scope.id(one)),
             Self::Describe
             | Self::Status { .. }
             | Self::Operate { .. }
@@ -70,6 +71,11 @@ impl ServerReply {
             Self::HotLocks { locks, .. } => {
                 locks.retain(|(partition, _)| scope.has(*partition));
                 locks.iter_mut().for_each(|(partition, _)| *partition = scope.name(*partition));
+            }
+            Self::Lineages { lineages, .. } => {
+                lineages.partitions.retain(|(partition, _)| scope.has(*partition));
+                let partitions = lineages.partitions.iter_mut();
+                partitions.for_each(|(partition, _)| *partition = scope.name(*partition));
             }
             Self::Fetched { .. }
             | Self::Found { .. }

@@ -5,8 +5,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{
-    CreationId, Mark, NodeId, PartitionId, ReplicaSet, SessionId, SetVersion, StorageId,
+    ArchiveId, CreationId, Mark, NodeId, PartitionId, ReplicaSet, SessionId, SetVersion, StorageId,
 };
+use crate::lineage::Lineage;
 use crate::measure::TrendStep;
 use crate::wire::ClusterView;
 
@@ -102,4 +103,13 @@ pub struct NodeTrend {
     pub steps: Vec<TrendStep>,
     /// Where its own console is, if it has one: host and port.
     pub console: Option<String>,
+}
+
+/// The names that the logs of partitions have had, as one node knows them.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Lineages {
+    /// The archive that the cluster is being copied from. Meanwhile it takes no appends.
+    pub source: Option<ArchiveId>,
+    /// The partitions that were asked for, ascending.
+    pub partitions: Vec<(PartitionId, Lineage)>,
 }

@@ -14,7 +14,7 @@ use super::{
     OperatorRefusal, OperatorRequest, ReplicaAnswer, ReplicaRequest, ServerReply, ToReplica,
     Version,
 };
-use crate::membership::LogRefusal;
+use crate::membership::{LogRefusal, TermsChange};
 use crate::record::known_to;
 
 impl Message {
@@ -103,7 +103,7 @@ impl ClientRequest {
             Self::HotLocks { .. } => Version::LABELS,
             Self::Terms { .. } | Self::Recollect { .. } => Version::IDENTITIES,
             Self::Standing { .. } => Version::STANDING,
-            Self::Search { .. } | Self::Trend { .. } => Version::QUERIES,
+            Self::Search { .. } | Self::Trend { .. } | Self::Lineages { .. } => Version::QUERIES,
             _ => Version::RELEASED,
         }
     }
@@ -121,7 +121,7 @@ impl ServerReply {
             | Self::Recollection { .. }
             | Self::Unmounted { reason: MountRefusal::Forked { .. }, .. } => Version::IDENTITIES,
             Self::Standing { .. } => Version::STANDING,
-            Self::Found { .. } | Self::Trend { .. } => Version::QUERIES,
+            Self::Found { .. } | Self::Trend { .. } | Self::Lineages { .. } => Version::QUERIES,
             Self::Log { .. } | Self::Logs { .. } => Version::LOGS,
             Self::HotLocks { .. } => Version::LABELS,
             _ => Version::RELEASED,
@@ -137,6 +137,9 @@ impl OperatorRequest {
             Self::RecoverCluster { .. } => Version::COUNCIL,
             Self::CreateLog { .. } | Self::AlterLog { .. } | Self::DeleteLog { .. } => {
                 Version::LOGS
+            }
+            Self::Copy { .. } | Self::ChangeTerms { change: TermsChange::Exempt { .. } } => {
+                Version::QUERIES
             }
             Self::Recall { .. } | Self::ChangeTerms { .. } => Version::IDENTITIES,
             _ => Version::RELEASED,
@@ -157,6 +160,9 @@ impl OperatorRefusal {
             | Self::TooManyLogs { .. }
             | Self::NodeTooOld { .. } => Version::LOGS,
             Self::OtherArchive { .. } => Version::IDENTITIES,
+            Self::NoCopy | Self::CopyElsewhere { .. } | Self::CopyDiffers { .. } => {
+                Version::QUERIES
+            }
             _ => Version::RELEASED,
         }
     }
@@ -192,14 +198,16 @@ mod tests {
 
     use super::*;
     use crate::coordinator::{CoordinatorRefusal, ToCoordinator};
-    use crate::id::TransactionId;
+    use crate::id::{ArchiveId, TransactionId};
     use crate::id::{CreationId, Mark, MountId, NodeId, PartitionId};
+    use crate::lineage::Lineage;
     use crate::lock::LockId;
     use crate::measure::TrendStep;
+    use crate::membership::CopyStep;
     use crate::query::{Alternative, Order, Search};
     use crate::time::WallTime;
-    use crate::wire::NodeTrend;
     use crate::wire::{AppendRefusal, FetchRefusal, NodeStanding, Refusal};
+    use crate::wire::{Lineages, NodeTrend};
 
     /// How many messages of a kind there are.
     fn count<T: DeserializeOwned>() -> usize {
@@ -214,14 +222,14 @@ mod tests {
     fn who_adds_a_message_says_which_version_brings_it() {
         let counts = [
             ("Message", count::<Message>(), 17),
-            ("ClientRequest", count::<ClientRequest>(), 21),
-            ("ServerReply", count::<ServerReply>(), 24),
+            ("ClientRequest", count::<ClientRequest>(), 22),
+            ("ServerReply", count::<ServerReply>(), 25),
             ("MountRefusal", count::<MountRefusal>(), 10),
             ("AppendRefusal", count::<AppendRefusal>(), 6),
             ("FetchRefusal", count::<FetchRefusal>(), 4),
             ("LogRefusal", count::<LogRefusal>(), 3),
-            ("OperatorRequest", count::<OperatorRequest>(), 22),
-            ("OperatorRefusal", count::<OperatorRefusal>(), 40),
+            ("OperatorRequest", count::<OperatorRequest>(), 23),
+            ("OperatorRefusal", count::<OperatorRefusal>(), 43),
             ("ReplicaRequest", count::<ReplicaRequest>(), 15),
             ("ReplicaAnswer", count::<ReplicaAnswer>(), 19),
             ("ToCoordinator", count::<ToCoordinator>(), 5),
@@ -278,17 +286,29 @@ mod tests {
         let (call, upto, reached) = (7, search.upto, TransactionId(1).mark());
         let step = TrendStep { end: WallTime(1), committed: 2, waited: 3, conflicts: 4, lag: 5 };
         let trend = NodeTrend { steps: vec![step], console: Some("c".to_owned()) };
+        let (partition, records) = (PartitionId(6), Bytes::from_static(b"r"));
+        let lineage = Lineage::new(CreationId(8), vec![(CreationId(9), reached)]);
+        let lineages =
+            Lineages { source: Some(ArchiveId(4)), partitions: vec![(partition, lineage)] };
+        let step = CopyStep::Records { partition, after: reached, previous: None, records };
+        let request = OperatorRequest::Copy { step };
         let messages = [
             Message::Client(ClientRequest::Search { partition: PartitionId(6), call, search }),
             Message::Server(ServerReply::Found { call, log: CreationId(8), upto, reached }),
             Message::Client(ClientRequest::Trend { call }),
             Message::Server(ServerReply::Trend { call, trend }),
+            Message::Client(ClientRequest::Lineages { call, partition: Some(PartitionId(6)) }),
+            Message::Server(ServerReply::Lineages { call, lineages }),
+            Message::Client(ClientRequest::Operate { call, request }),
         ];
-        let bytes: [&[u8]; 4] = [
+        let bytes: [&[u8]; 7] = [
             &[5, 19, 6, 7, 1, 1, 1, b'e', 1, 5, 1, 0, 3, 1, 9],
             &[6, 22, 7, 8, 3, 2],
             &[5, 20, 7],
             &[6, 23, 7, 1, 1, 2, 3, 4, 5, 1, 1, b'c'],
+            &[5, 21, 7, 1, 6],
+            &[6, 24, 7, 1, 4, 1, 6, 8, 1, 9, 2],
+            &[5, 8, 7, 22, 3, 6, 2, 0, 1, b'r'],
         ];
         for (message, bytes) in messages.into_iter().zip(bytes) {
             assert_eq!(postcard::to_stdvec(&message).unwrap(), bytes);

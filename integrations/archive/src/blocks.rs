@@ -25,6 +25,7 @@ use std::ops::Range;
 use bytes::{BufMut, Bytes};
 use waltz_core::id::TransactionId;
 use waltz_core::record::RecordView;
+use waltz_core::time::WallTime;
 use zstd::bulk::{Compressor, Decompressor};
 
 use crate::piece::{LogName, MAGIC, PIECE_BYTES, Piece, SoundPiece};
@@ -106,6 +107,8 @@ struct Block {
     /// Where it is in the piece.
     place: Range<u64>,
     checksum: u32,
+    /// Of its first record.
+    time: Option<WallTime>,
 }
 
 /// The index of a piece, verified.
@@ -150,10 +153,18 @@ impl Index {
             let ids = Piece { first, last: TransactionId(first.0.saturating_add(held as u64 - 1)) };
             let (place, plain) = (offset..offset + u64::from(stored), plain as usize);
             (records, offset, left) = (records + u64::from(held), place.end, left - plain);
-            blocks.push(Block { ids, plain, place, checksum });
+            let time = u64::from(u32_at(entry, 16)) | u64::from(u32_at(entry, 20)) << 32;
+            let time = (time > 0).then_some(WallTime(time));
+            blocks.push(Block { ids, plain, place, checksum, time });
         }
         piece.check_count(records)?;
         Ok(Some(Self { log, blocks }))
+    }
+
+    /// When the piece's first record was committed, if it says so.
+    #[cfg(feature = "store")]
+    pub(crate) fn first_time(&self) -> Option<WallTime> {
+        self.blocks[0].time
     }
 
     /// How many bytes the piece's records have.

@@ -44,6 +44,17 @@ pub enum ArchiveError {
         /// Its identity.
         expected: ArchiveId,
     },
+    /// Another cluster goes on from what the archive has.
+    #[error(
+        "another cluster has taken over from {url} ({when}), and lacks what this one commits: stop this \
+         cluster. If that was a mistake, stop the other one and remove the object `archive-successor`"
+    )]
+    TakenOver {
+        /// Where the archive is.
+        url: String,
+        /// When that was.
+        when: String,
+    },
     /// The bucket does not exist. It is not made either.
     #[error(
         "can't {action} {object}: the store has no such bucket: {source}; make it, or name another \

@@ -7,9 +7,17 @@
 mod archiver;
 mod blocks;
 #[cfg(feature = "store")]
+mod catalog;
+#[cfg(feature = "store")]
+mod chain;
+#[cfg(feature = "store")]
 mod error;
 #[cfg(feature = "store")]
 mod inventory;
+#[cfg(feature = "store")]
+mod moment;
+#[cfg(all(test, feature = "store"))]
+mod moment_tests;
 mod piece;
 mod piece_store;
 #[cfg(feature = "store")]
@@ -31,9 +39,15 @@ mod testing;
 
 pub use archiver::{Archiver, ArchiverConfig};
 #[cfg(feature = "store")]
+pub use catalog::{Catalog, CatalogLog, CatalogPartition, Catalogs};
+#[cfg(feature = "store")]
+pub use chain::Chain;
+#[cfg(feature = "store")]
 pub use error::ArchiveError;
 #[cfg(feature = "store")]
 pub use inventory::{Inventory, LogLine};
+#[cfg(feature = "store")]
+pub use moment::{Moment, MomentError, State, StateLog, StatePartition};
 pub use piece::{LogName, PIECE_BYTES, Piece, PieceFormat, PieceWriter, SoundPiece};
 pub use piece_store::PieceStore;
 #[cfg(feature = "store")]

@@ -14,6 +14,8 @@
 //! - `PREFIX/archive-id` names the archive: 16 random hexadecimal digits and a line feed. The first writer makes it,
 //!   and nobody changes it. An archive that only the first release has written to has none, and is still read.
 //! - `PREFIX/archive-owner` has the name of the cluster whose nodes write the archive, if those of any do.
+//! - `PREFIX/archive-successor` says that another cluster has taken over from that one, and when.
+//! - `PREFIX/cluster/` has the catalogs of the cluster (`catalog.rs`).
 //!
 //! `blocks.rs` has the format of pieces. One of the first format is a stream of records (`stream.rs`) with these
 //! fields. In both formats they have to agree with its name.
@@ -33,6 +35,7 @@ use std::fmt;
 use bytes::Bytes;
 use waltz_core::id::{CreationId, IdRange, Mark, PartitionId, ReqId, TransactionId};
 use waltz_core::record::RecordView;
+use waltz_core::time::WallTime;
 use waltz_core::wire::Version;
 
 use crate::blocks::{self, BlockWriter, Index};
@@ -307,6 +310,12 @@ impl SoundPiece {
     pub fn attempt(&self, id: TransactionId) -> Option<ReqId> {
         let record = self.record(id)?;
         Some(RecordView::parse(&record).expect("it was verified").0.req_id())
+    }
+
+    /// When a record was committed, if it holds that and it says so.
+    pub fn time(&self, id: TransactionId) -> Option<WallTime> {
+        let record = self.record(id)?;
+        RecordView::parse(&record).expect("it was verified").0.time()
     }
 
     /// Records from `first` on, end to end: no more than up to `to`, and no more than `max_bytes` but

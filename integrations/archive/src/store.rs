@@ -24,6 +24,10 @@ use crate::stream::StreamError;
 const IDENTITY: &str = "archive-id";
 /// The object that names the cluster whose nodes write the archive.
 const OWNER: &str = "archive-owner";
+/// The object that says when another cluster has taken over from that one.
+const SUCCESSOR: &str = "archive-successor";
+/// No object beside the pieces is longer.
+const LONGEST_NOTE: u64 = 64 << 20;
 
 /// One store, with the patience that reading takes, and with that of writing.
 pub(crate) type Stores = (Arc<dyn ObjectStore>, Arc<dyn ObjectStore>);
@@ -106,7 +110,7 @@ impl Archive {
         Ok(Self { uploads: store.clone(), store, folder, url, directory, expected: None })
     }
 
-    /// The same, which [confirms](PieceStore::confirm) that it has this identity.
+    /// The same, which [confirms](PieceStore::confirm) that it has this identity, and that nobody has taken over.
     #[must_use]
     pub fn expecting(self, identity: ArchiveId) -> Self {
         Self { expected: Some(identity), ..self }
@@ -203,11 +207,53 @@ impl Archive {
     /// # Errors
     /// When the store can't tell.
     pub async fn owner(&self) -> Result<Option<String>, ArchiveError> {
-        match self.fetch(&self.folder.clone().join(OWNER), None).await {
-            Ok(name) => Ok(Some(String::from_utf8_lossy(&name).trim().to_owned())),
+        self.text(OWNER).await
+    }
+
+    /// Says that another cluster goes on from what the archive has. The owner's nodes write no more.
+    ///
+    /// # Errors
+    /// When the store takes nothing.
+    pub async fn take_over(&self, when: &str) -> Result<(), ArchiveError> {
+        self.create(SUCCESSOR, format!("{when}\n")).await
+    }
+
+    async fn text(&self, name: &str) -> Result<Option<String>, ArchiveError> {
+        let bytes = self.note(name).await?;
+        Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).trim().to_owned()))
+    }
+
+    /// An object beside the logs, if it is there.
+    pub(crate) async fn note(&self, name: &str) -> Result<Option<Bytes>, ArchiveError> {
+        match self.fetch(&self.beside(name), Some(0..LONGEST_NOTE)).await {
+            Ok(bytes) => Ok(Some(bytes)),
             Err(ArchiveError::Missing { .. }) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Writes an object beside the logs, in place of a former one.
+    pub(crate) async fn put_note(&self, name: &str, bytes: Bytes) -> Result<(), ArchiveError> {
+        self.put_object(&self.beside(name), bytes).await
+    }
+
+    /// The names of the objects in a folder beside the logs.
+    pub(crate) async fn notes(&self, folder: &str) -> Result<Vec<String>, ArchiveError> {
+        self.require_directory()?;
+        let folder = self.beside(folder);
+        let objects: Vec<_> = (self.store.list(Some(&folder)).try_collect().await)
+            .map_err(|source| self.failed("list", &folder, source))?;
+        Ok(objects.iter().filter_map(|one| one.location.filename().map(str::to_owned)).collect())
+    }
+
+    fn beside(&self, name: &str) -> Path {
+        name.split('/').fold(self.folder.clone(), Path::join)
+    }
+
+    async fn put_object(&self, object: &Path, bytes: Bytes) -> Result<(), ArchiveError> {
+        self.require_directory()?;
+        let written = self.uploads.put(object, bytes.into()).await;
+        written.map(drop).map_err(|source| self.failed("write", object, source))
     }
 
     /// Says that the nodes of this cluster write it, unless it has an owner.
@@ -337,10 +383,7 @@ impl PieceStore for Archive {
     }
 
     async fn put(&self, log: LogName, piece: Piece, bytes: Bytes) -> Result<(), ArchiveError> {
-        self.require_directory()?;
-        let object = self.object(log, piece);
-        let written = self.uploads.put(&object, bytes.into()).await;
-        written.map(drop).map_err(|source| self.failed("write", &object, source))
+        self.put_object(&self.object(log, piece), bytes).await
     }
 
     async fn remove(&self, log: LogName, piece: Piece) -> Result<(), ArchiveError> {
@@ -353,10 +396,12 @@ impl PieceStore for Archive {
 
     async fn confirm(&self) -> Result<(), ArchiveError> {
         let Some(expected) = self.expected else { return Ok(()) };
-        match self.identity().await? == Some(expected) {
-            true => Ok(()),
-            false => Err(ArchiveError::Replaced { url: self.url.clone(), expected }),
+        let url = self.url.clone();
+        if self.identity().await? != Some(expected) {
+            return Err(ArchiveError::Replaced { url, expected });
         }
+        let taken_over = self.text(SUCCESSOR).await?;
+        taken_over.map_or(Ok(()), |when| Err(ArchiveError::TakenOver { url, when }))
     }
 
     fn damaged(&self, log: LogName, piece: Piece, source: StreamError) -> ArchiveError {

@@ -5,12 +5,17 @@ use waltz_core::id::{ClientId, CreationId, Generation, Mark, PartitionId, ReqId,
 use waltz_core::limits::Limits;
 use waltz_core::lock::{LockId, LockKind};
 use waltz_core::record::{Labels, NewRecord, RecordView, append_with_id};
+use waltz_core::time::WallTime;
 
 use crate::piece::{LogName, Piece, PieceFormat, PieceWriter};
 
 pub(crate) const LOG: LogName = LogName { partition: PartitionId(3), creation: CreationId(0xc5) };
 
 pub(crate) fn record(id: u64) -> Bytes {
+    record_at(id, None)
+}
+
+pub(crate) fn record_at(id: u64, time: Option<WallTime>) -> Bytes {
     let (client, generation, partition) = (ClientId(1), Generation(1), LOG.partition);
     let new = NewRecord {
         req_id: ReqId { client, generation, partition, sequence: id },
@@ -23,7 +28,7 @@ pub(crate) fn record(id: u64) -> Bytes {
     let (mut encoded, mut out) = (BytesMut::new(), BytesMut::new());
     new.encode(&Limits::default(), &mut encoded).unwrap();
     let (view, _) = RecordView::parse(&encoded).unwrap();
-    append_with_id(&view, TransactionId(id), None, &mut out);
+    append_with_id(&view, TransactionId(id), time, &mut out);
     out.freeze()
 }
 

@@ -239,8 +239,8 @@ section! {
         /// The archive that trimmed transactions are read from: a directory, or s3://BUCKET/FOLDER.
         /// Without it, trimmed transactions can't be read.
         url: Option<ArchiveUrl>, such as "s3://backups/waltz", flag "archive" "URL";
-        /// Write all logs to the archive, and keep this much of each partition on the nodes: a size (K,
-        /// M, G, T), a time, or all. Without it, the archive is only read.
+        /// Write all logs to the archive, and keep this much on the nodes: the size of each node's journal
+        /// (1G or more; K, M, G, T), a time, or all. Without it, the archive is only read.
         keep: Option<Keep>, such as "50G", flag "archive-keep" "SIZE|TIME";
         /// How long a committed transaction may be missing from the archive. Each partition with new
         /// transactions gets an object after half of this time.
@@ -261,6 +261,9 @@ section! {
         /// How many bytes of records each partition may have on this node. A partition takes no
         /// appends while too many of its replicas have more; trim it then. Units: K, M, G, T.
         partition_quota: Option<Bytes>, such as "50G";
+        /// The node takes no records while its file system has less room than this. Without it, a node
+        /// with archive.keep leaves a tenth free, and 10G at most; others fill the disk. Units: K, M, G, T.
+        keep_free: Option<Bytes>, such as "20G";
         /// How far the journal grows from one checkpoint to the next. A restart reads about twice
         /// as much. Units: K, M, G.
         checkpoint_every: Bytes = "128M";

@@ -17,7 +17,7 @@ use waltz_core::wire::Version;
 use waltz_runtime_tokio::TokioRuntime;
 
 use super::shards::Shard;
-use super::{Conflict, own_client, security, shard};
+use super::{Conflict, cataloguer, own_client, security, shard};
 use crate::archive_claim::Claim;
 use crate::config::{ArchiveUrl, Keep, Settings};
 use crate::exit::explain;
@@ -30,7 +30,7 @@ const FIRST_REPORT: Duration = Duration::from_secs(5);
 /// And then this often.
 const BETWEEN_REPORTS: Duration = Duration::from_secs(60);
 /// The archive may lack this part of what nodes keep before it is written at once.
-const URGENT_SHARE: u64 = 32;
+const URGENT_SHARE: u64 = 16;
 /// No lag is shorter.
 const SHORTEST_LAG: Duration = Duration::from_millis(100);
 
@@ -77,7 +77,7 @@ pub(super) fn start(
     };
     let mut config = ArchiverConfig::new(NodeId(settings.node.id), settings.archive.lag.0);
     if let Keep::Bytes(bytes) = keep {
-        config.urgent_bytes = config.urgent_bytes.min(bytes / URGENT_SHARE).max(1);
+        config.urgent_bytes = bytes / URGENT_SHARE;
     }
     let client = own_client::config(settings, listen).log(ALL_LOGS).limits(Limits::WIDEST);
     let client = security::tls_files(&settings.tls)?.into_iter().fold(client, ClientConfig::tls);
@@ -88,7 +88,9 @@ pub(super) fn start(
         tracing::info!("this node writes what it serves to the archive {}", archive.url());
         let (runtime, store) = (TokioRuntime::current(), archive.expecting(identity));
         let report = |report, names: &_| shard::log(format, report, names);
-        Archiver { config, runtime, client, store, statistics }.run(report).await;
+        let (own, counted) = ((config.node, config.lag), statistics.clone());
+        let catalogs = cataloguer::run(own, client.clone(), store.clone(), &counted);
+        tokio::join!(Archiver { config, runtime, client, store, statistics }.run(report), catalogs);
     };
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let run = move || named.in_scope(|| runtime.block_on(archiving));
@@ -132,6 +134,7 @@ async fn claim(
     if let Some(owner) = archive.owner().await? {
         let (found, terms) = (archive.identity().await?, terms(&client).await?);
         let known = terms.archives(LogId::DEFAULT).get(ARCHIVE_CONSUMER).map(|one| one.archive);
+        let known = known.or(terms.new_logs().get(ARCHIVE_CONSUMER).copied());
         ensure!(
             known.is_some() && known == found,
             "{} belongs to another cluster, which is called {owner:?}: name another folder, or \

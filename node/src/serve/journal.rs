@@ -11,6 +11,8 @@ use waltz_core::planted::Planted;
 use waltz_runtime::journal::{Abandoned, Journal, JournalConfig};
 use waltz_runtime_tokio::{FileDisk, JournalThread};
 
+use crate::config::Settings;
+
 /// Where in a data directory the journal is.
 pub fn journal_directory(data: &Path) -> PathBuf {
     data.join("journal")
@@ -22,10 +24,26 @@ pub fn journal_config(node: NodeId, cluster: ClusterKey, limits: Limits) -> Jour
     JournalConfig { cluster, node, segment_bytes, limits, planted, version: Default::default() }
 }
 
+/// The room that a node leaves on its file system. While an archive is away, logs grow without a bound.
+fn kept_free(settings: &Settings) -> u64 {
+    const MOST: u64 = 10 << 30;
+    let tenth = || {
+        let whole = rustix::fs::statvfs(&settings.node.data).ok()?;
+        Some((whole.f_blocks.saturating_mul(whole.f_frsize) / 10).min(MOST))
+    };
+    let usual = || settings.archive.keep.and_then(|_| tenth());
+    settings.storage.keep_free.map(|bytes| bytes.0).or_else(usual).unwrap_or(0)
+}
+
 /// Reads the journal back into a node's state.
-pub(super) fn open(data: &Path, config: NodeConfig) -> anyhow::Result<(Node, JournalThread)> {
+pub(super) fn open(
+    settings: &Settings,
+    config: NodeConfig,
+) -> anyhow::Result<(Node, JournalThread)> {
+    let data = &settings.node.data;
     let in_directory = || format!("could not use the data directory {}", data.display());
     let disk = FileDisk::open(journal_directory(data)).with_context(in_directory)?;
+    let disk = disk.keeping_free(kept_free(settings));
     let version = config.journal_version();
     let journal_config =
         JournalConfig { version, ..journal_config(config.node, config.cluster, config.limits) };

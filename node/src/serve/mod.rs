@@ -6,6 +6,7 @@
 //! ```
 
 mod archiver;
+mod cataloguer;
 mod coordinator;
 mod descriptors;
 mod http;

@@ -34,6 +34,8 @@ impl Conflict {
 
 /// How many reads of the archive a partition has under way at most.
 const ARCHIVE_READS: usize = 4;
+/// The least slack of a journal, in bytes.
+const LEAST_SLACK: u64 = 8 * DEFAULT_SEGMENT_BYTES as u64;
 
 /// What bounds a node's frames and records.
 pub fn limits(settings: &LimitSettings) -> Limits {
@@ -71,7 +73,7 @@ pub fn node_config(settings: &Settings, listen: SocketAddr) -> Result<NodeConfig
     };
     config.archives = settings.archive.keep.is_some();
     match settings.archive.keep {
-        Some(Keep::Bytes(bytes)) => config.partition.retention.bytes = Some(bytes),
+        Some(Keep::Bytes(bytes)) => config.kept_bytes = Some(fit(&mut config.storage, bytes)),
         Some(Keep::Age(age)) => config.partition.retention.age = Some(age),
         Some(Keep::All) | None => {}
     }
@@ -93,11 +95,10 @@ pub fn node_config(settings: &Settings, listen: SocketAddr) -> Result<NodeConfig
 
 /// What the node uses its disk for.
 fn storage_config(settings: &StorageSettings) -> Result<StorageConfig, Conflict> {
-    let least = 8 * u64::from(DEFAULT_SEGMENT_BYTES);
     let slack_bytes = settings.slack.0;
-    if slack_bytes < least {
+    if slack_bytes < LEAST_SLACK {
         return Err(Conflict::new(format_args!(
-            "storage.slack is {slack_bytes} bytes; at least {least} are needed, eight segments"
+            "storage.slack is {slack_bytes} bytes; at least {LEAST_SLACK} are needed, eight segments"
         )));
     }
     let every_bytes = settings.checkpoint_every.0;
@@ -125,6 +126,17 @@ fn storage_config(settings: &StorageSettings) -> Result<StorageConfig, Conflict>
     let segment_bytes = DEFAULT_SEGMENT_BYTES;
     config.space = SpaceConfig { segment_bytes, slack_bytes, bytes_per_second, quota_bytes };
     Ok(config)
+}
+
+/// Has a journal take no more than so many bytes, and tells how many of them are for records. It takes up to twice
+/// their bytes, its slack, three times the distance of checkpoints, and four segments that are ready.
+fn fit(config: &mut StorageConfig, bytes: u64) -> u64 {
+    let segment = u64::from(config.space.segment_bytes);
+    let (slack, every) = (&mut config.space.slack_bytes, &mut config.checkpoints.every_bytes);
+    *slack = (*slack).min(bytes / 4).max(LEAST_SLACK);
+    *every = (*every).min(bytes / 32).max(segment);
+    // A size that no journal can keep to still says how much is kept.
+    (bytes.saturating_sub(*slack + 3 * *every + 4 * segment) / 2).max(bytes / 4)
 }
 
 /// Where the node stands.

@@ -79,7 +79,7 @@ impl Prepared {
             let again = || format!("could not use the data directory {}", settings.data.display());
             come_back(&settings.data).with_context(again)?;
         }
-        let (node, journal) = journal::open(&settings.data, config)?;
+        let (node, journal) = journal::open(&shard.settings, config)?;
         let open = |path: &std::path::PathBuf| Recordings::open(path, NodeId(settings.id));
         let recordings = recorder.directory.as_ref().map(open).transpose()?;
         Ok(Opened { shard, node, journal, coordinator, recordings })

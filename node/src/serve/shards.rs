@@ -16,7 +16,7 @@ use waltz_core::io::Address;
 use waltz_core::limits::MAX_SHARDS;
 
 use super::Conflict;
-use crate::config::{Address as Advertised, Bytes, Role, Roles, Settings};
+use crate::config::{Address as Advertised, Bytes, Keep, Role, Roles, Settings};
 use crate::values::Coordinator;
 
 /// Where in a data directory the further shards are, each in a directory with its number.
@@ -95,7 +95,12 @@ fn shared(settings: &Settings, shards: u32) -> Settings {
     let mut settings = settings.clone();
     let limits = &mut settings.limits;
     let shares = [&mut limits.incoming, &mut limits.recent].into_iter();
-    for Bytes(bytes) in shares.chain(&mut settings.node.capacity) {
+    let shares = shares.chain(&mut settings.node.capacity).map(|Bytes(bytes)| bytes);
+    let kept = match &mut settings.archive.keep {
+        Some(Keep::Bytes(bytes)) => Some(bytes),
+        _ => None,
+    };
+    for bytes in shares.chain(kept) {
         *bytes = (*bytes / u64::from(shards)).max(1);
     }
     settings

@@ -5,10 +5,11 @@ pub mod lock_name;
 pub mod log_mark;
 pub mod ranges;
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use waltz_coordinators::{AddressError, CoordinatorAddress};
 use waltz_core::duration::parse_duration;
+use waltz_core::time::WallTime;
 use waltz_core::wire::Version;
 
 use address::parse_node_address;
@@ -64,6 +65,20 @@ pub fn parse_moment(text: &str) -> Result<SystemTime, String> {
     })
 }
 
+/// A moment as records have it.
+pub fn wall_time(time: SystemTime) -> WallTime {
+    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    WallTime(since.as_micros().try_into().unwrap_or(u64::MAX))
+}
+
+/// A moment as people read it, and as [`parse_moment`] does.
+pub fn shown_moment(WallTime(micros): WallTime) -> String {
+    /// The last second that has a date of four digits.
+    const LAST: Duration = Duration::from_secs(253_402_300_799);
+    let time = UNIX_EPOCH + Duration::from_micros(micros).min(LAST);
+    humantime::format_rfc3339_micros(time).to_string()
+}
+
 /// Reads a number of bytes such as `1500`, `64M` or `10G`; the units are powers of 1024.
 ///
 /// # Errors
@@ -93,7 +108,7 @@ mod tests {
         let date = parse_moment("2026-12-31T23:59:59Z").unwrap();
         assert_eq!(date, parse_moment("2026-12-31 23:59:59").unwrap());
         for text in ["2026-12-31 23:59", " 2026-12-31T23:59Z"] {
-            assert_eq!(parse_moment(text), Ok(date - std::time::Duration::from_secs(59)), "{text}");
+            assert_eq!(parse_moment(text), Ok(date - Duration::from_secs(59)), "{text}");
         }
         let ago = parse_moment("1h30m").unwrap().elapsed().unwrap();
         assert!((5_400..5_460).contains(&ago.as_secs()), "{ago:?}");

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
+use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
 use waltz_core::archiving::ARCHIVE_CONSUMER;
 use waltz_core::id::SHARD_NUMBERS;
 use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG};
@@ -76,8 +77,7 @@ impl Day {
         ensure!(logs.iter().eq(self.services.keys()), "the cluster has the logs {logs:?}");
         let mut committed = 0;
         for (log, service) in &self.services {
-            let foreign = if self.site.is_old && log == DEFAULT_LOG { OLD_TRANSACTIONS } else { 0 };
-            let reader = self.site.reader(log).await?;
+            let (reader, foreign) = (self.site.reader(log).await?, self.foreign(log));
             committed += service.audit(&reader, foreign).await.with_context(|| log.clone())?;
             reader.close().await;
         }
@@ -119,11 +119,34 @@ impl Day {
         .await
     }
 
-    /// Stops everything, and verifies disks and archive.
+    /// Restores the archive into another cluster, which has to have all that was acknowledged.
+    async fn rehearse(&self) -> anyhow::Result<()> {
+        self.until_archived().await?;
+        // The catalog follows a moment after the transactions.
+        until(async || {
+            let restored = self.site.restored().await?;
+            for (log, service) in &self.services {
+                let config = ClientConfig::new(restored.addresses()).log(log);
+                let config = config.partitions(Partitions::none());
+                let reader = Client::connect(config, NoDatabase::newest()).await?;
+                service.audit(&reader, self.foreign(log)).await.with_context(|| log.clone())?;
+                reader.close().await;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// How many transactions of a log no service of the day has appended.
+    fn foreign(&self, log: &str) -> u64 {
+        if self.site.is_old && log == DEFAULT_LOG { OLD_TRANSACTIONS } else { 0 }
+    }
+
+    /// Stops everything, and verifies disks and archive. One that nodes have written is restored, too.
     pub(crate) async fn end(&mut self) -> anyhow::Result<()> {
         self.stop_services().await?;
         if self.site.archives {
-            self.until_archived().await?;
+            self.rehearse().await?;
         }
         self.site.waltz("archive follow archive --log=* --once").await?;
         for number in self.site.numbers() {

@@ -15,7 +15,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
 use waltz_databases::Held;
-use waltz_lab::cluster::{ClusterPlan, NodeProcess};
+use waltz_lab::cluster::{ClusterPlan, LocalCluster, NodeProcess};
 
 use crate::small_disk::SmallDisk;
 use crate::{PATIENCE, first_release};
@@ -23,8 +23,9 @@ use crate::{PATIENCE, first_release};
 const WALTZ: &str = env!("CARGO_BIN_EXE_waltz-tested");
 /// How large a disk is while nobody fills it on purpose.
 pub(crate) const DISK_MEBIBYTES: u64 = 3000;
-/// What would take days takes seconds with these.
-const SETTINGS: &str = "[storage]\nslack = \"256M\"\ncheckpoint_every = \"32M\"\n";
+/// What would take days takes seconds with these. Disks are filled to the brim.
+const SETTINGS: &str =
+    "[storage]\nslack = \"256M\"\ncheckpoint_every = \"32M\"\nkeep_free = \"0\"\n";
 /// Only the steps of a day trim, so that they know what is left.
 const ARCHIVING: &str = "[archive]\nkeep = \"all\"\nlag = \"2s\"\n";
 
@@ -163,6 +164,20 @@ impl Site {
         write!(File::options().create(true).append(true).open(log)?, "{now} $ {words}\n{said}")?;
         ensure!(output.status.success(), "`waltz {words}` fails:\n{said}");
         Ok(())
+    }
+
+    /// Starts a node beside the cluster, and restores the newest moment of the archive there.
+    pub(crate) async fn restored(&self) -> anyhow::Result<LocalCluster> {
+        let directory = self.plan.directory.join("restored");
+        if directory.exists() {
+            fs::remove_dir_all(&directory)?;
+        }
+        fs::create_dir(&directory)?;
+        let plan = ClusterPlan::new(WALTZ, directory);
+        let plan = ClusterPlan { nodes: 1, partitions: 1, replicas: 1, ..plan };
+        let cluster = LocalCluster::start(&plan).await?;
+        self.waltz(&format!("restore archive --server={}", cluster.addresses()[0])).await?;
+        Ok(cluster)
     }
 
     /// Writes each node's metrics beside its log, as far as that can be done: its disk ends with the day.

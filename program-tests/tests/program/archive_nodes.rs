@@ -5,6 +5,10 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::Value;
+use waltz_client::{
+    AppendRequest, Client, ClientConfig, HistoryOptions, NoDatabase, PartitionId,
+    PartitionLocalLock, Query, TransactionId,
+};
 
 use super::archive_follow::{append, bounds, log, wait_until};
 use super::health::{HEALTH, get, total};
@@ -82,6 +86,30 @@ fn all_logs_are_archived_and_read_from_their_beginning_also_those_made_later() {
     assert!((1.0..801.0 * 80.0 / 3.0).contains(&written), "{written} bytes are not a third");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_history_goes_on_into_the_archive_in_either_order() {
+    let site = Site::new();
+    let node = site.start("node", &[]);
+    let config = ClientConfig::new([node.address.clone()]);
+    let client = Client::connect(config, NoDatabase::newest()).await.unwrap();
+    let (partition, seat) = (PartitionId(0), |id: u64| PartitionLocalLock::new("seat", id % 7));
+    for id in 0..300 {
+        client.append(partition, AppendRequest::new("sold").append_lock(seat(id))).await.unwrap();
+    }
+    wait_until(|| bounds(&node, 0).0 > 200, "most of it is trimmed");
+    let (query, all) = (Query::new().lock(seat(3)), (3..300).step_by(7).collect::<Vec<u64>>());
+    let read = async |options| {
+        let history = client.history_with(partition, &query, options).await.unwrap();
+        history.transactions.iter().map(|one| one.id().0).collect::<Vec<_>>()
+    };
+    let (options, mark) = (HistoryOptions::new, |id| TransactionId(id).mark());
+    assert_eq!(read(options()).await, all);
+    assert_eq!(read(options().newest_first()).await, Vec::from_iter(all.iter().rev().copied()));
+    assert_eq!(read(options().after(mark(10)).limit(2)).await, [17, 24]);
+    assert_eq!(read(options().upto(mark(30)).newest_first().limit(2)).await, [24, 17]);
+    assert_eq!(read(options().after(mark(3)).upto(mark(17))).await, [10, 17]);
+}
+
 #[test]
 fn a_log_with_a_past_is_not_trimmed_while_the_archive_is_away() {
     let site = Site::new();
@@ -108,6 +136,21 @@ fn a_log_with_a_past_is_not_trimmed_while_the_archive_is_away() {
     site.until_said("node", "the archive is written again");
     site.until_archived(&[900]);
     assert_eq!(log(&node, 0).len(), 900);
+}
+
+#[test]
+fn a_node_refuses_appends_while_its_disk_has_less_room_than_it_is_to_keep_free() {
+    let site = Site::new();
+    append(&site.start("node", &[]), 0, 10);
+    let more_than_any = [("WALTZ_STORAGE__KEEP_FREE".to_owned(), "1000T".to_owned())];
+    let said = File::create(site.path("node.log")).unwrap();
+    let node = Node::start_in(&more_than_any, &site.path("node"), &[], said.into());
+    let record = "x".repeat(900_000) + "\n";
+    let is_refused =
+        || !node.run_with_input(["append", "--partition=0", "-"], &record).status.success();
+    assert!((0..200).any(|_| is_refused()), "it has taken more than its spare segments hold");
+    site.until_said("node", "the disk is full");
+    assert!(node.run(["feed", "--partition=0", "--after=9"]).status.success());
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Kills nodes that write the archive, and takes its store away, while appends run.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
@@ -19,9 +21,19 @@ const NODES: u32 = 3;
 const PARTITION: PartitionId = PartitionId(0);
 /// The store is away during every so many kills.
 const KILLS_AN_OUTAGE: usize = 4;
-/// Nodes keep 64 KiB, and a transaction takes more than its 8 bytes of data.
+/// Nodes keep less than 64 KiB, and a transaction takes more than its 8 bytes of data.
 const MOST_KEPT: u64 = 8 << 10;
+/// What a node's journal may take where that is judged: in a long storm, whose transactions are many times as much.
+const KEEP: u64 = 1 << 30;
+/// From this length on a storm is long.
+const LONG: Duration = Duration::from_secs(1800);
 const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The space that the files of a directory take, as far as they are not removed meanwhile.
+fn taken(directory: &Path) -> u64 {
+    let files = fs::read_dir(directory).unwrap().flatten().filter_map(|file| file.metadata().ok());
+    files.map(|file| file.blocks() * 512).sum()
+}
 
 /// Every acknowledged transaction is read back, nearly all of them from the archive, which has each once.
 #[expect(clippy::print_stdout, reason = "a long run tells how much it has tried")]
@@ -31,7 +43,9 @@ async fn weather(url: &str, variables: &[(String, String)], take_away: impl Fn(b
     let set = variables.iter().map(|(name, value)| format!("{name}={value}"));
     let prefix = ["env".to_owned()].into_iter().chain(set).collect();
     plan.places = vec![Place { prefix, ..Place::default() }; NODES as usize];
-    let settings = [&format!("--archive={url}"), "--archive-keep=64K", "--archive-lag=1s"];
+    let is_long = storm() >= LONG;
+    let keep = format!("--archive-keep={}", if is_long { KEEP } else { 64 << 10 });
+    let settings = [&format!("--archive={url}"), &keep, "--archive-lag=1s"];
     plan.arguments = settings.map(str::to_owned).into();
     let mut cluster = LocalCluster::start(&plan).await.unwrap();
     let addresses = cluster.addresses();
@@ -40,8 +54,9 @@ async fn weather(url: &str, variables: &[(String, String)], take_away: impl Fn(b
     };
     let server = format!("--server={}", addresses.join(","));
     let status = || json_lines(&run(&["status", "--json", &server]))[0]["partitions"][0].clone();
-    let (end, mut kills) = (Instant::now() + storm(), 0);
-    load::check(addresses.clone(), PARTITION, async || {
+    let (end, mut kills, mut most_taken) = (Instant::now() + storm(), 0, 0);
+    let pace = if is_long { (1 << 10, Duration::from_millis(20)) } else { (8, Duration::ZERO) };
+    load::check_paced(addresses.clone(), PARTITION, pace, async || {
         while Instant::now() < end || kills < KILLS_AN_OUTAGE {
             load::grow(addresses.clone(), PARTITION, 3_000).await;
             let is_outage = kills % KILLS_AN_OUTAGE == 1;
@@ -53,6 +68,8 @@ async fn weather(url: &str, variables: &[(String, String)], take_away: impl Fn(b
             cluster.kill(victim).await.unwrap();
             kills += 1;
             load::grow(addresses.clone(), PARTITION, 3_000).await;
+            let taken = cluster.data_directories().map(|(_, data)| taken(&data.join("journal")));
+            most_taken = taken.fold(most_taken, u64::max);
             if is_outage {
                 take_away(false);
             }
@@ -60,16 +77,20 @@ async fn weather(url: &str, variables: &[(String, String)], take_away: impl Fn(b
         }
     })
     .await;
+    assert!(!is_long || most_taken <= KEEP + KEEP / 10, "a journal took {most_taken} bytes");
     let end = Instant::now() + PATIENCE;
     loop {
         let (status, archived) = (status(), json_lines(&run(&["archive", "list", url, "--json"])));
         let kept = status["hwm"].as_u64().zip(status["start"].as_u64()).map(|(to, from)| to - from);
         if let [line] = &archived[..]
             && (&line["last"], &line["doubles"]) == (&status["hwm"], &Value::from(0))
-            && kept.is_some_and(|kept| kept < MOST_KEPT)
+            && kept.is_some_and(|kept| is_long || kept < MOST_KEPT)
         {
             assert_eq!((&line["first"], &line["missing"]), (&0.into(), &Value::Array(vec![])));
-            println!("{kills} kills, {} outages: {line}", (kills + 2) / KILLS_AN_OUTAGE);
+            let (outages, mebibytes) = ((kills + 2) / KILLS_AN_OUTAGE, most_taken >> 20);
+            println!(
+                "{kills} kills, {outages} outages, journals of {mebibytes} MiB at most: {line}"
+            );
             break;
         }
         assert!(Instant::now() < end, "{archived:?} of {status}");

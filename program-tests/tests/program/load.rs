@@ -73,11 +73,21 @@ pub(crate) async fn check(
     partition: PartitionId,
     disturb: impl AsyncFnOnce(),
 ) -> u64 {
+    check_paced(addresses, partition, (PAYLOAD, Duration::ZERO), disturb).await
+}
+
+/// The same with so many bytes in each append, and a pause after those that were under way together.
+pub(crate) async fn check_paced(
+    addresses: Vec<String>,
+    partition: PartitionId,
+    (payload, pause): (usize, Duration),
+    disturb: impl AsyncFnOnce(),
+) -> u64 {
     let run = 1 + partition.0;
     let (ledger, is_over) = (Arc::new(Ledger::new(run)), Arc::new(AtomicBool::new(false)));
     let config = config(addresses, partition);
     let client = Client::connect(config.clone(), NoDatabase::newest()).await.unwrap();
-    let load = Arc::new(Load::new(client.clone(), (), run, PAYLOAD));
+    let load = Arc::new(Load::new(client.clone(), (), run, payload));
     let only = |number: u32| number..number + 1;
     let lane = |number: u32| Lane::new(&load, number.into(), only(partition.0), only(number));
     let mut lanes: Vec<_> = (0..AT_ONCE).map(lane).collect();
@@ -88,6 +98,9 @@ pub(crate) async fn check(
             for (name, end) in join_all(lanes.iter_mut().map(Lane::append)).await {
                 failed += u64::from(!matches!(end, Told::Committed(_)));
                 told.told(name, end);
+            }
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
             }
         }
         failed

@@ -33,11 +33,15 @@ mod many;
 mod missing_nodes;
 mod other_log;
 mod overload;
+#[path = "../../../client/tests/client/purses.rs"]
+mod purses;
 mod quota;
 mod recollection;
 mod recording;
 mod replicas;
 mod rereading;
+mod restore;
+mod restored_bank;
 mod secured_coordinator;
 mod security;
 mod services;

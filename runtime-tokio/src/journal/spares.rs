@@ -123,7 +123,7 @@ impl<D: Disk> Maker<D> {
 
     /// Makes a spare, however long there is no room for it; `None`: nobody waits for it any more.
     fn make(&mut self, request: &SpareRequest) -> Option<io::Result<Spare>> {
-        let mut made = request.fulfil(&mut self.disk);
+        let mut made = self.attempt(request);
         if !made.as_ref().is_err_and(is_full) {
             return Some(made);
         }
@@ -132,11 +132,18 @@ impl<D: Disk> Maker<D> {
         while made.as_ref().is_err_and(is_full) {
             match self.requested.recv_timeout(LOOK_AGAIN) {
                 Err(RecvTimeoutError::Disconnected) => return None,
-                Ok(_) | Err(RecvTimeoutError::Timeout) => made = request.fulfil(&mut self.disk),
+                Ok(_) | Err(RecvTimeoutError::Timeout) => made = self.attempt(request),
             }
         }
         self.tell(false);
         Some(made)
+    }
+
+    fn attempt(&mut self, request: &SpareRequest) -> io::Result<Spare> {
+        match self.disk.is_nearly_full() {
+            true => Err(io::ErrorKind::StorageFull.into()),
+            false => request.fulfil(&mut self.disk),
+        }
     }
 
     /// Says whether the disk is full. A loop that is gone needs not know.

@@ -8,7 +8,7 @@ use waltz_node::serve;
 use crate::cli::replay;
 use crate::cli::{
     admin, append, archive, backup, completions, config, consumer, disk, feed, man, overview,
-    status, token,
+    restore, status, token,
 };
 
 /// A quorum-replicated, partitioned write-ahead log with optimistic locking.
@@ -41,9 +41,11 @@ pub enum Command {
     /// Show, register and remove consumers: readers that trims wait for
     #[command(subcommand)]
     Consumer(consumer::ConsumerCommand),
-    /// Back up a partition's log to a file, and restore it
+    /// Back up the cluster to a folder, or one partition to a file
     #[command(subcommand)]
     Backup(backup::BackupCommand),
+    /// Fill a new cluster from an archive or a backup, as of any moment; or have it follow one
+    Restore(restore::RestoreArgs),
     /// Write, show and check an archive of transactions
     #[command(subcommand)]
     Archive(archive::ArchiveCommand),

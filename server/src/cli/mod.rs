@@ -16,6 +16,7 @@ pub mod man;
 mod overview;
 #[cfg(feature = "replay")]
 pub mod replay;
+pub mod restore;
 mod row;
 pub mod status;
 pub mod token;
@@ -47,6 +48,10 @@ pub fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Admin(command) => beside_its_client(admin::run(command)),
         Command::Consumer(command) => beside_its_client(consumer::run(command)),
         Command::Backup(command) => on_this_thread(interruptible(backup::run(command))),
+        Command::Restore(args) if args.follow => {
+            beside_its_client(until_stopped(restore::run(args)))
+        }
+        Command::Restore(args) => beside_its_client(interruptible(restore::run(args))),
         Command::Archive(command) if command.goes_on() => {
             beside_its_client(until_stopped(archive::run(command)))
         }

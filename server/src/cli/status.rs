@@ -27,6 +27,10 @@ pub(super) async fn run(args: StatusArgs) -> anyhow::Result<Exit> {
     let mut status = ClusterStatus::of(&survey);
     date_consumers(&client, &survey.view, &mut status.partitions).await?;
     status.cluster = client.cluster_key().map(|key| key.to_string());
+    // Former releases don't tell, and are no copies.
+    if let Some(archive) = client.lineages(Some(PartitionId(0))).await.unwrap_or_default().source {
+        tracing::warn!("the cluster is a copy of archive {archive}, and takes no appends yet");
+    }
     client.close().await;
     warn_of_silence(&status, &survey.names);
     let mut output = Output::new();

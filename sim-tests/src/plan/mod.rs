@@ -135,6 +135,8 @@ pub struct Plan {
     pub archive: bool,
     /// Whether the servers write it by themselves.
     pub archiving: bool,
+    /// Whether logs are copied into the cluster, in place of the workload.
+    pub copying: bool,
     /// What servers keep of the logs, where no operator trims them. All who follow the logs are
     /// registered then.
     pub retention: RetentionConfig,
@@ -199,6 +201,7 @@ impl Plan {
             outside: below(random, 100) < 30,
             archive,
             archiving: false,
+            copying: false,
             retention: retention::draw(seed, is_trimmed),
             logs: false,
             upheaval: None,

@@ -57,6 +57,8 @@ pub struct Overrides {
     pub archive: Option<u32>,
     /// Servers write an archive by themselves, and trim what it has: 1 or 0.
     pub archiving: Option<u32>,
+    /// Two commands copy rival logs into the cluster, in place of the workload: 1 or 0.
+    pub copying: Option<u32>,
     /// Whether servers trim the logs, in seeds in which they do: 1 or 0.
     pub retention: Option<u32>,
     /// Whether nothing fails: 0 for a storm, 1 for clients that do as in a storm, 2 for some that never
@@ -137,6 +139,9 @@ impl Overrides {
         if self.archiving.is_some_and(|archiving| archiving != 0) {
             crate::archiving::prepare(plan);
         }
+        if self.copying.is_some_and(|copying| copying != 0) {
+            crate::copying::prepare(plan);
+        }
         if self.histories.is_some_and(|histories| histories != 0) {
             plan.workload = WorkloadKind::Histories;
         }
@@ -151,7 +156,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 22] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 23] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -166,6 +171,7 @@ impl Overrides {
             ("outside", self.outside),
             ("archive", self.archive),
             ("archiving", self.archiving),
+            ("copying", self.copying),
             ("retention", self.retention),
             ("calm", self.calm),
             ("logs", self.logs),
@@ -193,6 +199,7 @@ impl Overrides {
             "outside" => Some(&mut self.outside),
             "archive" => Some(&mut self.archive),
             "archiving" => Some(&mut self.archiving),
+            "copying" => Some(&mut self.copying),
             "retention" => Some(&mut self.retention),
             "calm" => Some(&mut self.calm),
             "logs" => Some(&mut self.logs),

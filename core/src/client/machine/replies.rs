@@ -93,6 +93,10 @@ impl ClientMachine {
                 self.requests.on_told(base, conn, call, Answer::Trend(trend));
                 self.stirred = true;
             }
+            ServerReply::Lineages { call, lineages } => {
+                self.requests.on_told(base, conn, call, Answer::Lineages(lineages));
+                self.stirred = true;
+            }
             ServerReply::HotLocks { call, locks } => {
                 self.requests.on_told(base, conn, call, Answer::HotLocks(locks));
                 self.stirred = true;
@@ -187,6 +191,7 @@ impl ClientMachine {
             | ServerReply::Terms { .. }
             | ServerReply::Standing { .. }
             | ServerReply::Trend { .. }
+            | ServerReply::Lineages { .. }
             | ServerReply::Recollection { .. }
             | ServerReply::Denied { .. } => Ok(()),
         }
@@ -217,6 +222,7 @@ fn partition_of(reply: &ServerReply) -> Option<PartitionId> {
         | ServerReply::Terms { .. }
         | ServerReply::Standing { .. }
         | ServerReply::Trend { .. }
+        | ServerReply::Lineages { .. }
         | ServerReply::Recollection { .. }
         | ServerReply::Denied { .. } => None,
     }

@@ -321,6 +321,7 @@ fn message_words(message: &Message, payload: &Bytes) -> String {
             ClientRequest::Consumers { call } => format!("consumers {call}"),
             ClientRequest::Recollect { call } => format!("recollect {call}"),
             ClientRequest::Trend { call } => format!("trend {call}"),
+            ClientRequest::Lineages { call, .. } => format!("lineages {call}"),
             ClientRequest::Standing { call } => format!("standing {call}"),
             ClientRequest::Terms { call } => format!("terms {call}"),
             ClientRequest::HotLocks { call } => format!("hot locks {call}"),

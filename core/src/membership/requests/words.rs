@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::OperatorRequest;
-use crate::membership::{Log, TermsChange};
+use crate::membership::{CopyStep, Log, TermsChange};
 use crate::words::{self, LogNames};
 
 impl fmt::Display for OperatorRequest {
@@ -123,9 +123,30 @@ impl OperatorRequest {
                 TermsChange::Confirm { log } => {
                     format!("log {}: trimmed by its settings", names.log(*log))
                 }
+                TermsChange::Exempt { log, is_exempt } => {
+                    let how = if *is_exempt { "left out of" } else { "written to" };
+                    format!("log {}: {how} the nodes' archive", names.log(*log))
+                }
                 TermsChange::Forget { log } => {
                     format!("log {}: its terms forgotten", names.log(*log))
                 }
+            },
+            Self::Copy { step } => match step {
+                CopyStep::Begin { archive } => format!("cluster: a copy of archive {archive}"),
+                CopyStep::Log { name, partitions, .. } => {
+                    format!("log {name}: made as a copy, of {partitions} partitions")
+                }
+                CopyStep::Partition { partition, original, .. } => {
+                    let partition = names.partition(*partition);
+                    format!("partition {partition}: a copy of log {}", original.log())
+                }
+                CopyStep::Records { partition, after, .. } => {
+                    format!(
+                        "partition {}: copied records after {after}",
+                        names.partition(*partition)
+                    )
+                }
+                CopyStep::End { .. } => "cluster: its copy ends, and it takes appends".to_owned(),
             },
             Self::RecoverCluster { survivors } => {
                 format!("cluster: its record goes on as node {} has it", words::nodes(survivors))

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use waltz_client::{Client, PartitionStatus};
+use waltz_client::{Client, ClientError, PartitionStatus, Terms};
 use waltz_core::archiving::{ARCHIVE_CONSUMER, PieceSizes};
 use waltz_core::id::{CreationId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
@@ -44,7 +44,7 @@ pub struct ArchiverConfig {
     pub node: NodeId,
     /// A committed record is in the archive after this time. Its partition has a turn after half of it.
     pub lag: Duration,
-    /// A partition has its turn sooner once the archive lacks about so many bytes of it.
+    /// A partition has its turn sooner once the archive lacks a piece of it, or its share of so many bytes.
     pub urgent_bytes: u64,
     /// The size of pieces.
     pub sizes: PieceSizes,
@@ -56,7 +56,7 @@ impl ArchiverConfig {
     /// The usual settings of a node with this lag.
     pub fn new(node: NodeId, lag: Duration) -> Self {
         let sizes = PieceSizes { bytes: PIECE_BYTES as u64, joined: 16 };
-        Self { node, lag, urgent_bytes: sizes.bytes, sizes, planted: Planted::NONE }
+        Self { node, lag, urgent_bytes: u64::MAX, sizes, planted: Planted::NONE }
     }
 
     fn pause(&self) -> Duration {
@@ -139,13 +139,13 @@ impl Followed {
         self.status = status;
     }
 
-    fn has_turn(&self, now: Time, config: &ArchiverConfig) -> bool {
+    fn has_turn(&self, now: Time, urgent_bytes: u64) -> bool {
         let archived = self.archived.unwrap_or(self.status.start);
         let lacking = match self.status.open {
             true => self.status.committed.count().saturating_sub(archived.count()),
             false => 0,
         };
-        let is_urgent = lacking.saturating_mul(self.record_bytes) >= config.urgent_bytes;
+        let is_urgent = lacking.saturating_mul(self.record_bytes) >= urgent_bytes;
         is_urgent && self.failing.is_none() || now >= self.due && (lacking > 0 || self.looks > 0)
     }
 }
@@ -157,11 +157,12 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         let (mut reported, mut is_told_of) = (None::<Time>, false);
         loop {
             // A node that does not answer serves nothing.
-            let status = self.client.status(Some(self.config.node)).await;
-            let now = clock.now();
-            follow(&mut followed, status.map(|node| node.partitions).unwrap_or_default(), now);
+            let (served, partitions) = self.served().await.unwrap_or_default();
+            let share = self.config.urgent_bytes / partitions.max(1) as u64;
+            let (now, urgent) = (clock.now(), share.clamp(1, self.config.sizes.bytes));
+            follow(&mut followed, served, now);
             let mut turns = Vec::new();
-            for one in followed.values_mut().filter(|one| one.has_turn(now, &self.config)) {
+            for one in followed.values_mut().filter(|one| one.has_turn(now, urgent)) {
                 turns.push(self.turn(one, now, &report));
             }
             let ended: Vec<_> = stream::iter(turns).buffer_unordered(AT_ONCE).collect().await;
@@ -176,10 +177,29 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
                 let line = Report { level: Level::Info, partition: None, peer: None, text };
                 self.tell(&report, line).await;
             }
-            if !followed.values().any(|one| one.has_turn(now, &self.config)) {
+            if !followed.values().any(|one| one.has_turn(now, urgent)) {
                 self.sleep(self.config.pause()).await;
             }
         }
+    }
+
+    /// The node's partitions that are to be in the archive, and how many the cluster has. Others wait for it no more.
+    async fn served(&self) -> Option<(Vec<PartitionStatus>, usize)> {
+        let node = self.client.status(Some(self.config.node)).await.ok()?;
+        let terms = match self.client.terms().await {
+            // Former releases have none.
+            Err(ClientError::Refused(_)) => Terms::default(),
+            terms => terms.ok()?,
+        };
+        let (exempt, served): (Vec<_>, _) =
+            node.partitions.into_iter().partition(|one| terms.is_exempt(one.partition.log()));
+        for one in exempt {
+            if one.consumers.iter().any(|(name, _)| name == ARCHIVE_CONSUMER) {
+                // What fails is seen again.
+                let _ = self.client.remove_consumer(one.partition, ARCHIVE_CONSUMER).await;
+            }
+        }
+        Some((served, node.cluster.partitions.len()))
     }
 
     /// One turn of a partition. Returns its failure, if that is worth a report.

@@ -38,6 +38,8 @@ pub enum LogCommand {
     Alter(AlterArgs),
     /// Have a restored log trimmed by its settings again
     Confirm(ConfirmLogArgs),
+    /// Leave a log out of the archive that the nodes write, or take it in again
+    Archive(ArchiveLogArgs),
     /// Delete a log with all its transactions, for good
     Delete(DeleteArgs),
 }
@@ -140,6 +142,23 @@ pub struct ConfirmLogArgs {
 }
 
 #[derive(Debug, Args)]
+pub struct ArchiveLogArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+
+    /// The log's name
+    name: String,
+
+    /// Leave it out: what is trimmed is gone, and a restore brings it back empty
+    #[arg(long, required_unless_present = "on", conflicts_with = "on")]
+    off: bool,
+
+    /// Archive it, as all logs are at first
+    #[arg(long)]
+    on: bool,
+}
+
+#[derive(Debug, Args)]
 pub struct DeleteArgs {
     #[command(flatten)]
     change: ChangeArgs,
@@ -166,6 +185,7 @@ pub(super) async fn run(command: LogCommand) -> anyhow::Result<Exit> {
         LogCommand::Describe(args) => show(&args.server, Some(&args.name)).await,
         LogCommand::Alter(args) => alter(args).await,
         LogCommand::Confirm(args) => confirm(args).await,
+        LogCommand::Archive(args) => archive(args).await,
         LogCommand::Delete(args) => delete(args).await,
     }
 }
@@ -244,12 +264,24 @@ async fn alter(args: AlterArgs) -> anyhow::Result<Exit> {
 }
 
 async fn confirm(args: ConfirmLogArgs) -> anyhow::Result<Exit> {
-    let mut operator = args.change.operator().await?;
-    let log = match args.name.as_str() {
+    change_terms(&args.change, &args.name, |log| TermsChange::Confirm { log }).await
+}
+
+async fn archive(args: ArchiveLogArgs) -> anyhow::Result<Exit> {
+    let is_exempt = !args.on;
+    change_terms(&args.change, &args.name, |log| TermsChange::Exempt { log, is_exempt }).await
+}
+
+async fn change_terms(
+    args: &ChangeArgs,
+    name: &str,
+    change: impl FnOnce(LogId) -> TermsChange,
+) -> anyhow::Result<Exit> {
+    let mut operator = args.operator().await?;
+    let change = change(match name {
         DEFAULT_LOG => LogId::DEFAULT,
         name => find(&operator, name).await?.0,
-    };
-    let change = TermsChange::Confirm { log };
+    });
     let granted = operator.ask(OperatorRequest::ChangeTerms { change }).await?;
     operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
 }

@@ -2,6 +2,7 @@
 
 mod follow;
 mod logs;
+mod prune;
 mod upload;
 
 use clap::{Args, Subcommand};
@@ -21,6 +22,8 @@ pub enum ArchiveCommand {
     Verify(ArchiveArgs),
     /// Write transactions to an archive as they are committed
     Follow(follow::FollowArgs),
+    /// Remove deleted logs from an archive that nodes write, for good
+    Prune(prune::PruneArgs),
 }
 
 impl ArchiveCommand {
@@ -50,6 +53,7 @@ pub(super) async fn run(command: ArchiveCommand) -> anyhow::Result<Exit> {
         }
         ArchiveCommand::Verify(args) => verify(&args).await,
         ArchiveCommand::Follow(args) => follow::run(args).await,
+        ArchiveCommand::Prune(args) => prune::run(&args).await,
     }
 }
 

@@ -1,7 +1,9 @@
-//! `waltz backup`: writes one partition's log to a file, and appends it to a cluster again.
+//! `waltz backup`: writes one partition's log to a file, and appends it to a cluster again. `whole.rs` writes all
+//! logs to a folder.
 
 mod file;
 mod restore;
+mod whole;
 
 use std::path::{Path, PathBuf};
 
@@ -20,7 +22,7 @@ use file::{BackupReader, BackupWriter};
 
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
-    /// Write a partition's log to a file
+    /// Write all logs to a folder, or one partition to a file
     Create(CreateArgs),
     /// Read a backup and check all of it
     Verify(VerifyArgs),
@@ -33,12 +35,12 @@ pub struct CreateArgs {
     #[command(flatten)]
     server: ServerArgs,
 
-    /// The partition to back up
+    /// The one partition to back up [default: all logs, with their settings and consumers]
     #[arg(long, value_name = "P")]
-    partition: u32,
+    partition: Option<u32>,
 
-    /// The file to write
-    #[arg(long, value_name = "FILE")]
+    /// A new folder, for `waltz restore`; with --partition, a new file
+    #[arg(long, value_name = "PATH")]
     to: PathBuf,
 }
 
@@ -65,6 +67,7 @@ struct Holds {
 pub(super) async fn run(command: BackupCommand) -> anyhow::Result<Exit> {
     match command {
         BackupCommand::Create(args) => create(args).await,
+        BackupCommand::Verify(args) if args.file.is_dir() => whole::verify(&args).await,
         BackupCommand::Verify(args) => {
             let holds = verify(&args.file)?;
             print(&holds, args.json)
@@ -74,7 +77,9 @@ pub(super) async fn run(command: BackupCommand) -> anyhow::Result<Exit> {
 }
 
 async fn create(args: CreateArgs) -> anyhow::Result<Exit> {
-    let partition = PartitionId(args.partition);
+    let Some(partition) = args.partition.map(PartitionId) else {
+        return whole::create(&args).await;
+    };
     let client_config = args.server.config().partitions(Partitions::none());
     let client = connect(client_config, NoDatabase::newest()).await?;
     require_partition(&client, partition).await?;

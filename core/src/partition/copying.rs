@@ -1,0 +1,127 @@
+//! Adds the records of another cluster's log to a partition, with their ids, times and attempts.
+//!
+//! Invariant: copied records follow only the very record that they follow in the original. Two logs that have the
+//! same attempt under one id agree on all that precedes it, so a copy never mixes two histories.
+
+use serde::{Deserialize, Serialize};
+
+use super::server::PartitionOutputs;
+use super::serving::Serving;
+use crate::id::{Mark, ReqId};
+use crate::io::ConnectionId;
+use crate::outputs::Letter;
+use crate::planted::PlantedBug;
+use crate::record::RecordView;
+use crate::sequencer::SequencerOutputs;
+use crate::wire::{OperatorRefusal, ServerReply, Version};
+
+/// What clients are told who append to a copy.
+pub(super) const READ_ONLY: &str =
+    "the cluster is a copy of an archive, and takes no appends until `waltz restore` has ended";
+
+/// A partition's part in a copy.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(super) struct Copying {
+    /// Whether the cluster is being copied from an archive.
+    pub(super) is_on: bool,
+    /// The attempt of the log's last record, unless that was trimmed before the session.
+    pub(super) last: Option<ReqId>,
+    /// Who is answered once the log is committed up to a mark. One batch is under way at most.
+    waiting: Option<(ConnectionId, u64, Mark)>,
+}
+
+impl Copying {
+    pub(super) fn new(is_on: bool, last: Option<ReqId>) -> Self {
+        Self { is_on, last, waiting: None }
+    }
+
+    /// Answers who waits for no more than this.
+    pub(super) fn committed(&mut self, committed: Mark, outputs: &mut PartitionOutputs) {
+        if let Some((conn, call, _)) = self.waiting.take_if(|(.., end)| *end <= committed) {
+            answer((conn, call), Ok(()), outputs);
+        }
+    }
+
+    /// The session is over: who waits asks the next one.
+    pub(super) fn end(self, outputs: &mut PartitionOutputs) {
+        if let Some((conn, call, _)) = self.waiting {
+            answer((conn, call), Err(OperatorRefusal::NotOwner), outputs);
+        }
+    }
+}
+
+impl Serving {
+    /// Takes all of these records or none. They follow `previous`, which is the original's record at `after`.
+    pub(super) fn copy(
+        &mut self,
+        (conn, call): (ConnectionId, u64),
+        (after, previous): (Mark, Option<ReqId>),
+        records: &[u8],
+        next: &mut SequencerOutputs,
+        outputs: &mut PartitionOutputs,
+    ) {
+        let records = self.check_place(after, previous).and_then(|()| self.sound(after, records));
+        let records = match records {
+            Ok(records) => records,
+            Err(refusal) => return answer((conn, call), Err(refusal), outputs),
+        };
+        for record in &records {
+            let id = self.sequencer.append(record, record.time(), next);
+            assert_eq!(id, record.id(), "a copied record keeps its id");
+            self.times.note(record.time());
+            self.locks.note(id, record);
+            self.copying.last = Some(record.req_id());
+        }
+        self.counts.appended += records.len() as u64;
+        self.copying.waiting = Some((conn, call, self.sequencer.sequenced()));
+        self.copying.committed(self.sequencer.committed(), outputs);
+    }
+
+    fn check_place(&self, after: Mark, previous: Option<ReqId>) -> Result<(), OperatorRefusal> {
+        let (end, last) = (self.sequencer.sequenced(), self.copying.last);
+        let is_blind = self.planted.has(PlantedBug::CopyAfterAnything);
+        let refused = |reason: &str| Err(OperatorRefusal::Refused { reason: reason.to_owned() });
+        if !self.copying.is_on || self.copying.waiting.is_some() {
+            // This server may not have heard of the copy yet. The client asks again.
+            Err(OperatorRefusal::NotOwner)
+        } else if after != end {
+            Err(OperatorRefusal::CopyElsewhere { end })
+        } else if last.is_some() && last != previous && !is_blind {
+            Err(OperatorRefusal::CopyDiffers { end })
+        } else if !self.sequencer.speaks(Version::QUERIES) {
+            refused("a replica's node is of a former release; upgrade it first")
+        } else if self.sequencer.is_full() {
+            refused("too few of the partition's disks have room")
+        } else {
+            Ok(())
+        }
+    }
+
+    /// The records, if they are this partition's next ones.
+    fn sound<'a>(
+        &self,
+        after: Mark,
+        bytes: &'a [u8],
+    ) -> Result<Vec<RecordView<'a>>, OperatorRefusal> {
+        let refused = |reason| OperatorRefusal::Refused { reason };
+        let (mut records, mut rest, mut next) = (Vec::new(), bytes, after.next());
+        while !rest.is_empty() {
+            let (record, left) = RecordView::parse(rest)
+                .map_err(|error| refused(format!("copied record {next}: {error}")))?;
+            if (record.id(), record.req_id().partition) != (next, self.partition.within_log()) {
+                return Err(refused(format!("another record is in the place of {next}")));
+            }
+            records.push(record);
+            (rest, next) = (left, next.next());
+        }
+        Ok(records)
+    }
+}
+
+fn answer(
+    (conn, call): (ConnectionId, u64),
+    result: Result<(), OperatorRefusal>,
+    outputs: &mut PartitionOutputs,
+) {
+    outputs.send(Letter::reply(conn, ServerReply::Operated { call, result }));
+}

@@ -1,0 +1,262 @@
+//! The state of a cluster at a moment, as its archive has it: which logs there were, and where each partition ended.
+//!
+//! A partition ends with the last record that its server had numbered by then. What that record was computed from
+//! was committed earlier, in whichever partition. So a state has the cause of everything in it, as far as the clocks
+//! of servers agree.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use thiserror::Error;
+use waltz_core::id::{LogId, Mark, PartitionId, TransactionId};
+use waltz_core::membership::LogSettings;
+use waltz_core::time::WallTime;
+
+use crate::catalog::{Catalog, CatalogLog, CatalogPartition};
+use crate::chain::Chain;
+use crate::error::ArchiveError;
+use crate::store::Archive;
+
+/// So many partitions are looked up at a time.
+const AT_ONCE: usize = 8;
+
+/// Which state is wanted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Moment {
+    /// The last one of which the archive has every transaction.
+    Newest,
+    /// An earlier one.
+    At(WallTime),
+    /// Each partition as far as the archive has it. That is no state which the cluster ever had.
+    Everything,
+}
+
+/// Why an archive can't tell a state.
+#[derive(Debug, Error)]
+pub enum MomentError {
+    /// It can't be read.
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    /// Nobody has written a catalog of which it has every transaction.
+    #[error(
+        "it has no complete catalog of a cluster: nodes with archive.keep write one within archive.lag, \
+         and `waltz backup create` does at its end"
+    )]
+    NoCatalog,
+    /// The moment is after the newest one.
+    #[error("that moment is not in the archive yet")]
+    TooLate {
+        /// The newest one.
+        newest: WallTime,
+    },
+}
+
+/// A cluster at a moment.
+#[derive(Debug)]
+pub struct State {
+    /// The moment, if it is one.
+    pub time: Option<WallTime>,
+    /// Its logs, ascending.
+    pub logs: Vec<StateLog>,
+    /// The names of those that were deleted later, and removed from the archive.
+    pub pruned: Vec<String>,
+}
+
+/// A log at a moment.
+#[derive(Debug)]
+pub struct StateLog {
+    /// Its number.
+    pub id: LogId,
+    /// Its name.
+    pub name: String,
+    /// Its settings.
+    pub settings: LogSettings,
+    /// Whether the nodes left it out of the archive.
+    pub is_exempt: bool,
+    /// Its partitions, from 0 on.
+    pub partitions: Vec<StatePartition>,
+}
+
+/// A partition at a moment.
+#[derive(Debug)]
+pub struct StatePartition {
+    /// The partition.
+    pub id: PartitionId,
+    /// Its pieces.
+    pub chain: Chain,
+    /// The archive has every record after this mark, up to the end.
+    pub start: Mark,
+    /// Its last record.
+    pub end: Mark,
+    /// A record that the archive should have, and lacks. Then the start or the end is not what it was.
+    pub lacks: Option<TransactionId>,
+    /// What its consumers had applied by then, for certain.
+    pub consumers: BTreeMap<String, Mark>,
+}
+
+/// The catalogs that tell of a moment.
+struct Around<'a> {
+    archive: &'a Archive,
+    time: WallTime,
+    /// The last one up to the moment.
+    then: Option<Catalog>,
+    /// The first one after it.
+    next: Option<Catalog>,
+    /// The archive has every transaction of this one, which is not before the moment.
+    complete: Option<Catalog>,
+    copied: &'a BTreeMap<PartitionId, Mark>,
+}
+
+impl State {
+    /// Looks a state up. Of partitions that are `copied` up to some mark, only what follows is looked at.
+    ///
+    /// # Errors
+    /// When the archive can't be read, or does not have that moment.
+    pub async fn of(
+        archive: &Archive,
+        moment: Moment,
+        copied: &BTreeMap<PartitionId, Mark>,
+    ) -> Result<Self, MomentError> {
+        let (around, pruned) = Around::read(archive, moment, copied).await?;
+        let time = (moment != Moment::Everything).then_some(around.time);
+        let mut state = Self { time, logs: Vec::new(), pruned: Vec::new() };
+        let catalogs = around.next.iter().chain(&around.then);
+        let logs: BTreeMap<_, _> = catalogs.flat_map(|it| &it.logs).map(|it| (it.id, it)).collect();
+        for log in logs.into_values() {
+            match pruned.contains(&log.id) {
+                true => state.pruned.push(log.name.clone()),
+                false => state.logs.extend(around.log(log).await?),
+            }
+        }
+        state.excuse_old_trims(archive).await?;
+        Ok(state)
+    }
+
+    /// All partitions, ascending.
+    pub fn partitions(&self) -> impl Iterator<Item = &StatePartition> {
+        self.logs.iter().flat_map(|log| &log.partitions)
+    }
+
+    /// What was trimmed before the first catalog is not missed.
+    async fn excuse_old_trims(&mut self, archive: &Archive) -> Result<(), ArchiveError> {
+        if self.partitions().all(|one| one.lacks.is_none()) {
+            return Ok(());
+        }
+        let Some(first) = archive.catalogs().await?.times.first().copied() else { return Ok(()) };
+        let first = archive.catalog(first).await?;
+        for one in self.logs.iter_mut().flat_map(|log| &mut log.partitions) {
+            let trimmed = first.partition(one.id).map_or(Mark::NONE, |first| first.start);
+            one.lacks.take_if(|id| trimmed.includes(*id) && one.end.includes(*id));
+        }
+        Ok(())
+    }
+}
+
+impl<'a> Around<'a> {
+    /// Also tells which logs were pruned.
+    async fn read(
+        archive: &'a Archive,
+        moment: Moment,
+        copied: &'a BTreeMap<PartitionId, Mark>,
+    ) -> Result<(Self, Vec<LogId>), MomentError> {
+        let newest = archive.newest_catalog().await?;
+        let time = match (moment, &newest) {
+            (Moment::Everything, _) => WallTime(u64::MAX),
+            (_, None) => return Err(MomentError::NoCatalog),
+            (Moment::Newest, Some(newest)) => newest.time,
+            (Moment::At(time), Some(newest)) if time <= newest.time => time,
+            (Moment::At(_), Some(newest)) => {
+                return Err(MomentError::TooLate { newest: newest.time });
+            }
+        };
+        let complete = newest.clone().filter(|newest| newest.time >= time);
+        let mut around = Self { archive, time, then: None, next: None, complete, copied };
+        if moment == Moment::Newest {
+            return Ok((Self { then: newest, ..around }, Vec::new()));
+        }
+        let mut catalogs = archive.catalogs().await?;
+        catalogs.times.extend(newest.as_ref().map(|newest| newest.time));
+        let read = async |time: Option<&WallTime>| match (time, &newest) {
+            (Some(time), Some(newest)) if *time == newest.time => Ok(Some(newest.clone())),
+            (Some(time), _) => archive.catalog(*time).await.map(Some),
+            (None, _) => Ok(None),
+        };
+        around.then = read(catalogs.times.range(..=time).next_back()).await?;
+        around.next = read(catalogs.times.iter().find(|other| **other > time)).await?;
+        if around.then.is_none() && around.next.is_none() {
+            return Err(MomentError::NoCatalog);
+        }
+        Ok((around, catalogs.pruned.into_iter().collect()))
+    }
+
+    /// What was made between two catalogs is there if it has a record by then.
+    async fn log(&self, log: &CatalogLog) -> Result<Option<StateLog>, ArchiveError> {
+        let count =
+            |catalog: &Option<Catalog>| Some(catalog.as_ref()?.log(log.id)?.partitions.len());
+        let (then, next) = (count(&self.then), count(&self.next));
+        let ids = (0..then.max(next).unwrap_or(0) as u32).map(|it| PartitionId::of(log.id, it));
+        let looked_up = stream::iter(ids).map(|id| self.partition(id)).buffered(AT_ONCE);
+        let mut partitions: Vec<_> = looked_up.try_collect().await?;
+        let certain = then.or(next.filter(|_| log.id == LogId::DEFAULT)).unwrap_or(0);
+        if partitions[certain..].iter().all(|one| one.end == Mark::NONE && one.lacks.is_none()) {
+            partitions.truncate(certain);
+        }
+        let (id, name, settings) = (log.id, log.name.clone(), log.settings.clone());
+        let is_exempt = log.is_exempt;
+        Ok((!partitions.is_empty()).then_some(StateLog {
+            id,
+            name,
+            settings,
+            is_exempt,
+            partitions,
+        }))
+    }
+
+    /// Where the log has forked between two catalogs, the one with the later record was the log at the moment.
+    async fn partition(&self, id: PartitionId) -> Result<StatePartition, ArchiveError> {
+        let [then, next] = [&self.then, &self.next].map(|it| it.as_ref()?.partition(id));
+        let newer = next.or(then).expect("one of the catalogs has it");
+        let (state, time) = self.as_named(id, newer, then).await?;
+        let Some(older) = then.filter(|then| then.lineage.log() != newer.lineage.log()) else {
+            return Ok(state);
+        };
+        let (former, former_time) = self.as_named(id, older, then).await?;
+        Ok(if former_time >= time && former.lacks.is_none() { former } else { state })
+    }
+
+    /// A partition under the names that one catalog has for it, and the time of its last record if that was read.
+    async fn as_named(
+        &self,
+        id: PartitionId,
+        named: &CatalogPartition,
+        then: Option<&CatalogPartition>,
+    ) -> Result<(StatePartition, Option<WallTime>), ArchiveError> {
+        let lineage = &named.lineage;
+        let known = |then: &CatalogPartition, mark| lineage.translated(then.lineage.log(), mark);
+        let least = then.map_or(Mark::NONE, |then| known(then, then.before));
+        let complete = self.complete.as_ref().and_then(|complete| complete.partition(id));
+        // A log that was left out of the archive later has no end there.
+        let is_same =
+            |it: &&CatalogPartition| it.lineage.log() == lineage.log() && it.after >= least;
+        let most = complete.filter(is_same).map(|it| it.after);
+        let copied = self.copied.get(&id).copied().unwrap_or(Mark::NONE);
+        let mut chain = Chain::new(self.archive, id, lineage);
+        let is_known = most == Some(least);
+        if !is_known || least > copied {
+            chain.list(copied.next()).await?;
+        }
+        let (found, time) = if is_known { (least, None) } else { chain.last_by(self.time).await? };
+        let end = found.max(least).min(most.unwrap_or(found.max(least)));
+        let start = if end <= copied { end } else { chain.whole_after(end) };
+        // Only the next record can tell that it is after the moment.
+        let may_go_on = end < most.unwrap_or(chain.end()) && !chain.has(end.next());
+        let lacks =
+            if may_go_on { Some(end.next()) } else { start.id().filter(|_| start > copied) };
+        let consumers = then.into_iter().flat_map(|then| {
+            then.consumers
+                .iter()
+                .map(move |(name, mark)| (name.clone(), known(then, *mark).min(end)))
+        });
+        Ok((StatePartition { id, chain, start, end, lacks, consumers: consumers.collect() }, time))
+    }
+}

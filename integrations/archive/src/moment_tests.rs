@@ -1,0 +1,162 @@
+//! Tests which state an archive tells for a moment.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use waltz_core::id::{CreationId, LogId, Mark, PartitionId, TransactionId};
+use waltz_core::lineage::Lineage;
+use waltz_core::membership::LogSettings;
+use waltz_core::time::WallTime;
+
+use crate::testing::{FORMATS, LOG, record_at};
+use crate::{
+    Archive, Catalog, CatalogLog, CatalogPartition, LogName, Moment, MomentError, PieceStore,
+    PieceWriter, State,
+};
+
+fn mark(count: u64) -> Mark {
+    Mark::before(TransactionId(count))
+}
+
+/// A partition that has so many records, of the log of this name.
+fn partition(name: u64, count: u64) -> CatalogPartition {
+    let (lineage, end) = (Lineage::unforked(CreationId(name)), mark(count));
+    let consumers = [("audit".to_owned(), end)].into();
+    CatalogPartition { lineage, start: Mark::NONE, before: end, after: end, consumers }
+}
+
+/// The last of four partitions of each log is given. The others are empty.
+fn catalog(time: u64, logs: &[(u32, CatalogPartition)]) -> Catalog {
+    let log = |(id, last): &(u32, CatalogPartition)| CatalogLog {
+        id: LogId(*id),
+        name: format!("log-{id}"),
+        settings: LogSettings::default(),
+        is_exempt: false,
+        partitions: vec![partition(0, 0), partition(0, 0), partition(0, 0), last.clone()],
+    };
+    Catalog { time: WallTime(time), logs: logs.iter().map(log).collect() }
+}
+
+struct Site(tempfile::TempDir);
+
+impl Site {
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    fn archive(&self) -> Archive {
+        Archive::open(self.0.path().to_str().unwrap()).unwrap()
+    }
+
+    /// Record `n` is committed at `10 * n + late`. Pieces have both formats.
+    async fn write(&self, name: u64, ids: Range<u64>, late: u64) {
+        let log = LogName { creation: CreationId(name), ..LOG };
+        let format = FORMATS[ids.start as usize % 2];
+        let mut writer = PieceWriter::new(format, log, TransactionId(ids.start));
+        ids.for_each(|id| writer.push(&record_at(id, Some(WallTime(10 * id + late)))));
+        let (piece, bytes) = writer.end().unwrap();
+        self.archive().write(log, piece, bytes).await.unwrap();
+    }
+
+    /// The last one is complete.
+    async fn list(&self, catalogs: &[Catalog]) {
+        for catalog in catalogs {
+            self.archive().add_catalog(catalog).await.unwrap();
+        }
+        self.archive().complete(catalogs.last().unwrap()).await.unwrap();
+    }
+
+    async fn state(&self, moment: Moment) -> Result<State, MomentError> {
+        State::of(&self.archive(), moment, &BTreeMap::new()).await
+    }
+
+    /// Of each log's last partition: the log's name, how many records precede its start and its end, and what lacks.
+    async fn told(&self, moment: Moment) -> Vec<(u64, u64, u64, Option<u64>)> {
+        let state = self.state(moment).await.unwrap();
+        let last = state.partitions().filter(|one| one.id.within_log() == PartitionId(3));
+        last.map(|one| {
+            assert!(one.consumers.values().all(|applied| *applied <= one.end));
+            let (name, lacks) = (one.chain.lineage().log().0, one.lacks.map(|id| id.0));
+            (name, one.start.count(), one.end.count(), lacks)
+        })
+        .collect()
+    }
+}
+
+fn at(time: u64) -> Moment {
+    Moment::At(WallTime(time))
+}
+
+#[tokio::test]
+async fn a_partition_ends_with_its_last_record_by_then_however_pieces_overlap() {
+    let site = Site::new();
+    assert!(matches!(site.state(Moment::Newest).await, Err(MomentError::NoCatalog)));
+    for ids in [0..7, 3..5, 5..12, 12..13, 13..30] {
+        site.write(1, ids, 5).await;
+    }
+    let newest = CatalogPartition { after: mark(22), ..partition(1, 18) };
+    site.list(&[catalog(50, &[(0, partition(1, 5))]), catalog(200, &[(0, newest)])]).await;
+    for time in 0..=200 {
+        assert_eq!(site.told(at(time)).await, [(1, 0, (time + 5) / 10, None)], "{time}");
+    }
+    assert_eq!(site.told(Moment::Newest).await, [(1, 0, 20, None)]);
+    assert_eq!(site.told(Moment::Everything).await, [(1, 0, 30, None)]);
+    let late = site.state(at(201)).await;
+    assert!(matches!(late, Err(MomentError::TooLate { newest: WallTime(200) })));
+}
+
+#[tokio::test]
+async fn the_newest_state_has_what_was_committed_by_a_clock_that_is_ahead() {
+    let site = Site::new();
+    site.write(1, 0..10, 1_000_000).await;
+    site.list(&[catalog(200, &[(0, partition(1, 8))])]).await;
+    assert_eq!(site.told(Moment::Newest).await, [(1, 0, 8, None)]);
+}
+
+#[tokio::test]
+async fn a_moment_before_a_recovery_by_force_has_what_was_lost_in_it() {
+    let site = Site::new();
+    site.write(1, 0..10, 5).await;
+    site.write(2, 6..12, 105).await;
+    let lineage = Lineage::new(CreationId(2), vec![(CreationId(1), mark(6))]);
+    let forked = CatalogPartition { lineage, ..partition(2, 12) };
+    site.list(&[catalog(20, &[(0, partition(1, 2))]), catalog(300, &[(0, forked)])]).await;
+    assert_eq!(site.told(at(150)).await, [(1, 0, 10, None)]);
+    assert_eq!(site.told(at(175)).await, [(2, 0, 8, None)]);
+    assert_eq!(site.told(Moment::Newest).await, [(2, 0, 12, None)]);
+}
+
+#[tokio::test]
+async fn logs_are_there_from_their_first_record_until_they_are_deleted_or_pruned() {
+    let site = Site::new();
+    site.write(2, 0..3, 55).await;
+    let default = || (0, partition(1, 0));
+    let with = catalog(100, &[default(), (4, partition(2, 3))]);
+    site.list(&[catalog(10, &[default()]), with, catalog(200, &[default()])]).await;
+    for (time, records) in [(50, None), (60, Some(1)), (150, Some(3)), (200, None)] {
+        assert_eq!(site.told(at(time)).await.get(1).map(|told| told.2), records, "{time}");
+    }
+    site.archive().give_up(LogId(4)).await.unwrap();
+    let state = site.state(at(150)).await.unwrap();
+    assert_eq!((state.logs.len(), state.pruned), (1, vec!["log-4".to_owned()]));
+}
+
+#[tokio::test]
+async fn what_the_archive_lacks_is_told_unless_it_was_trimmed_before_the_archive_began() {
+    let site = Site::new();
+    for ids in [3..10, 15..20] {
+        site.write(1, ids, 5).await;
+    }
+    let first = CatalogPartition { start: mark(3), ..partition(1, 4) };
+    site.list(&[catalog(40, &[(0, first)]), catalog(300, &[(0, partition(1, 25))])]).await;
+    for (time, told) in [
+        (10, (1, 0, 0, Some(0))),
+        (80, (1, 3, 8, None)),
+        (120, (1, 3, 10, Some(10))),
+        (170, (1, 15, 17, Some(14))),
+        (250, (1, 15, 20, Some(20))),
+        (300, (1, 25, 25, Some(24))),
+    ] {
+        assert_eq!(site.told(at(time)).await, [told], "{time}");
+    }
+}

@@ -1,0 +1,100 @@
+//! Copies the records of one partition, from wherever the cluster has them to.
+
+use anyhow::{Context, ensure};
+use bytes::Bytes;
+use indicatif::ProgressBar;
+use waltz_archive::{SoundPiece, StatePartition};
+use waltz_client::{
+    CopyStep, Mark, OperateError, OperatorRefusal, PartitionId, ReqId, TransactionId,
+};
+use waltz_core::record::parse;
+
+use super::target::Asker;
+
+/// The bytes of one request at most, unless it has a single record.
+const BATCH_BYTES: u32 = 900 << 10;
+
+/// Brings a partition to the end that it had. With `is_new` the cluster is told first which log it is a copy of.
+pub(super) async fn copy(
+    asker: &Asker,
+    wanted: &mut StatePartition,
+    is_new: bool,
+    bar: &ProgressBar,
+) -> anyhow::Result<()> {
+    let partition = wanted.id;
+    let mut at = end_of(asker, partition).await?;
+    let start = if at == Mark::NONE { wanted.start } else { Mark::NONE };
+    if is_new || start > at {
+        let original = wanted.chain.lineage().clone();
+        asker.step(CopyStep::Partition { partition, original, start }).await?;
+    }
+    if start > at {
+        let has_begun = async || {
+            let at = end_of(asker, partition).await?;
+            ensure!(at > Mark::NONE, "its server has not heard that it begins after {start}");
+            Ok(at)
+        };
+        at = asker.until(has_begun).await?;
+    }
+    let mut held = None;
+    loop {
+        ensure!(
+            at <= wanted.end,
+            "it has transactions up to {at} here, and had {} then: begin again with empty nodes",
+            wanted.end
+        );
+        let previous = match at.id() {
+            Some(id) => with(wanted, id, &mut held).await?.and_then(|(piece, _)| piece.attempt(id)),
+            None => None,
+        };
+        let mut records = Bytes::new();
+        if at < wanted.end {
+            let (next, end) = (at.next(), wanted.end);
+            let found = with(wanted, next, &mut held).await?;
+            let (piece, last) =
+                found.with_context(|| format!("the archive lacks transaction {next}"))?;
+            records = piece.records(next, end.min(*last), BATCH_BYTES).expect("the piece has it");
+        }
+        let count = parse(&records).count() as u64;
+        match send(asker, partition, (at, previous), records).await? {
+            Some(elsewhere) => at = elsewhere,
+            None => {
+                at = Mark::before(TransactionId(at.count() + count));
+                bar.inc(count);
+                if at == wanted.end {
+                    return Ok(());
+                }
+            }
+        }
+    }
+}
+
+/// Where a partition of the copy ends.
+pub(super) async fn end_of(asker: &Asker, partition: PartitionId) -> anyhow::Result<Mark> {
+    Ok(send(asker, partition, (Mark::NONE, None), Bytes::new()).await?.unwrap_or(Mark::NONE))
+}
+
+/// Has records committed. If the log ends elsewhere, as after a failover, it takes none and tells where.
+async fn send(
+    asker: &Asker,
+    partition: PartitionId,
+    (after, previous): (Mark, Option<ReqId>),
+    records: Bytes,
+) -> Result<Option<Mark>, OperateError> {
+    match asker.step(CopyStep::Records { partition, after, previous, records }).await {
+        Err(OperateError::Refused(OperatorRefusal::CopyElsewhere { end })) => Ok(Some(end)),
+        answer => answer.map(|()| None),
+    }
+}
+
+/// The piece with a record, and up to where it is the log's. It stays in `held` for the next ones.
+async fn with<'a>(
+    wanted: &mut StatePartition,
+    id: TransactionId,
+    held: &'a mut Option<(SoundPiece, Mark)>,
+) -> anyhow::Result<Option<&'a (SoundPiece, Mark)>> {
+    if held.as_ref().is_none_or(|(sound, last)| !sound.piece().contains(id) || !last.includes(id)) {
+        *held = wanted.chain.read(id).await?;
+    }
+    Ok(held.as_ref())
+}

@@ -1,0 +1,234 @@
+//! The cluster that an archive is copied into.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use indicatif::ProgressBar;
+use tokio::time::{Instant, sleep};
+use waltz_archive::State;
+use waltz_client::{
+    ArchiveId, Client, CopyStep, Lineage, Mark, OperateError, OperatorRefusal, OperatorRequest,
+    PartitionId, TermsChange,
+};
+use waltz_node::census::Census;
+use waltz_node::survey::describe;
+
+use super::{logs, records};
+
+/// So many partitions are copied at a time, each with one piece in memory.
+const AT_ONCE: usize = 8;
+/// So many requests that bring no records are under way at a time.
+const REQUESTS_AT_ONCE: usize = 32;
+/// The pause before the cluster is asked again.
+const PAUSE: Duration = Duration::from_millis(20);
+/// Each request leaves a line in the log of a node.
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+
+/// A cluster that is copied into, and what this run knows of it.
+#[derive(Debug)]
+pub(super) struct Target {
+    asker: Asker,
+    ends: BTreeMap<PartitionId, Mark>,
+    originals: BTreeMap<PartitionId, Lineage>,
+    consumers: BTreeMap<(PartitionId, String), Mark>,
+    copied: u64,
+}
+
+/// Asks the cluster, by a client of all logs.
+#[derive(Debug)]
+pub(super) struct Asker {
+    pub(super) client: Client,
+    timeout: Duration,
+}
+
+impl Asker {
+    /// Asks until the node has heard of the steps before this one, and names are free that logs gave up.
+    pub(super) async fn ask(&self, request: OperatorRequest) -> Result<(), OperateError> {
+        use OperatorRefusal::{FormerLogName, NoCopy, UnknownLog, UnknownPartition};
+        let (end, mut pause) = (Instant::now() + self.timeout, PAUSE);
+        loop {
+            match self.client.operate(request.clone()).await {
+                Err(OperateError::Refused(
+                    FormerLogName { .. } | NoCopy | UnknownLog { .. } | UnknownPartition { .. },
+                )) if Instant::now() < end => sleep(pause).await,
+                answer => return answer,
+            }
+            pause = (2 * pause).min(LONGEST_PAUSE);
+        }
+    }
+
+    pub(super) async fn step(&self, step: CopyStep) -> Result<(), OperateError> {
+        self.ask(OperatorRequest::Copy { step }).await
+    }
+
+    /// Looks until something is found. The last failure ends that once the time is over.
+    pub(super) async fn until<T>(
+        &self,
+        mut look: impl AsyncFnMut() -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let end = Instant::now() + self.timeout;
+        loop {
+            match look().await {
+                Err(_) if Instant::now() < end => sleep(PAUSE).await,
+                found => return found,
+            }
+        }
+    }
+}
+
+impl Target {
+    pub(super) fn new(client: Client, timeout: Duration) -> Self {
+        let (ends, originals, consumers) = Default::default();
+        Self { asker: Asker { client, timeout }, ends, originals, consumers, copied: 0 }
+    }
+
+    /// Where its partitions end, as far as this run has copied them.
+    pub(super) fn ends(&self) -> &BTreeMap<PartitionId, Mark> {
+        &self.ends
+    }
+
+    /// How many transactions this run has copied.
+    pub(super) fn copied(&self) -> u64 {
+        self.copied
+    }
+
+    pub(super) async fn is_copy(&self) -> anyhow::Result<bool> {
+        Ok(self.asker.client.lineages(Some(PartitionId(0))).await?.source.is_some())
+    }
+
+    /// Makes an empty cluster a copy of this archive. One that is goes on.
+    pub(super) async fn begin(&self, archive: ArchiveId, state: &State) -> anyhow::Result<()> {
+        let Asker { client, .. } = &self.asker;
+        let census = self.asker.until(async || {
+            ensure!(
+                !describe(client).await?.partitions.is_empty(),
+                "the nodes have made no cluster yet: start all of them, with --partitions 1"
+            );
+            Census::take(client).await
+        });
+        if let Some(Census { catalog, .. }) = census.await? {
+            ensure!(
+                catalog.logs.len() == 1
+                    && catalog.partitions().all(|(_, it)| it.after == Mark::NONE),
+                "the cluster has logs or transactions of its own: restore into new, empty nodes"
+            );
+            let (own, wanted) = (catalog.logs[0].partitions.len(), state.logs[0].partitions.len());
+            ensure!(
+                own <= wanted,
+                "the log default had {wanted} partitions, and has {own} in this cluster: start \
+                 new, empty nodes with --partitions 1"
+            );
+        }
+        self.asker.step(CopyStep::Begin { archive }).await?;
+        let has_heard = async || {
+            ensure!(self.is_copy().await?, "the node has not heard that the cluster is a copy");
+            Ok(())
+        };
+        self.asker.until(has_heard).await
+    }
+
+    /// Brings the cluster to a state. Consumers are registered before their transactions come, so that none is
+    /// trimmed, and advance when all have: a carrier's mark says that other partitions have something.
+    pub(super) async fn copy(&mut self, state: &mut State) -> anyhow::Result<()> {
+        // A step that is sent again, as its answer got lost, is refused.
+        self.asker.until(async || logs::make(&self.asker, &state.logs).await).await?;
+        let wanted = state.partitions().flat_map(|one| {
+            one.consumers.iter().map(|(name, mark)| ((one.id, name.clone()), *mark))
+        });
+        let wanted: BTreeMap<_, _> = wanted.collect();
+        let partitions: BTreeSet<_> = state.partitions().map(|one| one.id).collect();
+        self.ends.retain(|partition, _| partitions.contains(partition));
+        self.consumers.retain(|(partition, _), _| partitions.contains(partition));
+        let new = wanted.keys().filter(|key| !self.consumers.contains_key(key));
+        self.advance(new.map(|key| (key.clone(), Mark::NONE)).collect()).await?;
+        self.copy_records(state).await?;
+        for key in self.consumers.clone().into_keys().filter(|key| !wanted.contains_key(key)) {
+            self.consumers.remove(&key);
+            let (partition, consumer) = key;
+            match self.asker.ask(OperatorRequest::RemoveConsumer { partition, consumer }).await {
+                Err(OperateError::Refused(OperatorRefusal::UnknownConsumer { .. })) => {}
+                removed => removed?,
+            }
+        }
+        let moved = wanted.into_iter().filter(|(key, mark)| self.consumers.get(key) < Some(mark));
+        self.advance(moved.collect()).await?;
+        logs::configure(&self.asker, &state.logs).await
+    }
+
+    async fn copy_records(&mut self, state: &mut State) -> anyhow::Result<()> {
+        let bar = ProgressBar::new_spinner().with_message("transactions copied");
+        let mut copies = Vec::new();
+        for log in &mut state.logs {
+            for one in &mut log.partitions {
+                let is_new = self.originals.get(&one.id) != Some(one.chain.lineage());
+                if !is_new && self.ends.get(&one.id) == Some(&one.end) {
+                    continue;
+                }
+                let (asker, bar, name) = (&self.asker, &bar, &log.name);
+                copies.push(async move {
+                    let (copied, number) =
+                        (records::copy(asker, one, is_new, bar).await, one.id.within_log().0);
+                    copied.with_context(|| {
+                        format!("partition {number} of log {name} is not copied")
+                    })?;
+                    anyhow::Ok((one.id, one.end, one.chain.lineage().clone()))
+                });
+            }
+        }
+        let copied: anyhow::Result<Vec<_>> =
+            stream::iter(copies).buffer_unordered(AT_ONCE).try_collect().await;
+        self.copied += bar.position();
+        bar.finish_and_clear();
+        for (partition, end, original) in copied? {
+            self.ends.insert(partition, end);
+            self.originals.insert(partition, original);
+        }
+        Ok(())
+    }
+
+    async fn advance(&mut self, marks: Vec<((PartitionId, String), Mark)>) -> anyhow::Result<()> {
+        let requests = marks.iter().cloned().map(|((partition, consumer), mark)| {
+            self.asker.ask(OperatorRequest::AdvanceConsumer { partition, consumer, mark })
+        });
+        stream::iter(requests).buffer_unordered(REQUESTS_AT_ONCE).try_collect::<()>().await?;
+        self.consumers.extend(marks);
+        Ok(())
+    }
+
+    /// Has the logs of a state kept whole, unless an archive gets them: their limits of age count from now, and would
+    /// take at once what is restored. Whether they are.
+    pub(super) async fn hold(&self, state: &State) -> anyhow::Result<bool> {
+        if !self.asker.client.terms().await?.new_logs().is_empty() {
+            return Ok(false);
+        }
+        let logs = state.logs.iter().map(|log| log.id).collect();
+        self.asker.ask(OperatorRequest::ChangeTerms { change: TermsChange::Hold { logs } }).await?;
+        Ok(true)
+    }
+
+    /// Ends the copy.
+    pub(super) async fn open(&self) -> anyhow::Result<()> {
+        let ends = self.ends.iter().map(|(partition, end)| (*partition, *end)).collect();
+        let ended =
+            self.asker.client.operate(OperatorRequest::Copy { step: CopyStep::End { ends } });
+        match ended.await {
+            // The request is sent again if its answer got lost.
+            Ok(()) | Err(OperateError::Refused(OperatorRefusal::NoCopy)) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Ends the copy where each partition is now.
+    pub(super) async fn open_as_it_is(&mut self) -> anyhow::Result<()> {
+        let known = self.asker.client.lineages(None).await?;
+        if known.source.is_none() {
+            bail!(OperatorRefusal::NoCopy);
+        }
+        for (partition, _) in known.partitions {
+            self.ends.insert(partition, records::end_of(&self.asker, partition).await?);
+        }
+        self.open().await
+    }
+}
