@@ -47,12 +47,18 @@ pub struct HistoryOptions {
     search: Search,
     log: Option<CreationId>,
     is_partial: bool,
+    reads_archive: bool,
 }
 
 impl HistoryOptions {
     /// The default.
     pub fn new() -> Self {
-        Self { search: Search::new(Query::from_iter([])), log: None, is_partial: false }
+        Self {
+            search: Search::new(Query::from_iter([])),
+            log: None,
+            is_partial: false,
+            reads_archive: true,
+        }
     }
 
     /// Only transactions after this mark.
@@ -102,6 +108,12 @@ impl HistoryOptions {
     pub fn partial(self) -> Self {
         Self { is_partial: true, ..self }
     }
+
+    /// Fails with [`FeedError::Trimmed`] where it would have to read the archive.
+    #[must_use]
+    pub fn without_archive(self) -> Self {
+        Self { reads_archive: false, ..self }
+    }
 }
 
 impl Default for HistoryOptions {
@@ -150,9 +162,13 @@ impl Client {
         query: &Query,
         options: HistoryOptions,
     ) -> Result<History, FeedError> {
-        let HistoryOptions { search, log, is_partial } = options;
+        let HistoryOptions { search, log, is_partial, reads_archive } = options;
+        let next = async |search: &Search, log| match reads_archive {
+            true => self.page(partition, search, log, is_partial).await,
+            false => page(&self.calls, partition, search.clone(), log).await,
+        };
         let mut search = Search { query: query.clone(), ..search };
-        let mut history = self.page(partition, &search, log, is_partial).await?;
+        let mut history = next(&search, log).await?;
         search.upto = history.newest;
         let mut found = history.transactions.len();
         loop {
@@ -161,7 +177,7 @@ impl Client {
             if is_partial || search.is_over() {
                 return Ok(history);
             }
-            let more = self.page(partition, &search, Some(history.log), false).await?;
+            let more = next(&search, Some(history.log)).await?;
             found = more.transactions.len();
             history.transactions.extend(more.transactions);
             history.after = history.after.min(more.after);
@@ -177,7 +193,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::append`]. [`AppendError::Conflict`] names a transaction that matches; it is a precaution only
-    /// where the log can't be searched, as after a trim without an archive.
+    /// where the log can't be searched, as after a trim.
     pub async fn append_unless(
         &self,
         partition: PartitionId,
@@ -195,7 +211,8 @@ impl Client {
             let checked = request.draft.locks.iter().filter(|(kind, _)| kind.checks());
             let all =
                 checked.fold(query.clone(), |all, (_, lock)| all.or(Query::new().lock(*lock)));
-            let newest = HistoryOptions::new().after(after).newest_first().limit(1);
+            let newest =
+                HistoryOptions::new().after(after).newest_first().limit(1).without_archive();
             let history = self.history_with(partition, &all, newest).await;
             let (Ok(history), Some(_)) = (history, newer_marks.next()) else {
                 return Err(precaution);

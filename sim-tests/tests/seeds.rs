@@ -133,8 +133,9 @@ fn servers_archive_each_record_once_before_they_trim_it() {
     use PlantedBug::{KeepDoubles, ResumeAtLogEnd, TrimBeforeArchive, TrimUnarchived};
 
     assert_all_hold(0..200, with("archiving=1"));
-    // A server of the first release feeds records without their times, which are the archive's all the same.
+    // A server of the first release feeds records without their times and labels.
     assert_all_hold(356..357, with("archiving=1"));
+    assert_all_hold(60..100, with("archiving=1,histories=1"));
     for bug in [ResumeAtLogEnd, KeepDoubles, TrimUnarchived, TrimBeforeArchive] {
         assert_caught(bug, 200, with("archiving=1"));
     }

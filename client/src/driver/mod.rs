@@ -483,7 +483,7 @@ impl<R: Runtime> Driver<R> {
 
     /// Starts a feed's own machine.
     fn feed(&self, begun: Begun) {
-        let Begun { sources, partitions, of, headers, until_now, search, calls, weak } = begun;
+        let Begun { sources, partitions, of, headers, until_now, search, calls, weak, .. } = begun;
         // A feed that can search mounts its partitions once it has found what is there.
         let (partitions, backlog) = match search {
             Some(search) => (Partitions::none(), Some((search, partitions))),
@@ -492,7 +492,10 @@ impl<R: Runtime> Driver<R> {
         let mode = if headers { FeedMode::Headers } else { FeedMode::Records };
         let config = self.config.clone().partitions(partitions).feed(mode);
         let log = of.or(config.log.clone());
-        let config = ClientConfig { log, ends_when_turned_away: true, ..config };
+        let credit_bytes = begun.credit_bytes.unwrap_or(config.credit_bytes);
+        let (needs_labels, ends_when_turned_away) = (begun.needs_labels, true);
+        let config =
+            ClientConfig { log, ends_when_turned_away, needs_labels, credit_bytes, ..config };
         let id = ClientId(self.runtime.random());
         let machine = ClientMachine::new(id, config.clone(), self.runtime.random());
         let telemetry = Telemetry::silent();

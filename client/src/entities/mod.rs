@@ -101,7 +101,7 @@ impl Client {
     /// The entities of one type, spread over the log's first so many partitions, which this client has to mount.
     ///
     /// The number must stay the same for ever and on all instances, also when the log gets more partitions: an
-    /// entity's history is where its key once led. The log must not be trimmed.
+    /// entity's history is where its key once led. The log must not be trimmed: an archive is slow to search.
     ///
     /// # Panics
     /// If the number is 0.

@@ -84,6 +84,8 @@ pub(crate) struct Begun {
     pub(crate) of: Option<String>,
     pub(crate) headers: bool,
     pub(crate) until_now: bool,
+    pub(crate) needs_labels: bool,
+    pub(crate) credit_bytes: Option<u32>,
     /// What finds its transactions without looking at all of them.
     pub(crate) search: Option<Search>,
     pub(crate) calls: mpsc::UnboundedReceiver<Call>,
@@ -100,7 +102,19 @@ impl Begun {
     ) -> Self {
         let (of, headers) = (options.of.clone(), options.carries_headers());
         let (until_now, search) = (options.until_now, options.search());
-        Self { sources, partitions, of, headers, until_now, search, calls, weak }
+        let FeedOptions { needs_labels, credit_bytes, .. } = *options;
+        Self {
+            sources,
+            partitions,
+            of,
+            headers,
+            until_now,
+            needs_labels,
+            credit_bytes,
+            search,
+            calls,
+            weak,
+        }
     }
 
     /// A machine for one of the cluster's logs that reads nothing yet.

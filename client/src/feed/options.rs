@@ -30,6 +30,8 @@ pub struct FeedOptions {
     /// The cluster's log to read, if it is not the client's own one.
     pub(super) of: Option<String>,
     pub(super) prefetch: usize,
+    pub(super) needs_labels: bool,
+    pub(super) credit_bytes: Option<u32>,
 }
 
 impl FeedOptions {
@@ -44,6 +46,8 @@ impl FeedOptions {
             log: None,
             of: None,
             prefetch: 64,
+            needs_labels: false,
+            credit_bytes: None,
         }
     }
 
@@ -101,6 +105,19 @@ impl FeedOptions {
         Self { prefetch: transactions.max(1), ..self }
     }
 
+    /// Has the server send about so many bytes ahead, in place of
+    /// [`ClientConfig::credit_bytes`](crate::ClientConfig::credit_bytes). Few suit a feed that is soon dropped.
+    #[must_use]
+    pub fn credit_bytes(self, bytes: u32) -> Self {
+        Self { credit_bytes: Some(bytes.max(1)), ..self }
+    }
+
+    /// Waits while the partition's server is of a release that leaves labels, events and times out.
+    #[must_use]
+    pub fn needs_labels(self) -> Self {
+        Self { needs_labels: true, ..self }
+    }
+
     /// Whether the feed comes without data.
     pub(super) fn carries_headers(&self) -> bool {
         self.headers_only || self.filter.is_some()
@@ -131,7 +148,18 @@ impl Default for FeedOptions {
 
 impl fmt::Debug for FeedOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { filter, query, with_readers, headers_only, until_now, log, of, prefetch } = self;
+        let Self {
+            filter,
+            query,
+            with_readers,
+            headers_only,
+            until_now,
+            log,
+            of,
+            prefetch,
+            needs_labels,
+            credit_bytes,
+        } = self;
         f.debug_struct("FeedOptions")
             .field("filter", &filter.is_some())
             .field("query", query)
@@ -141,6 +169,8 @@ impl fmt::Debug for FeedOptions {
             .field("log", log)
             .field("of", of)
             .field("prefetch", prefetch)
+            .field("needs_labels", needs_labels)
+            .field("credit_bytes", credit_bytes)
             .finish()
     }
 }

@@ -71,6 +71,8 @@ pub struct ClientConfig {
     /// Whether the client gives a partition up whose server turns it away for some seconds, as one whose
     /// token was taken back. Otherwise it waits until the server gives it a role again.
     pub ends_when_turned_away: bool,
+    /// Whether the client waits while a partition's server is of a release that leaves labels and times out.
+    pub needs_labels: bool,
     /// What to mount.
     pub partitions: Partitions,
     /// Whether data rides along with the feed or is loaded when asked for.
@@ -111,6 +113,7 @@ impl Default for ClientConfig {
             log: None,
             log_while_named: false,
             ends_when_turned_away: false,
+            needs_labels: false,
             partitions: Partitions::All,
             feed: FeedMode::Records,
             credit_bytes: 4 << 20,

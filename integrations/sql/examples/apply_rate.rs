@@ -54,6 +54,31 @@ where
     }
 }
 
+/// Stores a whole batch by one statement.
+struct StoreTogether(Store);
+
+impl SqlApply<Postgres> for StoreTogether {
+    async fn apply(
+        &self,
+        transaction: &Transaction,
+        connection: &mut Connection<'_, Postgres>,
+    ) -> Result<(), CallbackError> {
+        self.0.apply(transaction, connection).await
+    }
+
+    async fn apply_together(
+        &self,
+        transactions: &[Transaction],
+        connection: &mut Connection<'_, Postgres>,
+    ) -> Result<bool, CallbackError> {
+        let ids: Vec<i64> = transactions.iter().map(|one| one.id().0 as i64).collect();
+        let insert =
+            sqlx::query("INSERT INTO stored SELECT * FROM unnest($1::bigint[], $2::text[])");
+        connection.execute(insert.bind(ids).bind(vec![DATA; transactions.len()])).await?;
+        Ok(true)
+    }
+}
+
 #[tokio::main]
 async fn main() -> Outcome<()> {
     let postgres = tokio::task::spawn_blocking(|| Server::start(Kind::Postgres)).await??;
@@ -67,7 +92,8 @@ async fn main() -> Outcome<()> {
     writeln!(out, "database    own  one by one          in batches of {BATCH}")?;
     let pool = PgPool::connect(&postgres.create_database("rate")?).await?;
     let begin = "BEGIN ISOLATION LEVEL SERIALIZABLE";
-    measure::<Postgres>("PostgreSQL", pool, begin, DOLLARS, &mut out).await?;
+    measure::<Postgres>("PostgreSQL", pool.clone(), begin, DOLLARS, &mut out).await?;
+    measure_together(pool, &mut out).await?;
     let pool = MySqlPool::connect(&mariadb.create_database("rate")?).await?;
     let begin = "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; BEGIN";
     measure::<MySql>("MariaDB", pool, begin, QUESTION_MARKS, &mut out).await?;
@@ -108,11 +134,26 @@ where
     Ok(())
 }
 
+async fn measure_together(pool: PgPool, out: &mut impl Write) -> Outcome<()> {
+    let each = SqlCallbacks::new(pool.clone(), Store { insert: DOLLARS });
+    let all = SqlCallbacks::new(pool, StoreTogether(Store { insert: DOLLARS }));
+    let (mut apart, mut together) = (0.0, 0.0);
+    for _ in 0..ROUNDS {
+        apart += rate(&each, BATCH).await? / f64::from(ROUNDS);
+        together += rate(&all, BATCH).await? / f64::from(ROUNDS);
+    }
+    let ratio = together / apart;
+    Ok(writeln!(
+        out,
+        "  with one statement for each batch: {together:.0}, {ratio:.1} times {apart:.0}"
+    )?)
+}
+
 /// Applies on from the mark, so many in each call, for a while.
-async fn rate<DB: SqlDatabase>(callbacks: &SqlCallbacks<DB, Store>, batch: u64) -> Outcome<f64>
-where
-    Store: SqlApply<DB>,
-{
+async fn rate<DB: SqlDatabase>(
+    callbacks: &SqlCallbacks<DB, impl SqlApply<DB>>,
+    batch: u64,
+) -> Outcome<f64> {
     let first = callbacks.high_water_mark(PartitionId(0)).await?.next().0;
     let (start, mut next) = (Instant::now(), first);
     while start.elapsed() < TURN {

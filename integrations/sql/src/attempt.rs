@@ -105,11 +105,49 @@ async fn in_transaction<DB: SqlDatabase, A: SqlApply<DB>>(
         false => Attempt::Failed(SqlError::TransactionEnded { partition, first, last }),
     };
     let mut savepoint = sql.begin().await.map_err(ended)?;
-    apply_all(shared, &mut savepoint, batch).await?;
+    match apply_together(shared, &mut savepoint, batch).await? {
+        Together::Applied => return savepoint.commit().await.map_err(ended),
+        Together::Declined => {
+            apply_each(shared, &mut savepoint, batch).await?;
+            return savepoint.commit().await.map_err(ended);
+        }
+        Together::Failed => savepoint.rollback().await.map_err(ended)?,
+    }
+    let mut savepoint = sql.begin().await.map_err(ended)?;
+    apply_each(shared, &mut savepoint, batch).await?;
     savepoint.commit().await.map_err(ended)
 }
 
-async fn apply_all<DB: SqlDatabase, A: SqlApply<DB>>(
+/// What came of applying a batch at once.
+enum Together {
+    Applied,
+    Declined,
+    Failed,
+}
+
+async fn apply_together<DB: SqlDatabase, A: SqlApply<DB>>(
+    shared: &Shared<DB, A>,
+    connection: &mut DB::Connection,
+    batch: &[Transaction],
+) -> Result<Together, Attempt> {
+    if batch.len() == 1 {
+        return Ok(Together::Declined);
+    }
+    let mut connection = Connection::<DB>::new(connection);
+    let applied = shared.application.apply_together(batch, &mut connection).await;
+    let reason = match (connection.soundness(), applied) {
+        (Ok(()), Ok(true)) => return Ok(Together::Applied),
+        (Ok(()), Ok(false)) => return Ok(Together::Declined),
+        (Err(Unsound::Transient(reason)), _) => return Err(Attempt::Transient(reason)),
+        (_, Err(error)) => error.to_string(),
+        (Err(Unsound::Failed(reason)), Ok(_)) => reason,
+    };
+    let (partition, first) = (batch[0].partition(), batch[0].id());
+    tracing::warn!(%partition, %first, reason, "transactions can't be applied together; they go one by one");
+    Ok(Together::Failed)
+}
+
+async fn apply_each<DB: SqlDatabase, A: SqlApply<DB>>(
     shared: &Shared<DB, A>,
     connection: &mut DB::Connection,
     batch: &[Transaction],
@@ -154,10 +192,10 @@ mod tests {
     use bytes::BytesMut;
     use sqlx::sqlite::SqlitePoolOptions;
     use sqlx::{Sqlite, SqlitePool};
-    use waltz_client::{ClientCallbacks, ClientId, PartitionId, ReqId};
+    use waltz_client::{ClientCallbacks, ClientId, PartitionId, ReqId, TransactionId};
     use waltz_core::id::Generation;
     use waltz_core::limits::Limits;
-    use waltz_core::record::{Labels, NewRecord};
+    use waltz_core::record::{Labels, NewRecord, RecordView, append_with_id};
 
     use super::*;
     use crate::SqlCallbacks;
@@ -180,7 +218,53 @@ mod tests {
         one.connect("sqlite::memory:").await.expect("it is in memory")
     }
 
-    fn transaction() -> Transaction {
+    /// Stores all ids by one statement, and then fails if it is to.
+    struct AtOnce {
+        fails: bool,
+    }
+
+    impl SqlApply<Sqlite> for AtOnce {
+        async fn apply(
+            &self,
+            transaction: &Transaction,
+            connection: &mut Connection<'_, Sqlite>,
+        ) -> Result<(), CallbackError> {
+            let insert = sqlx::query("INSERT INTO stored VALUES (?, 'alone')");
+            connection.execute(insert.bind(transaction.id().0 as i64)).await?;
+            Ok(())
+        }
+
+        async fn apply_together(
+            &self,
+            transactions: &[Transaction],
+            connection: &mut Connection<'_, Sqlite>,
+        ) -> Result<bool, CallbackError> {
+            let ids: Vec<_> = transactions.iter().map(|one| one.id().0).collect();
+            let insert =
+                sqlx::query("INSERT INTO stored SELECT value, 'together' FROM json_each(?)");
+            connection.execute(insert.bind(format!("{ids:?}"))).await?;
+            if self.fails { Err("too much at once".into()) } else { Ok(true) }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_batch_is_applied_together_and_one_by_one_if_that_fails() {
+        for (fails, how) in [(false, "together"), (true, "alone")] {
+            let pool = memory().await;
+            sqlx::query("CREATE TABLE stored (id, how)").execute(&pool).await.unwrap();
+            let callbacks = SqlCallbacks::new(pool.clone(), AtOnce { fails });
+            callbacks.migrate().await.unwrap();
+            let (applied, ended) = callbacks.apply_batch(&[0, 1, 2].map(transaction)).await;
+            assert_eq!((applied, ended.is_ok()), (3, true));
+            let stored: Vec<(i64, String)> =
+                sqlx::query_as("SELECT * FROM stored ORDER BY id").fetch_all(&pool).await.unwrap();
+            assert_eq!(stored, [0, 1, 2].map(|id| (id, how.to_owned())));
+            let mark = callbacks.high_water_mark(PartitionId(0)).await.unwrap();
+            assert_eq!(mark, TransactionId(2).mark());
+        }
+    }
+
+    fn transaction(id: u64) -> Transaction {
         let (generation, partition) = (Generation(1), PartitionId(0));
         let record = NewRecord {
             req_id: ReqId { client: ClientId(1), generation, partition, sequence: 0 },
@@ -192,7 +276,10 @@ mod tests {
         };
         let mut bytes = BytesMut::new();
         record.encode(&Limits::default(), &mut bytes).expect("it is short");
-        Transaction::of_record(bytes.freeze()).expect("it was just encoded")
+        let (view, _) = RecordView::parse(&bytes).expect("it was just encoded");
+        let mut numbered = BytesMut::new();
+        append_with_id(&view, TransactionId(id), None, &mut numbered);
+        Transaction::of_record(numbered.freeze()).expect("it was just encoded")
     }
 
     #[tokio::test]
@@ -200,12 +287,12 @@ mod tests {
         for cheat in ["COMMIT", "ROLLBACK", "RELEASE _sqlx_savepoint_1"] {
             let callbacks = SqlCallbacks::new(memory().await, Cheating(cheat));
             callbacks.migrate().await.expect("the table is made");
-            let error = callbacks.apply_transaction(&transaction()).await.expect_err(cheat);
+            let error = callbacks.apply_transaction(&transaction(0)).await.expect_err(cheat);
             let error = error.downcast_ref::<SqlError>();
             assert!(matches!(error, Some(SqlError::TransactionEnded { .. })), "{cheat}: {error:?}");
         }
         let callbacks = SqlCallbacks::new(memory().await, Cheating("SELECT 1"));
         callbacks.migrate().await.expect("the table is made");
-        callbacks.apply_transaction(&transaction()).await.expect("it does no harm");
+        callbacks.apply_transaction(&transaction(0)).await.expect("it does no harm");
     }
 }

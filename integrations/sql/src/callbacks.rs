@@ -38,6 +38,22 @@ pub trait SqlApply<DB: SqlDatabase>: Send + Sync + 'static {
         connection: &mut Connection<'_, DB>,
     ) -> impl Future<Output = Result<(), CallbackError>> + Send;
 
+    /// Applies several consecutive transactions at once, with the same effect as [`Self::apply`] for each. One
+    /// statement for all of them saves the round trips. `false`, the default, says that nothing was done, and has
+    /// them applied one by one.
+    ///
+    /// # Errors
+    /// Whatever it has changed is rolled back then. The transactions are applied one by one, which finds the one
+    /// that fails.
+    fn apply_together(
+        &self,
+        transactions: &[Transaction],
+        connection: &mut Connection<'_, DB>,
+    ) -> impl Future<Output = Result<bool, CallbackError>> + Send {
+        let _ = (transactions, connection);
+        async { Ok(false) }
+    }
+
     /// Whether [`Self::apply`] reads the transaction's data. It is loaded before the database
     /// transaction begins, so that no lock is held while the log is asked; to load it in
     /// [`Self::apply`] all the same would hold locks for as long as that takes.

@@ -19,7 +19,7 @@ use super::answer::{bytes, json};
 use super::callers::Caller;
 use super::filter::read_query;
 use super::history::{History, read_marks};
-use super::log::between;
+use super::log::stretch;
 use super::query::Query;
 use super::refusal::Refusal;
 use super::shown::{Form, Shown, Whole, data_of};
@@ -102,7 +102,7 @@ impl Reading<'_> {
         let newest = newest(caller, partition, head, after, wait).await?;
         let upto = newest.min(Mark::before(TransactionId(after.count().saturating_add(limit))));
         let (mut transactions, mut length) = (Vec::new(), 0);
-        let mut found = std::pin::pin!(between(&caller.client, partition, after, upto));
+        let mut found = std::pin::pin!(stretch(&caller.client, partition, after, upto));
         while length < ENOUGH_BYTES
             && let Some(transaction) = found.next().await
         {

@@ -140,7 +140,7 @@ impl Search<'_> {
         else {
             return Ok(false);
         };
-        let pages = HistoryOptions::new().newest_first().partial();
+        let pages = HistoryOptions::new().newest_first().partial().without_archive();
         let pages = if self.wanted.with_readers { pages.with_readers() } else { pages };
         while self.goes_on() {
             let page = pages.clone().upto(self.upto);

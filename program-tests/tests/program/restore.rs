@@ -134,8 +134,14 @@ fn a_cluster_with_a_past_comes_back_as_it_was_at_a_moment_and_so_does_its_copy()
     assert_eq!((logs(&new), orders(&new, "orders")), (logs_then, orders_then));
     let consumers = json_lines(&new.run(["consumer", "list", "--json"]));
     assert!(consumers.iter().any(|one| one["name"] == "audit" && one["applied"] == 120));
-    let stale =
-        ["append", "--log=orders", "--partition=1", "--write-lock=order:7", "--at=none", "--data=x"];
+    let stale = [
+        "append",
+        "--log=orders",
+        "--partition=1",
+        "--write-lock=order:7",
+        "--at=none",
+        "--data=x",
+    ];
     assert_eq!(new.run(stale).status.code(), Some(3), "its locks are known");
 
     append(&new, 0, 100);

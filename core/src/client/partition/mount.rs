@@ -78,6 +78,11 @@ impl Partition {
             Origin::Known => {}
         }
         match (owner, conn) {
+            (Some((node, _)), Some((_, version)))
+                if base.config.needs_labels && version < Version::LABELS =>
+            {
+                self.problem = format!("its server, {node}, tells no labels yet: upgrade it");
+            }
             (Some((node, generation)), Some(conn)) if self.origin == Origin::Known => {
                 self.mount_at(base, node, generation, conn);
             }

@@ -217,7 +217,7 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
 
     /// Reads a log from a mark to its end.
     async fn feed(&self, followed: &Followed, log: LogName, after: Mark) -> Result<Feed, Failure> {
-        let options = FeedOptions::new().until_now().log(log.creation);
+        let options = FeedOptions::new().until_now().log(log.creation).needs_labels();
         self.open(followed.status.partition, after.into(), options).await
     }
 
