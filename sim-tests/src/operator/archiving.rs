@@ -9,6 +9,7 @@ use waltz_core::id::TransactionId;
 
 use super::Operator;
 use crate::archive::Archive;
+use crate::workloads::WorkloadKind;
 
 /// A piece has so many records, so that readers have to go from one to the next.
 const PIECE_RECORDS: u64 = 8;
@@ -45,7 +46,11 @@ impl Operator {
         let log = LogName { partition, creation };
         let pieces = archive.list(log, TransactionId::FIRST).await;
         let next = end(pieces.map_err(|error| error.to_string())?);
-        let options = FeedOptions::new().until_now();
+        let mut options = FeedOptions::new().until_now();
+        if self.plan.workload == WorkloadKind::Histories {
+            // Commands take what a server gives that was rolled back. Histories are judged by labels and times.
+            options = options.needs_labels();
+        }
         let mut feed = client.feed_with(partition, Mark::before(next), options);
         let mut writer = PieceWriter::new(PieceFormat::Plain, log, next);
         let mut first = next;
