@@ -157,6 +157,9 @@ impl Council {
         };
         let located = seats.clone().located(|node| directory.address(node).cloned());
         let current = sequencer.set().replicas.clone();
+        // Operators stop a node once they read who keeps the record. So that is told when the record has it.
+        let is_recorded =
+            directory.council().is_some_and(|it| it.version == sequencer.set().version);
         let told = hosting.told.get_or_insert_with(|| current.clone()).clone();
         let away = |node: &NodeId| !directory.is_live(*node);
         hosting.absent.retain(|node, _| away(node));
@@ -175,6 +178,7 @@ impl Council {
             self.with_sequencer(cx, out, |sequencer, said| sequencer.aim(Some(target), said));
         } else if let Role::Hosting(hosting) = &mut self.role
             && told != current
+            && is_recorded
         {
             let nodes: BTreeSet<_> = current.nodes().map(|node| node.0).collect();
             let text = format!("nodes {} keep the cluster's record from now on", listed(nodes));
@@ -364,9 +368,10 @@ impl Council {
         let own = (self.config.member.node, self.config.address.clone());
         let known = |node| match node == own.0 {
             true => Some(own.1.clone()),
-            false => seats.address(node).cloned(),
+            false => self.address(node).cloned(),
         };
-        self.publish(cx, Seats::unlocated(seats.log, set).located(known), out);
+        let seats = Seats::unlocated(seats.log, set).located(known);
+        self.publish(cx, seats, out);
     }
 
     /// Has the record say who keeps it, and where.
