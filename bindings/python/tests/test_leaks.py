@@ -10,7 +10,8 @@ from pathlib import Path
 import waltz
 
 AT_ONCE = 1000
-ROUNDS = 100
+# Resident memory wanders by up to 7 MB. So many rounds put a leak far above that.
+ROUNDS = 300
 # Whatever stayed of each decision would take at least this.
 BYTES_OF_EACH = 64
 
