@@ -111,7 +111,7 @@ async fn in_transaction<DB: SqlDatabase, A: SqlApply<DB>>(
             apply_each(shared, &mut savepoint, batch).await?;
             return savepoint.commit().await.map_err(ended);
         }
-        Together::Failed => savepoint.rollback().await.map_err(ended)?,
+        Together::GivenUp => savepoint.rollback().await.map_err(ended)?,
     }
     let mut savepoint = sql.begin().await.map_err(ended)?;
     apply_each(shared, &mut savepoint, batch).await?;
@@ -121,8 +121,10 @@ async fn in_transaction<DB: SqlDatabase, A: SqlApply<DB>>(
 /// What came of applying a batch at once.
 enum Together {
     Applied,
+    /// No statement was executed.
     Declined,
-    Failed,
+    /// Whatever was executed must be rolled back.
+    GivenUp,
 }
 
 async fn apply_together<DB: SqlDatabase, A: SqlApply<DB>>(
@@ -137,6 +139,7 @@ async fn apply_together<DB: SqlDatabase, A: SqlApply<DB>>(
     let applied = shared.application.apply_together(batch, &mut connection).await;
     let reason = match (connection.soundness(), applied) {
         (Ok(()), Ok(true)) => return Ok(Together::Applied),
+        (Ok(()), Ok(false)) if connection.is_used() => return Ok(Together::GivenUp),
         (Ok(()), Ok(false)) => return Ok(Together::Declined),
         (Err(Unsound::Transient(reason)), _) => return Err(Attempt::Transient(reason)),
         (_, Err(error)) => error.to_string(),
@@ -144,7 +147,7 @@ async fn apply_together<DB: SqlDatabase, A: SqlApply<DB>>(
     };
     let (partition, first) = (batch[0].partition(), batch[0].id());
     tracing::warn!(%partition, %first, reason, "transactions can't be applied together; they go one by one");
-    Ok(Together::Failed)
+    Ok(Together::GivenUp)
 }
 
 async fn apply_each<DB: SqlDatabase, A: SqlApply<DB>>(
@@ -218,9 +221,9 @@ mod tests {
         one.connect("sqlite::memory:").await.expect("it is in memory")
     }
 
-    /// Stores all ids by one statement, and then fails if it is to.
+    /// Stores all ids by one statement, and then answers as it is told.
     struct AtOnce {
-        fails: bool,
+        answer: Result<bool, &'static str>,
     }
 
     impl SqlApply<Sqlite> for AtOnce {
@@ -243,16 +246,17 @@ mod tests {
             let insert =
                 sqlx::query("INSERT INTO stored SELECT value, 'together' FROM json_each(?)");
             connection.execute(insert.bind(format!("{ids:?}"))).await?;
-            if self.fails { Err("too much at once".into()) } else { Ok(true) }
+            Ok(self.answer?)
         }
     }
 
     #[tokio::test]
-    async fn a_batch_is_applied_together_and_one_by_one_if_that_fails() {
-        for (fails, how) in [(false, "together"), (true, "alone")] {
+    async fn a_batch_is_applied_together_and_one_by_one_if_that_fails_or_is_given_up() {
+        let answers = [(Ok(true), "together"), (Err("too much"), "alone"), (Ok(false), "alone")];
+        for (answer, how) in answers {
             let pool = memory().await;
             sqlx::query("CREATE TABLE stored (id, how)").execute(&pool).await.unwrap();
-            let callbacks = SqlCallbacks::new(pool.clone(), AtOnce { fails });
+            let callbacks = SqlCallbacks::new(pool.clone(), AtOnce { answer });
             callbacks.migrate().await.unwrap();
             let (applied, ended) = callbacks.apply_batch(&[0, 1, 2].map(transaction)).await;
             assert_eq!((applied, ended.is_ok()), (3, true));

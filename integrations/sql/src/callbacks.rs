@@ -39,8 +39,8 @@ pub trait SqlApply<DB: SqlDatabase>: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), CallbackError>> + Send;
 
     /// Applies several consecutive transactions at once, with the same effect as [`Self::apply`] for each. One
-    /// statement for all of them saves the round trips. `false`, the default, says that nothing was done, and has
-    /// them applied one by one.
+    /// statement for all of them saves the round trips. `false`, the default, has them applied one by one, after
+    /// whatever it has changed is rolled back.
     ///
     /// # Errors
     /// Whatever it has changed is rolled back then. The transactions are applied one by one, which finds the one

@@ -53,6 +53,8 @@ pub enum StatementError {
 /// What became of the statements so far.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum State {
+    /// There was none.
+    Unused,
     Sound,
     /// One is being executed; it stays so when the application drops it.
     Executing,
@@ -71,7 +73,7 @@ pub(crate) enum Unsound {
 
 impl<'t, DB: SqlDatabase> Connection<'t, DB> {
     pub(crate) fn new(inner: &'t mut DB::Connection) -> Self {
-        Self { inner, state: State::Sound }
+        Self { inner, state: State::Unused }
     }
 
     /// Executes a statement.
@@ -130,10 +132,15 @@ impl<'t, DB: SqlDatabase> Connection<'t, DB> {
         run::<DB>(self.inner, statement, 0).await.map(drop)
     }
 
+    /// Whether the database was given any statement.
+    pub(crate) fn is_used(&self) -> bool {
+        self.state != State::Unused
+    }
+
     /// Whether what was executed may be committed.
     pub(crate) fn soundness(&self) -> Result<(), Unsound> {
         match &self.state {
-            State::Sound => Ok(()),
+            State::Unused | State::Sound => Ok(()),
             State::Executing => Err(Unsound::Failed(ABANDONED.to_owned())),
             State::Failed { transient: true, reason } => Err(Unsound::Transient(reason.clone())),
             State::Failed { transient: false, reason } => Err(Unsound::Failed(reason.clone())),
