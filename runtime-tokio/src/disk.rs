@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
-use rustix::fs::{FallocateFlags, StatVfs, statvfs};
+use rustix::fs::{FallocateFlags, FsWord, StatVfs, fallocate, fstatfs, statvfs};
 use rustix::io::Errno;
 use thiserror::Error;
 use waltz_runtime::disk::{Disk, ReadDisk};
@@ -32,6 +32,10 @@ const LOCK: &str = "lock";
 /// What a file is called until it is durable as a whole.
 const UNFINISHED: &str = ".unfinished";
 const ZEROS_PER_WRITE: usize = 1 << 20;
+/// What Linux calls a file system in memory.
+const TMPFS: FsWord = 0x0102_1994;
+/// So many bytes of one are taken at a time.
+const CLEARED_AT_ONCE: usize = 64 << 10;
 /// The most slices the operating system takes in one write (`IOV_MAX`).
 const SLICES_PER_WRITE: usize = 1024;
 
@@ -248,7 +252,7 @@ fn write_slices(
 
 /// Makes a new file this long. It reads as zeros.
 fn reserve(mut file: &File, length: u64) -> io::Result<()> {
-    match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, length) {
+    match allocate(file, length) {
         Ok(()) => {}
         Err(Errno::NOSPC | Errno::DQUOT | Errno::FBIG) if length > 0 => {
             return Err(ErrorKind::StorageFull.into());
@@ -265,6 +269,19 @@ fn reserve(mut file: &File, length: u64) -> io::Result<()> {
         }
     }
     file.sync_all()
+}
+
+/// A file system in memory clears each page that it gives out. That takes a processor for many milliseconds, so
+/// threads with appends get their turns between the steps.
+fn allocate(file: &File, length: u64) -> Result<(), Errno> {
+    if !fstatfs(file).is_ok_and(|it| it.f_type == TMPFS) {
+        return fallocate(file, FallocateFlags::empty(), 0, length);
+    }
+    (0..length).step_by(CLEARED_AT_ONCE).try_for_each(|offset| {
+        std::thread::yield_now();
+        let step = (length - offset).min(CLEARED_AT_ONCE as u64);
+        fallocate(file, FallocateFlags::empty(), offset, step)
+    })
 }
 
 fn remove_unfinished(entries: &Entries) -> io::Result<()> {
