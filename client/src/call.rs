@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tracing::Span;
 use waltz_core::client::{
     Answer, CallId, Conflict, Draft, InDoubt, NodeQuestion, Partitions, Patience, Unanswered,
@@ -22,6 +22,7 @@ use waltz_core::wire::OperatorRequest;
 use crate::context::{TransactionContext, compute};
 use crate::error::{AppendError, CallbackError, ClientEnd, FetchError, Outcome, SubmitError};
 use crate::feed::Begun;
+use crate::queue::CallSender;
 use crate::standstill::Standstills;
 use crate::telemetry::Telemetry;
 use crate::waiter::Waiter;
@@ -48,7 +49,7 @@ pub(crate) enum Call {
         call: CallId,
     },
     /// A feed with a machine of its own.
-    Feed(Begun),
+    Feed(Box<Begun>),
     Ask {
         question: Question,
         done: oneshot::Sender<Result<Answer, Unanswered>>,
@@ -72,9 +73,12 @@ pub(crate) struct Submitted {
     pub(crate) span: Span,
 }
 
+/// The end of an append. Its error is boxed, as every append under way has room for one.
+pub(crate) type AppendEnd = Result<TransactionId, Box<AppendError>>;
+
 /// An append that was called, with its waiter.
 pub(crate) struct Appended {
-    pub(crate) waiter: Waiter<Result<TransactionId, AppendError>>,
+    pub(crate) waiter: Waiter<AppendEnd>,
     /// `None` where nobody traces, which keeps this small.
     pub(crate) span: Option<Box<Span>>,
 }
@@ -94,7 +98,7 @@ impl Appended {
             AppendError::InDoubt(in_doubt) => tracing::debug!(%in_doubt, "in doubt"),
             error => tracing::debug!(%error, "failed"),
         });
-        self.waiter.end(Err(error));
+        self.waiter.end(Err(Box::new(error)));
     }
 }
 
@@ -124,10 +128,7 @@ pub(crate) enum Question {
 }
 
 /// Asks the driver; a driver that is gone counts as closed.
-pub(crate) async fn ask(
-    calls: &mpsc::UnboundedSender<Call>,
-    question: Question,
-) -> Result<Answer, Unanswered> {
+pub(crate) async fn ask(calls: &CallSender, question: Question) -> Result<Answer, Unanswered> {
     let (done, answer) = oneshot::channel();
     calls.send(Call::Ask { question, done }).map_err(|_| Unanswered::Closed)?;
     answer.await.unwrap_or(Err(Unanswered::Closed))
@@ -135,7 +136,7 @@ pub(crate) async fn ask(
 
 /// Fetches a whole record.
 pub(crate) async fn fetch(
-    calls: &mpsc::UnboundedSender<Call>,
+    calls: &CallSender,
     partition: PartitionId,
     id: TransactionId,
 ) -> Result<Bytes, FetchError> {
@@ -247,6 +248,8 @@ pub(crate) struct Shared {
     max_pending_bytes: usize,
     /// Told, one at a time, that a call gave its room back.
     freed: Notify,
+    /// How many wait for that.
+    waiting: AtomicUsize,
 }
 
 /// The room that pending calls take.
@@ -277,6 +280,7 @@ impl Shared {
             max_pending,
             max_pending_bytes,
             freed: Notify::new(),
+            waiting: AtomicUsize::new(0),
         })
     }
 
@@ -296,7 +300,30 @@ impl Shared {
         *held = Held { calls: held.calls + 1, bytes: bytes_then };
         drop(held);
         self.telemetry.pending.increment(1);
-        Ok(Permit { shared: self.clone(), bytes })
+        Ok(Permit { shared: Some(self.clone()), bytes })
+    }
+
+    /// Gives the room of many calls back at once.
+    pub(crate) fn free_all(&self, permits: impl Iterator<Item = Permit>) {
+        let mut freed = Held::default();
+        for mut permit in permits {
+            permit.shared = None;
+            freed = Held { calls: freed.calls + 1, bytes: freed.bytes + permit.bytes };
+        }
+        if freed.calls > 0 {
+            self.free(&freed);
+        }
+    }
+
+    fn free(&self, freed: &Held) {
+        self.telemetry.pending.decrement(freed.calls as f64);
+        let mut held = self.held();
+        *held = Held { calls: held.calls - freed.calls, bytes: held.bytes - freed.bytes };
+        drop(held);
+        // Whoever has found no room was counted before it took the lock.
+        for _ in 0..freed.calls.min(self.waiting.load(Ordering::Relaxed)) {
+            self.freed.notify_one();
+        }
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {
@@ -316,6 +343,8 @@ impl Shared {
         if self.max_pending == 0 || bytes > self.max_pending_bytes {
             return self.permit(bytes);
         }
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        let _counted = Counted(&self.waiting);
         loop {
             let mut freed = pin!(self.freed.notified());
             // From here on nothing that is freed is missed.
@@ -325,6 +354,15 @@ impl Shared {
             }
             freed.await;
         }
+    }
+}
+
+/// One of those who wait for room.
+struct Counted<'a>(&'a AtomicUsize);
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -339,17 +377,16 @@ impl Drop for Shared {
 /// Room that a pending call takes, until it ends.
 #[derive(Debug)]
 pub(crate) struct Permit {
-    shared: Arc<Shared>,
+    /// `None` once it is given back with others.
+    shared: Option<Arc<Shared>>,
     bytes: usize,
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.shared.telemetry.pending.decrement(1);
-        let mut held = self.shared.held();
-        *held = Held { calls: held.calls - 1, bytes: held.bytes - self.bytes };
-        drop(held);
-        self.shared.freed.notify_one();
+        if let Some(shared) = &self.shared {
+            shared.free(&Held { calls: 1, bytes: self.bytes });
+        }
     }
 }
 
@@ -422,6 +459,22 @@ mod tests {
         let large = large.await.expect("room");
         assert_eq!(shared.room(101).await.expect_err("never"), 1);
         drop(large);
+    }
+
+    #[tokio::test]
+    async fn room_that_is_given_back_together_lets_as_many_go_on() {
+        let shared = Shared::new(3, 100, Telemetry::silent());
+        let permits = [(); 3].map(|()| shared.permit(10).expect("room"));
+        let mut waiting = [(); 3].map(|()| Box::pin(shared.room(30)));
+        for one in &mut waiting {
+            assert!(is_pending(one.as_mut()).await);
+        }
+        shared.free_all(permits.into_iter());
+        let mut permits = Vec::new();
+        for one in waiting {
+            permits.push(one.await.expect("room"));
+        }
+        assert_eq!((shared.pending(), shared.waiting.load(Ordering::Relaxed)), (3, 0));
     }
 
     #[test]

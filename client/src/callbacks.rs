@@ -67,11 +67,7 @@ pub trait ClientCallbacks: Send + Sync + 'static {
         let fork = *fork;
         async move {
             let LogFork { log, shared, .. } = fork;
-            if let Start::After(mark) = self.feed_start(partition).await?.start
-                && mark > shared
-            {
-                return Err(format!("{mark} is applied, and the log forked after {shared}").into());
-            }
+            check_within(self.feed_start(partition).await?.start, shared)?;
             self.follow(partition, log).await?;
             match self.feed_start(partition).await?.log {
                 Some(stored) if stored != log => {
@@ -133,8 +129,18 @@ pub trait ClientCallbacks: Send + Sync + 'static {
     }
 }
 
+/// Makes sure that nothing is applied beyond what a log shares with its fork.
+pub(crate) fn check_within(start: Start, shared: Mark) -> Result<(), CallbackError> {
+    match start {
+        Start::After(mark) if mark > shared => {
+            Err(format!("{mark} is applied, and the log forked after {shared}").into())
+        }
+        _ => Ok(()),
+    }
+}
+
 /// The mark that a feed starts after, where no database tells.
-pub(crate) fn mark_before(start: Start) -> Result<Mark, CallbackError> {
+fn mark_before(start: Start) -> Result<Mark, CallbackError> {
     match start {
         Start::After(mark) => Ok(mark),
         Start::Newest => Err("the feed starts at the newest transaction".into()),

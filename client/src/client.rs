@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use waltz_core::client::{
     Answer, ClientConfig, ClientMachine, InDoubt, NodeQuestion, Partitions, Resolution, Start,
     Unanswered,
@@ -31,6 +31,7 @@ use crate::error::{
 use crate::feed::{Begun, Feed, FeedAll, FeedOptions};
 use crate::marks::Marks;
 use crate::named::NamedLog;
+use crate::queue::{CallSender, TooLate, call_queue};
 use crate::submission::{Append, Submission};
 use crate::telemetry::{Count, Telemetry, append_span, submission_span};
 use crate::transaction::{Loader, Transaction};
@@ -73,7 +74,7 @@ use crate::waiter::waiter;
 #[derive(Debug, Clone)]
 pub struct Client {
     id: ClientId,
-    pub(crate) calls: mpsc::UnboundedSender<Call>,
+    pub(crate) calls: CallSender,
     pub(crate) shared: Arc<Shared>,
 }
 
@@ -128,7 +129,7 @@ impl Client {
         let addresses = config.bootstrap.clone();
         // A client that mounts nothing may look at a cluster that is still being formed.
         let formed = config.partitions != Partitions::none();
-        let (calls, receiver) = mpsc::unbounded_channel();
+        let (calls, receiver) = call_queue();
         let shared = Shared::new(config.max_pending, config.max_pending_bytes, telemetry);
         let id = ClientId(runtime.random());
         let client = Self { id, calls, shared };
@@ -212,8 +213,9 @@ impl Client {
         let (call, patience) = (self.shared.next_call(), options.patience);
         let span = submission_span(partition, call);
         let submission = Submitted { context: Box::new(context), waiter, span };
-        if let Err(mpsc::error::SendError(Call::Submit { mut submission, .. })) =
-            self.calls.send(Call::Submit { call, partition, patience, submission })
+        let sent = self.calls.send(Call::Submit { call, partition, patience, submission });
+        if let Err(TooLate(call)) = sent
+            && let Call::Submit { mut submission, .. } = *call
         {
             submission.context.on_exception(&SubmitError::Closed);
             return Submission::ended(Outcome::Failed(SubmitError::Closed));
@@ -353,7 +355,9 @@ impl Client {
 
     /// Has a feed's machine started.
     fn begin(&self, begun: Begun) {
-        if let Err(mpsc::error::SendError(Call::Feed(begun))) = self.calls.send(Call::Feed(begun)) {
+        if let Err(TooLate(call)) = self.calls.send(Call::Feed(Box::new(begun)))
+            && let Call::Feed(begun) = *call
+        {
             begun.sources.end(Some(FeedError::Closed));
         }
     }
@@ -367,7 +371,7 @@ impl Client {
     /// A client of another log, over a machine of its own. It mounts nothing, and is there to ask and to
     /// read.
     pub(crate) fn beside(&self, log: &str) -> Self {
-        let (calls, receiver) = mpsc::unbounded_channel();
+        let (calls, receiver) = call_queue();
         self.begin(Begun::idle(log.to_owned(), receiver, calls.downgrade()));
         let shared = Shared::new(0, 0, Telemetry::silent());
         Self { id: self.id, calls, shared }

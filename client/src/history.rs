@@ -2,16 +2,16 @@
 
 mod archived;
 
-use tokio::sync::mpsc::UnboundedSender;
 use waltz_core::client::{Answer, Found, Unanswered};
 use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_core::query::{Order, Query, Search};
 use waltz_core::wire::FetchRefusal;
 
-use crate::call::{Call, Question, ask};
+use crate::call::{Question, ask};
 use crate::client::Client;
 use crate::context::AppendRequest;
 use crate::error::{AppendError, FeedError};
+use crate::queue::CallSender;
 use crate::transaction::Transaction;
 
 /// How often an append goes again with a newer mark, where the log grows faster than it is searched.
@@ -230,7 +230,7 @@ impl Client {
 
 /// The first page of a search, in this log if one is named.
 pub(crate) async fn page(
-    calls: &UnboundedSender<Call>,
+    calls: &CallSender,
     partition: PartitionId,
     search: Search,
     followed: Option<CreationId>,

@@ -65,6 +65,7 @@ mod named;
 mod newest;
 mod notices;
 mod partitioning;
+mod queue;
 mod serializer;
 mod settings;
 mod standstill;

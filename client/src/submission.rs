@@ -8,13 +8,13 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use tokio::sync::mpsc::WeakUnboundedSender;
 use tokio::task::coop;
 use waltz_core::client::CallId;
 use waltz_core::id::TransactionId;
 
-use crate::call::Call;
+use crate::call::{AppendEnd, Call};
 use crate::error::{AppendError, Outcome};
+use crate::queue::WeakCallSender;
 use crate::waiter::Awaited;
 
 /// A task that waits for many calls pauses now and then, however many have ended: what it calls next is on its
@@ -33,7 +33,7 @@ pub struct Submission(Handle<Outcome>);
 /// withdraws the record if it was not sent yet.
 #[derive(Debug)]
 #[must_use = "dropping it withdraws the append; await it, or detach it"]
-pub struct Append(Handle<Result<TransactionId, AppendError>>);
+pub struct Append(Handle<AppendEnd>);
 
 #[derive(Debug)]
 enum Handle<T> {
@@ -47,11 +47,11 @@ struct Waiting<T> {
     end: Awaited<T>,
     call: CallId,
     /// `None` once detached, or ended. A weak sender: handles don't keep a client open.
-    calls: Option<WeakUnboundedSender<Call>>,
+    calls: Option<WeakCallSender>,
 }
 
 impl<T: Unpin> Handle<T> {
-    fn waiting(end: Awaited<T>, call: CallId, calls: WeakUnboundedSender<Call>) -> Self {
+    fn waiting(end: Awaited<T>, call: CallId, calls: WeakCallSender) -> Self {
         Self::Waiting(Waiting { end, call, calls: Some(calls) })
     }
 
@@ -62,7 +62,7 @@ impl<T: Unpin> Handle<T> {
         }
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>, abandoned: T) -> Poll<T> {
+    fn poll(&mut self, cx: &mut Context<'_>, abandoned: impl FnOnce() -> T) -> Poll<T> {
         match self {
             Self::Ended(ended) => Poll::Ready(ended.take().expect("polled after it ended")),
             Self::Waiting(waiting) => {
@@ -76,7 +76,7 @@ impl<T: Unpin> Handle<T> {
                 }
                 waiting.calls = None;
                 *self = Self::Ended(None);
-                Poll::Ready(end.unwrap_or(abandoned))
+                Poll::Ready(end.unwrap_or_else(abandoned))
             }
         }
     }
@@ -95,11 +95,7 @@ impl<T> Drop for Waiting<T> {
 }
 
 impl Submission {
-    pub(crate) fn waiting(
-        end: Awaited<Outcome>,
-        call: CallId,
-        calls: WeakUnboundedSender<Call>,
-    ) -> Self {
+    pub(crate) fn waiting(end: Awaited<Outcome>, call: CallId, calls: WeakCallSender) -> Self {
         Self(Handle::waiting(end, call, calls))
     }
 
@@ -117,21 +113,17 @@ impl Future for Submission {
     type Output = Outcome;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Outcome> {
-        self.0.poll(cx, Outcome::Abandoned)
+        self.0.poll(cx, || Outcome::Abandoned)
     }
 }
 
 impl Append {
-    pub(crate) fn waiting(
-        end: Awaited<Result<TransactionId, AppendError>>,
-        call: CallId,
-        calls: WeakUnboundedSender<Call>,
-    ) -> Self {
+    pub(crate) fn waiting(end: Awaited<AppendEnd>, call: CallId, calls: WeakCallSender) -> Self {
         Self(Handle::waiting(end, call, calls))
     }
 
     pub(crate) fn ended(error: AppendError) -> Self {
-        Self(Handle::Ended(Some(Err(error))))
+        Self(Handle::Ended(Some(Err(Box::new(error)))))
     }
 
     /// Lets the append go on. The feed tells whether it is committed.
@@ -144,7 +136,7 @@ impl Future for Append {
     type Output = Result<TransactionId, AppendError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        self.0.poll(cx, Err(AppendError::Abandoned))
+        self.0.poll(cx, || Err(Box::new(AppendError::Abandoned))).map_err(|error| *error)
     }
 }
 
@@ -153,18 +145,18 @@ mod tests {
     use std::cell::Cell;
     use std::rc::Rc;
 
-    use tokio::sync::mpsc;
     use tokio::task::{LocalSet, spawn_local, yield_now};
 
     use super::*;
     use crate::call::Shared;
+    use crate::queue::call_queue;
     use crate::telemetry::Telemetry;
     use crate::waiter::waiter;
 
     #[tokio::test]
     async fn a_task_whose_calls_have_all_ended_lets_others_work() {
         let shared = Shared::new(2000, 0, Telemetry::silent());
-        let (calls, _) = mpsc::unbounded_channel();
+        let (calls, _) = call_queue();
         let ended = |call| {
             let (mut waiter, end) = waiter(shared.permit(0).expect("room"));
             waiter.end(Ok(TransactionId(call)));

@@ -4,15 +4,15 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use tokio::sync::mpsc;
 use waltz_core::id::{Mark, PartitionId, ReqId, TransactionId};
 use waltz_core::lock::{LockId, LockKind};
 use waltz_core::query::Query;
 use waltz_core::record::{RecordHead, RecordView, Run};
 use waltz_core::time::WallTime;
 
-use crate::call::{self, Call};
+use crate::call;
 use crate::error::{DataError, FetchError};
+use crate::queue::WeakCallSender;
 use crate::serializer::Serializer;
 
 /// A committed transaction. Cheap to clone: its bytes are shared.
@@ -156,14 +156,16 @@ impl Transaction {
         self.loader.is_none()
     }
 
-    /// The same, in memory of its own: a transaction shares its buffer with many others.
-    pub(crate) fn copied(&self) -> Self {
-        Self { body: Bytes::copy_from_slice(&self.body), ..self.clone() }
+    /// The transaction of a whole record, in memory of its own: a record shares its buffer with many others.
+    pub(crate) fn copy_of(record: &RecordView<'_>) -> Self {
+        let (head, body) = record.parts();
+        Self { head, body: Bytes::copy_from_slice(body), loader: None }
     }
 
-    /// The record, which was verified when it came.
+    /// Its record, which was verified when it came. It lacks the data unless that rode along or was
+    /// [loaded](Self::load).
     #[inline]
-    pub(crate) fn view(&self) -> RecordView<'_> {
+    pub fn view(&self) -> RecordView<'_> {
         RecordView::new(self.head, &self.body)
     }
 
@@ -222,4 +224,4 @@ impl Transaction {
 
 /// How transactions that came without their data load it. A weak sender: they don't keep a client open.
 #[derive(Debug, Clone)]
-pub(crate) struct Loader(pub(crate) mpsc::WeakUnboundedSender<Call>);
+pub(crate) struct Loader(pub(crate) WeakCallSender);

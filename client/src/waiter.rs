@@ -1,5 +1,4 @@
-//! The driver's and the handle's end of a call. They share one piece of memory, which also holds the room that
-//! the call takes, so that the driver's end is as small as a pointer: it is moved a few times for each call.
+//! The driver's and the handle's end of a call. They share one small piece of memory.
 //!
 //! Nothing is woken or dropped under the lock: a task may own the other end of the same call.
 
@@ -10,7 +9,12 @@ use crate::call::Permit;
 
 /// Whoever waits for a call: the driver's end. Dropping it abandons the call.
 #[derive(Debug)]
-pub(crate) struct Waiter<T>(Option<Arc<Mutex<State<T>>>>);
+pub(crate) struct Waiter<T> {
+    /// `None` once the call has ended.
+    state: Option<Arc<Mutex<State<T>>>>,
+    /// The room that the call takes; `None` once it was given back.
+    permit: Option<Permit>,
+}
 
 /// The handle's end.
 #[derive(Debug)]
@@ -19,8 +23,6 @@ pub(crate) struct Awaited<T>(Arc<Mutex<State<T>>>);
 #[derive(Debug)]
 enum State<T> {
     UnderWay {
-        /// `None` once the room was given back.
-        permit: Option<Permit>,
         task: Option<Waker>,
     },
     /// `None`: it was abandoned.
@@ -29,8 +31,8 @@ enum State<T> {
 
 /// Both ends of a call.
 pub(crate) fn waiter<T>(permit: Permit) -> (Waiter<T>, Awaited<T>) {
-    let state = Arc::new(Mutex::new(State::UnderWay { permit: Some(permit), task: None }));
-    (Waiter(Some(state.clone())), Awaited(state))
+    let state = Arc::new(Mutex::new(State::UnderWay { task: None }));
+    (Waiter { state: Some(state.clone()), permit: Some(permit) }, Awaited(state))
 }
 
 impl<T> Waiter<T> {
@@ -39,22 +41,17 @@ impl<T> Waiter<T> {
         self.settle(Some(end));
     }
 
-    /// Gives the room back. Whether it had any.
-    pub(crate) fn release(&mut self) -> bool {
-        let Some(state) = self.0.as_ref() else { return false };
-        let permit = match &mut *lock(state) {
-            State::UnderWay { permit, .. } => permit.take(),
-            State::Ended(_) => unreachable!("only this end settles it, once"),
-        };
-        permit.is_some()
+    /// The room, unless it was taken before. Dropping it gives it back.
+    pub(crate) fn take_permit(&mut self) -> Option<Permit> {
+        self.permit.take()
     }
 
     fn settle(&mut self, end: Option<T>) {
         // Whoever sees the end finds the room free.
-        self.release();
-        let Some(state) = self.0.take() else { return };
+        self.permit = None;
+        let Some(state) = self.state.take() else { return };
         let before = std::mem::replace(&mut *lock(&state), State::Ended(end));
-        if let State::UnderWay { task: Some(task), .. } = before {
+        if let State::UnderWay { task: Some(task) } = before {
             task.wake();
         }
     }
@@ -70,8 +67,8 @@ impl<T> Awaited<T> {
     /// Ready when the call has ended, and then not to be polled again; `None` when it was abandoned.
     pub(crate) fn poll(&self, cx: &mut Context<'_>) -> Poll<Option<T>> {
         let before = match &mut *lock(&self.0) {
-            State::UnderWay { task: Some(task), .. } if task.will_wake(cx.waker()) => None,
-            State::UnderWay { task, .. } => task.replace(cx.waker().clone()),
+            State::UnderWay { task: Some(task) } if task.will_wake(cx.waker()) => None,
+            State::UnderWay { task } => task.replace(cx.waker().clone()),
             State::Ended(end) => return Poll::Ready(end.take()),
         };
         drop(before);
@@ -81,7 +78,7 @@ impl<T> Awaited<T> {
     /// Nobody waits any more. Whether the call is still under way.
     pub(crate) fn leave(&self) -> bool {
         let task = match &mut *lock(&self.0) {
-            State::UnderWay { task, .. } => task.take(),
+            State::UnderWay { task } => task.take(),
             State::Ended(_) => return false,
         };
         drop(task);
@@ -118,7 +115,7 @@ mod tests {
         tokio::task::yield_now().await;
         waiter.end(7);
         waiter.end(8);
-        assert!(!waiter.release(), "its room was given back");
+        assert!(waiter.take_permit().is_none(), "its room was given back");
         assert_eq!(waiting.await.expect("no panic"), (Some(7), true));
     }
 

@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use waltz_core::id::{ClientId, CreationId, Mark, PartitionId};
 use waltz_core::lock::LockId;
+use waltz_core::record::Run;
 
 use crate::call::Shared;
 use crate::transaction::Transaction;
@@ -94,25 +95,24 @@ impl Watches {
         self.shift(partition, |place| place.log = log.or(place.log));
     }
 
-    /// Its next transactions were applied.
-    pub(crate) fn applied(&self, partition: PartitionId, batch: &[Transaction]) {
-        let Some(last) = batch.last() else { return };
+    /// Its next transactions were applied; their records came with or without data.
+    pub(crate) fn applied(&self, partition: PartitionId, runs: &[Run], has_data: bool) {
+        let Some(last) = runs.last() else { return };
         let mut state = self.state();
         let State { places, inboxes, kept_bytes, .. } = &mut *state;
-        places.entry(partition).or_default().applied = Some(last.id().mark());
-        let watched = if inboxes.is_empty() { &[] } else { batch };
-        for transaction in watched {
-            for (_, lock) in transaction.view().locks().filter(|(kind, _)| kind.changes()) {
+        places.entry(partition).or_default().applied = Some(last.last());
+        let watched = if inboxes.is_empty() { &[] } else { runs };
+        for record in watched.iter().flat_map(Run::records) {
+            for (_, lock) in record.locks().filter(|(kind, _)| kind.changes()) {
                 for inbox in inboxes.get_mut(&(partition, lock)).into_iter().flatten() {
-                    let bytes = *kept_bytes + transaction.fed_bytes();
-                    let is_news = transaction.req_id().client != inbox.client;
-                    if is_news && transaction.has_data() && bytes <= KEPT_BYTES {
+                    let bytes = *kept_bytes + record.plain_bytes();
+                    let is_news = record.req_id().client != inbox.client;
+                    if is_news && has_data && bytes <= KEPT_BYTES {
                         *kept_bytes = bytes;
-                        inbox.changed.kept.push(transaction.copied());
+                        inbox.changed.kept.push(Transaction::copy_of(&record));
                     } else {
                         *kept_bytes -= inbox.changed.bytes();
-                        inbox.changed =
-                            Changed { missed: transaction.id().mark(), kept: Vec::new() };
+                        inbox.changed = Changed { missed: record.id().mark(), kept: Vec::new() };
                     }
                 }
             }

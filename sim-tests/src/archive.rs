@@ -87,7 +87,7 @@ impl Archive {
     /// When that can't be done now, in words.
     pub(crate) async fn finish(&self, log: LogName, writer: PieceWriter) -> Result<(), String> {
         let Some((piece, bytes)) = writer.end() else { return Ok(()) };
-        self.write(log, piece, bytes).await.map(drop).map_err(|error| error.to_string())
+        self.write(log, piece, bytes).await.map_err(|error| error.to_string())
     }
 
     fn count(&self, result: &Result<Bytes, ArchiveFailure>) {

@@ -1,23 +1,39 @@
 //! An application's callbacks behind one type, so that the driver is compiled once and not for each application.
 
+use std::any::TypeId;
 use std::pin::Pin;
 
 use waltz_core::client::{FeedStart, LogFork};
 use waltz_core::id::{CreationId, PartitionId};
+use waltz_core::record::Run;
 
-use crate::callbacks::ClientCallbacks;
+use crate::callbacks::{ClientCallbacks, NoDatabase};
 use crate::error::{CallbackError, FeedError};
-use crate::transaction::Transaction;
+use crate::transaction::{Loader, Transaction};
 
 pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-type Done = Result<(), CallbackError>;
+pub(crate) type Done = Result<(), CallbackError>;
+
+/// The next committed records of a partition.
+#[derive(Clone, Copy)]
+pub(crate) struct Fed<'a> {
+    pub(crate) partition: PartitionId,
+    pub(crate) runs: &'a [Run],
+    /// They came without their data, if there is one.
+    pub(crate) loader: Option<&'a Loader>,
+}
 
 /// The methods of [`ClientCallbacks`] that the driver calls. A batch costs one allocation.
 pub(crate) trait AnyCallbacks: Send + Sync {
     fn feed_start(&self, partition: PartitionId) -> Boxed<'_, Result<FeedStart, CallbackError>>;
     fn follow(&self, partition: PartitionId, log: CreationId) -> Boxed<'_, Done>;
     fn follow_fork<'a>(&'a self, partition: PartitionId, fork: &'a LogFork) -> Boxed<'a, Done>;
-    fn apply_batch<'a>(&'a self, batch: &'a [Transaction]) -> Boxed<'a, (usize, Done)>;
+    /// Who wants the transactions of the runs puts them into `batch`, which is empty. Who fails has done so.
+    fn apply<'a>(
+        &'a self,
+        fed: Fed<'a>,
+        batch: &'a mut Vec<Transaction>,
+    ) -> Boxed<'a, (usize, Done)>;
     fn on_fork(&self, partition: PartitionId, fork: &LogFork);
     fn on_feed_end(&self, partition: PartitionId, error: &FeedError);
     fn uncaught_exception(&self, transaction: &Transaction, error: &CallbackError);
@@ -36,7 +52,14 @@ impl<C: ClientCallbacks> AnyCallbacks for C {
         Box::pin(ClientCallbacks::follow_fork(self, partition, fork))
     }
 
-    fn apply_batch<'a>(&'a self, batch: &'a [Transaction]) -> Boxed<'a, (usize, Done)> {
+    fn apply<'a>(
+        &'a self,
+        fed: Fed<'a>,
+        batch: &'a mut Vec<Transaction>,
+    ) -> Boxed<'a, (usize, Done)> {
+        if TypeId::of::<C>() != TypeId::of::<NoDatabase>() {
+            fed.runs.iter().for_each(|run| Transaction::of_run(run, fed.loader, batch));
+        }
         Box::pin(ClientCallbacks::apply_batch(self, batch))
     }
 

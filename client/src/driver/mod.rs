@@ -4,7 +4,6 @@
 //!
 //! It decides nothing about the protocol.
 
-mod calls;
 pub(crate) mod erased;
 mod execution;
 mod seat;
@@ -19,7 +18,7 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender, WeakUnboundedSender};
+use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
 use waltz_core::client::{
     Answer, Attachment, CallId, ClientConfig, ClientEffect, ClientInput, ClientMachine, Ending,
@@ -36,9 +35,9 @@ use waltz_runtime::{Net, NetEvent, Runtime, Timer};
 use crate::call::{AnyContext, Appended, Call, Question, Shared};
 use crate::error::{AppendError, CallbackError, ClientEnd, FeedError};
 use crate::feed::Begun;
+use crate::queue::{CallReceiver, WeakCallSender};
 use crate::telemetry::{Count, Tally, Telemetry};
 use crate::transaction::Loader;
-use calls::Calls;
 use erased::AnyCallbacks;
 use execution::{Due, Executed};
 use seat::Seat;
@@ -50,8 +49,8 @@ const PER_TURN: usize = 1024;
 
 /// The driver's ends of what it shares with handles.
 pub(crate) struct Handles {
-    pub(crate) calls: UnboundedReceiver<Call>,
-    pub(crate) weak: WeakUnboundedSender<Call>,
+    pub(crate) calls: CallReceiver,
+    pub(crate) weak: WeakCallSender,
     pub(crate) shared: Arc<Shared>,
 }
 
@@ -74,7 +73,7 @@ pub(crate) fn start<R: Runtime>(
         net: runtime.net(),
         timer: runtime.timer(),
         wake: None,
-        calls: Some(handles.calls.into()),
+        calls: Some(handles.calls),
         events,
         sender: Some(sender),
         slots: Slots::default(),
@@ -118,7 +117,7 @@ struct Driver<R: Runtime> {
     timer: R::Timer,
     wake: Option<Time>,
     /// `None` once closing.
-    calls: Option<Calls>,
+    calls: Option<CallReceiver>,
     events: UnboundedReceiver<Event>,
     /// `None` once closed and every call has ended: when the last task has dropped its own, all of
     /// them have been told.
@@ -152,7 +151,6 @@ impl Drop for End {
 #[derive(Default)]
 struct Turn {
     net: Vec<NetEvent>,
-    calls: Vec<Call>,
     events: Vec<Event>,
     timer: bool,
     /// Every handle was dropped.
@@ -187,9 +185,9 @@ impl<R: Runtime> Driver<R> {
     fn poll_turn(&mut self, cx: &mut Context<'_>, turn: &mut Turn) -> Poll<()> {
         let mut ready = self.net.poll(cx, &mut turn.net).is_ready();
         if let Some(calls) = &mut self.calls
-            && let Poll::Ready(count) = calls.poll(cx, &mut turn.calls, PER_TURN)
+            && let Poll::Ready(has_calls) = calls.poll(cx)
         {
-            turn.abandoned = count == 0;
+            turn.abandoned = !has_calls;
             ready = true;
         }
         if let Poll::Ready(count) = self.events.poll_recv_many(cx, &mut turn.events, PER_TURN) {
@@ -247,18 +245,10 @@ impl<R: Runtime> Driver<R> {
                 }
             }
         }
-        for call in turn.calls.drain(..) {
-            match call {
-                Call::Close { done } => {
-                    self.closers.push(done);
-                    turn.abandoned = true;
-                }
-                call => {
-                    if let Some(input) = self.input_of_call(now, call) {
-                        self.machine.step(now, input, effects);
-                    }
-                }
-            }
+        for _ in 0..PER_TURN {
+            let Some(call) = self.calls.as_mut().and_then(CallReceiver::next) else { break };
+            turn.abandoned |= matches!(call, Call::Close { .. });
+            self.take_call(now, call, effects);
         }
         if std::mem::take(&mut turn.timer) {
             self.machine.step(now, ClientInput::Timer, effects);
@@ -276,6 +266,12 @@ impl<R: Runtime> Driver<R> {
         }
         if self.machine.is_spent() {
             self.shared.spent.store(true, Ordering::Release);
+        }
+    }
+
+    fn take_call(&mut self, now: Time, call: Call, effects: &mut Vec<ClientEffect>) {
+        if let Some(input) = self.input_of_call(now, call) {
+            self.machine.step(now, input, effects);
         }
     }
 
@@ -308,7 +304,7 @@ impl<R: Runtime> Driver<R> {
                 return Some(ClientInput::Cancel { call, partition });
             }
             Call::Feed(begun) => {
-                self.feed(begun);
+                self.feed(*begun);
                 return None;
             }
             Call::Spawn(task) => {
@@ -319,7 +315,10 @@ impl<R: Runtime> Driver<R> {
                 self.pause(time, done);
                 return None;
             }
-            Call::Close { .. } => unreachable!("closing is no call of the machine"),
+            Call::Close { done } => {
+                self.closers.push(done);
+                return None;
+            }
         };
         self.slots.insert(id, slot);
         Some(input)
@@ -329,14 +328,7 @@ impl<R: Runtime> Driver<R> {
     fn close(&mut self, now: Time, effects: &mut Vec<ClientEffect>) {
         let Some(mut calls) = self.calls.take() else { return };
         for call in calls.close() {
-            match call {
-                Call::Close { done } => self.closers.push(done),
-                call => {
-                    if let Some(input) = self.input_of_call(now, call) {
-                        self.machine.step(now, input, effects);
-                    }
-                }
-            }
+            self.take_call(now, call, effects);
         }
         self.machine.step(now, ClientInput::Close, effects);
     }

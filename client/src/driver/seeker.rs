@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use waltz_core::client::{Answer, ClientConfig, ClientMachine, InDoubt, Partitions, Unanswered};
 use waltz_core::wire::{FeedMode, Refusal};
 use waltz_runtime::Runtime;
@@ -17,6 +17,7 @@ use waltz_runtime::Runtime;
 use super::{Handles, start};
 use crate::call::{Call, Question, Shared};
 use crate::callbacks::NoDatabase;
+use crate::queue::call_queue;
 use crate::telemetry::Telemetry;
 
 /// What became of an attempt.
@@ -28,7 +29,7 @@ pub(super) async fn seek<R: Runtime>(
     let partitions = Partitions::from_iter([in_doubt.partition()]);
     let attempt = in_doubt.cluster;
     let config = config.cluster(attempt).partitions(partitions).feed(FeedMode::Headers);
-    let (calls, receiver) = mpsc::unbounded_channel();
+    let (calls, receiver) = call_queue();
     let (done, answer) = oneshot::channel();
     let question = Question::Resolve(in_doubt);
     calls.send(Call::Ask { question, done }).map_err(|_| Unanswered::Closed)?;

@@ -14,10 +14,10 @@ use waltz_core::record::Run;
 use waltz_core::time::Time;
 use waltz_runtime::Timer;
 
-use super::erased::AnyCallbacks;
+use super::erased::{AnyCallbacks, Fed};
 use super::seat::Seat;
 use super::{Event, in_words};
-use crate::call::{Appended, Shared};
+use crate::call::{Appended, Permit, Shared};
 use crate::error::{FeedError, Outcome};
 use crate::standstill::not_applied;
 use crate::telemetry::{Count, PartitionTelemetry, Telemetry};
@@ -141,28 +141,26 @@ impl<T: Timer> Worker<T> {
     }
 
     async fn apply(&mut self, attachment: Attachment, runs: &[Run]) {
-        self.batch.clear();
-        for run in runs {
-            Transaction::of_run(run, self.loader.as_ref(), &mut self.batch);
-        }
-        let (Some(first), Some(last)) = (self.batch.first(), self.batch.last()) else { return };
-        let (first, last) = (first.id(), last.id().mark());
+        let (Some(first), Some(last)) = (runs.first(), runs.last()) else { return };
+        let (first, last) = (first.first, last.last());
         for committed in self.committed.iter_mut().take_while(|one| last.includes(one.id)) {
             committed.complete();
         }
         let began = self.timer.now();
-        let (applied, result) = self.callbacks.apply_batch(&self.batch).await;
+        let fed = Fed { partition: self.partition, runs, loader: self.loader.as_ref() };
+        let (applied, result) = self.callbacks.apply(fed, &mut self.batch).await;
         let ended = self.timer.now();
         let applied = match result {
-            Ok(()) => self.batch.len(),
+            Ok(()) => (last.count() - first.0) as usize,
             Err(_) => applied.min(self.batch.len() - 1),
         };
         let mark = Mark::before(TransactionId(first.0 + applied as u64));
-        self.shared.watches.applied(self.partition, &self.batch[..applied]);
+        let runs: Vec<_> = runs.iter().filter_map(|run| run.slice(first, mark)).collect();
+        self.shared.watches.applied(self.partition, &runs, self.loader.is_none());
         self.shared.marks.store(self.partition, mark);
         self.telemetry.high_water_mark.set(mark.count() as f64);
         let failure = result.as_ref().err().map(not_applied);
-        self.count(applied, matches!(failure, Some(NotApplied::Failed(_))));
+        self.count(&runs, matches!(failure, Some(NotApplied::Failed(_))));
         self.stand_still(mark, failure.as_ref());
         self.shared.telemetry.applies.record(ended - began);
         self.settle(ended, mark, last);
@@ -194,10 +192,11 @@ impl<T: Timer> Worker<T> {
     }
 
     /// Counts what came of the batch.
-    fn count(&self, applied: usize, failed: bool) {
+    fn count(&self, applied: &[Run], failed: bool) {
         let telemetry = &self.shared.telemetry;
-        let bytes: usize = self.batch[..applied].iter().map(Transaction::fed_bytes).sum();
-        telemetry.add(Count::AppliedTransactions, applied as u64);
+        let bytes: usize = applied.iter().map(Run::plain_bytes).sum();
+        let count = applied.iter().map(|run| u64::from(run.count)).sum();
+        telemetry.add(Count::AppliedTransactions, count);
         telemetry.add(Count::AppliedBytes, bytes as u64);
         telemetry.add(Count::ApplyFailures, failed.into());
         self.telemetry.apply_failures.increment(failed.into());
@@ -207,12 +206,14 @@ impl<T: Timer> Worker<T> {
     /// is reported as committed all the same; only its `on_application` has to wait.
     fn settle(&mut self, now: Time, applied: Mark, given: Mark) {
         let telemetry = &self.shared.telemetry;
-        for committed in self.committed.iter_mut().take_while(|one| given.includes(one.id)) {
-            match applied.includes(committed.id) {
-                true => committed.applied(telemetry, now),
-                false => committed.report(telemetry, now),
+        let given = self.committed.iter_mut().take_while(|one| given.includes(one.id));
+        self.shared.free_all(given.filter_map(|committed| {
+            if applied.includes(committed.id) {
+                return committed.applied(telemetry, now);
             }
-        }
+            committed.report(telemetry, now);
+            None
+        }));
     }
 
     /// What is not applied by now will not be by this client.
@@ -258,7 +259,8 @@ impl Committed {
         }
     }
 
-    fn applied(&mut self, telemetry: &Telemetry, now: Time) {
+    /// Returns the room of an append. A context gives its own back at once: the next one may submit another.
+    fn applied(&mut self, telemetry: &Telemetry, now: Time) -> Option<Permit> {
         let id = self.id;
         match &mut self.call {
             Owned::Append(append) => append.trace(|| tracing::debug!(%id, "applied")),
@@ -266,24 +268,22 @@ impl Committed {
                 seat.tell(|| tracing::debug!(%id, "applied"), |context| context.on_application());
             }
         }
-        self.count(telemetry, now);
+        self.count(telemetry, now).filter(|_| matches!(self.call, Owned::Append(_)))
     }
 
     /// Tells whoever waits, and how long that took, unless they know.
     pub(super) fn report(&mut self, telemetry: &Telemetry, now: Time) {
-        self.count(telemetry, now);
+        drop(self.count(telemetry, now));
         self.tell();
     }
 
-    /// Measures how long the call took and gives its room back, unless its caller was told.
-    fn count(&mut self, telemetry: &Telemetry, now: Time) {
-        let (took, was_pending) = match &mut self.call {
-            Owned::Append(append) => (&telemetry.appends, append.waiter.release()),
-            Owned::Context(seat) => (&telemetry.submissions, seat.waiter.release()),
+    /// Measures how long the call took and returns its room, unless its caller was told.
+    fn count(&mut self, telemetry: &Telemetry, now: Time) -> Option<Permit> {
+        let (took, permit) = match &mut self.call {
+            Owned::Append(append) => (&telemetry.appends, append.waiter.take_permit()),
+            Owned::Context(seat) => (&telemetry.submissions, seat.waiter.take_permit()),
         };
-        if was_pending {
-            took.record(now - self.since);
-        }
+        permit.inspect(|_| took.record(now - self.since))
     }
 
     fn tell(&mut self) {

@@ -12,9 +12,9 @@ use waltz_core::client::{Partitions, Start};
 
 use super::sources::{Newcomers, Sources};
 use super::{BATCH, Begun, Feed, FeedOptions};
-use crate::call::Call;
 use crate::error::FeedError;
 use crate::marks::Marks;
+use crate::queue::{CallSender, call_queue};
 use crate::transaction::Transaction;
 
 /// The committed transactions of all partitions: those of each in order and without a gap but for
@@ -32,12 +32,12 @@ pub struct FeedAll {
     /// Why it ended, where that has to wait for a batch.
     late: Option<FeedError>,
     /// Its machine lives as long as this.
-    _calls: mpsc::UnboundedSender<Call>,
+    _calls: CallSender,
 }
 
 impl FeedAll {
     pub(crate) fn begin(marks: Marks, options: FeedOptions) -> (Self, Begun) {
-        let (calls, receiver) = mpsc::unbounded_channel();
+        let (calls, receiver) = call_queue();
         let (mut feeds, mut sources) = (Vec::new(), BTreeMap::new());
         for partition in marks.partitions() {
             let mut options = options.clone();

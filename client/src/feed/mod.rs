@@ -27,13 +27,15 @@ use tokio::sync::{mpsc, oneshot};
 use waltz_core::client::{Answer, FeedStart, LogFork, Partitions, Start, Unanswered};
 use waltz_core::id::{CreationId, Mark, PartitionId};
 use waltz_core::query::Search;
+use waltz_core::record::Run;
 
 use crate::call::{Call, Question};
 use crate::error::FeedError;
+use crate::queue::{CallReceiver, CallSender, WeakCallSender, call_queue};
 use crate::transaction::Transaction;
 pub use all::FeedAll;
 pub use options::FeedOptions;
-use source::Source;
+use source::{Batch, Source};
 pub(crate) use sources::Sources;
 
 /// Most transactions in one [`Feed::next_batch`] or [`FeedAll::next_batch`].
@@ -60,14 +62,14 @@ pub struct Feed {
     partition: PartitionId,
     options: FeedOptions,
     source: Arc<Source>,
-    batches: mpsc::Receiver<Vec<Transaction>>,
+    batches: mpsc::Receiver<Batch>,
     batch: std::vec::IntoIter<Transaction>,
     /// What has passed the filter, oldest first.
     loading: VecDeque<Loading>,
     /// What was let in or filtered out.
     seen: Option<Mark>,
     /// Its machine lives as long as this.
-    calls: mpsc::UnboundedSender<Call>,
+    calls: CallSender,
 }
 
 /// A transaction on its way out.
@@ -88,8 +90,8 @@ pub(crate) struct Begun {
     pub(crate) credit_bytes: Option<u32>,
     /// What finds its transactions without looking at all of them.
     pub(crate) search: Option<Search>,
-    pub(crate) calls: mpsc::UnboundedReceiver<Call>,
-    pub(crate) weak: mpsc::WeakUnboundedSender<Call>,
+    pub(crate) calls: CallReceiver,
+    pub(crate) weak: WeakCallSender,
 }
 
 impl Begun {
@@ -97,8 +99,8 @@ impl Begun {
         sources: Arc<Sources>,
         partitions: Partitions,
         options: &FeedOptions,
-        calls: mpsc::UnboundedReceiver<Call>,
-        weak: mpsc::WeakUnboundedSender<Call>,
+        calls: CallReceiver,
+        weak: WeakCallSender,
     ) -> Self {
         let (of, headers) = (options.of.clone(), options.carries_headers());
         let (until_now, search) = (options.until_now, options.search());
@@ -118,11 +120,7 @@ impl Begun {
     }
 
     /// A machine for one of the cluster's logs that reads nothing yet.
-    pub(crate) fn idle(
-        log: String,
-        calls: mpsc::UnboundedReceiver<Call>,
-        weak: mpsc::WeakUnboundedSender<Call>,
-    ) -> Self {
+    pub(crate) fn idle(log: String, calls: CallReceiver, weak: WeakCallSender) -> Self {
         let sources = Sources::new(BTreeMap::new(), None);
         Self::new(sources, Partitions::none(), &FeedOptions::new().of(log), calls, weak)
     }
@@ -135,7 +133,7 @@ impl Feed {
         start: Start,
         options: FeedOptions,
     ) -> (Self, Begun) {
-        let (calls, receiver) = mpsc::unbounded_channel();
+        let (calls, receiver) = call_queue();
         let weak = calls.downgrade();
         let (feed, source) = Self::new(partition, start, options, calls);
         let sources = Sources::new(BTreeMap::from([(partition, source)]), None);
@@ -149,7 +147,7 @@ impl Feed {
         partition: PartitionId,
         start: Start,
         options: FeedOptions,
-        calls: mpsc::UnboundedSender<Call>,
+        calls: CallSender,
     ) -> (Self, Arc<Source>) {
         let (source, batches) = Source::new(FeedStart { start, log: options.log });
         let seen = match start {
@@ -221,6 +219,25 @@ impl Feed {
         Some(Ok(batch))
     }
 
+    /// The next records as they were sent, for programs that store them so; `None` at the end. It costs nothing for
+    /// each record.
+    ///
+    /// # Panics
+    /// When the feed picks transactions, comes without their data, or was read in another way.
+    pub async fn next_runs(&mut self) -> Option<Result<Vec<Run>, FeedError>> {
+        let is_whole = !self.options.carries_headers() && self.options.search().is_none();
+        let is_unread = self.batch.len() == 0 && self.loading.is_empty();
+        assert!(is_whole && is_unread, "runs are read from a whole feed, and nothing else is");
+        match self.batches.recv().await {
+            Some(Batch::Fed(runs, None)) => {
+                self.seen = runs.last().map(Run::last);
+                Some(Ok(runs))
+            }
+            Some(other) => unreachable!("a whole feed is fed with data, not {other:?}"),
+            None => self.source.error().map(Err),
+        }
+    }
+
     /// The next transaction of the batch at hand, where nothing is loaded ahead.
     fn take_plain(&mut self) -> Option<Transaction> {
         if self.options.loads() || !self.loading.is_empty() {
@@ -246,7 +263,7 @@ impl Feed {
                 // What a search found up to there is in the channel by now.
                 let searched = self.source.searched();
                 match self.batches.poll_recv(cx) {
-                    Poll::Ready(Some(batch)) => self.batch = batch.into_iter(),
+                    Poll::Ready(Some(batch)) => self.batch = batch.into_transactions().into_iter(),
                     Poll::Ready(None) => {
                         self.seen = self.seen.max(self.source.searched());
                         return Poll::Ready(false);

@@ -6,12 +6,42 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc;
 use waltz_core::client::{FeedStart, LogFork, Start};
 use waltz_core::id::{CreationId, Mark};
+use waltz_core::record::Run;
 
 use crate::error::FeedError;
-use crate::transaction::Transaction;
+use crate::transaction::{Loader, Transaction};
 
 /// How many batches wait to be read. The machine holds more, as its credit allows.
 const BATCHES: usize = 2;
+
+/// Transactions on their way to a feed.
+#[derive(Debug)]
+pub(super) enum Batch {
+    /// As a mount has brought them; with a loader, without their data.
+    Fed(Vec<Run>, Option<Loader>),
+    /// As a search has found them.
+    Found(Vec<Transaction>),
+}
+
+impl Batch {
+    fn last(&self) -> Option<Mark> {
+        match self {
+            Self::Fed(runs, _) => runs.last().map(Run::last),
+            Self::Found(found) => found.last().map(|last| last.id().mark()),
+        }
+    }
+
+    pub(super) fn into_transactions(self) -> Vec<Transaction> {
+        match self {
+            Self::Fed(runs, loader) => {
+                let mut all = Vec::with_capacity(runs.iter().map(|run| run.count as usize).sum());
+                runs.iter().for_each(|run| Transaction::of_run(run, loader.as_ref(), &mut all));
+                all
+            }
+            Self::Found(found) => found,
+        }
+    }
+}
 
 /// What a feed and the callbacks that fill it share.
 #[derive(Debug)]
@@ -23,12 +53,12 @@ pub(crate) struct Source {
     /// A search has handed over all that it found up to here.
     searched: Mutex<Option<Mark>>,
     /// `None` once nothing more will come.
-    batches: Mutex<Option<mpsc::Sender<Vec<Transaction>>>>,
+    batches: Mutex<Option<mpsc::Sender<Batch>>>,
     error: Mutex<Option<FeedError>>,
 }
 
 impl Source {
-    pub(super) fn new(start: FeedStart) -> (Arc<Self>, mpsc::Receiver<Vec<Transaction>>) {
+    pub(super) fn new(start: FeedStart) -> (Arc<Self>, mpsc::Receiver<Batch>) {
         let FeedStart { start, log } = start;
         let (batches, receiver) = mpsc::channel(BATCHES);
         let source = Self {
@@ -68,14 +98,14 @@ impl Source {
     }
 
     /// Hands transactions over, once there is room.
-    pub(super) async fn take(&self, batch: &[Transaction]) {
+    pub(super) async fn take(&self, batch: Batch) {
         if let Some(last) = batch.last() {
-            *lock(&self.start) = Start::After(last.id().mark());
+            *lock(&self.start) = Start::After(last);
         }
         let batches = lock(&self.batches).clone();
         if let Some(batches) = batches {
             // A feed that was dropped wants nothing more.
-            let _ = batches.send(batch.to_vec()).await;
+            let _ = batches.send(batch).await;
         }
     }
 

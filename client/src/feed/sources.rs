@@ -2,6 +2,7 @@
 //! partition's source.
 
 use std::collections::BTreeMap;
+use std::future::ready;
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::mpsc;
@@ -9,12 +10,14 @@ use waltz_core::client::{Answer, Failure, FeedStart, LogFork, Partitions, Start,
 use waltz_core::id::{CreationId, Mark, PartitionId};
 use waltz_core::query::Search;
 
-use super::source::{Source, lock};
+use super::source::{Batch, Source, lock};
 use super::{Feed, FeedOptions};
-use crate::call::{Call, Question, ask};
-use crate::callbacks::{ClientCallbacks, mark_before};
+use crate::call::{Question, ask};
+use crate::callbacks::check_within;
+use crate::driver::erased::{AnyCallbacks, Boxed, Done, Fed};
 use crate::error::{CallbackError, FeedError};
 use crate::history::page;
+use crate::queue::WeakCallSender;
 use crate::transaction::Transaction;
 
 /// The callbacks of a feed's own machine.
@@ -30,7 +33,7 @@ struct Open {
 pub(super) struct Newcomers {
     pub(super) options: FeedOptions,
     /// Of the feed's machine.
-    pub(super) calls: mpsc::WeakUnboundedSender<Call>,
+    pub(super) calls: WeakCallSender,
     /// To the feed. It holds as many as there are partitions at most.
     pub(super) joined: mpsc::UnboundedSender<Result<Feed, FeedError>>,
 }
@@ -80,7 +83,7 @@ impl Sources {
     /// Hands over what a search finds in a partition. Whatever stops it is left to the mount that follows.
     async fn search(
         &self,
-        calls: &mpsc::WeakUnboundedSender<Call>,
+        calls: &WeakCallSender,
         partition: PartitionId,
         search: &Search,
     ) -> Option<()> {
@@ -91,7 +94,7 @@ impl Sources {
             let found = page(&calls.upgrade()?, partition, search, log).await.ok()?;
             source.follow(found.log);
             if !found.transactions.is_empty() {
-                source.take(&found.transactions).await;
+                source.take(Batch::Found(found.transactions)).await;
             }
             if !source.pass(found.mark) || found.mark == found.newest {
                 return Some(());
@@ -103,7 +106,7 @@ impl Sources {
     /// logs end now. `backlog`: these partitions are mounted only once a search has gone over them.
     pub(crate) async fn watch(
         self: Arc<Self>,
-        calls: mpsc::WeakUnboundedSender<Call>,
+        calls: WeakCallSender,
         backlog: Option<(Search, Partitions)>,
         until_now: bool,
     ) {
@@ -142,21 +145,33 @@ impl Sources {
     }
 }
 
-impl ClientCallbacks for Sources {
-    async fn high_water_mark(&self, partition: PartitionId) -> Result<Mark, CallbackError> {
-        mark_before(self.feed_start(partition).await?.start)
-    }
-
-    async fn feed_start(&self, partition: PartitionId) -> Result<FeedStart, CallbackError> {
+impl AnyCallbacks for Sources {
+    fn feed_start(&self, partition: PartitionId) -> Boxed<'_, Result<FeedStart, CallbackError>> {
         let start = self.of(partition).map(|source| source.start());
-        Ok(start.unwrap_or(FeedStart::from(Start::Newest)))
+        Box::pin(ready(Ok(start.unwrap_or(FeedStart::from(Start::Newest)))))
     }
 
-    async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), CallbackError> {
+    fn follow(&self, partition: PartitionId, log: CreationId) -> Boxed<'_, Done> {
         if let Some(source) = self.of(partition) {
             source.follow(log);
         }
-        Ok(())
+        Box::pin(ready(Ok(())))
+    }
+
+    fn follow_fork<'a>(&'a self, partition: PartitionId, fork: &'a LogFork) -> Boxed<'a, Done> {
+        Box::pin(async move {
+            check_within(self.feed_start(partition).await?.start, fork.shared)?;
+            self.follow(partition, fork.log).await
+        })
+    }
+
+    fn apply<'a>(&'a self, fed: Fed<'a>, _: &'a mut Vec<Transaction>) -> Boxed<'a, (usize, Done)> {
+        Box::pin(async move {
+            if let Some(source) = self.of(fed.partition) {
+                source.take(Batch::Fed(fed.runs.to_vec(), fed.loader.cloned())).await;
+            }
+            (fed.runs.iter().map(|run| run.count as usize).sum(), Ok(()))
+        })
     }
 
     fn on_fork(&self, partition: PartitionId, fork: &LogFork) {
@@ -165,22 +180,14 @@ impl ClientCallbacks for Sources {
         }
     }
 
-    async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
-        self.apply_batch(std::slice::from_ref(transaction)).await.1
-    }
-
-    async fn apply_batch(&self, batch: &[Transaction]) -> (usize, Result<(), CallbackError>) {
-        let source = batch.first().and_then(|first| self.of(first.partition()));
-        if let Some(source) = source {
-            source.take(batch).await;
-        }
-        (batch.len(), Ok(()))
-    }
-
     fn on_feed_end(&self, partition: PartitionId, error: &FeedError) {
         if let Some(source) = self.of(partition) {
             source.end(Some(error.clone()));
         }
+    }
+
+    fn uncaught_exception(&self, _: &Transaction, error: &CallbackError) {
+        unreachable!("a source takes everything, but: {error}");
     }
 }
 
@@ -190,6 +197,8 @@ mod tests {
     use waltz_core::membership::{ClusterView, PartitionView};
 
     use super::*;
+    use crate::call::Call;
+    use crate::queue::call_queue;
 
     const P: PartitionId = PartitionId(0);
 
@@ -198,14 +207,15 @@ mod tests {
     async fn a_feed_until_now_tells_the_fork_that_its_question_was_answered_with() {
         let mark = Mark::at(TransactionId(2));
         let fork = LogFork { former: CreationId(7), log: CreationId(8), shared: Mark::NONE };
-        let (calls, mut asked) = mpsc::unbounded_channel();
+        let (calls, mut asked) = call_queue();
         let weak = calls.downgrade();
         let options = FeedOptions::new().log(fork.former).until_now();
         let (mut feed, source) = Feed::new(P, Start::After(mark), options, calls);
         let sources = Sources::new(BTreeMap::from([(P, source)]), None);
         let driver = async {
             for _ in 0..2 {
-                let Some(Call::Ask { question, done }) = asked.recv().await else {
+                std::future::poll_fn(|cx| asked.poll(cx)).await;
+                let Some(Call::Ask { question, done }) = asked.next() else {
                     panic!("it asks for the cluster, and for the log's end");
                 };
                 let answer = match question {

@@ -73,7 +73,7 @@ impl Client {
             at = one.id().mark();
             if search.query.matches(&one.view(), search.with_readers) {
                 bytes += size(&one);
-                found.push_back(one.copied());
+                found.push_back(Transaction::copy_of(&one.view()));
             }
             while found.len() as u64 > search.limit || found.len() > 1 && bytes > most_bytes {
                 let surplus = match search.order {

@@ -155,11 +155,17 @@ fn write(before: &RecordHead, head: &RecordHead, body: Body<'_>, out: &mut Bytes
     varint::write(&mut left, body_bytes as u64);
     let length = LONGEST_HEAD - left.len();
     fixed[0] = told;
-    out.put_slice(&fixed[..length]);
-    body.into_iter().for_each(|part| out.put_slice(part));
+    // A copy of a known length needs no call.
+    match length {
+        2 => out.put_slice(&fixed[..2]),
+        3 => out.put_slice(&fixed[..3]),
+        _ => out.put_slice(&fixed[..length]),
+    }
+    body.into_iter().filter(|part| !part.is_empty()).for_each(|part| out.put_slice(part));
 }
 
 /// The next attempt of the same client.
+#[inline]
 fn following(req_id: &ReqId) -> ReqId {
     ReqId { sequence: req_id.sequence.wrapping_add(1), ..*req_id }
 }
@@ -201,6 +207,29 @@ impl<'a> Bundled<'a> {
         let id = TransactionId(u64_at(bundle, 8).wrapping_sub(1));
         let last = RecordHead { id, ..RecordHead::NONE };
         (Self { rest: &bundle[HEAD_BYTES..], left: count, count, last }, after)
+    }
+
+    /// The next record if it tells nothing but its length, as most do. [`Self::next`] would give the same.
+    #[inline(always)]
+    pub(super) fn next_alike(&mut self) -> Option<RecordView<'a>> {
+        let (length, rest) = match *self.rest {
+            [0, low @ ..0x80, ref rest @ ..] => (usize::from(low), rest),
+            [0, low, high @ ..0x80, ref rest @ ..] => {
+                (usize::from(low & 0x7f) | usize::from(high) << 7, rest)
+            }
+            _ => return None,
+        };
+        let ((body, rest), left) = (rest.split_at_checked(length)?, self.left.checked_sub(1)?);
+        let head = RecordHead {
+            id: TransactionId(self.last.id.0.wrapping_add(1)),
+            req_id: following(&self.last.req_id),
+            locks: Default::default(),
+            labels_bytes: 0,
+            ..self.last
+        };
+        (self.last.id, self.last.req_id.sequence) = (head.id, head.req_id.sequence);
+        (self.rest, self.left) = (rest, left);
+        Some(RecordView::new(head, body))
     }
 
     /// The next record; none after the last one.

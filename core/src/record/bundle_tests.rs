@@ -3,10 +3,12 @@
 use bytes::Bytes;
 
 use super::{Encoding, HEADER_BYTES, RecordError, RecordHead, RecordView, Run, RunWriter};
-use super::{bundle, known_to, parse};
+use super::{Labels, NewRecord, Records, bundle, known_to, parse};
 use crate::id::{
     ClientId, Epoch, Generation, Mark, NodeId, PartitionId, ReqId, SessionId, TransactionId,
 };
+use crate::limits::Limits;
+use crate::lock::{LockId, LockKind};
 use crate::time::WallTime;
 use crate::version::Version;
 
@@ -251,4 +253,33 @@ fn the_format_is_what_it_was() {
         .chunks(24)
         .map(|line| line.iter().map(|byte| format!("{byte:02x}")).collect::<String>() + "\n");
     assert_eq!(lines.collect::<String>(), include_str!("golden/bundles.txt"));
+}
+
+#[test]
+fn a_record_that_tells_only_its_length_is_like_the_one_before_but_for_locks_and_labels() {
+    let mut labelled = Labels::default();
+    labelled.set_event("Paid");
+    let (lock, data) = ([(LockKind::Write, LockId(7))], [9; 4096]);
+    let (client, generation, partition) = (ClientId(1), Generation(1), PartitionId(0));
+    let (mut writer, mut expected) = (RunWriter::new(Encoding::Bundled), Vec::new());
+    for (id, length) in [5, 0, 127, 128, 3, 4096, 1].into_iter().enumerate() {
+        let is_named = id % 4 == 0;
+        let record = NewRecord {
+            req_id: ReqId { client, generation, partition, sequence: id as u64 },
+            header: 3,
+            computed_at: Mark::NONE,
+            locks: if is_named { &lock } else { &[] },
+            labels: if is_named { &labelled } else { Labels::NONE },
+            data: &data[..length],
+        };
+        writer.push_new(&record, &Limits::default()).unwrap();
+        expected.push((id as u64, id as u64, 3, usize::from(is_named), is_named, length));
+    }
+    let said = |one: RecordView<'_>| {
+        let (id, sequence) = (one.id().0, one.req_id().sequence);
+        (id, sequence, one.header(), one.lock_count(), one.is_labelled(), one.data().len())
+    };
+    let bytes = writer.finish_bytes();
+    assert_eq!(parse(&bytes).map(|one| said(one.unwrap())).collect::<Vec<_>>(), expected);
+    assert_eq!(Records::of_verified(&bytes).map(said).collect::<Vec<_>>(), expected);
 }

@@ -31,8 +31,8 @@ use crate::time::WallTime;
 use crate::version::Version;
 pub use labels::{Labels, LabelsView};
 pub use plain::{HEADER_BYTES, NewRecord, TIME_BYTES, append_with_id};
-pub use run::{Records, Run, parse};
-pub(crate) use run::{said_count, said_extent};
+pub(crate) use run::said_count;
+pub use run::{Records, Run, parse, said_extent};
 pub use writer::{Encoding, RunWriter};
 
 /// Why bytes are not a record.
@@ -164,6 +164,7 @@ impl RecordHead {
     }
 
     /// How long the plain record is with a body of so many bytes.
+    #[inline]
     fn plain_bytes(&self, body: usize) -> usize {
         HEADER_BYTES + if self.time.is_some() { TIME_BYTES } else { 0 } + body
     }
@@ -182,6 +183,7 @@ pub struct RecordView<'a> {
 
 impl<'a> RecordView<'a> {
     /// The parts of a [verified](Self::parts) record.
+    #[inline]
     pub fn new(head: RecordHead, body: &'a [u8]) -> Self {
         Self { head, body }
     }
@@ -195,16 +197,19 @@ impl<'a> RecordView<'a> {
     }
 
     /// What to keep of it: its head, and its locks, labels and data.
+    #[inline]
     pub fn parts(&self) -> (RecordHead, &'a [u8]) {
         (self.head, self.body)
     }
 
     /// Its place in the partition.
+    #[inline]
     pub fn id(&self) -> TransactionId {
         self.head.id
     }
 
     /// The attempt that appended it.
+    #[inline]
     pub fn req_id(&self) -> ReqId {
         self.head.req_id
     }
@@ -220,6 +225,7 @@ impl<'a> RecordView<'a> {
     }
 
     /// When a server numbered it; none for what was stored before times were.
+    #[inline]
     pub fn time(&self) -> Option<WallTime> {
         self.head.time
     }
@@ -261,6 +267,7 @@ impl<'a> RecordView<'a> {
     }
 
     /// How long it is when plain, in bytes.
+    #[inline]
     pub fn plain_bytes(&self) -> usize {
         self.head.plain_bytes(self.body.len())
     }

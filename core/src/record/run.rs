@@ -162,8 +162,9 @@ fn extent(bytes: &[u8]) -> (usize, u32) {
     }
 }
 
-/// The same of bytes that nobody has verified; none if they are shorter than that.
-pub(crate) fn said_extent(bytes: &[u8]) -> Option<(usize, u32)> {
+/// What the bundle or plain record that begins here says of its length and the number of its records. Nothing is
+/// verified; none if the bytes are shorter than that.
+pub fn said_extent(bytes: &[u8]) -> Option<(usize, u32)> {
     if bundle::begins(bytes) {
         return bundle::extent(bytes);
     }
@@ -182,29 +183,47 @@ pub(crate) fn said_count(mut bytes: &[u8]) -> usize {
 
 /// Verifies records as it goes over them; nothing comes after one that is not sound.
 pub fn parse(bytes: &[u8]) -> impl Iterator<Item = Result<RecordView<'_>, RecordError>> {
-    let (mut rest, mut bundled) = (bytes, Bundled::NONE);
-    let mut next = move || {
+    Parsed { rest: bytes, bundled: Bundled::NONE }
+}
+
+struct Parsed<'a> {
+    rest: &'a [u8],
+    bundled: Bundled<'a>,
+}
+
+impl<'a> Parsed<'a> {
+    fn next_unlike(&mut self) -> Result<Option<RecordView<'a>>, RecordError> {
         loop {
-            if let Some(record) = bundled.next()? {
+            if let Some(record) = self.bundled.next()? {
                 return Ok(Some(record));
             }
-            if rest.is_empty() {
+            if self.rest.is_empty() {
                 return Ok(None);
             }
-            if !bundle::begins(rest) {
-                let (record, after) = plain::parse(rest)?;
-                rest = after;
+            if !bundle::begins(self.rest) {
+                let (record, after) = plain::parse(self.rest)?;
+                self.rest = after;
                 return Ok(Some(record));
             }
-            (bundled, rest) = Bundled::parse(rest)?;
+            (self.bundled, self.rest) = Bundled::parse(self.rest)?;
         }
-    };
-    let mut has_ended = false;
-    std::iter::from_fn(move || {
-        let record = if has_ended { None } else { next().transpose() };
-        has_ended = !matches!(record, Some(Ok(_)));
-        record
-    })
+    }
+}
+
+impl<'a> Iterator for Parsed<'a> {
+    type Item = Result<RecordView<'a>, RecordError>;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Self::Item> {
+        if let Some(record) = self.bundled.next_alike() {
+            return Some(Ok(record));
+        }
+        let record = self.next_unlike();
+        if record.is_err() {
+            (self.rest, self.bundled) = (&[], Bundled::NONE);
+        }
+        record.transpose()
+    }
 }
 
 /// Iterates over verified records.
@@ -231,12 +250,8 @@ impl<'a> Records<'a> {
         }
         true
     }
-}
 
-impl<'a> Iterator for Records<'a> {
-    type Item = RecordView<'a>;
-
-    fn next(&mut self) -> Option<RecordView<'a>> {
+    fn next_unlike(&mut self) -> Option<RecordView<'a>> {
         loop {
             if let Some(record) = self.bundled.next().expect("it was verified") {
                 return Some(record);
@@ -251,6 +266,18 @@ impl<'a> Iterator for Records<'a> {
             }
             let (length, _) = extent(self.rest);
             (self.bundled, self.rest) = Bundled::of_verified(self.rest, length);
+        }
+    }
+}
+
+impl<'a> Iterator for Records<'a> {
+    type Item = RecordView<'a>;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<RecordView<'a>> {
+        match self.bundled.next_alike() {
+            None => self.next_unlike(),
+            alike => alike,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Writes runs.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use super::bundle::{LONGEST_BODY, OpenBundle};
@@ -55,6 +55,11 @@ impl RunWriter {
     /// How long its records are when plain, in bytes.
     pub fn plain_bytes(&self) -> usize {
         self.plain_bytes
+    }
+
+    /// How long they are as they are encoded, in bytes.
+    pub fn encoded_bytes(&self) -> usize {
+        self.bytes.len()
     }
 
     /// Makes room for so many bytes, so that a run that grows is not copied.
@@ -119,11 +124,15 @@ impl RunWriter {
 
     /// The run, unless it has no records. What comes next begins another one.
     pub fn finish(&mut self, session: SessionId) -> Option<Run> {
-        self.end_bundle();
-        let (count, plain_bytes) =
-            (std::mem::take(&mut self.count), std::mem::take(&mut self.plain_bytes));
+        let (count, plain_bytes, bytes) = (self.count, self.plain_bytes, self.finish_bytes());
         let first = TransactionId(self.next.0 - u64::from(count));
-        let bytes = self.bytes.split().freeze();
         (count > 0).then_some(Run { session, first, count, bytes, plain_bytes })
+    }
+
+    /// The same of records that belong to no session: only their bytes.
+    pub fn finish_bytes(&mut self) -> Bytes {
+        self.end_bundle();
+        (self.count, self.plain_bytes) = (0, 0);
+        self.bytes.split().freeze()
     }
 }

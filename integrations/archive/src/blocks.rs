@@ -10,29 +10,33 @@
 //! 32  blocks     u32  how many there are
 //! 36  for each block, 24 bytes:
 //!       records   u32  how many it has
-//!       plain     u32  their bytes
+//!       unpacked  u32  their bytes
 //!       stored    u32  the block's bytes
 //!       checksum  u32  CRC32C of the block
 //!       time      u64  of its first record, in µs since 1970; 0 if that has none
 //!  …  checksum   u32  CRC32C of everything before
-//!     blocks, end to end: each is one frame of zstd, of plain records end to end
+//!     blocks, end to end: each is one frame of zstd, of records as a run has them: plain or in bundles
 //! ```
 //!
-//! A block ends with the record that brings it to 128 KiB.
+//! A block ends with the record or bundle that brings it to 128 KiB. After packing or unpacking one, the thread lets others
+//! go first: it shares its processors with appends.
 
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes};
 use waltz_core::id::TransactionId;
-use waltz_core::record::RecordView;
+use waltz_core::record::{Encoding, RecordView, Run, RunWriter, parse, said_extent};
 use waltz_core::time::WallTime;
 use zstd::bulk::{Compressor, Decompressor};
 
-use crate::piece::{LogName, MAGIC, PIECE_BYTES, Piece, SoundPiece};
+use crate::piece::{LogName, MAGIC, PIECE_BYTES, Piece};
+use crate::sound::{Seams, SoundPiece};
 use crate::stream::{LONGEST_RECORD, StreamError};
 
 pub(crate) const VERSION: u32 = 2;
 const BLOCK_BYTES: usize = 128 << 10;
+/// A bundle of so many bytes gains little by being joined with others.
+const LONG_BUNDLE: usize = 2 << 10;
 /// The fastest ordinary level, as the archiver shares its processors with appends.
 const LEVEL: i32 = 1;
 const FIXED_BYTES: usize = 36;
@@ -47,9 +51,12 @@ const _: () = assert!((LONGEST_PIECE / BLOCK_BYTES + 3) * ENTRY_BYTES < HEAD_BYT
 pub(crate) struct BlockWriter {
     head: Vec<u8>,
     blocks: Vec<u8>,
-    /// The records of the next block.
-    open: Vec<u8>,
-    records: u32,
+    /// The first records of the next block, and how many they are.
+    begun: (Vec<u8>, u32),
+    /// The others, which are being bundled.
+    open: RunWriter,
+    /// How many bytes the records of the former blocks have.
+    unpacked: u64,
     compressor: Compressor<'static>,
 }
 
@@ -64,31 +71,69 @@ impl BlockWriter {
     pub(crate) fn new(fields: &[u8]) -> Self {
         let head = [&MAGIC[..], &VERSION.to_le_bytes(), fields, &[0; 4]].concat();
         let compressor = Compressor::new(LEVEL).expect("zstd has this level");
-        Self { head, blocks: Vec::new(), open: Vec::new(), records: 0, compressor }
+        let open = RunWriter::new(Encoding::Bundled);
+        Self { head, blocks: Vec::new(), begun: (Vec::new(), 0), open, unpacked: 0, compressor }
     }
 
-    pub(crate) fn push(&mut self, record: &[u8]) {
-        self.open.extend_from_slice(record);
-        self.records += 1;
-        if self.open.len() >= BLOCK_BYTES {
+    pub(crate) fn push(&mut self, record: &RecordView<'_>) {
+        self.open.push(record, record.id(), record.time());
+        self.end_block_if_full();
+    }
+
+    /// Long bundles stay as they are. Short ones are joined, as each has a head of its own.
+    pub(crate) fn push_run(&mut self, run: &Run) {
+        let mut rest = &run.bytes[..];
+        while let Some((length, count)) = said_extent(rest) {
+            let bundle = rest.split_off(..length).expect("it is that long");
+            if length < LONG_BUNDLE {
+                parse(bundle).for_each(|record| self.push(&record.expect("a run is verified")));
+            } else {
+                self.end_bundle();
+                self.begun.0.extend_from_slice(bundle);
+                self.begun.1 += count;
+                self.end_block_if_full();
+            }
+        }
+    }
+
+    /// How many bytes its records have.
+    pub(crate) fn unpacked_bytes(&self) -> u64 {
+        self.unpacked + self.block_bytes() as u64
+    }
+
+    fn block_bytes(&self) -> usize {
+        self.begun.0.len() + self.open.encoded_bytes()
+    }
+
+    fn end_bundle(&mut self) {
+        self.begun.1 += self.open.count();
+        self.begun.0.extend_from_slice(&self.open.finish_bytes());
+    }
+
+    fn end_block_if_full(&mut self) {
+        if self.block_bytes() >= BLOCK_BYTES {
             self.end_block();
         }
     }
 
     fn end_block(&mut self) {
-        let block = self.compressor.compress(&self.open).expect("zstd takes any bytes");
-        let time = RecordView::parse(&self.open).ok().and_then(|(first, _)| first.time());
-        self.head.put_u32_le(std::mem::take(&mut self.records));
-        self.head.put_u32_le(self.open.len() as u32);
+        self.end_bundle();
+        let (records, count) = &mut self.begun;
+        let block = self.compressor.compress(records).expect("zstd takes any bytes");
+        let time = parse(records).next().and_then(|first| first.ok()?.time());
+        self.head.put_u32_le(std::mem::take(count));
+        self.head.put_u32_le(records.len() as u32);
         self.head.put_u32_le(block.len() as u32);
         self.head.put_u32_le(crc32c::crc32c(&block));
         self.head.put_u64_le(time.map_or(0, |time| time.0));
         self.blocks.extend_from_slice(&block);
-        self.open.clear();
+        self.unpacked += records.len() as u64;
+        records.clear();
+        std::thread::yield_now();
     }
 
     pub(crate) fn end(mut self) -> Vec<u8> {
-        if self.records > 0 {
+        if self.block_bytes() > 0 {
             self.end_block();
         }
         let mut piece = self.head;
@@ -103,7 +148,7 @@ impl BlockWriter {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Block {
     ids: Piece,
-    plain: usize,
+    unpacked: usize,
     /// Where it is in the piece.
     place: Range<u64>,
     checksum: u32,
@@ -143,19 +188,19 @@ impl Index {
         let (mut blocks, mut records, mut offset) = (Vec::new(), 0, end as u64 + 4);
         let mut left = LONGEST_PIECE;
         for entry in index[FIXED_BYTES..].chunks_exact(ENTRY_BYTES) {
-            let [held, plain, stored, checksum] = [0, 4, 8, 12].map(|at| u32_at(entry, at));
+            let [held, unpacked, stored, checksum] = [0, 4, 8, 12].map(|at| u32_at(entry, at));
             let most = left.min(BLOCK_BYTES + LONGEST_RECORD as usize);
-            if held == 0 || plain as usize > most || stored as usize > 2 * most {
-                let reason = format!("no block has {held} records of {plain} bytes in {stored}");
+            if held == 0 || unpacked as usize > most || stored as usize > 2 * most {
+                let reason = format!("no block has {held} records of {unpacked} bytes in {stored}");
                 return Err(damaged(FIXED_BYTES, reason));
             }
             let first = TransactionId(piece.first.0.saturating_add(records));
             let ids = Piece { first, last: TransactionId(first.0.saturating_add(held as u64 - 1)) };
-            let (place, plain) = (offset..offset + u64::from(stored), plain as usize);
-            (records, offset, left) = (records + u64::from(held), place.end, left - plain);
+            let (place, unpacked) = (offset..offset + u64::from(stored), unpacked as usize);
+            (records, offset, left) = (records + u64::from(held), place.end, left - unpacked);
             let time = u64::from(u32_at(entry, 16)) | u64::from(u32_at(entry, 20)) << 32;
             let time = (time > 0).then_some(WallTime(time));
-            blocks.push(Block { ids, plain, place, checksum, time });
+            blocks.push(Block { ids, unpacked, place, checksum, time });
         }
         piece.check_count(records)?;
         Ok(Some(Self { log, blocks }))
@@ -168,18 +213,18 @@ impl Index {
     }
 
     /// How many bytes the piece's records have.
-    pub(crate) fn plain_bytes(&self) -> usize {
-        self.blocks.iter().map(|block| block.plain).sum()
+    pub(crate) fn unpacked_bytes(&self) -> usize {
+        self.blocks.iter().map(|block| block.unpacked).sum()
     }
 
     /// The block with a record of the piece, and as many after it as fit in so many bytes of records.
-    pub(crate) fn from(&self, id: TransactionId, plain_bytes: usize) -> Range<usize> {
+    pub(crate) fn from(&self, id: TransactionId, unpacked_bytes: usize) -> Range<usize> {
         let first = self.blocks.partition_point(|block| block.ids.last < id);
         let sums = self.blocks[first..].iter().scan(0, |sum, block| {
-            *sum += block.plain;
+            *sum += block.unpacked;
             Some(*sum)
         });
-        first..first + sums.take_while(|sum| *sum <= plain_bytes).count().max(1)
+        first..first + sums.take_while(|sum| *sum <= unpacked_bytes).count().max(1)
     }
 
     /// Where these blocks are in the piece.
@@ -198,8 +243,8 @@ impl Index {
             let reason = format!("its blocks are to end at byte {}", place.end);
             return Err(StreamError::Damaged { offset: place.start + bytes.len() as u64, reason });
         }
-        let mut plain = vec![0; blocks.iter().map(|block| block.plain).sum()];
-        let (mut decompressor, mut offsets) = (Decompressor::new()?, vec![0]);
+        let mut unpacked = vec![0; blocks.iter().map(|block| block.unpacked).sum()];
+        let (mut decompressor, mut seams) = (Decompressor::new()?, Seams::beginning_at(0));
         let mut begin = 0;
         for block in blocks {
             let damaged = |reason| StreamError::Damaged { offset: block.place.start, reason };
@@ -208,37 +253,52 @@ impl Index {
             if crc32c::crc32c(stored) != block.checksum {
                 return Err(damaged("the checksum of a block is not what was written".to_owned()));
             }
-            let records = &mut plain[begin..begin + block.plain];
+            let records = &mut unpacked[begin..begin + block.unpacked];
             let length = decompressor.decompress_to_buffer(stored, records);
-            if length.map_err(|error| damaged(error.to_string()))? != block.plain {
+            if length.map_err(|error| damaged(error.to_string()))? != block.unpacked {
                 return Err(damaged("a block is shorter than its index says".to_owned()));
             }
-            begin += block.plain;
-            self.check(block, records, |left| offsets.push(begin - left)).map_err(damaged)?;
+            begin += block.unpacked;
+            self.check(block, records, &mut seams).map_err(damaged)?;
+            std::thread::yield_now();
         }
         let ids = Piece { first: blocks[0].ids.first, last: blocks[blocks.len() - 1].ids.last };
-        Ok(SoundPiece::of_verified(ids, Bytes::from(plain), offsets, bytes.len()))
+        Ok(SoundPiece::of_verified(ids, Bytes::from(unpacked), seams, bytes.len()))
     }
 
-    /// Whether these are the records of a block. After each one it tells how many bytes are left.
-    fn check(
-        &self,
-        block: &Block,
-        mut records: &[u8],
-        mut passed: impl FnMut(usize),
-    ) -> Result<(), String> {
-        for expected in (block.ids.first.0..=block.ids.last.0).map(TransactionId) {
-            let (record, rest) = RecordView::parse(records).map_err(|error| error.to_string())?;
-            let (id, partition) = (record.id(), record.req_id().partition);
-            if (id, partition) != (expected, self.log.partition) {
-                return Err(format!("record {id} of {partition} is where {expected} belongs"));
+    /// Verifies a whole piece, one block at a time, and keeps nothing of it.
+    pub(crate) fn verify(&self, piece: &[u8]) -> Result<(), StreamError> {
+        let last = self.blocks.len() - 1;
+        self.blocks.iter().enumerate().try_for_each(|(at, Block { place, .. })| {
+            let end = if at == last { piece.len() } else { piece.len().min(place.end as usize) };
+            self.unpack(at..at + 1, piece.get(place.start as usize..end).unwrap_or_default())
+                .map(drop)
+        })
+    }
+
+    /// Whether these are the records of a block. It notes where they can be cut.
+    fn check(&self, block: &Block, mut records: &[u8], seams: &mut Seams) -> Result<(), String> {
+        let mut expected = block.ids.first.0;
+        while !records.is_empty() {
+            let (length, count) = said_extent(records).ok_or("a record is cut short")?;
+            let mut plain_bytes = 0;
+            for record in parse(&records[..length]) {
+                let record = record.map_err(|error| error.to_string())?;
+                let (id, partition) = (record.id(), record.req_id().partition);
+                if (id.0, partition) != (expected, self.log.partition) || id > block.ids.last {
+                    return Err(format!("record {id} of {partition} is where {expected} belongs"));
+                }
+                (expected, plain_bytes) = (expected + 1, plain_bytes + record.plain_bytes());
             }
-            records = rest;
-            passed(rest.len());
+            if count == 0 {
+                return Err("a bundle has no records".to_owned());
+            }
+            seams.push(count.into(), length, plain_bytes);
+            records = &records[length..];
         }
-        match records.is_empty() {
+        match expected > block.ids.last.0 {
             true => Ok(()),
-            false => Err("a block goes on after its last record".to_owned()),
+            false => Err(format!("a block ends before record {expected}")),
         }
     }
 }

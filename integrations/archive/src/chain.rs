@@ -6,8 +6,9 @@ use waltz_core::time::WallTime;
 
 use crate::blocks::{HEAD_BYTES, Index};
 use crate::error::ArchiveError;
-use crate::piece::{LogName, Piece, SoundPiece};
+use crate::piece::{LogName, Piece};
 use crate::piece_store::PieceStore;
+use crate::sound::SoundPiece;
 use crate::store::Archive;
 
 /// Hardly any piece has more records. Pieces are listed by their first ids.

@@ -30,6 +30,7 @@ mod s3;
 mod s3;
 #[cfg(all(test, feature = "s3"))]
 mod s3_tests;
+mod sound;
 mod statistics;
 #[cfg(feature = "store")]
 mod store;
@@ -48,11 +49,12 @@ pub use error::ArchiveError;
 pub use inventory::{Inventory, LogLine};
 #[cfg(feature = "store")]
 pub use moment::{Moment, MomentError, State, StateLog, StatePartition};
-pub use piece::{LogName, PIECE_BYTES, Piece, PieceFormat, PieceWriter, SoundPiece};
+pub use piece::{LogName, PIECE_BYTES, Piece, PieceFormat, PieceWriter};
 pub use piece_store::PieceStore;
 #[cfg(feature = "store")]
 pub use port::StorePort;
 pub use reader::ArchiveReader;
+pub use sound::SoundPiece;
 pub use statistics::ArchiveStatistics;
 #[cfg(feature = "store")]
 pub use store::Archive;

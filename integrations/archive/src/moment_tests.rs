@@ -6,6 +6,7 @@ use std::ops::Range;
 use waltz_core::id::{CreationId, LogId, Mark, PartitionId, TransactionId};
 use waltz_core::lineage::Lineage;
 use waltz_core::membership::LogSettings;
+use waltz_core::record::RecordView;
 use waltz_core::time::WallTime;
 
 use crate::testing::{FORMATS, LOG, record_at};
@@ -53,7 +54,9 @@ impl Site {
         let log = LogName { creation: CreationId(name), ..LOG };
         let format = FORMATS[ids.start as usize % 2];
         let mut writer = PieceWriter::new(format, log, TransactionId(ids.start));
-        ids.for_each(|id| writer.push(&record_at(id, Some(WallTime(10 * id + late)))));
+        for record in ids.map(|id| record_at(id, Some(WallTime(10 * id + late)))) {
+            writer.push(&RecordView::parse(&record).unwrap().0);
+        }
         let (piece, bytes) = writer.end().unwrap();
         self.archive().write(log, piece, bytes).await.unwrap();
     }

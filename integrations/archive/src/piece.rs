@@ -33,12 +33,12 @@
 use std::fmt;
 
 use bytes::Bytes;
-use waltz_core::id::{CreationId, IdRange, Mark, PartitionId, ReqId, TransactionId};
-use waltz_core::record::RecordView;
-use waltz_core::time::WallTime;
+use waltz_core::id::{CreationId, IdRange, Mark, PartitionId, TransactionId};
+use waltz_core::record::{RecordView, Run};
 use waltz_core::wire::Version;
 
-use crate::blocks::{self, BlockWriter, Index};
+use crate::blocks::{self, BlockWriter};
+use crate::sound::{Seams, SoundPiece};
 use crate::stream::{Format, Holding, RecordReader, RecordWriter, StreamError};
 
 pub(crate) const MAGIC: [u8; 8] = *b"WALTZARC";
@@ -173,13 +173,13 @@ impl PieceFormat {
 pub struct PieceWriter {
     first: TransactionId,
     next: TransactionId,
-    plain_bytes: u64,
     out: Out,
 }
 
 #[derive(Debug)]
 enum Out {
-    Plain(RecordWriter<Vec<u8>>),
+    /// With the bytes of its records.
+    Plain(RecordWriter<Vec<u8>>, u64),
     Compressed(BlockWriter),
 }
 
@@ -192,19 +192,48 @@ impl PieceWriter {
         fields.extend_from_slice(&first.0.to_le_bytes());
         let out = match format {
             PieceFormat::Plain => {
-                Out::Plain(RecordWriter::begin(Vec::new(), FORMAT, &fields).expect(IN_MEMORY))
+                Out::Plain(RecordWriter::begin(Vec::new(), FORMAT, &fields).expect(IN_MEMORY), 0)
             }
             PieceFormat::Compressed => Out::Compressed(BlockWriter::new(&fields)),
         };
-        Self { first, next: first, plain_bytes: 0, out }
+        Self { first, next: first, out }
     }
 
     /// Adds the log's next record.
-    pub fn push(&mut self, record: &[u8]) {
-        (self.next, self.plain_bytes) = (self.next.next(), self.plain_bytes + record.len() as u64);
+    ///
+    /// # Panics
+    /// When it is another one.
+    pub fn push(&mut self, record: &RecordView<'_>) {
+        assert_eq!(record.id(), self.next, "a piece leaves nothing out");
+        self.next = self.next.next();
         match &mut self.out {
-            Out::Plain(records) => records.push(record).expect(IN_MEMORY),
+            Out::Plain(records, bytes) => {
+                records.push(&record.to_plain()).expect(IN_MEMORY);
+                *bytes += record.plain_bytes() as u64;
+            }
             Out::Compressed(blocks) => blocks.push(record),
+        }
+    }
+
+    /// Adds the log's next records, until those of the piece have so many bytes.
+    ///
+    /// # Panics
+    /// When they are others.
+    pub fn push_run(&mut self, run: &Run, most_bytes: u64) {
+        let fits = self.unpacked_bytes() + (run.bytes.len() as u64) < most_bytes;
+        match &mut self.out {
+            Out::Compressed(blocks) if fits => {
+                assert_eq!(run.first, self.next, "a piece leaves nothing out");
+                self.next = run.last().next();
+                blocks.push_run(run);
+            }
+            _ => {
+                for record in run.records() {
+                    if self.unpacked_bytes() < most_bytes {
+                        self.push(&record);
+                    }
+                }
+            }
         }
     }
 
@@ -214,20 +243,23 @@ impl PieceWriter {
     }
 
     /// How many bytes its records have.
-    pub fn plain_bytes(&self) -> u64 {
-        self.plain_bytes
+    pub fn unpacked_bytes(&self) -> u64 {
+        match &self.out {
+            Out::Plain(_, bytes) => *bytes,
+            Out::Compressed(blocks) => blocks.unpacked_bytes(),
+        }
     }
 
     /// Whether it is long enough.
     pub fn is_full(&self) -> bool {
-        self.plain_bytes >= PIECE_BYTES as u64
+        self.unpacked_bytes() >= PIECE_BYTES as u64
     }
 
     /// Ends the piece, unless it is empty.
     pub fn end(self) -> Option<(Piece, Bytes)> {
         let last = Mark::before(self.next).id().filter(|last| *last >= self.first)?;
         let bytes = match self.out {
-            Out::Plain(records) => records.end().expect(IN_MEMORY),
+            Out::Plain(records, _) => records.end().expect(IN_MEMORY),
             Out::Compressed(blocks) => blocks.end(),
         };
         Some((Piece { first: self.first, last }, Bytes::from(bytes)))
@@ -236,101 +268,28 @@ impl PieceWriter {
 
 const IN_MEMORY: &str = "memory takes what is written";
 
-/// A piece that was read and is sound, or some of its blocks.
-#[derive(Debug, Clone)]
-pub struct SoundPiece {
+/// Verifies that bytes are this piece of this log in the first format, whole.
+pub(crate) fn verify_plain(
+    log: LogName,
     piece: Piece,
     bytes: Bytes,
-    /// Where each record begins, and where the last one ends.
-    offsets: Vec<usize>,
-    /// What the store has given for it.
-    stored_bytes: usize,
-}
-
-impl SoundPiece {
-    /// Verifies that bytes are this piece of this log, whole.
-    ///
-    /// # Errors
-    /// When they are not.
-    pub fn verify(log: LogName, piece: Piece, bytes: Bytes) -> Result<Self, StreamError> {
-        if let Some(index) = Index::parse(log, piece, &bytes)? {
-            let blocks = index.from(piece.first, usize::MAX);
-            let begin = index.place(&blocks).start as usize;
-            let sound = index.unpack(blocks, &bytes[begin..])?;
-            return Ok(Self { stored_bytes: bytes.len(), ..sound });
-        }
-        let opened = RecordReader::open(&bytes[..], FORMAT, |said| (fields(said).0, said));
-        let (mut reader, said) = opened.map_err(|error| match error {
-            StreamError::Version { found, .. } => {
-                StreamError::Version { found, read: blocks::VERSION }
-            }
-            error => error,
-        })?;
-        piece.check_fields(log, said)?;
-        let mut offsets = vec![offset(&reader)];
-        while reader.next_record()?.is_some() {
-            offsets.push(offset(&reader));
-        }
-        piece.check_count(reader.count())?;
-        let stored_bytes = bytes.len();
-        Ok(Self::of_verified(piece, bytes, offsets, stored_bytes))
+) -> Result<SoundPiece, StreamError> {
+    let opened = RecordReader::open(&bytes[..], FORMAT, |said| (fields(said).0, said));
+    let (mut reader, said) = opened.map_err(|error| match error {
+        StreamError::Version { found, .. } => StreamError::Version { found, read: blocks::VERSION },
+        error => error,
+    })?;
+    piece.check_fields(log, said)?;
+    let mut end = offset(&reader);
+    let mut seams = Seams::beginning_at(end);
+    while reader.next_record()?.is_some() {
+        let length = offset(&reader) - end;
+        seams.push(1, length, length);
+        end += length;
     }
-
-    pub(crate) fn of_verified(
-        piece: Piece,
-        bytes: Bytes,
-        offsets: Vec<usize>,
-        stored_bytes: usize,
-    ) -> Self {
-        assert_eq!(offsets.len() as u64, piece.count() + 1, "each record has its place");
-        Self { piece, bytes, offsets, stored_bytes }
-    }
-
-    /// Which records it holds.
-    pub fn piece(&self) -> Piece {
-        self.piece
-    }
-
-    /// How many bytes it has in the store.
-    pub fn bytes(&self) -> usize {
-        self.stored_bytes
-    }
-
-    /// How many its records have.
-    pub fn plain_bytes(&self) -> u64 {
-        (self.offsets[self.offsets.len() - 1] - self.offsets[0]) as u64
-    }
-
-    /// One record, if it holds it.
-    pub fn record(&self, id: TransactionId) -> Option<Bytes> {
-        self.records(id, id.mark(), 0)
-    }
-
-    /// The attempt that appended a record, if it holds that. Logs that agree on one agree on all records before it.
-    pub fn attempt(&self, id: TransactionId) -> Option<ReqId> {
-        let record = self.record(id)?;
-        Some(RecordView::parse(&record).expect("it was verified").0.req_id())
-    }
-
-    /// When a record was committed, if it holds that and it says so.
-    pub fn time(&self, id: TransactionId) -> Option<WallTime> {
-        let record = self.record(id)?;
-        RecordView::parse(&record).expect("it was verified").0.time()
-    }
-
-    /// Records from `first` on, end to end: no more than up to `to`, and no more than `max_bytes` but
-    /// one at least. None when it does not hold `first`, or that comes after `to`.
-    pub fn records(&self, first: TransactionId, to: Mark, max_bytes: u32) -> Option<Bytes> {
-        if !self.piece.contains(first) || !to.includes(first) {
-            return None;
-        }
-        let at = (first.0 - self.piece.first.0) as usize;
-        let begin = self.offsets[at];
-        let last = self.piece.last.mark().min(to).id()?;
-        let ends = &self.offsets[at + 1..=(last.0 - self.piece.first.0) as usize + 1];
-        let fitting = ends.partition_point(|end| end - begin <= max_bytes as usize).max(1);
-        Some(self.bytes.slice(begin..ends[fitting - 1]))
-    }
+    piece.check_count(reader.count())?;
+    let stored_bytes = bytes.len();
+    Ok(SoundPiece::of_verified(piece, bytes, seams, stored_bytes))
 }
 
 fn offset(reader: &RecordReader<&[u8]>) -> usize {
@@ -347,11 +306,17 @@ fn fields(bytes: [u8; 20]) -> (Holding, LogName) {
 
 #[cfg(test)]
 mod tests {
+    use waltz_core::id::{Epoch, NodeId, SessionId};
+    use waltz_core::record::{Encoding, RunWriter};
+
     use super::*;
-    use crate::testing::{FORMATS, LOG, piece, piece_in, record};
+    use crate::testing::{FORMATS, LOG, piece, piece_in, plain, record};
 
     fn verify(bytes: &[u8]) -> Result<SoundPiece, StreamError> {
-        SoundPiece::verify(LOG, piece(10..14).0, Bytes::copy_from_slice(bytes))
+        let (name, bytes) = (piece(10..14).0, Bytes::copy_from_slice(bytes));
+        let sound = SoundPiece::verify(LOG, name, bytes.clone());
+        assert_eq!(SoundPiece::check(LOG, name, &bytes).is_ok(), sound.is_ok());
+        sound
     }
 
     #[test]
@@ -361,8 +326,9 @@ mod tests {
         assert_eq!(Piece::parse(&name.file_name()), Some(name));
         let sound = verify(&bytes).unwrap();
         let all: Vec<_> = (10..14).flat_map(record).collect();
-        let read =
-            |first, to, max| sound.records(TransactionId(first), Mark::at(TransactionId(to)), max);
+        let read = |first, to, max| {
+            sound.records(TransactionId(first), Mark::at(TransactionId(to)), max).map(plain)
+        };
         assert_eq!(read(10, 13, u32::MAX).unwrap(), all);
         assert_eq!(read(11, 99, 1).unwrap(), record(11));
         assert_eq!(read(11, 12, u32::MAX).unwrap(), [record(11), record(12)].concat());
@@ -373,16 +339,38 @@ mod tests {
         assert!(PieceWriter::new(PieceFormat::Compressed, LOG, TransactionId(3)).end().is_none());
     }
 
+    #[test]
+    fn runs_of_any_length_make_a_piece_that_ends_at_its_size() {
+        let session = SessionId { epoch: Epoch(1), server: NodeId(1), nonce: 0 };
+        let mut writer = PieceWriter::new(PieceFormat::Compressed, LOG, TransactionId(0));
+        for count in [1, 3, 500, 1, 9_000, 2, 40, 9_000] {
+            let mut run = RunWriter::new(Encoding::Bundled);
+            for id in writer.next().0..writer.next().0 + count {
+                run.push(&RecordView::parse(&record(id)).unwrap().0, TransactionId(id), None);
+            }
+            writer.push_run(&run.finish(session).unwrap(), 300_000);
+        }
+        assert!((300_000..300_100).contains(&writer.unpacked_bytes()));
+        let (name, bytes) = writer.end().unwrap();
+        SoundPiece::check(LOG, name, &bytes).unwrap();
+        let sound = SoundPiece::verify(LOG, name, bytes).unwrap();
+        let read = sound.records(name.first, name.last.mark(), u32::MAX).map(plain).unwrap();
+        assert!(read == (0..name.count()).flat_map(record).collect::<Vec<_>>());
+    }
+
     /// Stores have these files. A change of what is written is a new format.
     #[test]
     fn the_golden_piece_of_each_format_is_read_and_written_the_same() {
-        let golden: [&[u8]; 2] =
-            [include_bytes!("../golden/1.waltz"), include_bytes!("../golden/2.waltz")];
+        let golden: [&[u8]; 3] = [
+            include_bytes!("../golden/1.waltz"),
+            include_bytes!("../golden/2-bundled.waltz"),
+            include_bytes!("../golden/2.waltz"),
+        ];
         let all: Vec<_> = (10..14).flat_map(record).collect();
         for bytes in golden {
             let read =
                 verify(bytes).unwrap().records(TransactionId(10), TransactionId(13).mark(), 999);
-            assert_eq!(read.unwrap(), all);
+            assert_eq!(plain(read.unwrap()), all);
         }
         assert_eq!(piece_in(PieceFormat::Plain, 10..14).1, golden[0]);
         // What follows depends on the version of zstd.

@@ -7,7 +7,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use waltz_core::id::TransactionId;
 
-use crate::piece::{LogName, Piece, SoundPiece};
+use crate::piece::{LogName, Piece};
+use crate::sound::SoundPiece;
 use crate::stream::StreamError;
 
 /// Where pieces are.
@@ -72,10 +73,11 @@ pub trait PieceStore: Send + Sync + 'static {
         log: LogName,
         piece: Piece,
         bytes: Bytes,
-    ) -> impl Future<Output = Result<SoundPiece, Self::Error>> + Send {
+    ) -> impl Future<Output = Result<(), Self::Error>> + Send {
         async move {
             self.put(log, piece, bytes).await?;
-            self.read(log, piece).await
+            let checked = SoundPiece::check(log, piece, &self.get(log, piece, None).await?);
+            checked.map_err(|source| self.damaged(log, piece, source))
         }
     }
 }

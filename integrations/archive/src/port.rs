@@ -126,7 +126,7 @@ mod tests {
 
     use super::*;
     use crate::piece_store::PieceStore;
-    use crate::testing::{LOG, piece, record};
+    use crate::testing::{LOG, piece, plain, record};
 
     #[tokio::test]
     async fn each_read_is_answered_once() {
@@ -152,7 +152,7 @@ mod tests {
             poll_fn(|cx| port.poll(cx, &mut events)).await;
         }
         events.sort_by_key(|event| event.ticket);
-        let results: Vec<_> = events.into_iter().map(|event| event.result).collect();
+        let results: Vec<_> = events.into_iter().map(|event| event.result.map(plain)).collect();
         let lacks = Err(ArchiveFailure::Lacks);
         let records = [0, 1, 2].map(|id| Ok(record(id)));
         assert_eq!(results[..3], records);

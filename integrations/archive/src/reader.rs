@@ -10,8 +10,9 @@ use waltz_core::id::{Mark, PartitionId, TransactionId};
 use waltz_core::io::{ArchiveFailure, ArchiveRead};
 
 use crate::blocks::{HEAD_BYTES, Index};
-use crate::piece::{LogName, PIECE_BYTES, Piece, SoundPiece};
+use crate::piece::{LogName, PIECE_BYTES, Piece};
 use crate::piece_store::PieceStore;
+use crate::sound::SoundPiece;
 use crate::statistics::ArchiveStatistics;
 
 /// So many bytes of records are kept.
@@ -142,7 +143,7 @@ impl<A: PieceStore> ArchiveReader<A> {
         log: LogName,
         piece: Piece,
         id: TransactionId,
-        plain_bytes: usize,
+        unpacked_bytes: usize,
     ) -> Result<SoundPiece, A::Error> {
         let damaged = |source| self.archive.damaged(log, piece, source);
         // It comes back if it fits what the store has now.
@@ -160,7 +161,7 @@ impl<A: PieceStore> ArchiveReader<A> {
                 }
             }
         };
-        let blocks = index.from(id, plain_bytes);
+        let blocks = index.from(id, unpacked_bytes);
         let place = index.place(&blocks);
         let bytes = match place.end <= head.len() as u64 {
             true => head.slice(place.start as usize..place.end as usize),
@@ -210,9 +211,9 @@ impl Memory {
 
     fn keep(&mut self, log: LogName, sound: SoundPiece) {
         self.kept.push_back((log, sound));
-        let mut bytes: u64 = self.kept.iter().map(|(_, sound)| sound.plain_bytes()).sum();
+        let mut bytes: u64 = self.kept.iter().map(|(_, sound)| sound.unpacked_bytes()).sum();
         while self.kept.len() > KEPT || bytes > KEPT_BYTES && self.kept.len() > 1 {
-            bytes -= self.kept.pop_front().map_or(0, |(_, sound)| sound.plain_bytes());
+            bytes -= self.kept.pop_front().map_or(0, |(_, sound)| sound.unpacked_bytes());
         }
     }
 
@@ -223,13 +224,13 @@ impl Memory {
     /// How many bytes of records the load had that ended right before an id; 0 if none did.
     fn bytes_before(&self, log: LogName, id: TransactionId) -> usize {
         let former = self.kept_of(log).find(|sound| sound.piece().last.next() == id);
-        former.map_or(0, |sound| sound.plain_bytes() as usize)
+        former.map_or(0, |sound| sound.unpacked_bytes() as usize)
     }
 
     /// The first record after the load that has this one, if that was part of a scan and nobody loads the next.
     fn after_scanned(&self, log: LogName, id: TransactionId) -> Option<TransactionId> {
         let sound = self.kept_of(log).find(|sound| sound.piece().contains(id))?;
-        let (Piece { first, last }, bytes) = (sound.piece(), sound.plain_bytes());
+        let (Piece { first, last }, bytes) = (sound.piece(), sound.unpacked_bytes());
         let is_scan = bytes >= SCAN_BYTES && self.bytes_before(log, first) > 0;
         let lock = self.loading.get(&(log, last.next()));
         let is_loading = lock.is_some_and(|lock| Arc::strong_count(lock) > 1);
@@ -268,7 +269,7 @@ mod tests {
     use crate::error::ArchiveError;
     use crate::piece::PieceFormat;
     use crate::store::Archive;
-    use crate::testing::{LOG, piece, piece_in, record};
+    use crate::testing::{LOG, piece, piece_in, plain, record};
 
     /// What a reader reads from 0 on, until there is nothing more or it fails.
     async fn all(reader: &ArchiveReader<Archive>, to: u64) -> (Vec<u8>, Option<ArchiveError>) {
@@ -278,6 +279,7 @@ mod tests {
             let (first, to) = (TransactionId(next), Mark::before(TransactionId(to)));
             match reader.read(LOG, first, to, 3 * per_record as u32).await {
                 Ok(Some(records)) => {
+                    let records = plain(records);
                     next += (records.len() / per_record) as u64;
                     read.extend_from_slice(&records);
                 }
@@ -312,15 +314,15 @@ mod tests {
     #[tokio::test]
     async fn one_record_costs_one_block_and_a_scan_few_loads() {
         let (_directory, reader) = rig(std::slice::from_ref(&(0..200_000))).await;
-        let (id, counted) = (TransactionId(123_456), reader.statistics());
-        assert_eq!(reader.read(LOG, id, id.mark(), 0).await.unwrap().unwrap(), record(id.0));
+        let (id, counted) = (TransactionId(165_432), reader.statistics());
+        assert_eq!(plain(reader.read(LOG, id, id.mark(), 0).await.unwrap().unwrap()), record(id.0));
         assert!(counted.objects() == 1 && counted.bytes() < 64 << 10, "{counted:?}");
         let (mut next, to) = (TransactionId(0), Mark::before(TransactionId(200_000)));
         let mut loads = 0;
         while to.includes(next) {
             let before = counted.objects();
             let read = ArchiveRead { creation: LOG.creation, first: next, to, max_bytes: 1 << 20 };
-            let bytes = reader.answer(LOG.partition, read).await.unwrap();
+            let bytes = plain(reader.answer(LOG.partition, read).await.unwrap());
             loads += counted.objects() - before;
             let after = next.0 + (bytes.len() / record(0).len()) as u64;
             assert!(bytes == records(next.0..after), "from {next}");

@@ -7,7 +7,7 @@ use crate::error::ArchiveError;
 use crate::piece_store::PieceStore;
 use crate::reader::ArchiveReader;
 use crate::store::Archive;
-use crate::testing::{LOG, piece, record};
+use crate::testing::{LOG, piece, plain, record};
 
 /// A server with the bucket of [`open`].
 fn server() -> S3Server {
@@ -42,7 +42,8 @@ async fn what_is_written_is_listed_and_read_back() {
     assert!(archive.logs().await.unwrap().is_empty());
     for ids in [0..10, 10..14, 8..12] {
         let (name, bytes) = piece(ids);
-        let sound = archive.write(LOG, name, bytes.clone()).await.unwrap();
+        archive.write(LOG, name, bytes.clone()).await.unwrap();
+        let sound = archive.read(LOG, name).await.unwrap();
         assert_eq!((sound.piece(), sound.bytes()), (name, bytes.len()));
     }
     let notes = server.directory("backups").join("of/waltz/notes.txt");
@@ -55,7 +56,7 @@ async fn what_is_written_is_listed_and_read_back() {
     let reader = ArchiveReader::new(archive);
     let (first, to) = (TransactionId(9), Mark::before(TransactionId(11)));
     let read = reader.read(LOG, first, to, u32::MAX).await.unwrap().unwrap();
-    assert_eq!(read, [record(9), record(10)].concat());
+    assert_eq!(plain(read), [record(9), record(10)].concat());
 }
 
 #[tokio::test]
@@ -149,9 +150,9 @@ async fn a_server_that_goes_away_is_said_to_and_used_once_it_is_back() {
         let to = Mark::at(TransactionId(id));
         reader.read(LOG, TransactionId(id), to, u32::MAX).await
     };
-    assert_eq!(read(0).await.unwrap().unwrap(), record(0));
+    assert_eq!(plain(read(0).await.unwrap().unwrap()), record(0));
     server.stop();
-    assert_eq!(read(9).await.unwrap().unwrap(), record(9), "what was read is at hand");
+    assert_eq!(plain(read(9).await.unwrap().unwrap()), record(9), "what was read is at hand");
     let error = read(10).await.unwrap_err();
     assert!(matches!(error, ArchiveError::Unreachable { .. }), "{error:?}");
     assert_says(&error, &["can't read", "s3://backups/of/waltz", "AWS_ENDPOINT"]);
@@ -159,7 +160,7 @@ async fn a_server_that_goes_away_is_said_to_and_used_once_it_is_back() {
     let error = open(&server).write(LOG, name, bytes.clone()).await.unwrap_err();
     assert!(matches!(error, ArchiveError::Unreachable { .. }), "{error:?}");
     server.restart().unwrap();
-    assert_eq!(read(10).await.unwrap().unwrap(), record(10));
+    assert_eq!(plain(read(10).await.unwrap().unwrap()), record(10));
     open(&server).write(LOG, name, bytes).await.unwrap();
     assert_eq!(open(&server).pieces(LOG).await.unwrap().len(), 3);
 }

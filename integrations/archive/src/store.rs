@@ -425,7 +425,8 @@ mod tests {
         assert!(archive.pieces(LOG).await.unwrap().is_empty());
         for ids in [0..10, 10..14, 8..12] {
             let (name, bytes) = piece(ids);
-            let sound = archive.write(LOG, name, bytes.clone()).await.unwrap();
+            archive.write(LOG, name, bytes.clone()).await.unwrap();
+            let sound = archive.read(LOG, name).await.unwrap();
             assert_eq!((sound.piece(), sound.bytes()), (name, bytes.len()));
         }
         std::fs::write(directory.path().join("notes.txt"), "of somebody else").unwrap();

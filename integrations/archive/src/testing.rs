@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use waltz_core::id::{ClientId, CreationId, Generation, Mark, PartitionId, ReqId, TransactionId};
 use waltz_core::limits::Limits;
 use waltz_core::lock::{LockId, LockKind};
-use waltz_core::record::{Labels, NewRecord, RecordView, append_with_id};
+use waltz_core::record::{Labels, NewRecord, RecordView, append_with_id, parse};
 use waltz_core::time::WallTime;
 
 use crate::piece::{LogName, Piece, PieceFormat, PieceWriter};
@@ -40,6 +40,11 @@ pub(crate) fn piece(ids: std::ops::Range<u64>) -> (Piece, Bytes) {
 
 pub(crate) fn piece_in(format: PieceFormat, ids: std::ops::Range<u64>) -> (Piece, Bytes) {
     let mut writer = PieceWriter::new(format, LOG, TransactionId(ids.start));
-    ids.for_each(|id| writer.push(&record(id)));
+    ids.for_each(|id| writer.push(&RecordView::parse(&record(id)).unwrap().0));
     writer.end().unwrap()
+}
+
+/// The same records, each by itself.
+pub(crate) fn plain(records: Bytes) -> Bytes {
+    parse(&records).flat_map(|record| record.unwrap().to_plain()).collect()
 }

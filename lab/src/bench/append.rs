@@ -3,19 +3,22 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use clap::Args;
 use serde::Serialize;
 use waltz_node::exit::Exit;
 use waltz_node::output::Output;
 
-use super::BenchArgs;
 use super::load::{self, Load, Tally};
 use super::target::{Durability, ServerCost, Target, print_cost};
+use super::{BenchArgs, archive};
 use crate::measure::disk::SyncSpeed;
 use crate::measure::latency::Percentiles;
+use crate::working_directory;
 
 pub(super) const WARM_UP: Duration = Duration::from_secs(1);
+/// What the nodes keep beside an archive, in bytes.
+const ARCHIVE_KEEP: u64 = 1 << 30;
 
 #[derive(Debug, Args)]
 pub struct AppendBench {
@@ -36,9 +39,13 @@ pub struct AppendBench {
     #[arg(long, value_name = "N")]
     rate: Option<NonZeroU32>,
 
+    /// Have the nodes write an archive to a directory beside their data, with a lag of 2 s
+    #[arg(long, conflicts_with = "server")]
+    archive: bool,
+
     /// Append one at a time, and show where the time goes: server, disks, replicas, network
     #[cfg(feature = "replay")]
-    #[arg(long, conflicts_with_all = ["server", "in_flight", "connections", "partitions", "rate", "locks"])]
+    #[arg(long, conflicts_with_all = ["server", "in_flight", "connections", "partitions", "rate", "locks", "archive"])]
     explain: bool,
 }
 
@@ -69,7 +76,10 @@ pub(super) async fn run(args: AppendBench) -> anyhow::Result<Exit> {
     if args.explain {
         return super::explain::run(args.bench).await;
     }
-    let target = Target::start(&args.bench).await?;
+    let store = args.archive.then(|| working_directory(args.bench.data.as_ref())).transpose();
+    let store = store.context("could not make a directory for the archive; choose with --data")?;
+    let settings = store.as_ref().map(|store| archive::settings(store.path(), ARCHIVE_KEEP));
+    let target = Target::start_with(&args.bench, |_| settings.unwrap_or_default()).await?;
     let disk = target.sync_speed()?;
     let load = Load {
         payload: load::payload(args.bench.payload),
@@ -90,6 +100,9 @@ pub(super) async fn run(args: AppendBench) -> anyhow::Result<Exit> {
     };
     let (tally, (before, after)) = tokio::join!(load.drive(&clients, phase), measured);
     let cost = target.cost(before, after, tally.committed + tally.conflicts);
+    if args.archive {
+        archive::archived(&clients[0], tally.committed).await?;
+    }
     let durable = target.durability().await?;
     for client in clients {
         client.close().await;

@@ -1,6 +1,7 @@
 //! `waltz bench`: measures speed and cost, and how fast the disk alone would be.
 
 mod append;
+mod archive;
 mod check;
 #[cfg(feature = "replay")]
 mod explain;
@@ -30,6 +31,8 @@ pub enum BenchCommand {
     Feed(feed::FeedBench),
     /// Measure reading one entity's events, and deciding about it
     History(history::HistoryBench),
+    /// Measure reading a history that is much larger than a node's disk, from the archive
+    Archive(archive::ArchiveBench),
     /// Measure how long a lost server holds up appends
     Failover(failover::FailoverBench),
     /// Measure how long a node takes to open its journal
@@ -46,6 +49,7 @@ pub fn run(command: BenchCommand) -> Running {
         BenchCommand::Check(args) => Box::pin(check::run(args)),
         BenchCommand::Feed(args) => Box::pin(feed::run(args)),
         BenchCommand::History(args) => Box::pin(history::run(args)),
+        BenchCommand::Archive(args) => Box::pin(archive::run(args)),
         BenchCommand::Failover(args) => Box::pin(failover::run(args)),
         BenchCommand::Restart(args) => Box::pin(restart::run(args)),
     }

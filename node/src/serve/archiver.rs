@@ -1,6 +1,7 @@
 //! Has a node write the partitions that it serves to the archive, on a thread of its own.
 
 use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -93,7 +94,14 @@ pub(super) fn start(
         tokio::join!(Archiver { config, runtime, client, store, statistics }.run(report), catalogs);
     };
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    let run = move || named.in_scope(|| runtime.block_on(archiving));
+    let run = move || {
+        // Without its archiver a node would fill its disk. One that has ended is replaced, and started again.
+        let _ = catch_unwind(AssertUnwindSafe(|| named.in_scope(|| runtime.block_on(archiving))));
+        named.in_scope(|| {
+            tracing::error!("the archiver has failed, so this node ends: start it again")
+        });
+        std::process::abort();
+    };
     thread::Builder::new().name("archiver".to_owned()).spawn(run)?;
     Ok(())
 }

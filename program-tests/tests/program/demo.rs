@@ -89,6 +89,13 @@ fn the_benchmarks_say_what_they_measured() {
     let report = &json_lines(&output)[0];
     assert_eq!(output.status.code(), Some(0), "{report}");
     assert_eq!((&report["stored"], &report["records"]), (&5000.into(), &5000.into()));
+    let output = waltz(["bench", "append", "--archive", "--duration=200ms", "--nodes=1", &data]);
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+    let store = format!("--store={}", directory.path().display());
+    let output = waltz(["bench", "archive", "--json", "--history=2M", "--keep=8M", &data, &store]);
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+    let archived = json_lines(&output)[0]["archive_bytes"].as_u64().unwrap();
+    assert!((64 << 10..1 << 20).contains(&archived), "JSON shrinks to a third: {archived}");
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "nothing is left behind");
 }
 

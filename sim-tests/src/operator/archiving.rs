@@ -57,7 +57,7 @@ impl Operator {
         while to.includes(writer.next()) {
             let next = feed.next().await.ok_or("the log ends")?;
             let next = next.map_err(|error| error.to_string())?;
-            writer.push(&next.record().await.map_err(|error| error.to_string())?);
+            writer.push(&next.view());
             let following = writer.next();
             if following.0 - first.0 == PIECE_RECORDS || !to.includes(following) {
                 // Readers meet both formats.

@@ -4,16 +4,20 @@
 //! consumers overtakes that consumer, and it advances only over pieces that the store lists and gives back sound. A
 //! new server goes on from its mark. [`waltz_core::archiving`] has the rules that make several writers safe.
 //!
-//! This file says when a partition has its turn. `pass.rs` writes, and `tidy.rs` joins and removes.
+//! This file says when a partition has its turn. `tail.rs` reads, `pass.rs` writes, and `tidy.rs` joins and removes.
 
 mod pass;
+mod tail;
 mod tidy;
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::future::select;
 use futures_util::{StreamExt, stream};
 use waltz_client::{Client, ClientError, PartitionStatus, Terms};
 use waltz_core::archiving::{ARCHIVE_CONSUMER, PieceSizes};
@@ -27,6 +31,7 @@ use waltz_runtime::{Runtime, Timer};
 use crate::piece::{PIECE_BYTES, Piece};
 use crate::piece_store::PieceStore;
 use crate::statistics::ArchiveStatistics;
+use tail::Tail;
 
 /// So many partitions are written at a time.
 const AT_ONCE: usize = 4;
@@ -34,6 +39,8 @@ const AT_ONCE: usize = 4;
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// The archive is listed so many more times after a takeover or a failure: an upload may still arrive.
 const LOOKS_IN_DOUBT: u32 = 8;
+/// So many keep their tails between turns. Each has up to a piece in memory.
+const TAILS: usize = 8;
 /// Failures are reported this often at most.
 const BETWEEN_REPORTS: Duration = Duration::from_secs(60);
 
@@ -112,6 +119,10 @@ struct Followed {
     looks: u32,
     /// When it has its next turn, if there is something to do.
     due: Time,
+    /// When its last piece was ended.
+    cut_at: Option<Time>,
+    /// Its next piece, while it is busy.
+    tail: Option<Tail>,
     /// Since when its turns fail, and how long it waits for the next one.
     failing: Option<(Time, Duration)>,
 }
@@ -127,6 +138,8 @@ impl Followed {
             settled: TransactionId::FIRST,
             bytes: BTreeMap::new(),
             due: now,
+            cut_at: None,
+            tail: None,
             failing: None,
         }
     }
@@ -139,14 +152,24 @@ impl Followed {
         self.status = status;
     }
 
-    fn has_turn(&self, now: Time, urgent_bytes: u64) -> bool {
+    /// How many records the archive lacks.
+    fn lacking(&self) -> u64 {
         let archived = self.archived.unwrap_or(self.status.start);
-        let lacking = match self.status.open {
+        match self.status.open {
             true => self.status.committed.count().saturating_sub(archived.count()),
             false => 0,
-        };
-        let is_urgent = lacking.saturating_mul(self.record_bytes) >= urgent_bytes;
-        is_urgent && self.failing.is_none() || now >= self.due && (lacking > 0 || self.looks > 0)
+        }
+    }
+
+    /// Whether these have about so many bytes, or more.
+    fn lacks(&self, bytes: u64) -> bool {
+        self.lacking().saturating_mul(self.record_bytes) >= bytes
+    }
+
+    fn has_turn(&self, now: Time, urgent_bytes: u64) -> bool {
+        let is_urgent = self.lacks(urgent_bytes) || self.tail.as_ref().is_some_and(Tail::is_full);
+        is_urgent && self.failing.is_none()
+            || now >= self.due && (self.lacking() > 0 || self.looks > 0)
     }
 }
 
@@ -177,10 +200,24 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
                 let line = Report { level: Level::Info, partition: None, peer: None, text };
                 self.tell(&report, line).await;
             }
+            let tails =
+                followed.values_mut().map(|one| &mut one.tail).filter(|kept| kept.is_some());
+            tails.skip(TAILS).for_each(|kept| *kept = None);
             if !followed.values().any(|one| one.has_turn(now, urgent)) {
-                self.sleep(self.config.pause()).await;
+                self.pause(&mut followed).await;
             }
         }
+    }
+
+    /// Lets the tails grow for a while, or until one of them is full.
+    async fn pause(&self, followed: &mut BTreeMap<PartitionId, Followed>) {
+        let tails = followed.values_mut().map(|one| &mut one.tail).filter(|kept| kept.is_some());
+        let mut filling: Vec<_> = tails.map(|kept| Box::pin(tail::fill(kept))).collect();
+        let any_full = poll_fn(|cx| {
+            let is_full = filling.iter_mut().any(|one| one.as_mut().poll(cx).is_ready());
+            if is_full { Poll::Ready(()) } else { Poll::Pending }
+        });
+        select(pin!(self.sleep(self.config.pause())), pin!(any_full)).await;
     }
 
     /// The node's partitions that are to be in the archive, and how many the cluster has. Others wait for it no more.
@@ -217,7 +254,7 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         let (since, waited) = before.unwrap_or((now, self.config.pause() / 2));
         let wait = (2 * waited).min(self.config.lag / 2);
         (followed.failing, followed.due) = (Some((since, wait)), now + wait);
-        followed.settled = TransactionId::FIRST;
+        (followed.settled, followed.tail) = (TransactionId::FIRST, None);
         if followed.status.open {
             followed.looks = LOOKS_IN_DOUBT;
             // Another log may have had the name by which it was asked for.
@@ -260,5 +297,6 @@ fn follow(followed: &mut BTreeMap<PartitionId, Followed>, served: Vec<PartitionS
         }
         one.hear(status);
     }
+    followed.values_mut().filter(|one| !one.status.open).for_each(|one| one.tail = None);
     followed.retain(|_, one| one.status.open || one.looks > 0 && one.log.is_some());
 }

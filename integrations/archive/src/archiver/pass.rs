@@ -4,24 +4,27 @@ use std::fmt::Display;
 use std::pin::pin;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::{Either, select};
-use waltz_client::{Feed, FeedOptions, Start, Transaction};
+use waltz_client::{Feed, FeedError, FeedOptions, Start};
 use waltz_core::archiving::{ARCHIVE_CONSUMER, Listing};
 use waltz_core::id::{LogId, Mark, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
 use waltz_core::planted::PlantedBug;
+use waltz_core::record::Run;
 use waltz_core::time::Time;
-use waltz_runtime::Runtime;
+use waltz_runtime::{Runtime, Timer};
 
+use super::tail::Tail;
 use super::{Archiver, Failure, Followed, Reporter};
-use crate::piece::{LogName, Piece, PieceFormat, PieceWriter, SoundPiece};
+use crate::piece::{LogName, Piece, PieceWriter};
 use crate::piece_store::PieceStore;
 
 /// A turn ends after so many pieces, so that a partition that is far behind holds up no other.
 const PIECES: usize = 4;
 /// A feed that gives nothing for so long has no server.
 const PATIENCE: Duration = Duration::from_secs(20);
+/// A partition is busy if it fills a piece within this time.
+const BUSY_WITHIN: Duration = Duration::from_secs(16);
 /// How often a store is asked whether it lists a new piece.
 const LISTINGS: usize = 8;
 
@@ -31,6 +34,11 @@ pub(super) fn of_store(error: impl Display) -> Failure {
 
 fn of_cluster(error: impl Display) -> Failure {
     Failure::Cluster(error.to_string())
+}
+
+/// Reads all that the records of a log have.
+fn whole(log: LogName) -> FeedOptions {
+    FeedOptions::new().log(log.creation).needs_labels()
 }
 
 /// The failure that the archive has a record which is not the log's.
@@ -64,9 +72,9 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
     async fn log_of(&self, followed: &mut Followed) -> Result<LogName, Failure> {
         let partition = followed.status.partition;
         if followed.log.is_none() {
-            let options = FeedOptions::new().headers_only().until_now();
+            let options = FeedOptions::new().until_now();
             let mut feed = self.open(partition, Start::Newest, options).await?;
-            self.next_batch(&mut feed).await?;
+            self.next_runs(&mut feed).await?;
             followed.log = feed.log();
         }
         let creation = followed.log.ok_or_else(|| of_cluster("its server names no log"))?;
@@ -87,9 +95,12 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         report: &impl Reporter,
     ) -> Result<(), Failure> {
         let (start, committed) = (followed.status.start, followed.status.committed);
-        for _ in 0..PIECES {
+        followed.tail.take_if(|_| followed.archived.unwrap_or(start) >= committed);
+        for written in 0..PIECES {
             let archived = followed.archived.unwrap_or(start);
-            if archived >= committed {
+            // The rest of a busy partition begins its next piece.
+            let may_wait = followed.tail.is_some() && !followed.lacks(self.config.sizes.bytes);
+            if archived >= committed || written > 0 && may_wait {
                 return Ok(());
             }
             if archived < start && listing.after(archived).is_none() {
@@ -137,8 +148,10 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         };
         let id = piece.last.min(followed.status.committed.id().unwrap_or(piece.last));
         if !followed.status.start.includes(id) {
-            let mut feed = self.feed(followed, log, Mark::before(id)).await?;
-            let own = self.next_batch(&mut feed).await?.into_iter().next();
+            let (partition, after) = (followed.status.partition, Mark::before(id).into());
+            let mut feed = self.open(partition, after, whole(log).until_now()).await?;
+            let runs = self.next_runs(&mut feed).await?;
+            let own = runs.iter().flat_map(Run::records).next();
             let own = own.ok_or_else(|| of_cluster(format_args!("its log ends before {id}")))?;
             if Some(own.req_id()) != sound.attempt(id) {
                 return Err(foreign(log, id));
@@ -157,25 +170,14 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         if self.config.planted.has(PlantedBug::ResumeAtLogEnd) && followed.failing.is_some() {
             after = after.max(Mark::before(TransactionId(followed.status.committed.count() - 1)));
         }
-        let mut feed = self.feed(followed, log, after).await?;
-        let mut writer = PieceWriter::new(PieceFormat::Compressed, log, after.next());
-        'full: loop {
-            let batch = self.next_batch(&mut feed).await?;
-            if batch.is_empty() {
-                break;
-            }
-            for transaction in batch {
-                assert_eq!(transaction.id(), writer.next(), "a feed leaves nothing out");
-                writer.push(&transaction.record().await.map_err(of_cluster)?);
-                if writer.plain_bytes() >= self.config.sizes.bytes {
-                    break 'full;
-                }
-            }
-        }
-        drop(feed);
-        let (piece, bytes) = writer.end().ok_or_else(|| of_cluster("its server gave nothing"))?;
-        let sound = self.store_piece(followed, log, piece, bytes).await?;
-        followed.record_bytes = sound.plain_bytes() / piece.count();
+        let mut tail = self.fill(followed, log, after).await?;
+        let (writer, now) = (tail.cut(), self.runtime.timer().now());
+        let filled = writer.unpacked_bytes() as f64 / self.config.sizes.bytes as f64;
+        let took = followed.cut_at.replace(now).map(|former| now.since(former));
+        let is_busy = took.is_some_and(|took| took <= BUSY_WITHIN.mul_f64(filled));
+        followed.tail = is_busy.then_some(tail);
+        let piece = self.store_piece(followed, log, writer).await?;
+        followed.record_bytes = followed.bytes[&piece] / piece.count();
         // Readers find pieces by listing them.
         for _ in 0..LISTINGS {
             let listed = self.listing(log, followed.settled.min(piece.first)).await?;
@@ -187,18 +189,40 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         Err(of_store(format_args!("the store has taken {log}/{piece}, and does not list it")))
     }
 
+    /// Reads the records of the next piece: up to what is committed, or until it is full.
+    async fn fill(
+        &self,
+        followed: &mut Followed,
+        log: LogName,
+        after: Mark,
+    ) -> Result<Tail, Failure> {
+        let mut tail = match followed.tail.take().filter(|tail| tail.begins(log, after)) {
+            Some(tail) => tail,
+            None => {
+                let feed = self.open(followed.status.partition, after.into(), whole(log)).await?;
+                Tail::new(log, after, feed, self.config.sizes.bytes)
+            }
+        };
+        while !tail.is_full() && followed.status.committed.includes(tail.next()) {
+            self.in_time(tail.grow()).await?;
+        }
+        Ok(tail)
+    }
+
     /// Writes a piece and reads it back.
     pub(super) async fn store_piece(
         &self,
         followed: &mut Followed,
         log: LogName,
-        piece: Piece,
-        bytes: Bytes,
-    ) -> Result<SoundPiece, Failure> {
-        let sound = self.store.write(log, piece, bytes).await.map_err(of_store)?;
-        self.statistics.written(sound.bytes());
-        followed.bytes.insert(piece, sound.plain_bytes());
-        Ok(sound)
+        writer: PieceWriter,
+    ) -> Result<Piece, Failure> {
+        let unpacked = writer.unpacked_bytes();
+        let (piece, bytes) = writer.end().ok_or_else(|| of_cluster("its server gave nothing"))?;
+        let stored = bytes.len();
+        self.store.write(log, piece, bytes).await.map_err(of_store)?;
+        self.statistics.written(stored);
+        followed.bytes.insert(piece, unpacked);
+        Ok(piece)
     }
 
     async fn advance(
@@ -213,12 +237,6 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         advanced.await.map_err(of_cluster)?;
         followed.archived = followed.archived.max(Some(to));
         Ok(())
-    }
-
-    /// Reads a log from a mark to its end.
-    async fn feed(&self, followed: &Followed, log: LogName, after: Mark) -> Result<Feed, Failure> {
-        let options = FeedOptions::new().until_now().log(log.creation).needs_labels();
-        self.open(followed.status.partition, after.into(), options).await
     }
 
     /// A named log is read by the name that it has now.
@@ -238,10 +256,17 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         Ok(self.client.log(log.name).feed_with(partition.within_log(), after, options))
     }
 
-    /// The next transactions of a feed; none at its end.
-    async fn next_batch(&self, feed: &mut Feed) -> Result<Vec<Transaction>, Failure> {
-        match select(pin!(feed.next_batch()), pin!(self.sleep(PATIENCE))).await {
-            Either::Left((batch, _)) => batch.unwrap_or(Ok(Vec::new())).map_err(of_cluster),
+    /// The next records of a feed; none at its end.
+    async fn next_runs(&self, feed: &mut Feed) -> Result<Vec<Run>, Failure> {
+        self.in_time(async { feed.next_runs().await.unwrap_or(Ok(Vec::new())) }).await
+    }
+
+    async fn in_time<T>(
+        &self,
+        read: impl Future<Output = Result<T, FeedError>>,
+    ) -> Result<T, Failure> {
+        match select(pin!(read), pin!(self.sleep(PATIENCE))).await {
+            Either::Left((read, _)) => read.map_err(of_cluster),
             Either::Right(_) => Err(of_cluster("its server does not answer")),
         }
     }

@@ -9,8 +9,9 @@ use waltz_runtime::Runtime;
 use super::pass::{foreign, of_store};
 use super::{Archiver, Failure, Followed};
 use crate::blocks::{HEAD_BYTES, Index};
-use crate::piece::{LogName, Piece, PieceFormat, PieceWriter, SoundPiece};
+use crate::piece::{LogName, Piece, PieceFormat, PieceWriter};
 use crate::piece_store::PieceStore;
+use crate::sound::SoundPiece;
 
 /// Older pieces than so many are not joined.
 const NEWEST: usize = 256;
@@ -52,7 +53,7 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
             }
             let bytes = match followed.bytes.get(&piece) {
                 Some(bytes) => *bytes,
-                None => match self.plain_bytes(log, piece).await {
+                None => match self.unpacked_bytes(log, piece).await {
                     Ok(bytes) => *followed.bytes.entry(piece).or_insert(bytes),
                     // Another writer has joined it, or it is for `waltz archive verify` to tell of.
                     Err(error) if S::is_of_piece(&error) => break,
@@ -64,11 +65,11 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         Ok(newest)
     }
 
-    async fn plain_bytes(&self, log: LogName, piece: Piece) -> Result<u64, S::Error> {
+    async fn unpacked_bytes(&self, log: LogName, piece: Piece) -> Result<u64, S::Error> {
         let head = self.store.get(log, piece, Some(0..HEAD_BYTES)).await?;
         match Index::parse(log, piece, &head) {
-            Ok(Some(index)) => Ok(index.plain_bytes() as u64),
-            Ok(None) => Ok(self.store.read(log, piece).await?.plain_bytes()),
+            Ok(Some(index)) => Ok(index.unpacked_bytes() as u64),
+            Ok(None) => Ok(self.store.read(log, piece).await?.unpacked_bytes()),
             Err(source) => Err(self.store.damaged(log, piece, source)),
         }
     }
@@ -87,14 +88,11 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
             if let Some(former) = former.filter(|former| former.piece().last >= part.first) {
                 agree(log, &former, &sound)?;
             }
-            while let Some(record) = sound.record(writer.next()) {
-                writer.push(&record);
-            }
+            sound.views(writer.next()).for_each(|record| writer.push(&record));
             assert_eq!(writer.next(), part.last.next(), "joined pieces leave no hole");
             former = Some(sound);
         }
-        let (piece, bytes) = writer.end().expect("each part has a record");
-        self.store_piece(followed, log, piece, bytes).await.map(drop)
+        self.store_piece(followed, log, writer).await.map(drop)
     }
 
     /// Removes pieces that all lie within one other, once that is known to be sound and to have their records.

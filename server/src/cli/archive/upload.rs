@@ -171,8 +171,8 @@ impl Upload<'_> {
                 log.start()
             );
             for transaction in batch.into_iter().take_while(|one| one.id() <= self.to) {
-                let record = transaction.record().await.context("a transaction has no data")?;
-                writer.push(&record);
+                let whole = transaction.load().await.context("a transaction has no data")?;
+                writer.push(&whole.view());
                 if writer.is_full() {
                     let next = writer.next();
                     let full = std::mem::replace(

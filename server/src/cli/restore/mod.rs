@@ -47,7 +47,7 @@ pub struct RestoreArgs {
     pub(super) follow: bool,
 
     /// How often --follow looks for a newer moment
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration, requires = "follow")]
     every: Duration,
 
     /// Copy the newest moment, tell the original cluster by the archive that it is replaced, and take

@@ -7,7 +7,8 @@ use waltz_archive::{SoundPiece, StatePartition};
 use waltz_client::{
     CopyStep, Mark, OperateError, OperatorRefusal, PartitionId, ReqId, TransactionId,
 };
-use waltz_core::record::parse;
+use waltz_core::record::{known_to, parse};
+use waltz_core::wire::Version;
 
 use super::target::Asker;
 
@@ -53,7 +54,9 @@ pub(super) async fn copy(
             let found = with(wanted, next, &mut held).await?;
             let (piece, last) =
                 found.with_context(|| format!("the archive lacks transaction {next}"))?;
-            records = piece.records(next, end.min(*last), BATCH_BYTES).expect("the piece has it");
+            let run = piece.records(next, end.min(*last), BATCH_BYTES).expect("the piece has it");
+            // A copy takes plain records, as the last version without bundles has them.
+            records = known_to(Version::LABELS, &run);
         }
         let count = parse(&records).count() as u64;
         match send(asker, partition, (at, previous), records).await? {

@@ -33,7 +33,7 @@ impl Operator {
             let (_, writer) = piece.get_or_insert_with(|| {
                 (log, PieceWriter::new(PieceFormat::Compressed, log, start.next()))
             });
-            writer.push(&transaction.record().await.map_err(|error| error.to_string())?);
+            writer.push(&transaction.view());
         }
         let Some((log, writer)) = piece else { return Ok(()) };
         let start = Mark::before(writer.next());
