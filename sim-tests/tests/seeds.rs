@@ -124,7 +124,8 @@ fn histories_are_complete_and_conditions_are_exact() {
 
     assert_all_hold(0..300, with("histories=1"));
     for bug in [ConditionSeesNewest, SearchSkipsTrimmed, SearchWithoutRound] {
-        assert_caught(bug, 300, with("histories=1"));
+        // About one seed in a hundred has a replaced server that is still asked.
+        assert_caught(bug, 1_000, with("histories=1"));
     }
 }
 

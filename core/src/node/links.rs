@@ -24,14 +24,15 @@ use serde::{Deserialize, Serialize};
 
 use super::clock::Clocks;
 use crate::access::{AccessConfig, Rights, Role};
-use crate::id::{ClientId, ClusterKey, NodeId};
+use crate::id::{ClientId, ClusterKey, NodeId, PartitionId};
 use crate::io::{Address, ConnectionId, Context, Effect, Level};
 use crate::measure::Connections;
 use crate::membership::Scope;
 use crate::repeats::Repeats;
 use crate::time::Time;
 use crate::wire::{
-    Frame, Hello, Message, MessageError, Refusal, ServerReply, Version, Who, records_for,
+    Frame, Hello, Message, MessageError, Refusal, ReplicaRequest, ServerReply, Version, Who,
+    records_for,
 };
 
 pub(super) use access::Shown;
@@ -175,6 +176,8 @@ struct Wanted {
     pause: Duration,
     /// When it came up, or when its connection broke after that; or when it was dialled first.
     since: Time,
+    /// When it was heard last before its connection broke; or when it was dialled first.
+    heard: Time,
     /// Whether it has ever come up.
     has_answered: bool,
     /// Whether its connection broke, or never came up, and nobody has heard of that.
@@ -204,6 +207,8 @@ pub(super) struct Links {
     check_at: Time,
     /// When it is looked at next which nodes are silent.
     watch_at: Time,
+    /// Whether any of them is a server at work.
+    is_watch_quick: bool,
     /// When another node was heard last.
     heard_at: Time,
     /// When one was heard last after all had been silent for long.
@@ -240,6 +245,7 @@ impl Links {
             dials: 0,
             check_at: Time::ZERO,
             watch_at: Time::ZERO,
+            is_watch_quick: false,
             heard_at: Time::ZERO,
             hears_again_since: Time::ZERO,
             clocks: Clocks::default(),
@@ -406,6 +412,12 @@ impl Links {
             Ok(opened) => opened,
             Err(error) => return self.refuse(cx, conn, &error.to_string(), events),
         };
+        if let (State::Node, Message::ToReplica(to)) = (state, &message)
+            && matches!(to.request, ReplicaRequest::Append { .. })
+            && to.partition != PartitionId::RECORD
+        {
+            self.hear_work(cx.now, to.session.server);
+        }
         match (state, message) {
             (State::Strange, Message::Hello(hello)) => self.on_hello(cx, conn, hello, events),
             (State::Greeting(peer), Message::Welcome(welcome)) => {

@@ -43,7 +43,7 @@ impl Injector {
         self.cluster.crash(index, Crash::Power);
         let seals = BLOCK_BYTES..BLOCK_BYTES + self.operator.plan.segment_bytes / SEALS_SHARE;
         let first = offset - offset % SECTOR_BYTES;
-        let batches = first..first + SMEARED_BYTES;
+        let batches = first..self.operator.plan.segment_bytes.min(first + SMEARED_BYTES);
         let sectors = seals.step_by(SECTOR_BYTES as usize);
         for sector in sectors.chain(batches.step_by(SECTOR_BYTES as usize)) {
             let lost = self.world.disks().misdirect(&host, &file, 0, sector.into());

@@ -36,7 +36,7 @@ use origin::Origin;
 use window::{Gate, Window};
 
 /// After this long without a word a server may be gone, and another one serve.
-const QUIET: Duration = Duration::from_millis(250);
+const QUIET: Duration = Duration::from_millis(150);
 
 /// What a peer did that the protocol does not allow; its connection is closed.
 #[derive(Debug)]

@@ -51,6 +51,7 @@ impl Links {
                     redial_at: cx.now,
                     pause: self.config.redial_min,
                     since: cx.now,
+                    heard: cx.now,
                     has_answered: false,
                     is_broken: true,
                     pulse: Pulse::new(cx.now, self.times),
@@ -174,7 +175,7 @@ impl Links {
             if cx.now.since(wanted.since) >= self.config.redial_max {
                 wanted.redial_at = cx.now;
             }
-            (wanted.since, wanted.is_broken) = (cx.now, true);
+            (wanted.since, wanted.heard, wanted.is_broken) = (cx.now, link.heard, true);
             events.push(LinkEvent::Down(peer));
             return;
         }

@@ -4,6 +4,8 @@
 //! cut off is silent for longer than is usual on its connection; it is given up only once most
 //! other nodes don't hear it either, since this node may be the one that is cut off. When it hears
 //! others again, that says nothing about the time before.
+//!
+//! Appends wait for a server that is at work, so the nodes that it sends records to watch it at a quicker pace.
 
 use std::time::Duration;
 
@@ -20,24 +22,49 @@ const LATE_START: Duration = Duration::from_secs(1);
 /// In how many microseconds an unusual silence is forgotten.
 const MEMORY: u32 = 30_000_000;
 
+/// For how long after its last records a server counts as being at work.
+const AT_WORK: Duration = Duration::from_secs(10);
+
+/// How closely a node is watched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct Pace {
+    /// Silence after which it is asked whether it is there.
+    ping_after: Duration,
+    /// The least silence that is held against it.
+    shortest: Duration,
+}
+
+impl Pace {
+    /// How often it is looked at.
+    fn look_every(self) -> Duration {
+        self.ping_after / 2
+    }
+
+    /// How long one is silent that answers at once.
+    fn natural(self) -> Duration {
+        self.ping_after + self.look_every()
+    }
+}
+
 /// The times of the watch. They are in proportion to [`LinkConfig::ping_after`]; the figures are for its default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct WatchTimes {
-    /// Silence after which a node is asked whether it is there: 150 ms.
-    ping_after: Duration,
-    /// How often it is looked at who is silent: 75 ms.
-    look_every: Duration,
-    /// The least silence that is held against a node: 450 ms.
-    shortest: Duration,
-    /// The most that is borne, whatever is usual: 2 s.
+    /// For most nodes: 150 and 450 ms.
+    calm: Pace,
+    /// For a server at work: 40 and 200 ms.
+    quick: Pace,
+    /// The most silence that is borne, whatever is usual: 2 s.
     longest: Duration,
 }
 
 impl WatchTimes {
     pub(super) fn of(config: &LinkConfig) -> Self {
-        let (ping_after, longest) =
-            (config.ping_after / 10 * 3, config.ping_after.saturating_mul(4));
-        Self { ping_after, look_every: ping_after / 2, shortest: ping_after * 3, longest }
+        let part = config.ping_after / 50;
+        Self {
+            calm: Pace { ping_after: part * 15, shortest: part * 45 },
+            quick: Pace { ping_after: part * 4, shortest: part * 20 },
+            longest: config.ping_after.saturating_mul(4),
+        }
     }
 }
 
@@ -56,8 +83,10 @@ pub(in crate::node) enum Loss {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Pulse {
     times: WatchTimes,
-    /// The longest silence of late; it is forgotten little by little. Never more than is borne.
-    usual: Duration,
+    /// Until when it is watched at the quick pace.
+    at_work_until: Option<Time>,
+    /// How much longer than is natural the longest silence of late was; it is forgotten little by little.
+    late: Duration,
     /// Silence counts from here on, at the earliest.
     since: Time,
     /// Since when others are asked whether they hear it.
@@ -74,7 +103,8 @@ impl Pulse {
     pub(super) fn new(now: Time, times: WatchTimes) -> Self {
         Self {
             times,
-            usual: times.ping_after,
+            at_work_until: None,
+            late: Duration::ZERO,
             since: now,
             doubted: None,
             asked: 0,
@@ -83,28 +113,48 @@ impl Pulse {
         }
     }
 
+    fn pace(&self) -> Pace {
+        if self.at_work_until.is_some() { self.times.quick } else { self.times.calm }
+    }
+
+    /// The longest silence that is nothing special.
+    fn usual(&self) -> Duration {
+        self.pace().natural() + self.late
+    }
+
     /// A connection on which silences as long as `usual` are nothing special.
     fn patient(self, now: Time, usual: Duration) -> Self {
-        Self { usual: usual.min(self.times.longest), ..Self::new(now, self.times) }
+        let late = usual.min(self.times.longest).saturating_sub(self.pace().natural());
+        Self { late, at_work_until: self.at_work_until, ..Self::new(now, self.times) }
     }
 
     /// Another connection: what was usual on the last one still is.
     pub(super) fn begin_anew(&mut self, now: Time) {
-        *self = self.patient(now, self.usual);
+        *self = self.patient(now, self.usual());
     }
 
-    /// Something came, at last. One silence alone is not usual: it doubles what is, at most.
+    /// Something came, at last. One silence alone is not usual: it counts up to what is borne.
     pub(super) fn beats(&mut self, now: Time, silence: Duration) {
-        let silence = silence.min(now.since(self.since)).min(self.usual * 2);
+        let silence = silence.min(now.since(self.since)).min(self.limit());
         let passed = u32::try_from(silence.as_micros()).unwrap_or(MEMORY).min(MEMORY);
-        let forgotten = self.usual * passed / MEMORY;
-        self.usual = silence.max(self.usual.saturating_sub(forgotten)).min(self.times.longest);
+        let forgotten = self.late * passed / MEMORY;
+        let late = silence.saturating_sub(self.pace().natural());
+        self.late = late.max(self.late.saturating_sub(forgotten));
         (self.doubted, self.asked, self.needed) = (None, 0, 0);
     }
 
     fn limit(&self) -> Duration {
-        assert!(self.usual <= self.times.longest, "more silence is usual than is borne");
-        (self.usual * 2).clamp(self.times.shortest, self.times.longest)
+        assert!(self.late <= self.times.longest, "more silence is usual than is borne");
+        (self.usual() * 2).clamp(self.pace().shortest, self.times.longest)
+    }
+
+    /// What another node is told of a silence. One that is natural here confirms no doubt of a quicker watch.
+    fn testify(&self, silence: Duration) -> Duration {
+        let quick = self.times.quick;
+        match silence < self.pace().natural() + quick.ping_after {
+            true => silence.min(quick.shortest - quick.look_every()),
+            false => silence,
+        }
     }
 }
 
@@ -127,15 +177,31 @@ impl Links {
     pub(super) fn hear(&mut self, now: Time, peer: Peer, silence: Duration) {
         if matches!(peer, Peer::Node(node) if node != self.node) {
             let nobody_since = std::mem::replace(&mut self.heard_at, now);
-            if now.since(nobody_since) >= self.times.shortest {
+            if now.since(nobody_since) >= self.times.calm.shortest {
                 self.hears_again_since = now;
             }
         }
-        let stood_still = now.since(self.watch_at) >= self.times.ping_after;
+        let stood_still = now.since(self.watch_at) >= self.watch_pace().ping_after;
         let silence = silence.min(now.since(self.hears_again_since));
         if let Some(wanted) = self.wanted.get_mut(&peer) {
             wanted.pulse.beats(now, if stood_still { Duration::ZERO } else { silence });
         }
+    }
+
+    /// A server has sent records.
+    pub(super) fn hear_work(&mut self, now: Time, server: NodeId) {
+        let Some(Wanted { pulse, .. }) = self.wanted.get_mut(&Peer::Node(server)) else { return };
+        if pulse.at_work_until.replace(now + AT_WORK).is_none() {
+            // Its silence so far was of the calm pace.
+            pulse.since = now;
+            self.is_watch_quick = true;
+            self.watch_at = self.watch_at.min(now + self.times.quick.look_every());
+        }
+    }
+
+    /// The quickest pace at which any node is watched.
+    fn watch_pace(&self) -> Pace {
+        if self.is_watch_quick { self.times.quick } else { self.times.calm }
     }
 
     /// When this node heard another one last.
@@ -158,8 +224,13 @@ impl Links {
         }
         // Who stood still itself has not heard what came meanwhile: that time does not count.
         let stood_still =
-            Some(cx.now.since(self.watch_at)).filter(|time| *time >= self.times.ping_after);
-        self.watch_at = cx.now + self.times.look_every;
+            Some(cx.now.since(self.watch_at)).filter(|time| *time >= self.watch_pace().ping_after);
+        self.is_watch_quick = false;
+        for Wanted { pulse, .. } in self.wanted.values_mut() {
+            pulse.at_work_until.take_if(|until| *until <= cx.now);
+            self.is_watch_quick |= pulse.at_work_until.is_some();
+        }
+        self.watch_at = cx.now + self.watch_pace().look_every();
         let (mut quiet, mut silent) = (Vec::new(), Vec::new());
         for (peer, wanted) in &mut self.wanted {
             let Peer::Node(node) = *peer else { continue };
@@ -172,10 +243,11 @@ impl Links {
             if let Some(time) = stood_still {
                 wanted.pulse.since = cx.now.min(heard.max(wanted.pulse.since) + time);
             }
-            quiet.extend(up.filter(|_| cx.now.since(heard) >= self.times.ping_after));
+            let pace = wanted.pulse.pace();
+            quiet.extend(up.filter(|_| cx.now.since(heard) >= pace.ping_after));
             let silence = cx.now.since(heard.max(wanted.pulse.since));
             let Pulse { asked, asked_at, .. } = wanted.pulse;
-            let is_due = asked == 0 || cx.now.since(asked_at) >= self.times.shortest;
+            let is_due = asked == 0 || cx.now.since(asked_at) >= pace.shortest;
             if silence >= wanted.pulse.limit() && is_due {
                 silent.push(node);
             }
@@ -211,9 +283,9 @@ impl Links {
         let wanted = self.wanted.get(&Peer::Node(node));
         let link = wanted.filter(|one| one.up.is_some()).and_then(|one| one.link);
         let heard = link.and_then(|link| self.links.get(&link)).map(|link| link.heard);
-        // One that is not connected has not been heard for as long as that was wanted.
-        let heard = heard.or(wanted.map(|one| one.since));
-        let silence = heard.map(|heard| cx.now.since(heard).as_millis());
+        let heard = heard.or(wanted.map(|one| one.heard));
+        let silence = wanted.zip(heard).map(|(one, heard)| one.pulse.testify(cx.now.since(heard)));
+        let silence = silence.map(|silence| silence.as_millis());
         let silence_ms = silence.map_or(u32::MAX, |ms| u32::try_from(ms).unwrap_or(u32::MAX));
         self.send(cx, conn, &Message::Heard { node, silence_ms });
     }
@@ -259,7 +331,7 @@ impl Links {
             return;
         }
         // Should it come back, more patience is shown.
-        wanted.pulse = wanted.pulse.patient(cx.now, wanted.pulse.usual * 3 / 2);
+        wanted.pulse = wanted.pulse.patient(cx.now, wanted.pulse.limit() * 3 / 4);
         let (conn, broke) = (wanted.link, wanted.since);
         let up = conn.filter(|_| wanted.up.is_some()).and_then(|conn| self.links.get(&conn));
         let since = up.map_or(broke, |link| link.heard);

@@ -72,6 +72,22 @@ impl Watch {
         }
     }
 
+    /// The suspect sends records.
+    fn work(&mut self) {
+        self.step(|links, cx, _| links.hear_work(cx.now, SUSPECT));
+    }
+
+    /// What this node would tell another one of the suspect's silence.
+    fn testimony(&mut self) -> u32 {
+        self.effects.clear();
+        self.step(|links, cx, _| links.tell_heard(cx, ConnectionId::dialed(1), SUSPECT));
+        let [Effect::Send { frame, .. }] = &self.effects[..] else { panic!("it answers once") };
+        let Ok(Message::Heard { silence_ms, .. }) = Message::decode(&frame.head) else {
+            panic!("it tells what it has heard")
+        };
+        silence_ms
+    }
+
     fn lost(&self) -> Vec<NodeId> {
         let lost = self.events.iter().filter_map(|event| match event {
             LinkEvent::Lost(node, Loss::Silent, _) => Some(*node),
@@ -89,6 +105,57 @@ fn a_node_that_nobody_hears_is_lost_within_half_a_second() {
     assert_eq!(watch.lost(), []);
     watch.pass(150, &[WITNESS], false);
     assert_eq!(watch.lost(), [SUSPECT]);
+}
+
+#[test]
+fn a_server_at_work_is_lost_within_a_quarter_of_a_second() {
+    let mut watch = Watch::new();
+    watch.work();
+    watch.pass(1000, &[SUSPECT, WITNESS], true);
+    watch.pass(175, &[WITNESS], false);
+    assert_eq!(watch.lost(), []);
+    watch.pass(50, &[WITNESS], false);
+    assert_eq!(watch.lost(), [SUSPECT]);
+}
+
+#[test]
+fn silence_before_the_work_began_and_after_it_ended_is_judged_calmly() {
+    let mut watch = Watch::new();
+    watch.pass(200, &[WITNESS], false);
+    watch.work();
+    watch.pass(150, &[WITNESS], false);
+    watch.pass(11_000, &[SUSPECT, WITNESS], true);
+    watch.pass(400, &[WITNESS], false);
+    assert_eq!(watch.lost(), []);
+}
+
+#[test]
+fn a_server_that_was_late_before_gets_more_time() {
+    let mut watch = Watch::new();
+    watch.work();
+    watch.pass(150, &[WITNESS], false);
+    watch.pass(100, &[SUSPECT, WITNESS], true);
+    watch.pass(300, &[WITNESS], false);
+    assert_eq!(watch.lost(), []);
+    watch.pass(100, &[WITNESS], false);
+    assert_eq!(watch.lost(), [SUSPECT]);
+}
+
+#[test]
+fn the_natural_silence_of_a_calm_watch_confirms_no_doubt_of_a_quick_one() {
+    let mut watch = Watch::new();
+    watch.pass(225, &[WITNESS], true);
+    assert!(watch.testimony() < 200);
+    watch.pass(75, &[WITNESS], true);
+    assert_eq!(watch.testimony(), 300);
+}
+
+#[test]
+fn giving_a_node_up_is_not_told_as_hearing_it() {
+    let mut watch = Watch::new();
+    watch.work();
+    watch.pass(250, &[WITNESS], false);
+    assert_eq!((watch.lost(), watch.testimony()), (vec![SUSPECT], 250));
 }
 
 #[test]
