@@ -1,5 +1,7 @@
 //! Harms whole replicas, as long as a majority of each set is left.
 
+use std::io::ErrorKind;
+
 use waltz_core::id::PartitionId;
 use waltz_core::journal::{BLOCK_BYTES, segment_name};
 use waltz_runtime_sim::Crash;
@@ -43,11 +45,14 @@ impl Injector {
         self.cluster.crash(index, Crash::Power);
         let seals = BLOCK_BYTES..BLOCK_BYTES + self.operator.plan.segment_bytes / SEALS_SHARE;
         let first = offset - offset % SECTOR_BYTES;
-        let batches = first..self.operator.plan.segment_bytes.min(first + SMEARED_BYTES);
+        let batches = first..first + SMEARED_BYTES;
         let sectors = seals.step_by(SECTOR_BYTES as usize);
         for sector in sectors.chain(batches.step_by(SECTOR_BYTES as usize)) {
-            let lost = self.world.disks().misdirect(&host, &file, 0, sector.into());
-            lost.expect("more was written after it");
+            match self.world.disks().misdirect(&host, &file, 0, sector.into()) {
+                // A short segment ends sooner.
+                Err(error) if error.kind() == ErrorKind::UnexpectedEof && sector > first => {}
+                lost => lost.expect("the segment has the place"),
+            }
         }
         self.cluster.boot(index);
     }
