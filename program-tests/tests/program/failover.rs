@@ -128,6 +128,8 @@ async fn a_hung_replica_costs_nothing_and_catches_up() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_coordinator_away_for_a_while_costs_nothing() {
     let mut scene = Scene::new().await;
+    // The next node inherits a partition meanwhile, and may give either of its two back.
+    scene.turn_to(COORDINATOR + 2).await;
     let session = scene.status()["session"].clone();
     let (addresses, partition) = (scene.cluster.addresses(), scene.partition);
     let failed = load::check(addresses, partition, async || {

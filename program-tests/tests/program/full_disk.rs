@@ -9,6 +9,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 use waltz_client::{
     AppendError, AppendRefusal, AppendRequest, Client, ClientConfig, NoDatabase, PartitionId,
     RefusedAppend, TransactionId,
@@ -52,14 +53,21 @@ impl Appends {
     async fn until_full(&mut self) {
         loop {
             while self.under_way.len() < AT_ONCE {
-                let (number, append) = (self.next, self.client.append(P, record(self.next)));
-                self.next += 1;
-                self.under_way.spawn(async move { (number, append.await) });
+                self.begin_one();
             }
-            if !self.one_ends().await {
-                return;
+            match timeout(Duration::from_secs(1), self.one_ends()).await {
+                Ok(true) => {}
+                Ok(false) => return,
+                // All of them may have been numbered, and wait for room. Then only a later one is refused.
+                Err(_) => self.begin_one(),
             }
         }
+    }
+
+    fn begin_one(&mut self) {
+        let (number, append) = (self.next, self.client.append(P, record(self.next)));
+        self.next += 1;
+        self.under_way.spawn(async move { (number, append.await) });
     }
 
     /// Waits for the next end of one; false if that is its refusal for want of space.
@@ -109,11 +117,7 @@ async fn appends_are_refused_while_disks_are_full_and_go_on_once_they_have_room(
     }
     let after = appends.acknowledged.len() + AT_ONCE;
     while appends.acknowledged.len() < after {
-        appends.under_way.spawn({
-            let (number, append) = (appends.next, client.append(P, record(appends.next)));
-            async move { (number, append.await) }
-        });
-        appends.next += 1;
+        appends.begin_one();
         appends.one_ends().await;
     }
     assert_eq!(load::read_numbers(&client, P).await, appends.acknowledged);
