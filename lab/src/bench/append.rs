@@ -1,24 +1,23 @@
 //! `waltz bench append`
 
 use std::num::NonZeroU32;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use clap::Args;
 use serde::Serialize;
 use waltz_node::exit::Exit;
 use waltz_node::output::Output;
 
-use super::load::{self, Load, Tally};
+use super::BenchArgs;
+use super::load::{self, Load, Payloads, Tally};
 use super::target::{Durability, ServerCost, Target, print_cost};
-use super::{BenchArgs, archive};
+use super::turns::{self, Difference};
 use crate::measure::disk::SyncSpeed;
 use crate::measure::latency::Percentiles;
-use crate::working_directory;
 
 pub(super) const WARM_UP: Duration = Duration::from_secs(1);
-/// What the nodes keep beside an archive, in bytes.
-const ARCHIVE_KEEP: u64 = 1 << 30;
 
 #[derive(Debug, Args)]
 pub struct AppendBench {
@@ -39,13 +38,22 @@ pub struct AppendBench {
     #[arg(long, value_name = "N")]
     rate: Option<NonZeroU32>,
 
-    /// Have the nodes write an archive to a directory beside their data, with a lag of 2 s
+    /// Compare nodes that write an archive to a directory with nodes that don't. Records
+    /// are JSON, and the two clusters take short turns, each for --duration in all
     #[arg(long, conflicts_with = "server")]
     archive: bool,
 
+    /// Where that archive is; a real one does not share the nodes' disk [default: as --data]
+    #[arg(long, value_name = "DIR", requires = "archive")]
+    store: Option<PathBuf>,
+
+    /// Compare this program's nodes with those of another build, in the same way
+    #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["server", "archive"])]
+    against: Option<PathBuf>,
+
     /// Append one at a time, and show where the time goes: server, disks, replicas, network
     #[cfg(feature = "replay")]
-    #[arg(long, conflicts_with_all = ["server", "in_flight", "connections", "partitions", "rate", "locks", "archive"])]
+    #[arg(long, conflicts_with_all = ["server", "in_flight", "connections", "partitions", "rate", "locks", "archive", "against"])]
     explain: bool,
 }
 
@@ -76,13 +84,9 @@ pub(super) async fn run(args: AppendBench) -> anyhow::Result<Exit> {
     if args.explain {
         return super::explain::run(args.bench).await;
     }
-    let store = args.archive.then(|| working_directory(args.bench.data.as_ref())).transpose();
-    let store = store.context("could not make a directory for the archive; choose with --data")?;
-    let settings = store.as_ref().map(|store| archive::settings(store.path(), ARCHIVE_KEEP));
-    let target = Target::start_with(&args.bench, |_| settings.unwrap_or_default()).await?;
-    let disk = target.sync_speed()?;
+    let is_by_turns = args.archive || args.against.is_some();
     let load = Load {
-        payload: load::payload(args.bench.payload),
+        payloads: if is_by_turns { Payloads::json } else { Payloads::same }(args.bench.payload),
         in_flight: args.bench.in_flight,
         connections: args.bench.connections,
         partitions: args.bench.partitions,
@@ -90,6 +94,13 @@ pub(super) async fn run(args: AppendBench) -> anyhow::Result<Exit> {
         submit: args.submit,
         rate: args.rate,
     };
+    if is_by_turns {
+        let difference =
+            Difference { against: args.against, archive: args.archive, store: args.store };
+        return turns::run(&args.bench, &load, difference).await;
+    }
+    let target = Target::start(&args.bench).await?;
+    let disk = target.sync_speed()?;
     let clients = load.connect(&target.config()).await?;
     let phase = load::timed(WARM_UP, args.bench.duration);
     let measured = async {
@@ -100,9 +111,6 @@ pub(super) async fn run(args: AppendBench) -> anyhow::Result<Exit> {
     };
     let (tally, (before, after)) = tokio::join!(load.drive(&clients, phase), measured);
     let cost = target.cost(before, after, tally.committed + tally.conflicts);
-    if args.archive {
-        archive::archived(&clients[0], tally.committed).await?;
-    }
     let durable = target.durability().await?;
     for client in clients {
         client.close().await;

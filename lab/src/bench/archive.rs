@@ -1,14 +1,12 @@
 //! `waltz bench archive`: one node with a small journal takes a long history of JSON. A new client reads all of it
 //! back from the archive, and then single old records.
 
-use std::fmt::Write;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use bytes::Bytes;
 use clap::Args;
 use serde::Serialize;
 use waltz_client::{
@@ -23,14 +21,13 @@ use waltz_node::output::Output;
 use waltz_node::values::parse_bytes;
 use waltz_node::window::Window;
 
+use super::load::Payloads;
 use crate::cluster::{ClusterPlan, LocalCluster};
 use crate::measure::latency::{Latencies, Percentiles};
 use crate::working_directory;
 
 const PARTITION: PartitionId = PartitionId(0);
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Records are cut from so many bytes of JSON: far more than a block, within which compression finds repeats.
-const TEXT_BYTES: usize = 32 << 20;
 /// Appends of so many bytes are under way.
 const IN_FLIGHT_BYTES: usize = 2 << 20;
 /// Appends wait for the archive after each such part of what the node keeps.
@@ -81,7 +78,7 @@ struct Report {
 /// The flags of nodes that write an archive to this directory, and keep so many bytes.
 pub(super) fn settings(directory: &Path, keep: u64) -> Vec<String> {
     let archive = format!("--archive={}", directory.display());
-    vec![archive, format!("--archive-keep={keep}"), "--archive-lag=2s".to_owned()]
+    vec![archive, format!("--archive-keep={keep}")]
 }
 
 pub(super) async fn run(args: ArchiveBench) -> anyhow::Result<Exit> {
@@ -94,7 +91,8 @@ pub(super) async fn run(args: ArchiveBench) -> anyhow::Result<Exit> {
         nodes: 1,
         partitions: 1,
         replicas: 1,
-        arguments: settings(store.path(), args.keep),
+        arguments: [settings(store.path(), args.keep), vec!["--archive-lag=2s".to_owned()]]
+            .concat(),
         ..ClusterPlan::new(program, data.path())
     };
     let mut cluster = LocalCluster::start(&plan).await?;
@@ -127,29 +125,16 @@ pub(super) async fn run(args: ArchiveBench) -> anyhow::Result<Exit> {
 
 /// Records whose data follows from their ids.
 struct History {
-    text: Bytes,
+    payloads: Payloads,
     payload: usize,
     records: u64,
 }
 
 impl History {
     fn new(args: &ArchiveBench) -> Self {
-        let (mut text, mut random) = (String::new(), Random::new(1));
-        while text.len() < TEXT_BYTES {
-            let [from, to, cents] = [(); 3].map(|()| random.bits() % 100_000);
-            let state = ["booked", "pending", "refused"][cents as usize % 3];
-            let _ = writeln!(
-                text,
-                r#"{{"event":"Transferred","from":"account-{from}","to":"account-{to}","cents":{cents},"currency":"EUR","state":"{state}"}}"#
-            );
-        }
         let records = args.history.div_ceil(args.payload.into()).max(1);
-        Self { text: text.into(), payload: args.payload as usize, records }
-    }
-
-    fn data(&self, id: u64) -> Bytes {
-        let begin = (id % (TEXT_BYTES / self.payload) as u64) as usize * self.payload;
-        self.text.slice(begin..begin + self.payload)
+        let payload = args.payload as usize;
+        Self { payloads: Payloads::json(payload), payload, records }
     }
 
     /// Appends all, never more than two steps ahead of the archive. Returns the most that the directory took.
@@ -162,15 +147,15 @@ impl History {
                     let ((), appended) = window.next().await;
                     appended?;
                 }
-                window.push((), client.append(PARTITION, AppendRequest::new(self.data(id))));
+                window.push((), client.append(PARTITION, AppendRequest::new(self.payloads.of(id))));
             }
             while !window.is_empty() {
                 window.next().await.1?;
             }
             most = taken(data).max(most);
-            archived(client, first).await?;
+            until_archived(client, first).await?;
         }
-        archived(client, self.records).await?;
+        until_archived(client, self.records).await?;
         Ok(most)
     }
 
@@ -180,7 +165,7 @@ impl History {
         while let Some(batch) = feed.next_batch().await {
             for transaction in batch? {
                 ensure!(
-                    transaction.loaded_bytes() == Some(&self.data(id)),
+                    transaction.loaded_bytes() == Some(&self.payloads.of(id)),
                     "record {id} has changed"
                 );
                 id += 1;
@@ -199,24 +184,28 @@ impl History {
             let mut feed = client.feed_with(PARTITION, Mark::before(TransactionId(id)), options);
             let transaction = feed.next().await.context("a feed has ended at once")??;
             latencies.record(began.elapsed());
-            ensure!(transaction.loaded_bytes() == Some(&self.data(id)), "record {id} has changed");
+            ensure!(
+                transaction.loaded_bytes() == Some(&self.payloads.of(id)),
+                "record {id} has changed"
+            );
         }
         Ok(latencies.percentiles())
     }
 }
 
-/// Waits until the archive has so many records, of all partitions together.
-pub(super) async fn archived(client: &Client, records: u64) -> anyhow::Result<()> {
+/// How many records the archive has, of all partitions together.
+pub(super) async fn archived(client: &Client) -> anyhow::Result<u64> {
+    let marks = client.consumer_marks(ARCHIVE_CONSUMER).await?;
+    Ok(marks.partitions().map(|partition| marks.mark(partition).count()).sum())
+}
+
+async fn until_archived(client: &Client, records: u64) -> anyhow::Result<()> {
     let deadline = Instant::now() + PATIENCE;
-    loop {
-        let marks = client.consumer_marks(ARCHIVE_CONSUMER).await?;
-        if marks.partitions().map(|partition| marks.mark(partition).count()).sum::<u64>() >= records
-        {
-            return Ok(());
-        }
+    while archived(client).await? < records {
         ensure!(Instant::now() < deadline, "the archive has not got {records} records in time");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+    Ok(())
 }
 
 /// The space that a directory takes, without what is removed meanwhile.

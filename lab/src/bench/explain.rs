@@ -78,7 +78,7 @@ pub(super) async fn run(args: BenchArgs) -> anyhow::Result<Exit> {
     let target = Target::start_with(&args, recorder).await?;
     let disk = target.sync_speed()?;
     let load = Load {
-        payload: load::payload(args.payload),
+        payloads: load::Payloads::same(args.payload),
         in_flight: 1,
         connections: 1,
         partitions: 1,

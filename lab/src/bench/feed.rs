@@ -115,7 +115,7 @@ pub(super) async fn run(args: FeedBench) -> anyhow::Result<Exit> {
 /// Fills the log.
 async fn store(args: &FeedBench, config: &ClientConfig) -> anyhow::Result<u64> {
     let load = Load {
-        payload: load::payload(args.bench.payload),
+        payloads: load::Payloads::same(args.bench.payload),
         in_flight: args.bench.in_flight,
         connections: 1,
         partitions: args.bench.partitions,

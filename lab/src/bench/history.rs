@@ -206,7 +206,7 @@ pub(super) async fn run(HistoryBench { bench, events }: HistoryBench) -> anyhow:
         entities: events / EVENTS_EACH,
         firsts: Arc::default(),
         partitions: bench.partitions,
-        payload: load::payload(bench.payload),
+        payload: load::Payloads::same(bench.payload).of(0),
     };
     store.fill().await?;
     let began = Instant::now();

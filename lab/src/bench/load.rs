@@ -3,11 +3,11 @@
 
 mod call;
 pub(super) mod pace;
+mod payloads;
 
 use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use waltz_client::{Client, ClientConfig, NoDatabase, PartitionId, PartitionLocalLock, Partitions};
 use waltz_core::time::Random;
 use waltz_node::connect::connect;
@@ -16,12 +16,13 @@ use waltz_node::window::Window;
 use crate::measure::latency::Latencies;
 use call::{Call, Ended};
 use pace::Pace;
+pub(super) use payloads::Payloads;
 
 /// What to send.
 #[derive(Debug, Clone)]
 pub(super) struct Load {
-    /// Each record's data.
-    pub(super) payload: Bytes,
+    /// The records' data.
+    pub(super) payloads: Payloads,
     /// Appends under way, in all.
     pub(super) in_flight: u32,
     /// Clients.
@@ -63,7 +64,7 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    fn add(&mut self, other: Self) {
+    pub(super) fn add(&mut self, other: Self) {
         self.committed += other.committed;
         self.conflicts += other.conflicts;
         self.failed += other.failed;
@@ -129,7 +130,7 @@ impl Load {
         let lane = |(index, (client, partition)): (usize, &(&Client, PartitionId))| Lane {
             client: (*client).clone(),
             partition: *partition,
-            payload: self.payload.clone(),
+            payloads: self.payloads.clone(),
             slots: share(u64::from(self.in_flight), index) as usize,
             left: share(phase.records, index),
             locks: self.locks,
@@ -146,7 +147,7 @@ impl Load {
 struct Lane {
     client: Client,
     partition: PartitionId,
-    payload: Bytes,
+    payloads: Payloads,
     slots: usize,
     left: u64,
     locks: u64,
@@ -194,18 +195,12 @@ impl Lane {
     fn call(&mut self) -> Call {
         let locks = (self.locks > 0).then(|| self.random.bits() % self.locks);
         let lock = locks.map(|lock| PartitionLocalLock::new("bench", lock));
-        let (partition, payload) = (self.partition, self.payload.clone());
+        let (partition, payload) = (self.partition, self.payloads.of(self.left));
         match self.submit {
             true => Call::submit(&self.client, partition, payload, lock),
             false => Call::append(&self.client, partition, payload, lock),
         }
     }
-}
-
-/// Bytes that don't compress.
-pub(super) fn payload(bytes: usize) -> Bytes {
-    let mut random = Random::new(bytes as u64);
-    (0..bytes).map(|_| random.bits() as u8).collect()
 }
 
 /// A phase that starts after a warm-up.

@@ -11,6 +11,7 @@ mod history;
 mod load;
 mod restart;
 mod target;
+mod turns;
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
+use rustix::process::Signal;
 use serde::Serialize;
 use tempfile::TempDir;
 use waltz_client::{ClientConfig, NoDatabase, PartitionId, Partitions};
@@ -60,11 +61,21 @@ impl Target {
         args: &BenchArgs,
         arguments: impl FnOnce(&Path) -> Vec<String>,
     ) -> anyhow::Result<Self> {
+        Self::start_of(args, None, arguments).await
+    }
+
+    /// The same; its nodes are of another program, if one is named.
+    pub(super) async fn start_of(
+        args: &BenchArgs,
+        program: Option<PathBuf>,
+        arguments: impl FnOnce(&Path) -> Vec<String>,
+    ) -> anyhow::Result<Self> {
         let (log, credentials) = (args.log.clone(), args.credentials.clone());
         let target = if args.server.is_empty() {
             let directory = working_directory(args.data.as_ref())
                 .context("could not make a directory for the cluster's data; choose with --data")?;
-            let program = std::env::current_exe().context("could not find this program")?;
+            let program = program.map_or_else(std::env::current_exe, Ok);
+            let program = program.context("could not find this program")?;
             let shards = format!("--shards={}", args.shards);
             let plan = ClusterPlan {
                 nodes: args.nodes,
@@ -131,6 +142,12 @@ impl Target {
     #[cfg(feature = "replay")]
     pub(super) fn own(&self) -> Option<(&LocalCluster, &Path)> {
         self.own.as_ref().map(|(cluster, directory)| (cluster, directory.path()))
+    }
+
+    /// Sends a signal to the nodes that were started here.
+    pub(super) fn signal(&self, signal: Signal) -> anyhow::Result<()> {
+        let Some((cluster, _)) = &self.own else { return Ok(()) };
+        Ok((0..self.addresses.len()).try_for_each(|index| cluster.signal(index, signal))?)
     }
 
     /// Where acknowledged records are.

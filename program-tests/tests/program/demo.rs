@@ -89,8 +89,12 @@ fn the_benchmarks_say_what_they_measured() {
     let report = &json_lines(&output)[0];
     assert_eq!(output.status.code(), Some(0), "{report}");
     assert_eq!((&report["stored"], &report["records"]), (&5000.into(), &5000.into()));
-    let output = waltz(["bench", "append", "--archive", "--duration=200ms", "--nodes=1", &data]);
-    assert_eq!(output.status.code(), Some(0), "{output:?}");
+    for second in ["--archive", &format!("--against={WALTZ}")] {
+        let output =
+            waltz(["bench", "append", second, "--json", "--duration=1ms", "--nodes=1", &data]);
+        assert_eq!(output.status.code(), Some(0), "{output:?}");
+        assert_eq!(json_lines(&output)[0]["turns"], 2);
+    }
     let store = format!("--store={}", directory.path().display());
     let output = waltz(["bench", "archive", "--json", "--history=2M", "--keep=8M", &data, &store]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
