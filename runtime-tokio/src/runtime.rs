@@ -16,6 +16,7 @@ use crate::tls::{ClientCertificates, Tls};
 pub struct TokioRuntime {
     handle: Handle,
     net: NetConfig,
+    is_unhurried: bool,
 }
 
 impl TokioRuntime {
@@ -29,7 +30,14 @@ impl TokioRuntime {
 
     /// A runtime by its handle, and how its connections behave.
     pub fn new(handle: Handle, net: NetConfig) -> Self {
-        Self { handle, net }
+        Self { handle, net, is_unhurried: false }
+    }
+
+    /// For a reader that is to cost a node in its own process little. That node hands over its frames through memory,
+    /// and those with records a few milliseconds late.
+    #[must_use]
+    pub fn unhurried(self) -> Self {
+        Self { is_unhurried: true, ..self }
     }
 
     /// Tokio compiles its tasks four times for each type of future. Here they have one type.
@@ -55,7 +63,7 @@ impl Runtime for TokioRuntime {
     }
 
     fn net(&self) -> TcpNet {
-        TcpNet::dialing(self.net.clone())
+        TcpNet::dialing(self.net.clone()).unhurried(self.is_unhurried)
     }
 
     fn timer(&self) -> TokioTimer {

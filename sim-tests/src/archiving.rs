@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use madsim::time::{Instant, sleep};
-use waltz_archive::{Archiver, ArchiverConfig, LogName, Piece, PieceStore};
+use waltz_archive::{Archiver, ArchiverConfig, LogName, Packer, Piece, PieceStore};
 use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
 use waltz_core::archiving::PieceSizes;
 use waltz_core::id::{NodeId, TransactionId};
@@ -61,7 +61,14 @@ pub(crate) async fn work(
             Err(_) => sleep(LOOK_EVERY).await,
         }
     };
-    let archiver = Archiver { config, runtime, client, store, statistics: Arc::default() };
+    let archiver = Archiver {
+        config,
+        runtime,
+        client,
+        store,
+        packer: Packer::default(),
+        statistics: Arc::default(),
+    };
     archiver.run(report).await;
 }
 

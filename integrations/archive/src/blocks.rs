@@ -18,17 +18,20 @@
 //!     blocks, end to end: each is one frame of zstd, of records as a run has them: plain or in bundles
 //! ```
 //!
-//! A block ends with the record or bundle that brings it to 128 KiB. After packing or unpacking one, the thread lets others
-//! go first: it shares its processors with appends.
+//! A block ends with the record or bundle that brings it to 128 KiB. After packing (`packer.rs`) or unpacking one, a
+//! thread lets others go first: it shares its processors with appends.
 
+use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
 use waltz_core::id::TransactionId;
 use waltz_core::record::{Encoding, RecordView, Run, RunWriter, parse, said_extent};
 use waltz_core::time::WallTime;
-use zstd::bulk::{Compressor, Decompressor};
+use zstd::bulk::Decompressor;
 
+use crate::packer::{Packer, Packing, Press};
 use crate::piece::{LogName, MAGIC, PIECE_BYTES, Piece};
 use crate::sound::{Seams, SoundPiece};
 use crate::stream::{LONGEST_RECORD, StreamError};
@@ -37,8 +40,6 @@ pub(crate) const VERSION: u32 = 2;
 const BLOCK_BYTES: usize = 128 << 10;
 /// A bundle of so many bytes gains little by being joined with others.
 const LONG_BUNDLE: usize = 2 << 10;
-/// The fastest ordinary level, as the archiver shares its processors with appends.
-const LEVEL: i32 = 1;
 const FIXED_BYTES: usize = 36;
 const ENTRY_BYTES: usize = 24;
 /// No piece has more bytes of records: what says otherwise is damage, and nothing is allocated for it.
@@ -57,7 +58,11 @@ pub(crate) struct BlockWriter {
     open: RunWriter,
     /// How many bytes the records of the former blocks have.
     unpacked: u64,
-    compressor: Compressor<'static>,
+    packer: Packer,
+    /// The last of these blocks, which are not in the piece yet.
+    packing: VecDeque<Arc<Packing>>,
+    /// For those that the packer has not got to.
+    press: Press,
 }
 
 impl std::fmt::Debug for BlockWriter {
@@ -68,11 +73,19 @@ impl std::fmt::Debug for BlockWriter {
 
 impl BlockWriter {
     /// Begins a piece with these fields: partition, creation and first id.
-    pub(crate) fn new(fields: &[u8]) -> Self {
+    pub(crate) fn new(fields: &[u8], packer: Packer) -> Self {
         let head = [&MAGIC[..], &VERSION.to_le_bytes(), fields, &[0; 4]].concat();
-        let compressor = Compressor::new(LEVEL).expect("zstd has this level");
         let open = RunWriter::new(Encoding::Bundled);
-        Self { head, blocks: Vec::new(), begun: (Vec::new(), 0), open, unpacked: 0, compressor }
+        Self {
+            head,
+            blocks: Vec::new(),
+            begun: (Vec::new(), 0),
+            open,
+            unpacked: 0,
+            packer,
+            packing: VecDeque::new(),
+            press: Press::new(),
+        }
     }
 
     pub(crate) fn push(&mut self, record: &RecordView<'_>) {
@@ -118,24 +131,37 @@ impl BlockWriter {
 
     fn end_block(&mut self) {
         self.end_bundle();
-        let (records, count) = &mut self.begun;
-        let block = self.compressor.compress(records).expect("zstd takes any bytes");
-        let time = parse(records).next().and_then(|first| first.ok()?.time());
-        self.head.put_u32_le(std::mem::take(count));
-        self.head.put_u32_le(records.len() as u32);
-        self.head.put_u32_le(block.len() as u32);
-        self.head.put_u32_le(crc32c::crc32c(&block));
-        self.head.put_u64_le(time.map_or(0, |time| time.0));
-        self.blocks.extend_from_slice(&block);
+        let room = Vec::with_capacity(self.begun.0.capacity().min(2 * BLOCK_BYTES));
+        let (records, count) = std::mem::replace(&mut self.begun, (room, 0));
         self.unpacked += records.len() as u64;
-        records.clear();
-        std::thread::yield_now();
+        self.packing.push_back(self.packer.begin(records, count));
+        self.add_blocks(self.packer.lead());
+    }
+
+    /// Adds the blocks that are packed, and packs others until only so many are left.
+    fn add_blocks(&mut self, left: usize) {
+        while let Some(next) = self.packing.front() {
+            let block = match next.take() {
+                Some(block) => block,
+                None if self.packing.len() > left => self.press.pack(next),
+                None => return,
+            };
+            let time = parse(&next.records).next().and_then(|first| first.ok()?.time());
+            self.head.put_u32_le(next.count);
+            self.head.put_u32_le(next.records.len() as u32);
+            self.head.put_u32_le(block.len() as u32);
+            self.head.put_u32_le(crc32c::crc32c(&block));
+            self.head.put_u64_le(time.map_or(0, |time| time.0));
+            self.blocks.extend_from_slice(&block);
+            self.packing.pop_front();
+        }
     }
 
     pub(crate) fn end(mut self) -> Vec<u8> {
         if self.block_bytes() > 0 {
             self.end_block();
         }
+        self.add_blocks(0);
         let mut piece = self.head;
         let count = ((piece.len() - FIXED_BYTES) / ENTRY_BYTES) as u32;
         piece[32..FIXED_BYTES].copy_from_slice(&count.to_le_bytes());

@@ -18,6 +18,7 @@ mod inventory;
 mod moment;
 #[cfg(all(test, feature = "store"))]
 mod moment_tests;
+mod packer;
 mod piece;
 mod piece_store;
 #[cfg(feature = "store")]
@@ -49,6 +50,7 @@ pub use error::ArchiveError;
 pub use inventory::{Inventory, LogLine};
 #[cfg(feature = "store")]
 pub use moment::{Moment, MomentError, State, StateLog, StatePartition};
+pub use packer::Packer;
 pub use piece::{LogName, PIECE_BYTES, Piece, PieceFormat, PieceWriter};
 pub use piece_store::PieceStore;
 #[cfg(feature = "store")]

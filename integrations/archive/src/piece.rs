@@ -38,6 +38,7 @@ use waltz_core::record::{RecordView, Run};
 use waltz_core::wire::Version;
 
 use crate::blocks::{self, BlockWriter};
+use crate::packer::Packer;
 use crate::sound::{Seams, SoundPiece};
 use crate::stream::{Format, Holding, RecordReader, RecordWriter, StreamError};
 
@@ -186,6 +187,16 @@ enum Out {
 impl PieceWriter {
     /// Begins a piece with the record of this id.
     pub fn new(format: PieceFormat, log: LogName, first: TransactionId) -> Self {
+        Self::packed_by(Packer::default(), format, log, first)
+    }
+
+    /// The same, with help for its blocks.
+    pub(crate) fn packed_by(
+        packer: Packer,
+        format: PieceFormat,
+        log: LogName,
+        first: TransactionId,
+    ) -> Self {
         let mut fields = Vec::with_capacity(20);
         fields.extend_from_slice(&log.partition.0.to_le_bytes());
         fields.extend_from_slice(&log.creation.0.to_le_bytes());
@@ -194,7 +205,7 @@ impl PieceWriter {
             PieceFormat::Plain => {
                 Out::Plain(RecordWriter::begin(Vec::new(), FORMAT, &fields).expect(IN_MEMORY), 0)
             }
-            PieceFormat::Compressed => Out::Compressed(BlockWriter::new(&fields)),
+            PieceFormat::Compressed => Out::Compressed(BlockWriter::new(&fields, packer)),
         };
         Self { first, next: first, out }
     }

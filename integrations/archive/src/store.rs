@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::{Component, PathBuf};
 use std::sync::Arc;
@@ -10,7 +12,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use object_store::local::LocalFileSystem;
 use object_store::path::{Path, PathPart};
-use object_store::{GetOptions, ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{GetOptions, GetResult, GetResultPayload, ObjectStore, ObjectStoreExt, PutMode};
 use url::Url;
 use waltz_core::id::{ArchiveId, TransactionId};
 
@@ -287,6 +289,14 @@ impl Archive {
         let failed = |source| self.failed("read", object, source);
         let options = GetOptions { range: range.clone().map(Into::into), ..GetOptions::default() };
         match self.store.get_opts(object, options).await {
+            Ok(GetResult { payload: GetResultPayload::File(file, _), range, .. }) => {
+                let read = tokio::task::spawn_blocking(move || read_part(file, range)).await;
+                let read = read.unwrap_or_else(|ended| Err(ended.into()));
+                let store = "directory";
+                read.map_err(|why| {
+                    failed(object_store::Error::Generic { store, source: why.into() })
+                })
+            }
             Ok(found) => found.bytes().await.map_err(failed),
             // Stores refuse a range that begins beyond the object. That is for its reader to judge.
             Err(source @ object_store::Error::Generic { .. }) if is_beyond(&source) => {
@@ -361,6 +371,18 @@ impl Archive {
 fn is_beyond(error: &object_store::Error) -> bool {
     let text = format!("{error:?}");
     ["InvalidRange", "RangeNotSatisfiable", "StartTooLarge"].iter().any(|sign| text.contains(sign))
+}
+
+/// The store's own way fills the memory first, byte by byte where it is built unoptimized.
+fn read_part(mut file: File, range: Range<u64>) -> io::Result<Bytes> {
+    let length = range.end - range.start;
+    let mut bytes = Vec::new();
+    bytes.try_reserve_exact(usize::try_from(length).unwrap_or(usize::MAX))?;
+    file.seek(SeekFrom::Start(range.start))?;
+    match file.take(length).read_to_end(&mut bytes)? as u64 == length {
+        true => Ok(bytes.into()),
+        false => Err(io::ErrorKind::UnexpectedEof.into()),
+    }
 }
 
 impl PieceStore for Archive {

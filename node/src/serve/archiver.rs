@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use tokio::runtime::Builder;
 use tokio::time::{Instant, sleep};
-use waltz_archive::{Archive, ArchiveStatistics, Archiver, ArchiverConfig};
+use waltz_archive::{Archive, ArchiveStatistics, Archiver, ArchiverConfig, Packer};
 use waltz_client::{ArchiveId, Client, ClientConfig, Limits, LogId, NoDatabase};
 use waltz_core::archiving::ARCHIVE_CONSUMER;
 use waltz_core::id::NodeId;
@@ -84,6 +84,7 @@ pub(super) fn start(
     let client = security::tls_files(&settings.tls)?.into_iter().fold(client, ClientConfig::tls);
     let (archive, cluster) = (Archive::open(url)?, settings.cluster.name.clone());
     let (format, named) = (settings.log.format, shard.named());
+    let packer = Packer::start(take_lowest_priority)?;
     let archiving = async move {
         let (client, identity) = claim_in_the_end(&client, &archive, &cluster, &statistics).await;
         tracing::info!("this node writes what it serves to the archive {}", archive.url());
@@ -91,7 +92,10 @@ pub(super) fn start(
         let report = |report, names: &_| shard::log(format, report, names);
         let (own, counted) = ((config.node, config.lag), statistics.clone());
         let catalogs = cataloguer::run(own, client.clone(), store.clone(), &counted);
-        tokio::join!(Archiver { config, runtime, client, store, statistics }.run(report), catalogs);
+        tokio::join!(
+            Archiver { config, runtime, client, store, packer, statistics }.run(report),
+            catalogs
+        );
     };
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let run = move || {
@@ -104,6 +108,14 @@ pub(super) fn start(
     };
     thread::Builder::new().name("archiver".to_owned()).spawn(run)?;
     Ok(())
+}
+
+/// Only Linux gives each thread a priority of its own.
+fn take_lowest_priority() {
+    if cfg!(target_os = "linux") {
+        // A thread that may not do so only takes its full share.
+        let _ = rustix::process::setpriority_process(None, 19);
+    }
 }
 
 /// Tries until the archive is this cluster's. Meanwhile the node trims nothing that the archive lacks.
@@ -137,7 +149,8 @@ async fn claim(
     archive: &Archive,
     cluster: &str,
 ) -> anyhow::Result<(Client, ArchiveId)> {
-    let client = Client::connect(config, NoDatabase::newest()).await;
+    let runtime = TokioRuntime::current().unhurried();
+    let client = Client::connect_on(runtime, config, NoDatabase::newest()).await;
     let client = client.context("this node does not answer its own archiver")?;
     if let Some(owner) = archive.owner().await? {
         let (found, terms) = (archive.identity().await?, terms(&client).await?);

@@ -1,6 +1,7 @@
 //! The loop's end of one connection: it queues frames and writes them.
 
 use std::io::ErrorKind;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use tokio::sync::{oneshot, watch};
 use waltz_core::wire::Frame;
 
 use super::outgoing::Outgoing;
+use super::shortcut::{Ends, Shortcut};
 use super::stream::WriteHalf;
 
 /// One connection. Dropping it ends the connection's task and its sending direction.
@@ -16,6 +18,7 @@ use super::stream::WriteHalf;
 pub(super) struct Connection {
     socket: Socket,
     outgoing: Outgoing,
+    way: Way,
     /// The socket took no more: only its becoming writable is worth another attempt.
     blocked: bool,
     /// Dropped to tell the task that nothing it reads is wanted any more.
@@ -35,19 +38,31 @@ enum Socket {
     Failed,
 }
 
+/// The way that frames take. All of a connection take the same one, so none overtakes another.
+#[derive(Debug)]
+enum Way {
+    /// The first frame decides. It answers one that was sent after a shortcut was offered.
+    Undecided(Ends),
+    Socket,
+    /// With the frames that are queued for it.
+    Shortcut(Arc<Shortcut>, Vec<Frame>),
+}
+
 impl Connection {
     pub(super) fn dialing(stop: oneshot::Sender<()>) -> Self {
         let outgoing = Outgoing::default();
         let socket = Socket::Dialing;
-        Self { socket, outgoing, blocked: false, stop: Some(stop), lifted: None }
+        Self { socket, outgoing, way: Way::Socket, blocked: false, stop: Some(stop), lifted: None }
     }
 
     pub(super) fn accepted(
         write: WriteHalf,
+        ends: Option<Ends>,
         stop: oneshot::Sender<()>,
         lifted: watch::Sender<bool>,
     ) -> Self {
-        Self { socket: Socket::Open(write), lifted: Some(lifted), ..Self::dialing(stop) }
+        let way = ends.map_or(Way::Socket, Way::Undecided);
+        Self { socket: Socket::Open(write), way, lifted: Some(lifted), ..Self::dialing(stop) }
     }
 
     pub(super) fn lift_bounds(&self) {
@@ -61,23 +76,43 @@ impl Connection {
         self.socket = Socket::Open(write);
     }
 
-    /// How much is yet to be written.
-    pub(super) fn queued_bytes(&self) -> usize {
-        self.outgoing.bytes()
+    /// Whether anything is yet to be written.
+    pub(super) fn has_queued(&self) -> bool {
+        match &self.way {
+            Way::Shortcut(_, queued) => !queued.is_empty(),
+            _ => !self.outgoing.is_empty(),
+        }
+    }
+
+    /// How much waits for the peer in this process.
+    pub(super) fn waiting_bytes(&self) -> usize {
+        match &self.way {
+            Way::Shortcut(shortcut, _) => shortcut.bytes(),
+            _ => self.outgoing.bytes(),
+        }
     }
 
     pub(super) fn is_blocked(&self) -> bool {
         self.blocked
     }
 
-    pub(super) fn queue(&mut self, frame: &Frame) {
-        if !matches!(self.socket, Socket::Failed) {
-            self.outgoing.push(frame);
+    pub(super) fn queue(&mut self, frame: Frame) {
+        if let Way::Undecided(ends) = self.way {
+            self.way =
+                Shortcut::take(ends).map_or(Way::Socket, |one| Way::Shortcut(one, Vec::new()));
+        }
+        match (&mut self.way, &self.socket) {
+            (Way::Shortcut(_, queued), _) => queued.push(frame),
+            (_, Socket::Failed) => {}
+            _ => self.outgoing.push(&frame),
         }
     }
 
     /// Writes all that the socket takes now.
     pub(super) fn write(&mut self) {
+        if let Way::Shortcut(shortcut, queued) = &mut self.way {
+            return shortcut.pass(queued.drain(..));
+        }
         match &self.socket {
             Socket::Open(WriteHalf::Plain(_)) => self.write_plain(),
             // Who waits for the socket asks again with a waker of its own.

@@ -15,6 +15,7 @@ use waltz_core::access::Identity;
 use waltz_core::io::ConnectionId;
 use waltz_core::wire::Frame;
 
+use super::shortcut::Ends;
 use super::stream::WriteHalf;
 
 /// What a connection's task tells the loop.
@@ -24,6 +25,7 @@ pub(super) enum Arrival {
     Accepted {
         conn: ConnectionId,
         from: SocketAddr,
+        ends: Option<Ends>,
         write: WriteHalf,
         identity: Option<Identity>,
         stop: oneshot::Sender<()>,

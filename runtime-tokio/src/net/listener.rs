@@ -16,6 +16,7 @@ use super::dispatcher::Entrance;
 use super::inbox::{Arrival, Inbox};
 use super::meters::Meters;
 use super::reader::{Reader, receive};
+use super::shortcut::Ends;
 use super::stream::Stream;
 use crate::tls::Tls;
 
@@ -154,12 +155,13 @@ fn take_in(
 ) -> impl Future<Output = ()> {
     let Accepting { inbox, config, room, meters } = accepting;
     let identity = stream.identity();
+    let ends = stream.addresses().map(|(here, there)| Ends::new(there, here));
     let (read, write) = stream.split();
     let (stop, stopped) = oneshot::channel();
     let (lifted, is_lifted) = watch::channel(false);
     let of_client = meters.of(identity.as_ref(), from.ip());
     let bounds = Bounds::new(config.rates, of_client, room, is_lifted);
-    inbox.leave(Arrival::Accepted { conn, from, write, identity, stop, lifted });
+    inbox.leave(Arrival::Accepted { conn, from, ends, write, identity, stop, lifted });
     async move {
         let reader = Reader::bound(conn, read, &inbox, &config, bounds).having(&begun);
         receive(reader, stopped).await;

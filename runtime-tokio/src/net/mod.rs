@@ -3,7 +3,8 @@
 //! Each connection has a task that reads and splits frames; the loop writes by itself, so that a
 //! frame leaves without a detour. Each connection is bounded both ways: one whose frames are not
 //! taken is not read, one that does not read is closed. Bounds also limit how fast clients send,
-//! and how much they hold of unfinished frames (`bounds.rs`).
+//! and how much they hold of unfinished frames (`bounds.rs`). A reader in the node's own process can get
+//! its frames through memory (`shortcut.rs`).
 //!
 //! ```text
 //!   socket ─▶ task of the connection ─▶ inbox ─▶ poll ─▶ loop
@@ -26,6 +27,9 @@ mod meters;
 mod names;
 mod outgoing;
 mod reader;
+mod shortcut;
+#[cfg(test)]
+mod shortcut_tests;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -139,6 +143,8 @@ pub struct TcpNet {
     accepting: Option<JoinHandle<()>>,
     /// What accepted connections share for long frames.
     room: Arc<FrameRoom>,
+    /// Whether the connections that it dials offer shortcuts.
+    is_unhurried: bool,
 }
 
 impl TcpNet {
@@ -160,7 +166,14 @@ impl TcpNet {
             ended: Vec::new(),
             arrivals: Vec::new(),
             accepting: None,
+            is_unhurried: false,
         }
+    }
+
+    /// Has a node of this process hand its frames over through memory, and its records a few milliseconds late.
+    pub(crate) fn unhurried(mut self, is_unhurried: bool) -> Self {
+        self.is_unhurried = is_unhurried;
+        self
     }
 
     /// Connections of a process that others dial too. The listener is a plain one, so that a port
@@ -208,14 +221,14 @@ impl TcpNet {
 
     fn take_in(&mut self, arrival: Arrival, events: &mut Vec<NetEvent>) {
         match arrival {
-            Arrival::Accepted { conn, from, write, identity, stop, lifted } => {
-                self.connections.insert(conn, Connection::accepted(write, stop, lifted));
+            Arrival::Accepted { conn, from, ends, write, identity, stop, lifted } => {
+                self.connections.insert(conn, Connection::accepted(write, ends, stop, lifted));
                 events.push(NetEvent::Opened { conn, identity, from: Some(from.ip()) });
             }
             Arrival::Dialed { conn, write, identity } => {
                 let Some(connection) = self.connections.get_mut(&conn) else { return };
                 connection.opened(write);
-                if connection.queued_bytes() > 0 {
+                if connection.has_queued() {
                     write_now(conn, connection, &mut self.blocked);
                 }
                 events.push(NetEvent::Opened { conn, identity, from: None });
@@ -246,16 +259,23 @@ impl Net for TcpNet {
         let earlier = self.connections.insert(conn, Connection::dialing(stop));
         assert!(earlier.is_none(), "a connection is dialled once");
         let (inbox, config) = (self.inbox.clone(), self.config.clone());
-        tokio::spawn(reader::dial(conn, address.clone(), stopped, inbox, config));
+        tokio::spawn(reader::dial(
+            conn,
+            address.clone(),
+            stopped,
+            inbox,
+            config,
+            self.is_unhurried,
+        ));
     }
 
     fn send(&mut self, conn: ConnectionId, frame: Frame) {
         let Some(connection) = self.connections.get_mut(&conn) else { return };
-        if connection.queued_bytes() == 0 {
+        if !connection.has_queued() {
             self.queued.push(conn);
         }
-        connection.queue(&frame);
-        let bytes = connection.queued_bytes();
+        connection.queue(frame);
+        let bytes = connection.waiting_bytes();
         if bytes > self.config.outgoing_bytes {
             self.end_overflowing(conn, bytes);
         }

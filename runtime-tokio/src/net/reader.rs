@@ -16,6 +16,7 @@ use super::NetConfig;
 use super::bounds::{ALLOWANCE_BYTES, Bounds};
 use super::inbox::{Arrival, Inbox, Untaken};
 use super::names::connect_to_first;
+use super::shortcut::{Ends, Offer};
 use super::stream::{ReadHalf, Stream};
 
 /// The room for a read grows and shrinks between these with what the connection brings, so that
@@ -33,6 +34,7 @@ pub(super) async fn dial(
     mut stop: oneshot::Receiver<()>,
     inbox: Arc<Inbox>,
     config: Arc<NetConfig>,
+    is_unhurried: bool,
 ) {
     let outcome = tokio::select! {
         biased;
@@ -42,9 +44,12 @@ pub(super) async fn dial(
     let failure = match outcome {
         Ok(stream) => {
             let identity = stream.identity();
+            let addresses = is_unhurried.then(|| stream.addresses()).flatten();
+            let offer = addresses.map(|(here, there)| Offer::new(Ends::new(here, there)));
             let (read, write) = stream.split();
             inbox.leave(Arrival::Dialed { conn, write, identity });
-            return receive(Reader::free(conn, read, &inbox, &config), stop).await;
+            let reader = Reader { offer, ..Reader::free(conn, read, &inbox, &config) };
+            return receive(reader, stop).await;
         }
         Err(failure) => failure,
     };
@@ -119,6 +124,8 @@ pub(super) async fn receive(mut reader: Reader<'_>, mut stop: oneshot::Receiver<
 #[derive(Debug)]
 pub(super) struct Reader<'a> {
     conn: ConnectionId,
+    /// Withdrawn before the socket is closed, as another one may then get its addresses.
+    offer: Option<Offer>,
     read: ReadHalf,
     inbox: &'a Inbox,
     config: &'a NetConfig,
@@ -141,7 +148,7 @@ impl<'a> Reader<'a> {
     ) -> Self {
         let (bounds, buffer, untaken) = (None, BytesMut::new(), Untaken::default());
         let read_bytes = SMALLEST_READ_BYTES;
-        Self { conn, read, inbox, config, bounds, buffer, read_bytes, untaken }
+        Self { conn, offer: None, read, inbox, config, bounds, buffer, read_bytes, untaken }
     }
 
     /// One that is bound until that is lifted.
@@ -171,7 +178,7 @@ impl<'a> Reader<'a> {
         let mut is_first = true;
         loop {
             let room = self.make_room().await;
-            let count = match self.read.read_buf(&mut (&mut self.buffer).limit(room)).await {
+            let count = match self.read_socket(room).await {
                 Ok(count) if count > 0 => count,
                 end => return ended(&end, &self.buffer),
             };
@@ -190,6 +197,25 @@ impl<'a> Reader<'a> {
             }
             if let Err(error) = outcome {
                 return error.to_string();
+            }
+        }
+    }
+
+    /// Reads so many bytes at most. Meanwhile it hands over what comes by the shortcut.
+    async fn read_socket(&mut self, room: usize) -> io::Result<usize> {
+        loop {
+            let mut buffer = (&mut self.buffer).limit(room);
+            let Some(offer) = &self.offer else { return self.read.read_buf(&mut buffer).await };
+            let read = tokio::select! {
+                biased;
+                read = self.read.read_buf(&mut buffer) => Some(read),
+                () = offer.due() => None,
+            };
+            // At the socket's end these are the last ones.
+            let frames = offer.frames();
+            self.leave(frames).await;
+            if let Some(read) = read {
+                return read;
             }
         }
     }

@@ -3,6 +3,7 @@
 //! The plain ones are the socket's own halves, so that TLS costs nothing where it is not used.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
@@ -12,7 +13,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use waltz_core::access::Identity;
 
 use super::outgoing::Outgoing;
-use crate::tls::{Secured, identity_of};
+use crate::tls::{Secured, identity_of, socket_of};
 
 /// A connection that was made, secured if it is to be.
 #[derive(Debug)]
@@ -28,6 +29,15 @@ impl Stream {
             Self::Plain(_) => None,
             Self::Secured(stream) => identity_of(stream),
         }
+    }
+
+    /// Where this end is, and the other one, unless the connection has ended.
+    pub(super) fn addresses(&self) -> Option<(SocketAddr, SocketAddr)> {
+        let socket = match self {
+            Self::Plain(socket) => socket,
+            Self::Secured(stream) => socket_of(stream),
+        };
+        socket.local_addr().ok().zip(socket.peer_addr().ok())
     }
 
     pub(super) fn split(self) -> (ReadHalf, WriteHalf) {

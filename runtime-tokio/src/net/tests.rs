@@ -73,7 +73,7 @@ impl End {
     }
 }
 
-async fn pair(config: NetConfig) -> (End, ConnectionId, End, ConnectionId) {
+pub(super) async fn pair(config: NetConfig) -> (End, ConnectionId, End, ConnectionId) {
     let (mut server, address) = End::listening(config.clone());
     let mut client = End::dialing(config);
     let dialed = ConnectionId::dialed(1);
@@ -168,7 +168,7 @@ async fn nothing_is_written_before_flush() {
     let mut peer = TcpStream::connect(&address.0).await.unwrap();
     let conn = server.opened().await;
     server.net.send(conn, frame(1, 10));
-    assert_eq!(server.net.connections[&conn].queued_bytes(), frame(1, 10).encoded_bytes());
+    assert_eq!(server.net.connections[&conn].waiting_bytes(), frame(1, 10).encoded_bytes());
     server.net.flush();
     let mut bytes = vec![0; frame(1, 10).encoded_bytes()];
     server.while_polled(peer.read_exact(&mut bytes)).await.unwrap();

@@ -24,10 +24,18 @@ fn by_name(address: &Address) -> Address {
 
 /// An end of this authority that listens, and one that has dialled it.
 async fn pair(authority: &Authority) -> (End, ConnectionId, End, ConnectionId) {
+    pair_of(authority, false).await
+}
+
+async fn pair_of(
+    authority: &Authority,
+    is_unhurried: bool,
+) -> (End, ConnectionId, End, ConnectionId) {
     let node = authority.certificate("node-1", "localhost");
     let (mut server, address) = End::listening(secured(node));
     let mut client = End::dialing(secured(authority.certificate("service", "service.example")));
     let dialed = ConnectionId::dialed(1);
+    client.net.is_unhurried = is_unhurried;
     client.net.connect(dialed, &by_name(&address));
     let theirs = server.while_polled(client.next()).await;
     let ours = client.while_polled(server.next()).await;
@@ -202,4 +210,13 @@ async fn new_certificates_are_used_without_a_restart_and_old_connections_stay() 
     server.net.flush();
     early.opened().await;
     assert_eq!(server.while_polled(early.received()).await.1, frame(1, 100));
+}
+
+#[tokio::test]
+async fn a_shortcut_is_taken_once_both_ends_have_proved_who_they_are() {
+    let (mut client, to_server, mut server, to_client) =
+        pair_of(&Authority::new("ours"), true).await;
+    assert!(super::shortcut_tests::is_not_copied(&mut client, &mut server, to_client).await);
+    let closed = close_with_frames_queued((&mut client, to_server), (&mut server, to_client)).await;
+    assert_eq!(closed.0, to_server);
 }

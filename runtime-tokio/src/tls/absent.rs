@@ -75,3 +75,7 @@ pub type Secured = TcpStream;
 pub(crate) fn identity_of(_: &Secured) -> Option<Identity> {
     None
 }
+
+pub(crate) fn socket_of(connection: &Secured) -> &TcpStream {
+    connection
+}

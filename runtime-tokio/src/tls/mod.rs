@@ -26,9 +26,9 @@ mod validity;
 mod watch;
 
 #[cfg(not(feature = "tls"))]
-pub(crate) use absent::identity_of;
-#[cfg(not(feature = "tls"))]
 pub use absent::{Secured, Tls, TlsError, Validity};
+#[cfg(not(feature = "tls"))]
+pub(crate) use absent::{identity_of, socket_of};
 #[cfg(feature = "tls")]
 pub use error::TlsError;
 #[cfg(feature = "tls")]
@@ -41,6 +41,12 @@ pub use validity::Validity;
 /// A connection after its handshake.
 #[cfg(feature = "tls")]
 pub type Secured = tokio_rustls::TlsStream<tokio::net::TcpStream>;
+
+/// The socket that it runs over.
+#[cfg(feature = "tls")]
+pub(crate) fn socket_of(connection: &Secured) -> &tokio::net::TcpStream {
+    connection.get_ref().0
+}
 
 /// What is asked of those who connect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

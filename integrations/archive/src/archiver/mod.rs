@@ -28,6 +28,7 @@ use waltz_core::time::Time;
 use waltz_core::words::LogNames;
 use waltz_runtime::{Runtime, Timer};
 
+use crate::packer::Packer;
 use crate::piece::{PIECE_BYTES, Piece};
 use crate::piece_store::PieceStore;
 use crate::statistics::ArchiveStatistics;
@@ -82,6 +83,8 @@ pub struct Archiver<R, S> {
     pub client: Client,
     /// The archive.
     pub store: S,
+    /// Its help with compression.
+    pub packer: Packer,
     /// Where it counts what it writes.
     pub statistics: Arc<ArchiveStatistics>,
 }

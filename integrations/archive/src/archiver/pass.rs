@@ -18,6 +18,7 @@ use super::tail::Tail;
 use super::{Archiver, Failure, Followed, Reporter};
 use crate::piece::{LogName, Piece, PieceWriter};
 use crate::piece_store::PieceStore;
+use crate::sound::SoundPiece;
 
 /// A turn ends after so many pieces, so that a partition that is far behind holds up no other.
 const PIECES: usize = 4;
@@ -200,7 +201,7 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
             Some(tail) => tail,
             None => {
                 let feed = self.open(followed.status.partition, after.into(), whole(log)).await?;
-                Tail::new(log, after, feed, self.config.sizes.bytes)
+                Tail::new(log, after, feed, self.config.sizes.bytes, self.packer.clone())
             }
         };
         while !tail.is_full() && followed.status.committed.includes(tail.next()) {
@@ -219,7 +220,13 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         let unpacked = writer.unpacked_bytes();
         let (piece, bytes) = writer.end().ok_or_else(|| of_cluster("its server gave nothing"))?;
         let stored = bytes.len();
-        self.store.write(log, piece, bytes).await.map_err(of_store)?;
+        self.store.put(log, piece, bytes.clone()).await.map_err(of_store)?;
+        let found = self.store.get(log, piece, None).await.map_err(of_store)?;
+        // Its own blocks were checked when they were packed. Another writer may have stored the same records.
+        if found != bytes {
+            let checked = SoundPiece::check(log, piece, &found);
+            checked.map_err(|source| of_store(self.store.damaged(log, piece, source)))?;
+        }
         self.statistics.written(stored);
         followed.bytes.insert(piece, unpacked);
         Ok(piece)

@@ -9,6 +9,7 @@ use waltz_client::{Feed, FeedError};
 use waltz_core::id::{Mark, TransactionId};
 use waltz_core::record::Run;
 
+use crate::packer::Packer;
 use crate::piece::{LogName, PieceFormat, PieceWriter};
 
 #[derive(Debug)]
@@ -22,13 +23,21 @@ pub(super) struct Tail {
     /// What has come, and is for later pieces.
     surplus: VecDeque<Run>,
     feed: Feed,
+    packer: Packer,
 }
 
 impl Tail {
     /// The feed reads this log after this mark.
-    pub(super) fn new(log: LogName, after: Mark, feed: Feed, most_bytes: u64) -> Self {
-        let writer = PieceWriter::new(PieceFormat::Compressed, log, after.next());
-        Self { log, after, writer, most_bytes, surplus: VecDeque::new(), feed }
+    pub(super) fn new(
+        log: LogName,
+        after: Mark,
+        feed: Feed,
+        most_bytes: u64,
+        packer: Packer,
+    ) -> Self {
+        let writer =
+            PieceWriter::packed_by(packer.clone(), PieceFormat::Compressed, log, after.next());
+        Self { log, after, writer, most_bytes, surplus: VecDeque::new(), feed, packer }
     }
 
     pub(super) fn begins(&self, log: LogName, after: Mark) -> bool {
@@ -64,7 +73,12 @@ impl Tail {
     /// Takes its piece, and begins the next one.
     pub(super) fn cut(&mut self) -> PieceWriter {
         self.after = Mark::before(self.next());
-        let next = PieceWriter::new(PieceFormat::Compressed, self.log, self.next());
+        let next = PieceWriter::packed_by(
+            self.packer.clone(),
+            PieceFormat::Compressed,
+            self.log,
+            self.next(),
+        );
         std::mem::replace(&mut self.writer, next)
     }
 }

@@ -81,7 +81,12 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         log: LogName,
         parts: &[IdRange],
     ) -> Result<(), Failure> {
-        let mut writer = PieceWriter::new(PieceFormat::Compressed, log, parts[0].first);
+        let mut writer = PieceWriter::packed_by(
+            self.packer.clone(),
+            PieceFormat::Compressed,
+            log,
+            parts[0].first,
+        );
         let mut former: Option<SoundPiece> = None;
         for part in parts.iter().map(|ids| Piece::from(*ids)) {
             let sound = self.store.read(log, part).await.map_err(of_store)?;
