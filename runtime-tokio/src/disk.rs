@@ -34,8 +34,8 @@ const UNFINISHED: &str = ".unfinished";
 const ZEROS_PER_WRITE: usize = 1 << 20;
 /// What Linux calls a file system in memory.
 const TMPFS: FsWord = 0x0102_1994;
-/// So many bytes of one are taken at a time.
-const CLEARED_AT_ONCE: usize = 64 << 10;
+/// So many bytes of one are taken at a time. With fewer, spares are late for a busy journal, which then waits.
+const CLEARED_AT_ONCE: usize = 256 << 10;
 /// The most slices the operating system takes in one write (`IOV_MAX`).
 const SLICES_PER_WRITE: usize = 1024;
 
