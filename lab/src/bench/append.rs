@@ -51,10 +51,11 @@ pub struct AppendBench {
     #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["server", "archive"])]
     against: Option<PathBuf>,
 
-    /// Append one at a time, and show where the time goes: server, disks, replicas, network
+    /// Show where the time goes: server, disks, replicas, network. One append is under way at a time, or so many
     #[cfg(feature = "replay")]
-    #[arg(long, conflicts_with_all = ["server", "in_flight", "connections", "partitions", "rate", "locks", "archive", "against"])]
-    explain: bool,
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "1", value_parser = clap::value_parser!(u32).range(1..=65_536))]
+    #[arg(conflicts_with_all = ["server", "in_flight", "connections", "partitions", "rate", "locks", "archive", "against"])]
+    explain: Option<u32>,
 }
 
 #[derive(Debug, Serialize)]
@@ -81,8 +82,8 @@ struct Report {
 
 pub(super) async fn run(args: AppendBench) -> anyhow::Result<Exit> {
     #[cfg(feature = "replay")]
-    if args.explain {
-        return super::explain::run(args.bench).await;
+    if let Some(in_flight) = args.explain {
+        return super::explain::run(args.bench, in_flight).await;
     }
     let is_by_turns = args.archive || args.against.is_some();
     let load = Load {

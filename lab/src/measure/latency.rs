@@ -36,8 +36,13 @@ impl Latencies {
 
     /// Adds one.
     pub fn record(&mut self, latency: Duration) {
+        self.record_many(latency, 1);
+    }
+
+    /// Adds so many of the same.
+    pub fn record_many(&mut self, latency: Duration, count: u64) {
         let nanoseconds = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
-        self.histogram.saturating_record(nanoseconds.max(1));
+        self.histogram.saturating_record_n(nanoseconds.max(1), count);
     }
 
     /// Adds all of another collection.

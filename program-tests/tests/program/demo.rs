@@ -62,6 +62,21 @@ fn a_ledger_is_played_and_its_own_balances_are_the_judge() {
 }
 
 #[test]
+fn the_time_of_appends_is_explained_under_load() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = format!("--data={}", directory.path().display());
+    let output = waltz(["bench", "append", "--explain=50", "--json", "--duration=1s", &data]);
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+    let report = &json_lines(&output)[0];
+    let (recorded, committed) = (report["recorded"].as_u64(), report["committed"].as_u64());
+    assert!(Some(0) < recorded && recorded <= committed, "{report}");
+    // A commit waits for one of the other replicas, and that one for its disk.
+    let median = |hop: &str| report[hop]["p50_ms"].as_f64().unwrap();
+    assert!(["queue", "first_answer", "server"].map(median).is_sorted(), "{report}");
+    assert!(median("replica_disk") > 0.0 && median("server_disk") > 0.0, "{report}");
+}
+
+#[test]
 fn the_benchmarks_say_what_they_measured() {
     let directory = tempfile::tempdir().unwrap();
     let data = format!("--data={}", directory.path().display());
