@@ -36,11 +36,8 @@ fn main() -> std::io::Result<()> {
         let config = cluster.client_config().max_outstanding(CALLS);
         cluster.connect(config, NoDatabase::newest()).await.expect("the cluster is there")
     });
-    // What grows once has grown before anything is counted.
-    append_all(&runtime, &client);
-    submit_all(&runtime, &client);
-    report("an append", measure(|| append_all(&runtime, &client)));
-    report("a submission", measure(|| submit_all(&runtime, &client)));
+    // First, while no queue has room from former calls, and nothing of theirs is freed.
+    runtime.block_on(client.flush()).expect("the partition is open");
     cluster.suspend_feeds();
     let mut outstanding: Vec<Append> = Vec::with_capacity(CALLS);
     let held = measure(|| {
@@ -54,6 +51,11 @@ fn main() -> std::io::Result<()> {
     for append in outstanding {
         runtime.block_on(append).expect("it is committed");
     }
+    // What grows once has grown before anything is counted.
+    append_all(&runtime, &client);
+    submit_all(&runtime, &client);
+    report("an append", measure(|| append_all(&runtime, &client)));
+    report("a submission", measure(|| submit_all(&runtime, &client)));
     Ok(())
 }
 

@@ -149,6 +149,7 @@ fn a_cluster_with_a_past_comes_back_as_it_was_at_a_moment_and_so_does_its_copy()
     assert_eq!(json_lines(&done(read_after(&new, 199, &former))).len(), 100);
     assert_fails(&read_after(&new, 200, &former), 1, "199");
     assert_fails(&new.run(["restore", &site.archive("old")]), 1, "restore into new, empty nodes");
+    assert_fails(&new.run(["restore", &site.archive("old"), "--every=1s"]), 2, "--follow");
 
     site.until_whole("new", 551);
     let third = site.plain("third");

@@ -3,9 +3,10 @@
 
 use super::tests::CLUSTER;
 use super::*;
+use crate::id::{CreationId, Epoch, Mark, SessionId, TransactionId};
 use crate::io::Tickets;
 use crate::time::Random;
-use crate::wire::Welcome;
+use crate::wire::{ToReplica, Welcome};
 
 const SUSPECT: NodeId = NodeId(2);
 const WITNESS: NodeId = NodeId(3);
@@ -72,9 +73,23 @@ impl Watch {
         }
     }
 
-    /// The suspect sends records.
+    /// The suspect sends records, on a connection that it has dialled.
     fn work(&mut self) {
-        self.step(|links, cx, _| links.hear_work(cx.now, SUSPECT));
+        let (conn, version) = (ConnectionId::accepted(self.now.0), Version::NEWEST);
+        let (cluster, who) = (Some(CLUSTER), Who::Node(SUSPECT));
+        let hello = Message::Hello(Hello { oldest: version, newest: version, cluster, who });
+        let first = TransactionId::FIRST;
+        let records = Message::ToReplica(ToReplica {
+            partition: PartitionId(0),
+            creation: CreationId(1),
+            session: SessionId { epoch: Epoch(1), server: SUSPECT, nonce: 1 },
+            request: ReplicaRequest::Append { first, count: 1, committed: Mark::NONE },
+        });
+        self.step(|links, cx, events| {
+            links.on_opened(cx, conn, Shown::default(), events);
+            links.on_received(cx, conn, hello.frame(), events);
+            links.on_received(cx, conn, records.frame(), events);
+        });
     }
 
     /// What this node would tell another one of the suspect's silence.
