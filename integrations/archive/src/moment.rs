@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use thiserror::Error;
 use waltz_core::id::{LogId, Mark, PartitionId, TransactionId};
+use waltz_core::lineage::Lineage;
 use waltz_core::membership::LogSettings;
 use waltz_core::time::WallTime;
 
@@ -137,16 +138,35 @@ impl State {
         self.logs.iter().flat_map(|log| &log.partitions)
     }
 
-    /// What was trimmed before the first catalog is not missed.
+    /// What was trimmed before the first catalog is not missed. Nor is what a restored partition began without,
+    /// although earlier catalogs tell of the empty cluster that it was restored into.
     async fn excuse_old_trims(&mut self, archive: &Archive) -> Result<(), ArchiveError> {
-        if self.partitions().all(|one| one.lacks.is_none()) {
+        let partitions = self.logs.iter_mut().flat_map(|log| &mut log.partitions);
+        // Each with the name that its log had while it was empty.
+        let mut open: Vec<_> =
+            partitions.filter(|one| one.lacks.is_some()).map(|one| (one, None)).collect();
+        if open.is_empty() {
             return Ok(());
         }
-        let Some(first) = archive.catalogs().await?.times.first().copied() else { return Ok(()) };
-        let first = archive.catalog(first).await?;
-        for one in self.logs.iter_mut().flat_map(|log| &mut log.partitions) {
-            let trimmed = first.partition(one.id).map_or(Mark::NONE, |first| first.start);
-            one.lacks.take_if(|id| trimmed.includes(*id) && one.end.includes(*id));
+        let has_past = |lineage: &Lineage| lineage.names().count() > 1;
+        for (index, time) in archive.catalogs().await?.times.into_iter().enumerate() {
+            let catalog = archive.catalog(time).await?;
+            open.retain_mut(|(one, name)| {
+                let listed = catalog.partition(one.id);
+                let Some(first) = listed.filter(|listed| listed.after > Mark::NONE) else {
+                    *name = listed.map(|empty| empty.lineage.log());
+                    return has_past(one.chain.lineage());
+                };
+                // A restore gives a log former names. A fork gives it a new one, too.
+                let is_renamed = name.is_some_and(|name| name != first.lineage.log());
+                if index == 0 || has_past(&first.lineage) && !is_renamed {
+                    one.lacks.take_if(|id| first.start.includes(*id) && one.end.includes(*id));
+                }
+                false
+            });
+            if open.is_empty() {
+                break;
+            }
         }
         Ok(())
     }

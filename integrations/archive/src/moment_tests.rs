@@ -163,3 +163,15 @@ async fn what_the_archive_lacks_is_told_unless_it_was_trimmed_before_the_archive
         assert_eq!(site.told(at(time)).await, [told], "{time}");
     }
 }
+
+#[tokio::test]
+async fn a_restored_log_lacks_nothing_before_its_start_and_a_forked_one_does() {
+    for (name, lacks) in [(1, None), (2, Some(2))] {
+        let site = Site::new();
+        site.write(name, 3..10, 5).await;
+        let lineage = Lineage::new(CreationId(name), vec![(CreationId(3 - name), mark(10))]);
+        let later = CatalogPartition { lineage, start: mark(3), ..partition(name, 10) };
+        site.list(&[catalog(1, &[(0, partition(1, 0))]), catalog(200, &[(0, later)])]).await;
+        assert_eq!(site.told(Moment::Newest).await, [(name, 3, 10, lacks)]);
+    }
+}

@@ -112,6 +112,7 @@ fn a_cluster_with_a_past_comes_back_as_it_was_at_a_moment_and_so_does_its_copy()
     assert_eq!(before.stop(), Some(0));
 
     let old = site.archiving("old");
+    site.until_whole("old", 150);
     done(old.run(["admin", "partition", "add", "--total=3", "--yes"]));
     done(old.run(["admin", "log", "create", "drafts", "--partitions=2"]));
     done(old.run(["admin", "log", "create", "orders", "--partitions=2", "--retain-age=30d"]));
@@ -128,6 +129,8 @@ fn a_cluster_with_a_past_comes_back_as_it_was_at_a_moment_and_so_does_its_copy()
     site.until_whole("old", 552);
 
     let new = site.archiving("new");
+    // Its first catalog tells of an empty cluster, in which nothing is trimmed.
+    site.until_whole("new", 0);
     let restored = done(new.run(["restore", &site.archive("old"), &moment, "--json"]));
     assert_eq!(json_lines(&restored)[0]["copied"], 451);
     assert_eq!([0, 2].map(|partition| log(&new, partition)), then, "with their times");
@@ -153,7 +156,7 @@ fn a_cluster_with_a_past_comes_back_as_it_was_at_a_moment_and_so_does_its_copy()
 
     site.until_whole("new", 551);
     let third = site.plain("third");
-    let restored = done(third.run(["restore", &site.archive("new"), "--accept-gap"]));
+    let restored = done(third.run(["restore", &site.archive("new")]));
     assert!(stdout(&restored).contains("waltz admin log confirm"), "{restored:?}");
     assert_eq!(log(&third, 0), log(&new, 0));
     assert_eq!(json_lines(&done(read_after(&third, 150, &former))).len(), 149);
