@@ -7,15 +7,16 @@ use serde_json::Value;
 #[test]
 fn the_bank_survives_kills_of_every_node() {
     let directory = tempfile::tempdir().unwrap();
+    // So many transfers among so few accounts meet, also where each takes a millisecond.
     let output = Command::new(env!("CARGO_BIN_EXE_waltz"))
-        .args(["demo", "bank", "--json", "--transfers=600", "--accounts=40", "--kill-every=500ms"])
+        .args(["demo", "bank", "--json", "--transfers=3000", "--accounts=16", "--kill-every=500ms"])
         .arg(format!("--data={}", directory.path().display()))
         .output()
         .expect("the program starts");
     assert!(output.status.success(), "{output:?}");
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(report["sound"], true);
-    assert_eq!(report["submitted"], 600);
+    assert_eq!(report["submitted"], 3000);
     assert!(report["kills_survived"].as_u64().unwrap() >= 3, "{report}");
     let kills = report["kills"].as_array().unwrap();
     assert_eq!(report["kills_survived"], kills.len(), "{report}");
