@@ -11,6 +11,8 @@ mod catalog;
 #[cfg(feature = "store")]
 mod chain;
 #[cfg(feature = "store")]
+mod directory;
+#[cfg(feature = "store")]
 mod error;
 #[cfg(feature = "store")]
 mod inventory;
@@ -35,6 +37,8 @@ mod sound;
 mod statistics;
 #[cfg(feature = "store")]
 mod store;
+#[cfg(all(test, feature = "store"))]
+mod store_tests;
 pub mod stream;
 #[cfg(test)]
 mod testing;

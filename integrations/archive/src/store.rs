@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::{Component, PathBuf};
 use std::sync::Arc;
@@ -12,10 +12,13 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use object_store::local::LocalFileSystem;
 use object_store::path::{Path, PathPart};
-use object_store::{GetOptions, GetResult, GetResultPayload, ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{
+    GetOptions, GetResult, GetResultPayload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
+};
 use url::Url;
 use waltz_core::id::{ArchiveId, TransactionId};
 
+use crate::directory::{Directory, Former};
 use crate::error::ArchiveError;
 use crate::piece::{LogName, Piece};
 use crate::piece_store::PieceStore;
@@ -105,14 +108,14 @@ impl Archive {
 
     fn local(directory: PathBuf) -> Result<Self, String> {
         let folder = Path::from_absolute_path(&directory).map_err(|error| error.to_string())?;
-        // What was uploaded may be trimmed: it has to be on the disk.
-        let store = Arc::new(LocalFileSystem::new().with_fsync(true));
+        let store = Arc::new(LocalFileSystem::new());
         let url = directory.display().to_string();
         let directory = Some(directory);
         Ok(Self { uploads: store.clone(), store, folder, url, directory, expected: None })
     }
 
     /// The same, which [confirms](PieceStore::confirm) that it has this identity, and that nobody has taken over.
+    /// A directory without this identity is neither written nor listed.
     #[must_use]
     pub fn expecting(self, identity: ArchiveId) -> Self {
         Self { expected: Some(identity), ..self }
@@ -146,20 +149,29 @@ impl Archive {
         folder: &Path,
         after: Option<&Path>,
     ) -> Result<BTreeMap<LogName, BTreeMap<Piece, u64>>, ArchiveError> {
-        self.require_directory()?;
         let mut logs = BTreeMap::<_, BTreeMap<_, _>>::new();
         let mut objects = match after {
             Some(after) => self.store.list_with_offset(Some(folder), after),
             None => self.store.list(Some(folder)),
         };
-        while let Some(object) =
-            objects.try_next().await.map_err(|source| self.failed("list", folder, source))?
-        {
+        while let Some(object) = self.found(objects.try_next().await, folder)? {
             if let Some((log, piece)) = self.named(&object.location) {
                 logs.entry(log).or_default().insert(piece, object.size);
             }
         }
         Ok(logs)
+    }
+
+    /// The next object of a listing. The listing of a directory counts if that is in place at its end.
+    fn found(
+        &self,
+        next: object_store::Result<Option<ObjectMeta>>,
+        folder: &Path,
+    ) -> Result<Option<ObjectMeta>, ArchiveError> {
+        if !matches!(next, Ok(Some(_))) {
+            self.in_place()?;
+        }
+        next.map_err(|source| self.failed("list", folder, source))
     }
 
     /// The piece that an object is by its name, if it is one.
@@ -183,8 +195,7 @@ impl Archive {
             Err(ArchiveError::Missing { .. }) => {
                 // A bucket that is not there is another matter.
                 let mut objects = self.store.list(Some(&self.folder));
-                let first = objects.try_next().await;
-                first.map_err(|source| self.failed("list", &self.folder, source))?;
+                self.found(objects.try_next().await, &self.folder)?;
                 Ok(None)
             }
             Err(error) => Err(error),
@@ -236,26 +247,54 @@ impl Archive {
 
     /// Writes an object beside the logs, in place of a former one.
     pub(crate) async fn put_note(&self, name: &str, bytes: Bytes) -> Result<(), ArchiveError> {
-        self.put_object(&self.beside(name), bytes).await
+        self.put_object(&self.beside(name), bytes, Former::Replaced).await
     }
 
     /// The names of the objects in a folder beside the logs.
     pub(crate) async fn notes(&self, folder: &str) -> Result<Vec<String>, ArchiveError> {
-        self.require_directory()?;
         let folder = self.beside(folder);
-        let objects: Vec<_> = (self.store.list(Some(&folder)).try_collect().await)
-            .map_err(|source| self.failed("list", &folder, source))?;
-        Ok(objects.iter().filter_map(|one| one.location.filename().map(str::to_owned)).collect())
+        let (mut objects, mut names) = (self.store.list(Some(&folder)), Vec::new());
+        while let Some(object) = self.found(objects.try_next().await, &folder)? {
+            names.extend(object.location.filename().map(str::to_owned));
+        }
+        Ok(names)
     }
 
     fn beside(&self, name: &str) -> Path {
         name.split('/').fold(self.folder.clone(), Path::join)
     }
 
-    async fn put_object(&self, object: &Path, bytes: Bytes) -> Result<(), ArchiveError> {
-        self.require_directory()?;
-        let written = self.uploads.put(object, bytes.into()).await;
-        written.map(drop).map_err(|source| self.failed("write", object, source))
+    async fn put_object(
+        &self,
+        object: &Path,
+        bytes: Bytes,
+        former: Former,
+    ) -> Result<(), ArchiveError> {
+        let written = match self.in_place()? {
+            Some(directory) => {
+                let path = self.below(object);
+                on_disk(move || directory.write(&path, &bytes, former)).await
+            }
+            None => self.upload(object, bytes, former).await,
+        };
+        written.map_err(|source| self.failed("write", object, source))
+    }
+
+    async fn upload(
+        &self,
+        object: &Path,
+        bytes: Bytes,
+        former: Former,
+    ) -> object_store::Result<()> {
+        if former == Former::Stays {
+            let only_new = PutMode::Create.into();
+            match self.uploads.put_opts(object, bytes.clone().into(), only_new).await {
+                Ok(_) | Err(object_store::Error::AlreadyExists { .. }) => return Ok(()),
+                Err(error) if !can_not_create(&error) => return Err(error),
+                Err(_) => {}
+            }
+        }
+        self.uploads.put(object, bytes.into()).await.map(drop)
     }
 
     /// Says that the nodes of this cluster write it, unless it has an owner.
@@ -268,34 +307,16 @@ impl Archive {
 
     /// Writes an object beside the logs, unless there is one of this name.
     async fn create(&self, name: &str, text: String) -> Result<(), ArchiveError> {
-        self.require_directory()?;
-        let object = self.folder.clone().join(name);
-        let created =
-            self.uploads.put_opts(&object, text.clone().into(), PutMode::Create.into()).await;
-        match created {
-            Err(error) if self.can_not_create(&error) => {
-                let written = self.uploads.put(&object, text.into()).await;
-                written.map_err(|source| self.failed("write", &object, source))?;
-            }
-            // Somebody else was first.
-            Ok(_) | Err(object_store::Error::AlreadyExists { .. }) => {}
-            Err(source) => return Err(self.failed("write", &object, source)),
-        }
-        Ok(())
+        self.put_object(&self.beside(name), text.into(), Former::Stays).await
     }
 
     async fn fetch(&self, object: &Path, range: Option<Range<u64>>) -> Result<Bytes, ArchiveError> {
-        self.require_directory()?;
-        let failed = |source| self.failed("read", object, source);
+        let failed =
+            |source| self.in_place().err().unwrap_or_else(|| self.failed("read", object, source));
         let options = GetOptions { range: range.clone().map(Into::into), ..GetOptions::default() };
         match self.store.get_opts(object, options).await {
             Ok(GetResult { payload: GetResultPayload::File(file, _), range, .. }) => {
-                let read = tokio::task::spawn_blocking(move || read_part(file, range)).await;
-                let read = read.unwrap_or_else(|ended| Err(ended.into()));
-                let store = "directory";
-                read.map_err(|why| {
-                    failed(object_store::Error::Generic { store, source: why.into() })
-                })
+                on_disk(move || read_part(file, range)).await.map_err(failed)
             }
             Ok(found) => found.bytes().await.map_err(failed),
             // Stores refuse a range that begins beyond the object. That is for its reader to judge.
@@ -309,24 +330,11 @@ impl Archive {
     async fn read_identity(&self) -> Result<ArchiveId, ArchiveError> {
         let object = self.folder.clone().join(IDENTITY);
         let bytes = self.fetch(&object, None).await?;
-        let digits = std::str::from_utf8(&bytes).unwrap_or_default().trim();
-        let number = (digits.len() == 16).then(|| u64::from_str_radix(digits, 16).ok()).flatten();
-        number.map(ArchiveId).ok_or_else(|| {
+        identity_in(&bytes).ok_or_else(|| {
             let reason = "it is to say which archive this is, in 16 hexadecimal digits".to_owned();
             let source = StreamError::Damaged { offset: 0, reason };
             ArchiveError::Damaged { object: self.shown(&object), source }
         })
-    }
-
-    /// Whether an error says that the store can't write an object only where there is none: some file systems
-    /// can't, and some servers.
-    fn can_not_create(&self, error: &object_store::Error) -> bool {
-        use object_store::Error::{AlreadyExists, NotImplemented, NotSupported};
-        match error {
-            AlreadyExists { .. } => false,
-            NotImplemented { .. } | NotSupported { .. } => true,
-            error => self.directory.is_some() || error.to_string().contains("NotImplemented"),
-        }
     }
 
     /// Where a piece is, for people.
@@ -343,18 +351,30 @@ impl Archive {
         self.of_log(log).join(piece.file_name())
     }
 
-    /// A store without folders lists nothing where a directory is missing; that is not the same.
-    fn require_directory(&self) -> Result<(), ArchiveError> {
-        match &self.directory {
-            Some(directory) if !directory.is_dir() => Err(ArchiveError::Absent(directory.clone())),
-            _ => Ok(()),
+    /// A local one's directory, if it is there and is the expected archive. A listing would only be empty if not.
+    fn in_place(&self) -> Result<Option<Directory>, ArchiveError> {
+        let Some(path) = &self.directory else { return Ok(None) };
+        let failed = |why: io::Error| match why.kind() {
+            ErrorKind::NotFound | ErrorKind::NotADirectory => ArchiveError::Absent(path.clone()),
+            _ => self.failed("open", &self.folder, of_disk(why)),
+        };
+        let directory = Directory::open(path).map_err(failed)?;
+        if let Some(expected) = self.expected
+            && identity_in(&directory.read(IDENTITY, 64).map_err(failed)?) != Some(expected)
+        {
+            return Err(ArchiveError::Replaced { url: self.url.clone(), expected });
         }
+        Ok(Some(directory))
+    }
+
+    /// An object's name within the folder.
+    fn below(&self, object: &Path) -> String {
+        let parts: Vec<_> = object.prefix_match(&self.folder).into_iter().flatten().collect();
+        parts.iter().map(AsRef::as_ref).collect::<Vec<_>>().join("/")
     }
 
     fn shown(&self, object: &Path) -> String {
-        let below: Vec<_> = object.prefix_match(&self.folder).into_iter().flatten().collect();
-        let below = below.iter().map(AsRef::as_ref).collect::<Vec<_>>().join("/");
-        [self.url.trim_end_matches('/'), &below].join("/")
+        [self.url.trim_end_matches('/'), &self.below(object)].join("/")
     }
 
     fn failed(
@@ -365,6 +385,29 @@ impl Archive {
     ) -> ArchiveError {
         ArchiveError::of_store(self.directory.is_some(), action, self.shown(object), source)
     }
+}
+
+fn identity_in(bytes: &[u8]) -> Option<ArchiveId> {
+    let digits = std::str::from_utf8(bytes).ok()?.trim();
+    u64::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 16).map(ArchiveId)
+}
+
+/// Whether a server says that it can't write an object only where there is none.
+fn can_not_create(error: &object_store::Error) -> bool {
+    use object_store::Error::{NotImplemented, NotSupported};
+    matches!(error, NotImplemented { .. } | NotSupported { .. })
+        || error.to_string().contains("NotImplemented")
+}
+
+async fn on_disk<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> object_store::Result<T> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or_else(|ended| Err(ended.into())).map_err(of_disk)
+}
+
+fn of_disk(why: io::Error) -> object_store::Error {
+    object_store::Error::Generic { store: "directory", source: why.into() }
 }
 
 /// Whether a store says that an object ends before the range that was asked for.
@@ -381,7 +424,7 @@ fn read_part(mut file: File, range: Range<u64>) -> io::Result<Bytes> {
     file.seek(SeekFrom::Start(range.start))?;
     match file.take(length).read_to_end(&mut bytes)? as u64 == length {
         true => Ok(bytes.into()),
-        false => Err(io::ErrorKind::UnexpectedEof.into()),
+        false => Err(ErrorKind::UnexpectedEof.into()),
     }
 }
 
@@ -405,7 +448,7 @@ impl PieceStore for Archive {
     }
 
     async fn put(&self, log: LogName, piece: Piece, bytes: Bytes) -> Result<(), ArchiveError> {
-        self.put_object(&self.object(log, piece), bytes).await
+        self.put_object(&self.object(log, piece), bytes, Former::Replaced).await
     }
 
     async fn remove(&self, log: LogName, piece: Piece) -> Result<(), ArchiveError> {
@@ -432,110 +475,5 @@ impl PieceStore for Archive {
 
     fn is_of_piece(error: &ArchiveError) -> bool {
         error.is_of_object()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::{LOG, piece};
-
-    #[tokio::test]
-    async fn what_is_written_is_listed_and_read_back() {
-        let directory = tempfile::tempdir().unwrap();
-        let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
-        assert!(archive.pieces(LOG).await.unwrap().is_empty());
-        for ids in [0..10, 10..14, 8..12] {
-            let (name, bytes) = piece(ids);
-            archive.write(LOG, name, bytes.clone()).await.unwrap();
-            let sound = archive.read(LOG, name).await.unwrap();
-            assert_eq!((sound.piece(), sound.bytes()), (name, bytes.len()));
-        }
-        std::fs::write(directory.path().join("notes.txt"), "of somebody else").unwrap();
-        let logs = archive.logs().await.unwrap();
-        assert_eq!(logs.keys().collect::<Vec<_>>(), [&LOG]);
-        let pieces: Vec<_> = logs[&LOG].keys().map(|piece| (piece.first.0, piece.last.0)).collect();
-        assert_eq!(pieces, [(0, 9), (8, 11), (10, 13)]);
-        let later = archive.list(LOG, TransactionId(8)).await.unwrap();
-        assert_eq!(later.len(), 2, "{later:?}");
-        let again = Archive::open(Url::from_file_path(directory.path()).unwrap().as_ref());
-        assert_eq!(again.unwrap().pieces(LOG).await.unwrap(), logs[&LOG]);
-    }
-
-    #[tokio::test]
-    async fn a_changed_object_is_named() {
-        let directory = tempfile::tempdir().unwrap();
-        let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
-        let (name, bytes) = piece(0..3);
-        archive.write(LOG, name, bytes).await.unwrap();
-        let place = archive.place(LOG, name);
-        std::fs::write(&place, b"WALTZARC and something else").unwrap();
-        let error = archive.read(LOG, name).await.unwrap_err().to_string();
-        assert!(error.contains(&place) && error.contains("version"), "{error}");
-        std::fs::write(&place, b"").unwrap();
-        assert_eq!(archive.get(LOG, name, Some(0..9)).await.unwrap(), "", "it ends before that");
-        std::fs::remove_file(&place).unwrap();
-        let error = archive.read(LOG, name).await.unwrap_err().to_string();
-        assert!(error.contains(&place), "{error}");
-    }
-
-    #[tokio::test]
-    async fn a_directory_that_is_not_there_is_no_empty_archive() {
-        let directory = tempfile::tempdir().unwrap();
-        let absent = directory.path().join("absent");
-        let archive = Archive::open(absent.to_str().unwrap()).unwrap();
-        assert!(
-            matches!(archive.pieces(LOG).await, Err(ArchiveError::Absent(path)) if path == absent)
-        );
-        let (name, bytes) = piece(0..3);
-        assert!(matches!(archive.write(LOG, name, bytes).await, Err(ArchiveError::Absent(_))));
-    }
-
-    #[tokio::test]
-    async fn a_directory_may_be_named_by_way_of_another_one() {
-        let directory = tempfile::tempdir().unwrap();
-        for name in ["archive", "beside"] {
-            std::fs::create_dir(directory.path().join(name)).unwrap();
-        }
-        let around = directory.path().join("beside/../archive");
-        let archive = Archive::open(around.to_str().unwrap()).unwrap();
-        let (name, bytes) = piece(0..3);
-        archive.write(LOG, name, bytes).await.unwrap();
-        let direct = Archive::open(directory.path().join("archive").to_str().unwrap()).unwrap();
-        assert_eq!(direct.pieces(LOG).await.unwrap().len(), 1);
-        let absent = directory.path().join("beside/../absent");
-        let error = Archive::open(absent.to_str().unwrap()).unwrap_err();
-        assert!(matches!(error, ArchiveError::Absent(_)), "{error}");
-    }
-
-    #[tokio::test]
-    async fn an_archive_gets_one_identity_for_good() {
-        let directory = tempfile::tempdir().unwrap();
-        let open = || Archive::open(directory.path().to_str().unwrap()).unwrap();
-        let (name, bytes) = piece(0..3);
-        open().write(LOG, name, bytes).await.unwrap();
-        assert_eq!(open().identity().await.unwrap(), None, "a former release has written to it");
-        let (one, other) = (open(), open());
-        let (one, other) = tokio::join!(one.identify(), other.identify());
-        let identity = one.unwrap();
-        assert_eq!((other.unwrap(), open().identify().await.unwrap()), (identity, identity));
-        assert_eq!(open().identity().await.unwrap(), Some(identity));
-        assert_eq!(open().logs().await.unwrap().len(), 1);
-        let file = directory.path().join(IDENTITY);
-        assert_eq!(std::fs::read_to_string(&file).unwrap(), format!("{identity}\n"));
-        std::fs::write(&file, "mine").unwrap();
-        let error = open().identify().await.unwrap_err().to_string();
-        assert!(error.contains("archive-id") && error.contains("16 hexadecimal"), "{error}");
-    }
-
-    #[test]
-    fn what_names_no_archive_is_refused() {
-        for url in ["", "ftp://host/folder", "s3://", "file://host/folder", "http://["] {
-            let error = Archive::open(url).unwrap_err().to_string();
-            assert!(
-                error.contains(&format!("{url:?}")) && error.contains("s3://BUCKET"),
-                "{error}"
-            );
-        }
     }
 }

@@ -165,6 +165,6 @@ async fn claim(
     }
     let (consumer, log) = (ARCHIVE_CONSUMER, Some(ALL_LOGS));
     let identity = Claim { client: &client, archive, consumer, log, is_whole: true }.make().await?;
-    archive.own(cluster).await?;
+    archive.clone().expecting(identity).own(cluster).await?;
     Ok((client, identity))
 }

@@ -3,7 +3,9 @@
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde_json::Value;
 use waltz_client::{
     AppendRequest, Client, ClientConfig, HistoryOptions, NoDatabase, PartitionId,
@@ -126,13 +128,15 @@ fn a_log_with_a_past_is_not_trimmed_while_the_archive_is_away() {
     site.until_archived(&[600]);
 
     // Its disk is not mounted any more, and an empty directory is left.
-    fs::rename(site.path("archive"), site.path("disk")).unwrap();
-    fs::create_dir(site.path("archive")).unwrap();
+    let (archive, other) = (site.path("archive"), site.path("other"));
+    let swap = || renameat_with(CWD, &archive, CWD, &other, RenameFlags::EXCHANGE).unwrap();
+    fs::create_dir(&other).unwrap();
+    swap();
     append(&node, 0, 300);
     site.until_said("node", "any more; mount or name that one again");
     assert!(bounds(&node, 0).0 <= 600);
-    fs::remove_dir(site.path("archive")).expect("nothing was written there");
-    fs::rename(site.path("disk"), site.path("archive")).unwrap();
+    swap();
+    fs::remove_dir(&other).expect("nothing was written there");
     site.until_said("node", "the archive is written again");
     site.until_archived(&[900]);
     assert_eq!(log(&node, 0).len(), 900);
@@ -249,4 +253,25 @@ fn settings_that_do_not_go_together_are_named() {
         let serve = ["serve", "--listen=127.0.0.1:0", &data, &archive, "--archive-keep=7d", other];
         assert_fails(&waltz(serve), 2, expected);
     }
+}
+
+#[test]
+fn a_disk_that_comes_and_goes_within_a_turn_gets_every_transaction() {
+    let site = Site::new();
+    let node = site.start("node", &[]);
+    append(&node, 0, 100);
+    site.until_archived(&[100]);
+    let (archive, other) = (site.path("archive"), site.path("other"));
+    fs::create_dir(&other).unwrap();
+    std::thread::scope(|scope| {
+        let appends = scope.spawn(|| (0..100).for_each(|_| append(&node, 0, 100)));
+        for millis in (1..8).cycle().take_while(|_| !appends.is_finished()) {
+            for _ in 0..2 {
+                renameat_with(CWD, &archive, CWD, &other, RenameFlags::EXCHANGE).unwrap();
+                std::thread::sleep(Duration::from_millis(millis));
+            }
+        }
+    });
+    fs::remove_dir(&other).expect("nothing was written to the directory in its place");
+    site.until_archived(&[10_100]);
 }

@@ -103,7 +103,7 @@ async fn weather(url: &str, variables: &[(String, String)], take_away: impl Fn(b
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_has_each_transaction_once() {
     let directory = tempfile::tempdir().unwrap();
-    // A link stands for a mount: a write that is under way can't make the directory anew.
+    // A link stands for a mount.
     let [disk, empty, archive, next] =
         ["disk", "empty", "archive", "next"].map(|name| directory.path().join(name));
     [&disk, &empty].into_iter().for_each(|made| fs::create_dir(made).unwrap());
@@ -113,6 +113,7 @@ async fn a_directory_has_each_transaction_once() {
     };
     unmount(false);
     weather(archive.to_str().unwrap(), &[], unmount).await;
+    fs::remove_dir(&empty).expect("nothing was written there");
 }
 
 #[tokio::test(flavor = "multi_thread")]

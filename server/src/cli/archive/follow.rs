@@ -188,7 +188,8 @@ impl Follower {
     ) -> anyhow::Result<()> {
         let LogName { partition, creation } = log;
         let archived = self.archived.get(&(identity, log)).copied();
-        let (client, archive, accept_gap) = (&followed.client, &self.archive, self.args.accept_gap);
+        let (client, accept_gap) = (&followed.client, self.args.accept_gap);
+        let archive = &self.archive.clone().expecting(identity);
         let (name, committed) = (&self.args.name, status.committed);
         let start = match archived {
             Some(archived) => archived,

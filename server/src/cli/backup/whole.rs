@@ -42,7 +42,7 @@ pub(super) async fn create(args: &CreateArgs) -> anyhow::Result<Exit> {
     let is_empty = fs::read_dir(to).is_ok_and(|mut entries| entries.next().is_none());
     ensure!(is_empty, "{} is not empty: name a new folder", to.display());
     let archive = open(to)?;
-    archive.identify().await?;
+    let archive = archive.clone().expecting(archive.identify().await?);
     for log in &catalog.logs {
         let client = &connect(server.looking().log(&log.name), NoDatabase::newest()).await?;
         for (partition, one) in (0..).map(PartitionId).zip(&log.partitions) {

@@ -106,7 +106,7 @@ async fn keep(
             let (client, start, accept_gap) = (&operator.client, status.start, args.accept_gap);
             let bar = ProgressBar::new(0).with_message("transactions in the archive");
             let timeout = args.change.server.timeout;
-            archive.identify().await?;
+            let archive = &archive.clone().expecting(archive.identify().await?);
             let upload = Upload { client, archive, format, log, start, to, accept_gap, timeout };
             let archived = upload.run(&bar).await;
             let archived =
