@@ -4,13 +4,13 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tracing::Span;
 use waltz_core::client::{
     Answer, CallId, Conflict, Draft, InDoubt, NodeQuestion, Partitions, Patience, Unanswered,
@@ -20,24 +20,23 @@ use waltz_core::query::Search;
 use waltz_core::wire::OperatorRequest;
 
 use crate::context::{TransactionContext, compute};
-use crate::error::{AppendError, CallbackError, ClientEnd, FetchError, Outcome, SubmitError};
+use crate::error::{AppendError, CallbackError, ClientEnd, FetchError, SubmitError};
 use crate::feed::Begun;
 use crate::queue::CallSender;
+use crate::room::{Room, Taken};
 use crate::standstill::Standstills;
 use crate::telemetry::Telemetry;
-use crate::waiter::Waiter;
+use crate::waiter::{End, Waiter};
 use crate::watches::Watches;
 
 /// A call of a handle.
 pub(crate) enum Call {
     Submit {
-        call: CallId,
         partition: PartitionId,
         patience: Patience,
         submission: Submitted,
     },
     Append {
-        call: CallId,
         partition: PartitionId,
         draft: Draft,
         at: Option<Mark>,
@@ -69,16 +68,13 @@ pub(crate) enum Call {
 /// A submitted context, and who waits for it.
 pub(crate) struct Submitted {
     pub(crate) context: Box<dyn AnyContext>,
-    pub(crate) waiter: Waiter<Outcome>,
+    pub(crate) waiter: Waiter,
     pub(crate) span: Span,
 }
 
-/// The end of an append. Its error is boxed, as every append under way has room for one.
-pub(crate) type AppendEnd = Result<TransactionId, Box<AppendError>>;
-
 /// An append that was called, with its waiter.
 pub(crate) struct Appended {
-    pub(crate) waiter: Waiter<AppendEnd>,
+    pub(crate) waiter: Waiter,
     /// `None` where nobody traces, which keeps this small.
     pub(crate) span: Option<Box<Span>>,
 }
@@ -98,7 +94,7 @@ impl Appended {
             AppendError::InDoubt(in_doubt) => tracing::debug!(%in_doubt, "in doubt"),
             error => tracing::debug!(%error, "failed"),
         });
-        self.waiter.end(Err(Box::new(error)));
+        self.waiter.end(End::Append(Box::new(error)));
     }
 }
 
@@ -241,22 +237,7 @@ pub(crate) struct Shared {
     /// Why the client has ended, once it has.
     pub(crate) end: watch::Sender<Option<ClientEnd>>,
     pub(crate) telemetry: Telemetry,
-    /// Numbers calls.
-    calls: AtomicU64,
-    held: Mutex<Held>,
-    max_pending: usize,
-    max_pending_bytes: usize,
-    /// Told, one at a time, that a call gave its room back.
-    freed: Notify,
-    /// How many wait for that.
-    waiting: AtomicUsize,
-}
-
-/// The room that pending calls take.
-#[derive(Debug, Default)]
-struct Held {
-    calls: usize,
-    bytes: usize,
+    pub(crate) room: Arc<Room>,
 }
 
 impl Shared {
@@ -265,6 +246,7 @@ impl Shared {
         max_pending_bytes: usize,
         telemetry: Telemetry,
     ) -> Arc<Self> {
+        let most = Taken { calls: max_pending, bytes: max_pending_bytes };
         Arc::new(Self {
             partitions: AtomicU32::new(0),
             cluster: OnceLock::new(),
@@ -274,119 +256,9 @@ impl Shared {
             standstills: Standstills::default(),
             watches: Watches::default(),
             end: watch::Sender::new(None),
+            room: Room::new(most, telemetry.pending.clone()),
             telemetry,
-            calls: AtomicU64::new(0),
-            held: Mutex::default(),
-            max_pending,
-            max_pending_bytes,
-            freed: Notify::new(),
-            waiting: AtomicUsize::new(0),
         })
-    }
-
-    /// The name of the next call.
-    pub(crate) fn next_call(&self) -> CallId {
-        CallId(self.calls.fetch_add(1, Ordering::Relaxed))
-    }
-
-    /// Room for one more call that holds so many bytes; `Err`: how many are pending. Who gets none
-    /// takes none either, not even for a moment: another one would wait for it and never be told.
-    pub(crate) fn permit(self: &Arc<Self>, bytes: usize) -> Result<Permit, usize> {
-        let mut held = self.held();
-        let bytes_then = held.bytes.saturating_add(bytes);
-        if held.calls >= self.max_pending || bytes_then > self.max_pending_bytes {
-            return Err(held.calls);
-        }
-        *held = Held { calls: held.calls + 1, bytes: bytes_then };
-        drop(held);
-        self.telemetry.pending.increment(1);
-        Ok(Permit { shared: Some(self.clone()), bytes })
-    }
-
-    /// Gives the room of many calls back at once.
-    pub(crate) fn free_all(&self, permits: impl Iterator<Item = Permit>) {
-        let mut freed = Held::default();
-        for mut permit in permits {
-            permit.shared = None;
-            freed = Held { calls: freed.calls + 1, bytes: freed.bytes + permit.bytes };
-        }
-        if freed.calls > 0 {
-            self.free(&freed);
-        }
-    }
-
-    fn free(&self, freed: &Held) {
-        self.telemetry.pending.decrement(freed.calls as f64);
-        let mut held = self.held();
-        *held = Held { calls: held.calls - freed.calls, bytes: held.bytes - freed.bytes };
-        drop(held);
-        // Whoever has found no room was counted before it took the lock.
-        for _ in 0..freed.calls.min(self.waiting.load(Ordering::Relaxed)) {
-            self.freed.notify_one();
-        }
-    }
-
-    fn held(&self) -> MutexGuard<'_, Held> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// How many calls have not ended.
-    pub(crate) fn pending(&self) -> usize {
-        self.held().calls
-    }
-
-    /// As [`Self::permit`], once there is room; `Err` where there never will be.
-    ///
-    /// Whoever holds room gives it back in the end, and wakes one who waits. One that finds too
-    /// little waits again: what stands in its way is held, and will be given back, too.
-    pub(crate) async fn room(self: &Arc<Self>, bytes: usize) -> Result<Permit, usize> {
-        if self.max_pending == 0 || bytes > self.max_pending_bytes {
-            return self.permit(bytes);
-        }
-        self.waiting.fetch_add(1, Ordering::Relaxed);
-        let _counted = Counted(&self.waiting);
-        loop {
-            let mut freed = pin!(self.freed.notified());
-            // From here on nothing that is freed is missed.
-            freed.as_mut().enable();
-            if let Ok(permit) = self.permit(bytes) {
-                return Ok(permit);
-            }
-            freed.await;
-        }
-    }
-}
-
-/// One of those who wait for room.
-struct Counted<'a>(&'a AtomicUsize);
-
-impl Drop for Counted<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-impl Drop for Shared {
-    /// Whoever has room keeps this alive, so all of it was given back.
-    fn drop(&mut self) {
-        let Held { calls, bytes } = *self.held();
-        debug_assert_eq!((calls, bytes), (0, 0), "pending calls and their bytes");
-    }
-}
-
-/// Room that a pending call takes, until it ends.
-#[derive(Debug)]
-pub(crate) struct Permit {
-    /// `None` once it is given back with others.
-    shared: Option<Arc<Shared>>,
-    bytes: usize,
-}
-
-impl Drop for Permit {
-    fn drop(&mut self) {
-        if let Some(shared) = &self.shared {
-            shared.free(&Held { calls: 1, bytes: self.bytes });
-        }
     }
 }
 
@@ -424,58 +296,7 @@ impl HighWaterMarks {
 
 #[cfg(test)]
 mod tests {
-    use std::future::poll_fn;
-    use std::task::Poll;
-
     use super::*;
-
-    #[test]
-    fn pending_calls_are_bounded_in_number_and_bytes() {
-        let shared = Shared::new(2, 100, Telemetry::silent());
-        let first = shared.permit(60).expect("room");
-        assert_eq!(shared.permit(60).expect_err("too many bytes"), 1);
-        let second = shared.permit(40).expect("room");
-        assert_eq!(shared.permit(0).expect_err("too many"), 2);
-        drop((first, second));
-        assert!(shared.permit(100).is_ok(), "ended calls give their room back");
-    }
-
-    async fn is_pending<F: Future>(mut future: Pin<&mut F>) -> bool {
-        poll_fn(|cx| Poll::Ready(future.as_mut().poll(cx).is_pending())).await
-    }
-
-    #[tokio::test]
-    async fn who_waits_for_room_gets_it_in_turn() {
-        let shared = Shared::new(2, 100, Telemetry::silent());
-        let first = shared.permit(60).expect("room");
-        let second = shared.permit(10).expect("room");
-        let (mut large, mut small) = (Box::pin(shared.room(90)), Box::pin(shared.room(20)));
-        assert!(is_pending(large.as_mut()).await && is_pending(small.as_mut()).await);
-        drop(second);
-        assert!(is_pending(large.as_mut()).await, "too little for it");
-        drop(first);
-        let small = small.await.expect("room");
-        drop(small);
-        let large = large.await.expect("room");
-        assert_eq!(shared.room(101).await.expect_err("never"), 1);
-        drop(large);
-    }
-
-    #[tokio::test]
-    async fn room_that_is_given_back_together_lets_as_many_go_on() {
-        let shared = Shared::new(3, 100, Telemetry::silent());
-        let permits = [(); 3].map(|()| shared.permit(10).expect("room"));
-        let mut waiting = [(); 3].map(|()| Box::pin(shared.room(30)));
-        for one in &mut waiting {
-            assert!(is_pending(one.as_mut()).await);
-        }
-        shared.free_all(permits.into_iter());
-        let mut permits = Vec::new();
-        for one in waiting {
-            permits.push(one.await.expect("room"));
-        }
-        assert_eq!((shared.pending(), shared.waiting.load(Ordering::Relaxed)), (3, 0));
-    }
 
     #[test]
     fn marks_are_known_while_mounted() {

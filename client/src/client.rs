@@ -20,7 +20,7 @@ use waltz_core::wire::{
 };
 use waltz_runtime::Runtime;
 
-use crate::call::{self, Appended, Call, Permit, Question, Shared, Submitted, ask};
+use crate::call::{self, Appended, Call, Question, Shared, Submitted, ask};
 use crate::callbacks::ClientCallbacks;
 use crate::context::{AppendRequest, SubmitOptions, TransactionContext};
 use crate::driver::{self, erased::AnyCallbacks};
@@ -32,10 +32,10 @@ use crate::feed::{Begun, Feed, FeedAll, FeedOptions};
 use crate::marks::Marks;
 use crate::named::NamedLog;
 use crate::queue::{CallSender, TooLate, call_queue};
+use crate::room::Admitted;
 use crate::submission::{Append, Submission};
 use crate::telemetry::{Count, Telemetry, append_span, submission_span};
 use crate::transaction::{Loader, Transaction};
-use crate::waiter::waiter;
 
 /// A client of a Waltz cluster. Clones share it; it closes with the last of them.
 ///
@@ -170,7 +170,7 @@ impl Client {
         context: C,
         options: SubmitOptions,
     ) -> Submission {
-        self.submit_within(self.shared.permit(0), context, options)
+        self.submit_within(self.shared.room.admit(0, &self.calls), context, options)
     }
 
     /// Submits as [`Self::submit_with`] does, but first waits until fewer than
@@ -190,17 +190,21 @@ impl Client {
         context: C,
         options: SubmitOptions,
     ) -> Submission {
-        self.submit_within(self.shared.room(0).await, context, options)
+        self.submit_within(
+            self.shared.room.admit_when_ready(0, &self.calls).await,
+            context,
+            options,
+        )
     }
 
     fn submit_within<C: TransactionContext>(
         &self,
-        permit: Result<Permit, usize>,
+        admitted: Admitted,
         mut context: C,
         options: SubmitOptions,
     ) -> Submission {
-        let permit = match permit {
-            Ok(permit) => permit,
+        let (waiter, end) = match admitted {
+            Ok(ends) => ends,
             Err(pending) => {
                 self.shared.telemetry.turned_away(Count::Submissions);
                 let error = SubmitError::TooManyPending(pending);
@@ -209,25 +213,24 @@ impl Client {
             }
         };
         let partition = context.partition(self.partitions());
-        let (waiter, end) = waiter(permit);
-        let (call, patience) = (self.shared.next_call(), options.patience);
-        let span = submission_span(partition, call);
+        let (span, patience) = (submission_span(partition, end.call()), options.patience);
         let submission = Submitted { context: Box::new(context), waiter, span };
-        let sent = self.calls.send(Call::Submit { call, partition, patience, submission });
+        let sent = self.calls.send(Call::Submit { partition, patience, submission });
         if let Err(TooLate(call)) = sent
             && let Call::Submit { mut submission, .. } = *call
         {
             submission.context.on_exception(&SubmitError::Closed);
             return Submission::ended(Outcome::Failed(SubmitError::Closed));
         }
-        Submission::waiting(end, call, self.calls.downgrade())
+        Submission::waiting(end)
     }
 
     /// Appends one record, once; appends of one partition are sent in the order of the calls, so
     /// many can be called before the first is awaited. Dropping the append withdraws it;
     /// [`Append::detach`] lets it go on.
     pub fn append(&self, partition: PartitionId, request: AppendRequest) -> Append {
-        self.append_within(self.shared.permit(request.draft.data.len()), partition, request)
+        let admitted = self.shared.room.admit(request.draft.data.len(), &self.calls);
+        self.append_within(admitted, partition, request)
     }
 
     /// As [`Self::append`], once there is room within [`ClientConfig::max_pending`] and
@@ -240,34 +243,33 @@ impl Client {
     ) -> Append {
         // What the caller has seen counts, not what is applied while it waits.
         request.at = request.at.or_else(|| self.high_water_mark(partition));
-        let permit = self.shared.room(request.draft.data.len()).await;
-        self.append_within(permit, partition, request)
+        let admitted = self.shared.room.admit_when_ready(request.draft.data.len(), &self.calls);
+        self.append_within(admitted.await, partition, request)
     }
 
+    #[inline]
     fn append_within(
         &self,
-        permit: Result<Permit, usize>,
+        admitted: Admitted,
         partition: PartitionId,
         request: AppendRequest,
     ) -> Append {
-        let permit = match permit {
-            Ok(permit) => permit,
+        let (waiter, end) = match admitted {
+            Ok(ends) => ends,
             Err(pending) => {
                 self.shared.telemetry.turned_away(Count::Appends);
                 let refused = RefusedAppend::TooManyPending(pending);
                 return Append::ended(AppendError::Refused(refused));
             }
         };
-        let (waiter, end) = waiter(permit);
         // The mark is taken now: a later one could hide a change the caller has not seen.
         let at = request.at.or_else(|| self.high_water_mark(partition));
         let AppendRequest { draft, patience, .. } = request;
-        let call = self.shared.next_call();
-        let span = append_span(partition, call);
+        let span = append_span(partition, end.call());
         let span = (!span.is_disabled()).then(|| Box::new(span));
         let append = Appended { waiter, span };
-        match self.calls.send(Call::Append { call, partition, draft, at, patience, append }) {
-            Ok(()) => Append::waiting(end, call, self.calls.downgrade()),
+        match self.calls.send(Call::Append { partition, draft, at, patience, append }) {
+            Ok(()) => Append::waiting(end),
             Err(_) => Append::ended(AppendError::Closed),
         }
     }
@@ -479,7 +481,7 @@ impl Client {
 
     /// How many submissions and appends have not ended. [`ClientConfig::max_pending`] bounds it.
     pub fn pending(&self) -> usize {
-        self.shared.pending()
+        self.shared.room.pending()
     }
 
     /// Which cluster it talks to. `waltz status` shows the same, and [`ClusterKey::named`] makes it from

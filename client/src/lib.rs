@@ -66,6 +66,7 @@ mod newest;
 mod notices;
 mod partitioning;
 mod queue;
+mod room;
 mod serializer;
 mod settings;
 mod standstill;

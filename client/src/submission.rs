@@ -5,17 +5,15 @@
 //! run on without its handle.
 
 use std::future::Future;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::task::coop;
-use waltz_core::client::CallId;
 use waltz_core::id::TransactionId;
 
-use crate::call::{AppendEnd, Call};
 use crate::error::{AppendError, Outcome};
-use crate::queue::WeakCallSender;
-use crate::waiter::Awaited;
+use crate::waiter::{Awaited, End};
 
 /// A task that waits for many calls pauses now and then, however many have ended: what it calls next is on its
 /// way meanwhile. tokio lets a task go 128 steps. Not every call takes one, as longer messages cost less.
@@ -26,81 +24,58 @@ const CALLS_PER_STEP: u64 = 4;
 /// was not sent, by `on_in_doubt` if it was.
 #[derive(Debug)]
 #[must_use = "dropping it withdraws the context; await it, or detach it"]
-pub struct Submission(Handle<Outcome>);
+pub struct Submission(Handle);
 
 /// An append; ready when it ended. A committed one was given to the application to apply, too, so
 /// that the client's high-water mark includes it unless applying failed. Dropping it before
 /// withdraws the record if it was not sent yet.
 #[derive(Debug)]
 #[must_use = "dropping it withdraws the append; await it, or detach it"]
-pub struct Append(Handle<AppendEnd>);
+pub struct Append(Handle);
+
+// It never holds a context's error, and no panic leaves a sheet half changed.
+impl UnwindSafe for Append {}
+impl RefUnwindSafe for Append {}
 
 #[derive(Debug)]
-enum Handle<T> {
-    Ended(Option<T>),
-    Waiting(Waiting<T>),
+enum Handle {
+    Ended(Option<End>),
+    Waiting(Awaited),
 }
 
-/// Withdraws its call when it is dropped before the end.
-#[derive(Debug)]
-struct Waiting<T> {
-    end: Awaited<T>,
-    call: CallId,
-    /// `None` once detached, or ended. A weak sender: handles don't keep a client open.
-    calls: Option<WeakCallSender>,
-}
-
-impl<T: Unpin> Handle<T> {
-    fn waiting(end: Awaited<T>, call: CallId, calls: WeakCallSender) -> Self {
-        Self::Waiting(Waiting { end, call, calls: Some(calls) })
-    }
-
+impl Handle {
     fn detach(self) {
-        if let Self::Waiting(mut waiting) = self {
-            waiting.end.leave();
-            waiting.calls = None;
+        if let Self::Waiting(awaited) = self {
+            awaited.detach();
         }
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>, abandoned: impl FnOnce() -> T) -> Poll<T> {
+    #[inline]
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         match self {
             Self::Ended(ended) => Poll::Ready(ended.take().expect("polled after it ended")),
-            Self::Waiting(waiting) => {
-                let step = match waiting.call.0.is_multiple_of(CALLS_PER_STEP) {
+            Self::Waiting(awaited) => {
+                let step = match awaited.call().0.is_multiple_of(CALLS_PER_STEP) {
                     true => Some(ready!(coop::poll_proceed(cx))),
                     false => None,
                 };
-                let end = ready!(waiting.end.poll(cx));
+                let end = ready!(awaited.poll(cx));
                 if let Some(step) = step {
                     step.made_progress();
                 }
-                waiting.calls = None;
-                *self = Self::Ended(None);
-                Poll::Ready(end.unwrap_or_else(abandoned))
+                Poll::Ready(end)
             }
         }
     }
 }
 
-impl<T> Drop for Waiting<T> {
-    fn drop(&mut self) {
-        let Some(calls) = self.calls.take() else { return };
-        if self.end.leave()
-            && let Some(calls) = calls.upgrade()
-        {
-            // A driver that is gone has ended every call.
-            let _ = calls.send(Call::Cancel { call: self.call });
-        }
-    }
-}
-
 impl Submission {
-    pub(crate) fn waiting(end: Awaited<Outcome>, call: CallId, calls: WeakCallSender) -> Self {
-        Self(Handle::waiting(end, call, calls))
+    pub(crate) fn waiting(end: Awaited) -> Self {
+        Self(Handle::Waiting(end))
     }
 
     pub(crate) fn ended(outcome: Outcome) -> Self {
-        Self(Handle::Ended(Some(outcome)))
+        Self(Handle::Ended(Some(End::Context(Box::new(outcome)))))
     }
 
     /// Lets the context run on. Its callbacks tell how it ends.
@@ -113,17 +88,22 @@ impl Future for Submission {
     type Output = Outcome;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Outcome> {
-        self.0.poll(cx, || Outcome::Abandoned)
+        self.0.poll(cx).map(|end| match end {
+            End::Committed(id) => Outcome::Committed(id),
+            End::Context(outcome) => *outcome,
+            End::Abandoned => Outcome::Abandoned,
+            End::Append(_) => unreachable!("a context does not end as an append"),
+        })
     }
 }
 
 impl Append {
-    pub(crate) fn waiting(end: Awaited<AppendEnd>, call: CallId, calls: WeakCallSender) -> Self {
-        Self(Handle::waiting(end, call, calls))
+    pub(crate) fn waiting(end: Awaited) -> Self {
+        Self(Handle::Waiting(end))
     }
 
     pub(crate) fn ended(error: AppendError) -> Self {
-        Self(Handle::Ended(Some(Err(Box::new(error)))))
+        Self(Handle::Ended(Some(End::Append(Box::new(error)))))
     }
 
     /// Lets the append go on. The feed tells whether it is committed.
@@ -135,8 +115,14 @@ impl Append {
 impl Future for Append {
     type Output = Result<TransactionId, AppendError>;
 
+    #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        self.0.poll(cx, || Err(Box::new(AppendError::Abandoned))).map_err(|error| *error)
+        self.0.poll(cx).map(|end| match end {
+            End::Committed(id) => Ok(id),
+            End::Append(error) => Err(*error),
+            End::Abandoned => Err(AppendError::Abandoned),
+            End::Context(_) => unreachable!("an append does not end as a context"),
+        })
     }
 }
 
@@ -148,19 +134,15 @@ mod tests {
     use tokio::task::{LocalSet, spawn_local, yield_now};
 
     use super::*;
-    use crate::call::Shared;
-    use crate::queue::call_queue;
-    use crate::telemetry::Telemetry;
-    use crate::waiter::waiter;
+    use crate::room::tests::room;
 
     #[tokio::test]
     async fn a_task_whose_calls_have_all_ended_lets_others_work() {
-        let shared = Shared::new(2000, 0, Telemetry::silent());
-        let (calls, _) = call_queue();
+        let (room, calls) = room(2000);
         let ended = |call| {
-            let (mut waiter, end) = waiter(shared.permit(0).expect("room"));
-            waiter.end(Ok(TransactionId(call)));
-            Append::waiting(end, CallId(call), calls.downgrade())
+            let (mut waiter, end) = room.admit(0, &calls).expect("room");
+            waiter.end(End::Committed(TransactionId(call)));
+            Append::waiting(end)
         };
         let ended: Vec<_> = (0..2000).map(ended).collect();
         let turns = Rc::new(Cell::new(0));

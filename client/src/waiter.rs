@@ -1,136 +1,264 @@
-//! The driver's and the handle's end of a call. They share one small piece of memory.
+//! The driver's and the handle's end of a call.
 //!
-//! Nothing is woken or dropped under the lock: a task may own the other end of the same call.
+//! Calls of neighbouring numbers share one sheet, on which each has a cell. A commit is written there and read from
+//! there without a lock. A task that waits, and every other end, is in the call's note, under the sheet's lock.
+//!
+//! Nothing is woken or dropped under that lock: a task or an error may own an end of a call on the same sheet.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::mem::{replace, take};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 
-use crate::call::Permit;
+use waltz_core::client::CallId;
+use waltz_core::id::TransactionId;
+
+use crate::call::Call;
+use crate::error::{AppendError, Outcome};
+use crate::queue::WeakCallSender;
+use crate::room::{Room, Taken};
+
+/// So many calls share a sheet. One handle that is kept keeps all of it, about a kibibyte.
+const CALLS: usize = 32;
+
+/// A cell says that its call is under way, and has no note.
+const QUIET: u64 = 0;
+/// A cell says that the note tells how its call stands.
+const NOTED: u64 = 1;
+/// A cell says that its call is committed: this much is added to the transaction's id.
+const COMMITTED: u64 = 2;
+
+/// How a call has ended.
+#[derive(Debug)]
+pub(crate) enum End {
+    Committed(TransactionId),
+    Append(Box<AppendError>),
+    Context(Box<Outcome>),
+    Abandoned,
+}
+
+#[derive(Debug, Default)]
+enum Note {
+    #[default]
+    None,
+    Waits(Waker),
+    Ended(End),
+    /// Its handle is gone.
+    Left,
+}
+
+/// The ends of some calls.
+#[derive(Debug)]
+pub(crate) struct Sheet {
+    cells: [AtomicU64; CALLS],
+    notes: Mutex<[Note; CALLS]>,
+    room: Arc<Room>,
+    /// A weak sender: handles don't keep a client open.
+    calls: WeakCallSender,
+}
+
+/// The sheet of the last call, while anybody uses it.
+#[derive(Debug, Default)]
+pub(crate) struct OpenSheet {
+    number: u64,
+    sheet: Weak<Sheet>,
+}
 
 /// Whoever waits for a call: the driver's end. Dropping it abandons the call.
 #[derive(Debug)]
-pub(crate) struct Waiter<T> {
+pub(crate) struct Waiter {
     /// `None` once the call has ended.
-    state: Option<Arc<Mutex<State<T>>>>,
-    /// The room that the call takes; `None` once it was given back.
-    permit: Option<Permit>,
+    sheet: Option<Arc<Sheet>>,
+    call: CallId,
+    /// The bytes that the call holds; `None` once its room was given back.
+    bytes: Option<usize>,
 }
 
-/// The handle's end.
+/// The handle's end. Dropping it withdraws the call.
 #[derive(Debug)]
-pub(crate) struct Awaited<T>(Arc<Mutex<State<T>>>);
-
-#[derive(Debug)]
-enum State<T> {
-    UnderWay {
-        task: Option<Waker>,
-    },
-    /// `None`: it was abandoned.
-    Ended(Option<T>),
+pub(crate) struct Awaited {
+    /// `None` once the end was taken, or the call detached.
+    sheet: Option<Arc<Sheet>>,
+    call: CallId,
 }
 
-/// Both ends of a call.
-pub(crate) fn waiter<T>(permit: Permit) -> (Waiter<T>, Awaited<T>) {
-    let state = Arc::new(Mutex::new(State::UnderWay { task: None }));
-    (Waiter { state: Some(state.clone()), permit: Some(permit) }, Awaited(state))
+/// Both ends of a call that has got room for so many bytes.
+#[inline]
+pub(crate) fn ends(sheet: Arc<Sheet>, call: CallId, bytes: usize) -> (Waiter, Awaited) {
+    let awaited = Awaited { sheet: Some(sheet.clone()), call };
+    (Waiter { sheet: Some(sheet), call, bytes: Some(bytes) }, awaited)
 }
 
-impl<T> Waiter<T> {
-    /// Gives the room back, then tells who waits. Only the first end counts.
-    pub(crate) fn end(&mut self, end: T) {
-        self.settle(Some(end));
+impl OpenSheet {
+    /// The sheet of the next call.
+    #[inline]
+    pub(crate) fn of(&mut self, call: CallId, new: impl FnOnce() -> Sheet) -> Arc<Sheet> {
+        let number = call.0 / CALLS as u64;
+        let open = (number == self.number).then(|| self.sheet.upgrade()).flatten();
+        open.unwrap_or_else(|| {
+            let sheet = Arc::new(new());
+            *self = Self { number, sheet: Arc::downgrade(&sheet) };
+            sheet
+        })
+    }
+}
+
+fn place(call: CallId) -> usize {
+    (call.0 % CALLS as u64) as usize
+}
+
+fn committed(cell: u64) -> Option<End> {
+    cell.checked_sub(COMMITTED).map(|id| End::Committed(TransactionId(id)))
+}
+
+impl Sheet {
+    pub(crate) fn new(room: Arc<Room>, calls: WeakCallSender) -> Self {
+        let (cells, notes) = Default::default();
+        Self { cells, notes, room, calls }
     }
 
-    /// The room, unless it was taken before. Dropping it gives it back.
-    pub(crate) fn take_permit(&mut self) -> Option<Permit> {
-        self.permit.take()
+    fn notes(&self) -> MutexGuard<'_, [Note; CALLS]> {
+        // Nothing that can panic leaves them half changed.
+        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn settle(&mut self, end: Option<T>) {
-        // Whoever sees the end finds the room free.
-        self.permit = None;
-        let Some(state) = self.state.take() else { return };
-        let before = std::mem::replace(&mut *lock(&state), State::Ended(end));
-        if let State::UnderWay { task: Some(task) } = before {
+    #[inline]
+    fn settle(&self, place: usize, end: End) {
+        if let End::Committed(id) = &end
+            && let Some(cell) = id.0.checked_add(COMMITTED)
+        {
+            if self.cells[place].swap(cell, Ordering::AcqRel) == NOTED {
+                let note = take(&mut self.notes()[place]);
+                note.wake();
+            }
+            return;
+        }
+        let mut notes = self.notes();
+        if !matches!(notes[place], Note::Left) {
+            self.cells[place].store(NOTED, Ordering::Release);
+            let note = replace(&mut notes[place], Note::Ended(end));
+            drop(notes);
+            note.wake();
+        }
+    }
+
+    /// Takes a call's end, or leaves a note while it is under way.
+    #[inline]
+    fn end_or(&self, place: usize, note: impl FnOnce() -> Note) -> Option<End> {
+        let cell = self.cells[place].load(Ordering::Acquire);
+        // Who has committed it takes a note away that is there.
+        committed(cell).or_else(|| self.end_or_noted(place, note()))
+    }
+
+    fn end_or_noted(&self, place: usize, note: Note) -> Option<End> {
+        let mut notes = self.notes();
+        let cell =
+            self.cells[place].compare_exchange(QUIET, NOTED, Ordering::AcqRel, Ordering::Acquire);
+        if let Some(end) = cell.err().and_then(committed) {
+            drop(notes);
+            return Some(end);
+        }
+        let (former, _unused) = match notes[place] {
+            Note::Ended(_) => (take(&mut notes[place]), Some(note)),
+            _ => (replace(&mut notes[place], note), None),
+        };
+        drop(notes);
+        if let Note::Ended(end) = former { Some(end) } else { None }
+    }
+}
+
+impl Note {
+    fn wake(self) {
+        if let Self::Waits(task) = self {
             task.wake();
         }
     }
 }
 
-impl<T> Drop for Waiter<T> {
+impl Waiter {
+    pub(crate) fn call(&self) -> CallId {
+        self.call
+    }
+
+    /// Gives the room back, then tells who waits. Only the first end counts.
+    #[inline]
+    pub(crate) fn end(&mut self, end: End) {
+        let Some(sheet) = self.sheet.take() else { return };
+        // Whoever sees the end finds the room free.
+        if let Some(room) = self.take_room() {
+            sheet.room.free(room);
+        }
+        sheet.settle(place(self.call), end);
+    }
+
+    /// The room, unless it was taken before. Who takes it gives it back.
+    #[inline]
+    pub(crate) fn take_room(&mut self) -> Option<Taken> {
+        self.bytes.take().map(|bytes| Taken { calls: 1, bytes })
+    }
+}
+
+impl Drop for Waiter {
+    #[inline]
     fn drop(&mut self) {
-        self.settle(None);
+        if self.sheet.is_some() {
+            self.end(End::Abandoned);
+        }
     }
 }
 
-impl<T> Awaited<T> {
-    /// Ready when the call has ended, and then not to be polled again; `None` when it was abandoned.
-    pub(crate) fn poll(&self, cx: &mut Context<'_>) -> Poll<Option<T>> {
-        let before = match &mut *lock(&self.0) {
-            State::UnderWay { task: Some(task) } if task.will_wake(cx.waker()) => None,
-            State::UnderWay { task } => task.replace(cx.waker().clone()),
-            State::Ended(end) => return Poll::Ready(end.take()),
-        };
-        drop(before);
-        Poll::Pending
+impl Awaited {
+    pub(crate) fn call(&self) -> CallId {
+        self.call
     }
 
-    /// Nobody waits any more. Whether the call is still under way.
-    pub(crate) fn leave(&self) -> bool {
-        let task = match &mut *lock(&self.0) {
-            State::UnderWay { task } => task.take(),
-            State::Ended(_) => return false,
+    /// Ready when the call has ended, and then not to be polled again.
+    #[inline]
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
+        let sheet = self.sheet.as_ref().expect("polled after it ended");
+        let Some(end) = sheet.end_or(place(self.call), || Note::Waits(cx.waker().clone())) else {
+            return Poll::Pending;
         };
-        drop(task);
-        true
+        self.sheet = None;
+        Poll::Ready(end)
+    }
+
+    /// Lets the call go on without anybody who waits.
+    pub(crate) fn detach(mut self) {
+        self.leave();
+    }
+
+    /// Nobody waits any more. Returns the sheet if the call is still under way.
+    fn leave(&mut self) -> Option<Arc<Sheet>> {
+        self.sheet.take().filter(|sheet| sheet.end_or(place(self.call), || Note::Left).is_none())
     }
 }
 
-fn lock<T>(state: &Mutex<State<T>>) -> MutexGuard<'_, State<T>> {
-    // Nothing that can panic leaves it half changed.
-    state.lock().unwrap_or_else(PoisonError::into_inner)
+impl Drop for Awaited {
+    #[inline]
+    fn drop(&mut self) {
+        if self.sheet.is_some()
+            && let Some(calls) = self.leave().and_then(|sheet| sheet.calls.upgrade())
+        {
+            // A driver that is gone has ended every call.
+            let _ = calls.send(Call::Cancel { call: self.call });
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use std::future::poll_fn;
-    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::atomic::AtomicBool;
     use std::task::Wake;
+    use std::thread;
 
     use super::*;
-    use crate::call::Shared;
-    use crate::telemetry::Telemetry;
+    use crate::error::SubmitError;
+    use crate::room::tests::room;
 
-    #[tokio::test]
-    async fn whoever_waits_is_told_once_the_room_is_free() {
-        let shared = Shared::new(1, 100, Telemetry::silent());
-        let (mut waiter, awaited) = waiter(shared.permit(10).expect("room"));
-        let waiting = tokio::spawn({
-            let shared = shared.clone();
-            async move {
-                let end = poll_fn(|cx| awaited.poll(cx)).await;
-                (end, shared.permit(100).is_ok())
-            }
-        });
-        tokio::task::yield_now().await;
-        waiter.end(7);
-        waiter.end(8);
-        assert!(waiter.take_permit().is_none(), "its room was given back");
-        assert_eq!(waiting.await.expect("no panic"), (Some(7), true));
-    }
-
-    #[test]
-    fn who_left_is_not_woken() {
-        let shared = Shared::new(1, 100, Telemetry::silent());
-        let (mut waiter, awaited) = waiter(shared.permit(10).expect("room"));
-        let task = Arc::new(Woken::default());
-        let waker = Waker::from(task.clone());
-        assert!(awaited.poll(&mut Context::from_waker(&waker)).is_pending());
-        assert!(awaited.leave());
-        waiter.end(7);
-        assert!(!task.0.load(Ordering::Relaxed));
-        drop(waker);
-        assert_eq!(Arc::strong_count(&task), 1, "its task can go");
+    fn commit(id: u64) -> End {
+        End::Committed(TransactionId(id))
     }
 
     #[derive(Default)]
@@ -138,17 +266,97 @@ mod tests {
 
     impl Wake for Woken {
         fn wake(self: Arc<Self>) {
-            self.0.store(true, Ordering::Relaxed);
+            self.0.store(true, Ordering::Release);
         }
     }
 
     #[tokio::test]
+    async fn whoever_waits_is_told_once_the_room_is_free() {
+        for id in [0, 7, u64::MAX] {
+            let (room, calls) = room(1);
+            let (mut waiter, mut awaited) = room.admit(10, &calls).expect("room");
+            let waiting = tokio::spawn(async move {
+                let end = poll_fn(|cx| awaited.poll(cx)).await;
+                matches!(end, End::Committed(found) if found.0 == id) && room.pending() == 0
+            });
+            tokio::task::yield_now().await;
+            waiter.end(commit(id));
+            waiter.end(commit(8));
+            assert!(waiter.take_room().is_none(), "its room was given back");
+            assert!(waiting.await.expect("no panic"));
+        }
+    }
+
+    #[test]
+    fn who_left_is_not_woken() {
+        let (room, calls) = room(1);
+        let (mut waiter, mut awaited) = room.admit(10, &calls).expect("room");
+        let task = Arc::new(Woken::default());
+        assert!(awaited.poll(&mut Context::from_waker(&task.clone().into())).is_pending());
+        awaited.detach();
+        assert_eq!(Arc::strong_count(&task), 1, "its task can go");
+        waiter.end(commit(7));
+        assert!(!task.0.load(Ordering::Acquire));
+    }
+
+    #[tokio::test]
     async fn a_dropped_waiter_abandons_the_call() {
-        let shared = Shared::new(1, 100, Telemetry::silent());
-        let (waiter, awaited) = waiter::<u8>(shared.permit(10).expect("room"));
+        let (room, calls) = room(1);
+        let (waiter, mut awaited) = room.admit(10, &calls).expect("room");
         drop(waiter);
-        assert!(!awaited.leave());
-        assert_eq!(poll_fn(|cx| awaited.poll(cx)).await, None);
-        assert_eq!(shared.pending(), 0);
+        assert!(matches!(poll_fn(|cx| awaited.poll(cx)).await, End::Abandoned));
+        assert_eq!(room.pending(), 0);
+    }
+
+    #[test]
+    fn an_error_goes_with_its_handle_although_the_sheet_stays() {
+        #[derive(Debug, thiserror::Error)]
+        #[error("it owns something")]
+        struct Owning(Arc<()>);
+
+        let ((room, calls), owned) = (room(3), Arc::new(()));
+        let [_stays, mut early, mut late] = [(); 3].map(|()| room.admit(0, &calls).expect("room"));
+        let failure = || {
+            let error = SubmitError::Context(Owning(owned.clone()).into());
+            End::Context(Box::new(Outcome::Failed(error)))
+        };
+        early.1.detach();
+        early.0.end(failure());
+        late.0.end(failure());
+        assert_eq!(Arc::strong_count(&owned), 2);
+        late.1.detach();
+        assert_eq!(Arc::strong_count(&owned), 1);
+    }
+
+    #[test]
+    fn each_call_gets_its_own_end_and_its_task_is_woken_whichever_thread_is_first() {
+        let (room, calls) = room(1);
+        let (sender, waiters) = std::sync::mpsc::channel::<Waiter>();
+        let end_of = |call: u64| if call.is_multiple_of(3) { End::Abandoned } else { commit(call) };
+        let driver = thread::spawn(move || {
+            waiters.iter().for_each(|mut waiter| waiter.end(end_of(waiter.call.0)));
+        });
+        let mut kept = Vec::new();
+        for call in 0..5000 {
+            let (waiter, mut awaited) = room.admit(1, &calls).expect("the last one has ended");
+            kept.extend(awaited.sheet.clone());
+            sender.send(waiter).expect("the driver runs");
+            let mut task = Arc::new(Woken::default());
+            let mut was_pending = false;
+            let end = loop {
+                let next = Arc::new(Woken::default());
+                match awaited.poll(&mut Context::from_waker(&next.clone().into())) {
+                    Poll::Ready(end) => break end,
+                    Poll::Pending => (task, was_pending) = (next, true),
+                }
+                thread::yield_now();
+            };
+            while was_pending && !task.0.load(Ordering::Acquire) {
+                thread::yield_now();
+            }
+            assert_eq!(format!("{end:?}"), format!("{:?}", end_of(call)));
+        }
+        drop(sender);
+        driver.join().expect("no panic");
     }
 }

@@ -277,12 +277,14 @@ impl<R: Runtime> Driver<R> {
 
     fn input_of_call(&mut self, now: Time, call: Call) -> Option<ClientInput> {
         let (id, slot, input) = match call {
-            Call::Append { call, partition, draft, at, patience, append } => {
+            Call::Append { partition, draft, at, patience, append } => {
+                let call = append.waiter.call();
                 self.tally.add(Count::Appends, 1);
                 let slot = Slot::Append { partition, since: now, append };
                 (call, slot, ClientInput::Append { call, partition, draft, at, patience })
             }
-            Call::Submit { call, partition, patience, submission } => {
+            Call::Submit { partition, patience, submission } => {
+                let call = submission.waiter.call();
                 self.tally.add(Count::Submissions, 1);
                 let slot = Slot::Context(Box::new(Seat::new(partition, now, submission)));
                 (call, slot, ClientInput::Submit { call, partition, patience })
@@ -292,7 +294,7 @@ impl<R: Runtime> Driver<R> {
                 return None;
             }
             Call::Ask { question, done } => {
-                let call = self.shared.next_call();
+                let call = self.shared.room.next_call();
                 (call, Slot::Ask(done), input_of_question(call, question))
             }
             Call::Cancel { call } => {
@@ -423,7 +425,7 @@ impl<R: Runtime> Driver<R> {
                 Ending::Committed(id) => {
                     let mut committed = Committed::new(id, since, Owned::Append(append));
                     committed.complete();
-                    committed.report(&self.shared.telemetry, self.timer.now());
+                    committed.report(&self.shared, self.timer.now());
                 }
                 Ending::Failed(failure) => {
                     if let Failure::Conflict(_) = failure {

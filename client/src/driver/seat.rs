@@ -15,7 +15,7 @@ use crate::call::{AnyContext, Ran, Submitted, tell};
 use crate::error::{CallbackError, Outcome, SubmitError};
 use crate::standstill::{DatabaseWentBack, is_caused_by};
 use crate::telemetry::Count;
-use crate::waiter::Waiter;
+use crate::waiter::{End, Waiter};
 
 /// A submitted context that has not ended.
 pub(crate) struct Seat {
@@ -27,7 +27,7 @@ pub(crate) struct Seat {
     context: Option<Box<dyn AnyContext>>,
     next: Option<Next>,
     error: Option<CallbackError>,
-    pub(super) waiter: Waiter<Outcome>,
+    pub(super) waiter: Waiter,
 }
 
 /// What a context is wanted for when it comes back.
@@ -91,7 +91,7 @@ impl Seat {
                 Outcome::InDoubt(in_doubt)
             }
         };
-        waiter.end(outcome);
+        waiter.end(End::Context(Box::new(outcome)));
     }
 }
 

@@ -31,6 +31,7 @@ impl<T> Slots<T> {
         self.taken == 0 && self.stragglers.is_empty()
     }
 
+    #[inline]
     pub(super) fn insert(&mut self, call: CallId, value: T) {
         if self.row.is_empty() {
             self.first = self.first.max(call.0);
@@ -40,9 +41,14 @@ impl<T> Slots<T> {
             return;
         };
         // Places before it are of calls that were numbered and have not come yet.
-        let places = self.row.len() as u64;
-        self.row.extend((places..=place).map(|_| None));
-        self.taken += usize::from(self.row[place as usize].replace(value).is_none());
+        while (self.row.len() as u64) < place {
+            self.row.push_back(None);
+        }
+        match self.row.get_mut(place as usize) {
+            Some(free) => assert!(free.replace(value).is_none(), "{call:?} comes once"),
+            None => self.row.push_back(Some(value)),
+        }
+        self.taken += 1;
         while self.row.len() > SHORT.max(4 * self.taken) {
             self.leave_behind();
         }
@@ -55,6 +61,7 @@ impl<T> Slots<T> {
         }
     }
 
+    #[inline]
     pub(super) fn remove(&mut self, call: CallId) -> Option<T> {
         let Some(place) = self.place(call) else { return self.stragglers.remove(&call) };
         let value = self.row.get_mut(place)?.take()?;

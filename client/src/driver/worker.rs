@@ -17,11 +17,13 @@ use waltz_runtime::Timer;
 use super::erased::{AnyCallbacks, Fed};
 use super::seat::Seat;
 use super::{Event, in_words};
-use crate::call::{Appended, Permit, Shared};
-use crate::error::{FeedError, Outcome};
+use crate::call::{Appended, Shared};
+use crate::error::FeedError;
+use crate::room::Taken;
 use crate::standstill::not_applied;
 use crate::telemetry::{Count, PartitionTelemetry, Telemetry};
 use crate::transaction::{Loader, Transaction};
+use crate::waiter::{End, Waiter};
 
 pub(crate) enum Work {
     Begin {
@@ -205,15 +207,16 @@ impl<T: Timer> Worker<T> {
     /// Does all for what is applied but to tell its callers. What was given to the application and failed there
     /// is reported as committed all the same; only its `on_application` has to wait.
     fn settle(&mut self, now: Time, applied: Mark, given: Mark) {
-        let telemetry = &self.shared.telemetry;
+        let shared = &*self.shared;
         let given = self.committed.iter_mut().take_while(|one| given.includes(one.id));
-        self.shared.free_all(given.filter_map(|committed| {
+        let freed = given.filter_map(|committed| {
             if applied.includes(committed.id) {
-                return committed.applied(telemetry, now);
+                return committed.applied(shared, now);
             }
-            committed.report(telemetry, now);
+            committed.report(shared, now);
             None
-        }));
+        });
+        shared.room.free(freed.sum());
     }
 
     /// What is not applied by now will not be by this client.
@@ -221,7 +224,7 @@ impl<T: Timer> Worker<T> {
         let now = self.timer.now();
         for mut committed in self.committed.drain(..) {
             committed.complete();
-            committed.report(&self.shared.telemetry, now);
+            committed.report(&self.shared, now);
         }
         self.shared.marks.remove(self.partition);
         self.shared.watches.detached(self.partition);
@@ -260,7 +263,7 @@ impl Committed {
     }
 
     /// Returns the room of an append. A context gives its own back at once: the next one may submit another.
-    fn applied(&mut self, telemetry: &Telemetry, now: Time) -> Option<Permit> {
+    fn applied(&mut self, shared: &Shared, now: Time) -> Option<Taken> {
         let id = self.id;
         match &mut self.call {
             Owned::Append(append) => append.trace(|| tracing::debug!(%id, "applied")),
@@ -268,28 +271,39 @@ impl Committed {
                 seat.tell(|| tracing::debug!(%id, "applied"), |context| context.on_application());
             }
         }
-        self.count(telemetry, now).filter(|_| matches!(self.call, Owned::Append(_)))
+        let room = self.count(&shared.telemetry, now)?;
+        if matches!(self.call, Owned::Append(_)) {
+            return Some(room);
+        }
+        shared.room.free(room);
+        None
     }
 
     /// Tells whoever waits, and how long that took, unless they know.
-    pub(super) fn report(&mut self, telemetry: &Telemetry, now: Time) {
-        drop(self.count(telemetry, now));
+    pub(super) fn report(&mut self, shared: &Shared, now: Time) {
+        shared.room.free(self.count(&shared.telemetry, now).unwrap_or_default());
         self.tell();
     }
 
     /// Measures how long the call took and returns its room, unless its caller was told.
-    fn count(&mut self, telemetry: &Telemetry, now: Time) -> Option<Permit> {
-        let (took, permit) = match &mut self.call {
-            Owned::Append(append) => (&telemetry.appends, append.waiter.take_permit()),
-            Owned::Context(seat) => (&telemetry.submissions, seat.waiter.take_permit()),
+    fn count(&mut self, telemetry: &Telemetry, now: Time) -> Option<Taken> {
+        let took = match &self.call {
+            Owned::Append(_) => &telemetry.appends,
+            Owned::Context(_) => &telemetry.submissions,
         };
-        permit.inspect(|_| took.record(now - self.since))
+        let room = self.waiter().take_room();
+        room.inspect(|_| took.record(now - self.since))
     }
 
     fn tell(&mut self) {
+        let id = self.id;
+        self.waiter().end(End::Committed(id));
+    }
+
+    fn waiter(&mut self) -> &mut Waiter {
         match &mut self.call {
-            Owned::Append(append) => append.waiter.end(Ok(self.id)),
-            Owned::Context(seat) => seat.waiter.end(Outcome::Committed(self.id)),
+            Owned::Append(append) => &mut append.waiter,
+            Owned::Context(seat) => &mut seat.waiter,
         }
     }
 }

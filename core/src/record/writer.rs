@@ -83,6 +83,10 @@ impl RunWriter {
     /// [`RecordError::TooLong`] or [`RecordError::Locks`] when it is over a limit; it is not added then.
     pub fn push_new(&mut self, record: &NewRecord<'_>, limits: &Limits) -> Result<(), RecordError> {
         let head = RecordHead { id: TransactionId(self.count.into()), ..record.head(limits)? };
+        if record.locks.is_empty() && record.labels.is_empty() {
+            self.write(&head, [&[], record.data]);
+            return Ok(());
+        }
         let mut before_data = std::mem::take(&mut self.before_data);
         record.encode_before_data(&mut before_data);
         self.write(&head, [&before_data, record.data]);

@@ -162,7 +162,8 @@ impl Lane {
         let (mut window, mut tally) = (Window::new(), Tally::default());
         let mut now = Instant::now();
         loop {
-            while now < self.phase.to && self.left > 0 && window.len() < self.slots {
+            let is_early = now < self.phase.to;
+            while is_early && self.left > 0 && window.len() < self.slots {
                 let began = match &mut self.pace {
                     Some(pace) => pace.begin(now),
                     None => Some(now),
@@ -171,8 +172,7 @@ impl Lane {
                 self.left -= 1;
                 window.push(began, self.call());
             }
-            let (is_open, has_room) =
-                (now < self.phase.to && self.left > 0, window.len() < self.slots);
+            let (is_open, has_room) = (is_early && self.left > 0, window.len() < self.slots);
             let next = self.pace.as_mut().filter(|_| is_open).and_then(|pace| pace.next(has_room));
             if window.is_empty() && next.is_none() {
                 return tally;
@@ -183,8 +183,9 @@ impl Lane {
                 () = pace::until(next) => None,
             };
             now = Instant::now();
+            let is_counted = (self.phase.from..=self.phase.to).contains(&now);
             while let Some((started, how)) = ended {
-                if (self.phase.from..=self.phase.to).contains(&now) {
+                if is_counted {
                     tally.count(started, now, how);
                 }
                 ended = window.next_ready().await;

@@ -40,7 +40,10 @@ impl Window {
         let found = found.and_then(|one| self.decide(base, one, Resolution::Committed(id)));
         if let Some(attempt) = &found {
             self.forget_deadline(attempt);
-            self.sent.remove(&attempt.call);
+            // An empty map would hash the call all the same.
+            if !self.sent.is_empty() {
+                self.sent.remove(&attempt.call);
+            }
             self.turns.committed(id, attempt.call);
         }
         self.doubts.passed(base, sequence, id);
