@@ -43,6 +43,8 @@ const FAREWELL: Duration = Duration::from_secs(1);
 
 /// How often a node is told what the machine's clock shows, while it does anything.
 const CLOCK_EVERY: Duration = Duration::from_secs(10);
+/// A thread that was held up for longer between its two clocks looks at them again in its next turn.
+const CLOCKS_APART: Duration = Duration::from_micros(50);
 
 /// How many inputs are taken before effects are carried out: bounds a turn.
 const TURN_INPUTS: usize = 4096;
@@ -118,8 +120,11 @@ pub async fn run_recorded_node<N: Net, J: JournalPort, T: Timer>(
         inputs.push(Input::EndOfTurn);
         let now = world.timer.now();
         if now >= clock_at {
-            clock_at = now + CLOCK_EVERY;
-            if let Some(time) = world.timer.wall_time() {
+            let shown = world.timer.wall_time();
+            if world.timer.now().since(now) <= CLOCKS_APART {
+                clock_at = now + CLOCK_EVERY;
+            }
+            if let Some(time) = shown {
                 node.step(now, Input::Clock { time }, &mut effects);
             }
         }

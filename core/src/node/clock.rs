@@ -5,6 +5,10 @@
 //! of the clock in the middle, and of two that disagree the earlier one. A clock that shows a year
 //! before this program was written was never set, and counts for nothing.
 //!
+//! A message makes a clock seem late by as long as it took. So another clock is only known to lie within a range, and
+//! counts as showing what is nearest to this node's own there. Clocks that agree then give one time, however busy the
+//! nodes are. A restore to a moment relies on that.
+//!
 //! This time is stamped on records, and tells how old they are. No promise of the log rests on it.
 
 use std::collections::BTreeMap;
@@ -17,12 +21,19 @@ use crate::time::{Time, WallTime};
 /// The first moment of 2025: no clock that was set shows an earlier one.
 const EARLIEST: WallTime = WallTime(1_735_689_600_000_000);
 
+/// No message takes longer, in microseconds. A clock that seems to go back by more was set.
+const LONGEST_DELAY_US: i64 = 3_000_000;
+/// Of so many messages the fastest one counts.
+const MESSAGES: usize = 4;
+
 /// What the clocks at hand show.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Clocks {
     /// This node's own clock, as far as it was told.
     own: Option<Origin>,
-    others: BTreeMap<NodeId, Origin>,
+    others: BTreeMap<NodeId, Heard>,
+    /// When nodes were greeted that have not answered with their time yet.
+    greeted: BTreeMap<NodeId, Time>,
     /// The one that is believed.
     believed: Option<Origin>,
 }
@@ -43,6 +54,23 @@ impl Origin {
     }
 }
 
+/// What another node's last messages say of its clock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct Heard {
+    /// It shows this at least.
+    least: Origin,
+    /// The most that each message allows, the oldest one first.
+    most: [Origin; MESSAGES],
+}
+
+impl Heard {
+    fn nearest_to(self, own: Option<Origin>) -> Origin {
+        let is_unchanged = |most: &Origin| most.0.saturating_sub(self.least.0) <= LONGEST_DELAY_US;
+        let most = self.most.into_iter().filter(is_unchanged).fold(self.least, Origin::max);
+        own.map_or(self.least, |own| own.clamp(self.least, most))
+    }
+}
+
 fn micros(time: Time) -> i64 {
     (time.0 / 1000) as i64
 }
@@ -54,18 +82,28 @@ impl Clocks {
         self.choose();
     }
 
+    /// Another node is sent a hello. It looks at its clock after that, and tells.
+    pub(super) fn greeted(&mut self, now: Time, node: NodeId) {
+        self.greeted.insert(node, now);
+    }
+
     /// Another node has told what its clock shows.
     pub(super) fn heard(&mut self, now: Time, node: NodeId, shown: WallTime) {
-        match Origin::of(now, shown) {
-            Some(origin) => self.others.insert(node, origin),
-            None => self.others.remove(&node),
-        };
+        let looked_at = self.greeted.remove(&node).unwrap_or(now);
+        let former = self.others.remove(&node);
+        if let Some((least, newest)) = Origin::of(now, shown).zip(Origin::of(looked_at, shown)) {
+            let mut most = former.map_or([least; MESSAGES], |former| former.most);
+            most.rotate_left(1);
+            most[MESSAGES - 1] = newest;
+            self.others.insert(node, Heard { least, most });
+        }
         self.choose();
     }
 
     /// Another node can't be asked any more.
     pub(super) fn lost(&mut self, node: NodeId) {
         self.others.remove(&node);
+        self.greeted.remove(&node);
         self.choose();
     }
 
@@ -80,7 +118,8 @@ impl Clocks {
     }
 
     fn choose(&mut self) {
-        let mut all: Vec<_> = self.own.iter().chain(self.others.values()).copied().collect();
+        let others = self.others.values().map(|heard| heard.nearest_to(self.own));
+        let mut all: Vec<_> = self.own.into_iter().chain(others).collect();
         all.sort_unstable();
         self.believed = all.len().checked_sub(1).map(|last| all[last / 2]);
     }
@@ -120,6 +159,32 @@ mod tests {
         for (own, others, expected) in cases {
             assert_eq!(clocks(own, others).now(Time::ZERO), Some(expected), "{own:?} {others:?}");
         }
+    }
+
+    /// How far the believed time is behind the own clock after each message of one other node, in milliseconds.
+    /// Each is so much late, from a clock that is so much behind.
+    fn behind(messages: &[(u64, u64)]) -> Vec<u64> {
+        let mut clocks = clocks(TODAY, &[]);
+        clocks.greeted(Time::ZERO, NodeId(2));
+        let hear = |(minute, (late, behind)): (u64, &(u64, u64))| {
+            let now = Time::ZERO + Duration::from_millis(minute * 60_000 + late);
+            clocks.heard(now, NodeId(2), WallTime(TODAY.0 + minute * 60_000_000 - behind * 1000));
+            (clocks.own(now).unwrap().0 - clocks.now(now).unwrap().0) / 1000
+        };
+        (0..).zip(messages).map(hear).collect()
+    }
+
+    #[test]
+    fn a_late_message_sets_no_clock_back() {
+        let messages = [80, 900, 0, 40, 2000, 70].map(|late| (late, 0));
+        assert_eq!(behind(&messages), [0; 6]);
+    }
+
+    #[test]
+    fn a_clock_that_is_behind_is_found_out_in_spite_of_late_messages() {
+        assert_eq!(behind(&[(80, 20), (900, 20)]), [20, 20]);
+        assert_eq!(behind(&[(0, 0), (0, 60_000)]), [0, 60_000], "it was set");
+        assert_eq!(behind(&[(0, 0), (0, 9), (0, 9), (0, 9), (0, 9)]), [0, 0, 0, 0, 9]);
     }
 
     #[test]

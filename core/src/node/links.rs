@@ -384,6 +384,9 @@ impl Links {
             return self.close(cx, conn, "it has no certificate with the role node", events);
         }
         *link = Link { rights, ..Link::strange(State::Greeting(peer), cx.now) };
+        if let Peer::Node(node) = peer {
+            self.clocks.greeted(cx.now, node);
+        }
         let hello = Hello {
             oldest: self.oldest,
             newest: self.newest,

@@ -101,10 +101,41 @@ async fn no_money_is_lost_or_made_at_any_moment_once_the_carriers_have_run() {
         let (client, purses) = service(vec![node.address.clone()]).await;
         let applied = branches().filter_map(|branch| client.high_water_mark(branch));
         assert_eq!(json_lines(&restored)[0]["copied"], applied.map(Mark::count).sum::<u64>());
-        assert!(surplus(&purses) <= 0, "{moment}: something was given, and not sent");
+        let state = purses.state().clone();
+        for origin in state.received.values() {
+            let sent = state.applied.get(&origin.partition).copied().unwrap_or_default();
+            assert!(sent.includes(origin.id), "{moment}: {origin} was given, and not sent");
+        }
         on_their_way += usize::from(surplus(&purses) < 0);
         carried(&client, &purses, round(&client, &purses, 0)).await;
         assert_eq!(surplus(&purses), 0, "{moment}");
     }
     assert!(on_their_way > MOMENTS / 2, "money was on its way at {on_their_way} moments only");
+}
+
+/// A restore cuts all partitions at one time. That keeps each cause with its effect only if this holds.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_transaction_is_dated_before_one_that_it_followed_on_another_node() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster =
+        LocalCluster::start(&load::plan(directory.path(), 3, BRANCHES)).await.unwrap();
+    let (client, purses) = service(cluster.addresses()).await;
+    let mut sent = Vec::new();
+    for (number, from) in (0..600).zip((0..BRANCHES).map(PartitionId).cycle()) {
+        sent.push((from, purses.send(&client, from, from, 1).await));
+        match number % 200 {
+            60 => cluster.kill(number / 200).await.unwrap(),
+            120 => cluster.restart(number / 200).await.unwrap(),
+            _ => {}
+        }
+    }
+    let mut feeds: Vec<_> = branches().map(|branch| client.feed(branch, Mark::NONE)).collect();
+    let mut former = SystemTime::UNIX_EPOCH;
+    for (branch, mark) in sent {
+        let transaction = feeds[branch.0 as usize].next().await.unwrap().unwrap();
+        assert_eq!(transaction.id().mark(), mark);
+        let time = transaction.time().expect("all nodes have clocks");
+        assert!(former <= time, "{mark} of {branch}: {:?} too early", former.duration_since(time));
+        former = time;
+    }
 }
