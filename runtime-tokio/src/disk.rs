@@ -9,16 +9,17 @@
 mod descriptor;
 mod entries;
 mod read_only;
+mod reserver;
 mod uncached;
 
 use std::fs::{self, File, TryLockError};
-use std::io::{self, ErrorKind, IoSlice, Write};
+use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
-use rustix::fs::{FallocateFlags, FsWord, StatVfs, fallocate, fstatfs, statvfs};
+use rustix::fs::{StatVfs, statvfs};
 use rustix::io::Errno;
 use thiserror::Error;
 use waltz_runtime::disk::{Disk, ReadDisk};
@@ -26,16 +27,12 @@ use waltz_runtime::disk::{Disk, ReadDisk};
 use descriptor::with_descriptor;
 use entries::{Entries, create_directory};
 pub use read_only::ReadOnlyDisk;
+use reserver::Reserver;
 use uncached::Uncached;
 
 const LOCK: &str = "lock";
 /// What a file is called until it is durable as a whole.
 const UNFINISHED: &str = ".unfinished";
-const ZEROS_PER_WRITE: usize = 1 << 20;
-/// What Linux calls a file system in memory.
-const TMPFS: FsWord = 0x0102_1994;
-/// So many bytes of one are taken at a time. With fewer, spares are late for a busy journal, which then waits.
-const CLEARED_AT_ONCE: usize = 256 << 10;
 /// The most slices the operating system takes in one write (`IOV_MAX`).
 const SLICES_PER_WRITE: usize = 1024;
 
@@ -63,6 +60,7 @@ pub enum DiskError {
 pub struct FileDisk {
     directory: Arc<Directory>,
     uncached: Uncached,
+    reserver: Reserver,
     /// It is nearly full while its file system has less room, in bytes.
     least_free: u64,
 }
@@ -96,7 +94,8 @@ impl FileDisk {
         }
         remove_unfinished(&entries).map_err(failed("removing unfinished files"))?;
         let directory = Arc::new(Directory { entries, _lock: lock });
-        Ok(Self { directory, uncached: Uncached::default(), least_free: 0 })
+        let (uncached, reserver) = Default::default();
+        Ok(Self { directory, uncached, reserver, least_free: 0 })
     }
 
     /// The same, which [is nearly full](Disk::is_nearly_full) while its file system has less room than this.
@@ -151,7 +150,7 @@ impl Disk for FileDisk {
     fn create_zeroed(&mut self, name: &str, length: u64) -> io::Result<File> {
         let (entries, unfinished) = (&self.directory.entries, format!("{name}{UNFINISHED}"));
         let created = entries.create(&unfinished).and_then(|file| {
-            reserve(&file, length)?;
+            self.reserver.reserve(&file, length)?;
             entries.rename(&unfinished, name)?;
             Ok(file)
         });
@@ -248,40 +247,6 @@ fn write_slices(
         }
     }
     Ok(at)
-}
-
-/// Makes a new file this long. It reads as zeros.
-fn reserve(mut file: &File, length: u64) -> io::Result<()> {
-    match allocate(file, length) {
-        Ok(()) => {}
-        Err(Errno::NOSPC | Errno::DQUOT | Errno::FBIG) if length > 0 => {
-            return Err(ErrorKind::StorageFull.into());
-        }
-        // Not every file system can reserve space. Writing takes it, too.
-        Err(_) => {
-            let zeros = vec![0; ZEROS_PER_WRITE];
-            let mut left = length;
-            while left > 0 {
-                let next = left.min(ZEROS_PER_WRITE as u64);
-                file.write_all(&zeros[..next as usize])?;
-                left -= next;
-            }
-        }
-    }
-    file.sync_all()
-}
-
-/// A file system in memory clears each page that it gives out. That takes a processor for many milliseconds, so
-/// threads with appends get their turns between the steps.
-fn allocate(file: &File, length: u64) -> Result<(), Errno> {
-    if !fstatfs(file).is_ok_and(|it| it.f_type == TMPFS) {
-        return fallocate(file, FallocateFlags::empty(), 0, length);
-    }
-    (0..length).step_by(CLEARED_AT_ONCE).try_for_each(|offset| {
-        std::thread::yield_now();
-        let step = (length - offset).min(CLEARED_AT_ONCE as u64);
-        fallocate(file, FallocateFlags::empty(), offset, step)
-    })
 }
 
 fn remove_unfinished(entries: &Entries) -> io::Result<()> {

@@ -15,6 +15,7 @@ pub mod disk;
 pub mod journal;
 mod mailbox;
 pub mod net;
+pub mod priority;
 pub mod runtime;
 pub mod shard;
 pub mod timer;

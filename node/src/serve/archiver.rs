@@ -16,6 +16,7 @@ use waltz_core::id::NodeId;
 use waltz_core::membership::ALL_LOGS;
 use waltz_core::wire::Version;
 use waltz_runtime_tokio::TokioRuntime;
+use waltz_runtime_tokio::priority::lower_priority;
 
 use super::shards::Shard;
 use super::{Conflict, cataloguer, own_client, security, shard};
@@ -84,7 +85,7 @@ pub(super) fn start(
     let client = security::tls_files(&settings.tls)?.into_iter().fold(client, ClientConfig::tls);
     let (archive, cluster) = (Archive::open(url)?, settings.cluster.name.clone());
     let (format, named) = (settings.log.format, shard.named());
-    let packer = Packer::start(take_lowest_priority)?;
+    let packer = Packer::start(|| lower_priority(19))?;
     let archiving = async move {
         let (client, identity) = claim_in_the_end(&client, &archive, &cluster, &statistics).await;
         tracing::info!("this node writes what it serves to the archive {}", archive.url());
@@ -108,14 +109,6 @@ pub(super) fn start(
     };
     thread::Builder::new().name("archiver".to_owned()).spawn(run)?;
     Ok(())
-}
-
-/// Only Linux gives each thread a priority of its own.
-fn take_lowest_priority() {
-    if cfg!(target_os = "linux") {
-        // A thread that may not do so only takes its full share.
-        let _ = rustix::process::setpriority_process(None, 19);
-    }
 }
 
 /// Tries until the archive is this cluster's. Meanwhile the node trims nothing that the archive lacks.
