@@ -6,8 +6,9 @@
 //! before this program was written was never set, and counts for nothing.
 //!
 //! A message makes a clock seem late by as long as it took. So another clock is only known to lie within a range, and
-//! counts as showing what is nearest to this node's own there. Clocks that agree then give one time, however busy the
-//! nodes are. A restore to a moment relies on that.
+//! counts as showing what is nearest to this node's own there. A round trip bounds the range when two nodes meet. Later
+//! the fastest of the last few messages does, so clocks that agree give times that differ by that one's delay at most.
+//! A restore to a moment relies on that.
 //!
 //! This time is stamped on records, and tells how old they are. No promise of the log rests on it.
 
