@@ -68,6 +68,7 @@ impl<News> Outputs<News> {
     }
 
     /// Passes on the letters of a machine that this one owns. What is left is for this one.
+    #[inline]
     pub fn pass_on<Other>(&mut self, mut outputs: Outputs<Other>) -> Vec<Other> {
         match self.letters.is_empty() {
             _ if outputs.letters.is_empty() => {}

@@ -269,20 +269,23 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
+    /// Most calls are appends, which take the shortest way to the machine.
+    #[inline(always)]
     fn take_call(&mut self, now: Time, call: Call, effects: &mut Vec<ClientEffect>) {
-        if let Some(input) = self.input_of_call(now, call) {
+        if let Call::Append { partition, draft, at, patience, append } = call {
+            let call = append.waiter.call();
+            self.tally.add(Count::Appends, 1);
+            self.slots.insert(call, Slot::Append { partition, since: now, append });
+            let input = ClientInput::Append { call, partition, draft, at, patience };
+            self.machine.step(now, input, effects);
+        } else if let Some(input) = self.input_of_call(now, call) {
             self.machine.step(now, input, effects);
         }
     }
 
     fn input_of_call(&mut self, now: Time, call: Call) -> Option<ClientInput> {
         let (id, slot, input) = match call {
-            Call::Append { partition, draft, at, patience, append } => {
-                let call = append.waiter.call();
-                self.tally.add(Count::Appends, 1);
-                let slot = Slot::Append { partition, since: now, append };
-                (call, slot, ClientInput::Append { call, partition, draft, at, patience })
-            }
+            Call::Append { .. } => unreachable!("taken in before the other calls"),
             Call::Submit { partition, patience, submission } => {
                 let call = submission.waiter.call();
                 self.tally.add(Count::Submissions, 1);

@@ -53,7 +53,16 @@ impl Changes {
         self.all.push_back(Change { lock, at, former });
     }
 
+    /// It is asked for each record, and mostly has nothing to forget.
+    #[inline]
     pub(super) fn forget_up_to(&mut self, floor: Mark) {
+        if self.all.front().is_some_and(|oldest| oldest.at <= floor) {
+            self.forget_oldest(floor);
+        }
+    }
+
+    #[inline(never)]
+    fn forget_oldest(&mut self, floor: Mark) {
         while let Some(change) = self.all.pop_front_if(|change| change.at <= floor) {
             self.newest.remove_if(change.lock, change.at);
         }

@@ -106,10 +106,13 @@ impl LockTable {
     ///
     /// # Errors
     /// The newest conflict of its write and read locks, and of its condition.
+    #[inline]
     pub fn check(&self, record: &RecordView<'_>) -> Result<(), LockConflict> {
-        if record.lock_count() == 0 && !record.is_labelled() {
-            return Ok(());
-        }
+        let depends = record.lock_count() > 0 || record.is_labelled();
+        if depends { self.check_locks_and_condition(record) } else { Ok(()) }
+    }
+
+    fn check_locks_and_condition(&self, record: &RecordView<'_>) -> Result<(), LockConflict> {
         let computed_at = record.computed_at();
         let condition = record.labels().condition().and_then(Condition::parse).unwrap_or_default();
         let checked = record.locks().filter(|(kind, _)| kind.checks());

@@ -316,9 +316,9 @@ impl Serving {
         time: Option<WallTime>,
         outputs: &mut PartitionOutputs,
     ) {
-        let (mut said, mut sent) = (MountsOutputs::new(), SequencerOutputs::new());
         match self.locks.check(record) {
             Ok(()) => {
+                let mut sent = SequencerOutputs::new();
                 let id = self.sequencer.append(record, time, &mut sent);
                 self.counts.appended += 1;
                 self.copying.last = Some(record.req_id());
@@ -326,22 +326,22 @@ impl Serving {
                 if !self.planted.has(PlantedBug::IgnoreInFlightLocks) {
                     self.locks.note(id, record);
                 }
+                // A full run leaves at once.
+                let news = outputs.pass_on(sent);
+                assert!(news.is_empty(), "an append has nothing to say but to replicas");
             }
             Err(conflict) => {
-                let sequence = record.req_id().sequence;
+                let (sequence, mut said) = (record.req_id().sequence, MountsOutputs::new());
                 match conflict.exact {
                     true => self.counts.conflicts += 1,
                     false => self.counts.cautious_conflicts += 1,
                 }
                 self.counts.hot_locks.note(&conflict);
                 self.mounts.conflict(append.name, sequence, conflict, &mut said);
+                let news = outputs.pass_on(said);
+                assert!(news.is_empty(), "a conflict has nothing to say but to its client");
             }
         }
-        // A full run leaves at once.
-        let news = outputs.pass_on(sent);
-        assert!(news.is_empty(), "an append has nothing to say but to replicas");
-        let news = outputs.pass_on(said);
-        assert!(news.is_empty(), "a conflict has nothing to say but to its client");
     }
 }
 

@@ -95,6 +95,7 @@ impl OpenBundle {
     }
 
     /// Adds the record of the next id, if it may be in this bundle.
+    #[inline(always)]
     pub(super) fn add(&mut self, head: &RecordHead, body: Body<'_>, out: &mut BytesMut) -> bool {
         let full = if head.lock_count() > 0 { FULL_FOR_LOCKS } else { FULL_BYTES };
         let is_full = out.len() - self.start >= full || self.count == u16::MAX;

@@ -61,6 +61,7 @@ impl Labels {
     }
 
     /// How long they are, encoded, in bytes.
+    #[inline]
     pub(crate) fn encoded_bytes(&self) -> usize {
         let one = |(name, text): (&String, &String)| 2 * LENGTH_BYTES + name.len() + text.len();
         if self.is_empty() { 0 } else { LENGTH_BYTES + self.0.iter().map(one).sum::<usize>() }

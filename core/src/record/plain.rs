@@ -149,6 +149,7 @@ impl NewRecord<'_> {
     }
 
     /// What it says beside its locks, labels and data, if it is within the limits.
+    #[inline(always)]
     pub(super) fn head(&self, limits: &Limits) -> Result<RecordHead, RecordError> {
         let length = self.encoded_bytes();
         if length > limits.record as usize {

@@ -81,6 +81,7 @@ impl RunWriter {
     ///
     /// # Errors
     /// [`RecordError::TooLong`] or [`RecordError::Locks`] when it is over a limit; it is not added then.
+    #[inline]
     pub fn push_new(&mut self, record: &NewRecord<'_>, limits: &Limits) -> Result<(), RecordError> {
         let head = RecordHead { id: TransactionId(self.count.into()), ..record.head(limits)? };
         if record.locks.is_empty() && record.labels.is_empty() {
@@ -95,6 +96,7 @@ impl RunWriter {
         Ok(())
     }
 
+    #[inline(always)]
     fn write(&mut self, head: &RecordHead, body: Body<'_>) {
         let body_bytes = body.map(<[u8]>::len).iter().sum();
         let plain_bytes = head.plain_bytes(body_bytes);

@@ -7,13 +7,13 @@ mod replies;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::id::{ClientId, ClusterKey, LogId, NodeId, PartitionId};
+use crate::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId};
 use crate::io::Level;
 use crate::time::Time;
 use crate::wire::{ClusterView, OperatorRequest};
 
 use crate::client::base::Base;
-use crate::client::call::{Answer, CallId, Ending, Failure, InDoubt, Unanswered};
+use crate::client::call::{Answer, CallId, Draft, Ending, Failure, InDoubt, Patience, Unanswered};
 use crate::client::cluster::Cluster;
 use crate::client::config::{ClientConfig, Partitions};
 use crate::client::flush::Flush;
@@ -116,13 +116,17 @@ impl ClientMachine {
     /// Takes one input in and appends what is to be done to `effects`. Appends, applications, and
     /// what follows from the cluster wait for [`ClientInput::EndOfTurn`]: the last goes over all
     /// partitions.
+    #[inline(always)]
     pub fn step(&mut self, now: Time, input: ClientInput, effects: &mut Vec<ClientEffect>) {
         self.base.now = now;
         std::mem::swap(&mut self.base.effects, effects);
-        if self.closed {
-            self.on_late(input);
-        } else {
-            self.on_input(input);
+        match input {
+            input if self.closed => self.on_late(input),
+            // Most inputs are appends. Taken apart in the caller's own code, they are copied less often.
+            ClientInput::Append { call, partition, draft, at, patience } => {
+                self.append(call, partition, draft, at, patience);
+            }
+            input => self.on_input(input),
         }
         std::mem::swap(&mut self.base.effects, effects);
     }
@@ -197,13 +201,6 @@ impl ClientMachine {
                 }
                 self.touched.insert(id);
             }
-            ClientInput::Append { call, partition: id, draft, at, patience } => {
-                match self.partitions.get_mut(&id) {
-                    Some(partition) => partition.append(base, call, draft, at, patience),
-                    None => base.end(call, Ending::Failed(Failure::NotMounted)),
-                }
-                self.touched.insert(id);
-            }
             ClientInput::Cancel { call, partition: id } => {
                 if let Some(partition) = self.partitions.get_mut(&id) {
                     partition.cancel(base, call);
@@ -269,7 +266,8 @@ impl ClientMachine {
                 self.base.answer(call, Ok(Answer::Done));
                 self.stirred = true;
             }
-            ClientInput::Opened { .. }
+            ClientInput::Append { .. }
+            | ClientInput::Opened { .. }
             | ClientInput::Received { .. }
             | ClientInput::Closed { .. }
             | ClientInput::Timer
@@ -277,8 +275,23 @@ impl ClientMachine {
             | ClientInput::Began { .. }
             | ClientInput::Followed { .. }
             | ClientInput::Applied { .. }
-            | ClientInput::Close => unreachable!("taken in before the calls"),
+            | ClientInput::Close => unreachable!("taken in before the other calls"),
         }
+    }
+
+    fn append(
+        &mut self,
+        call: CallId,
+        id: PartitionId,
+        draft: Draft,
+        at: Option<Mark>,
+        patience: Patience,
+    ) {
+        match self.partitions.get_mut(&id) {
+            Some(partition) => partition.append(&mut self.base, call, draft, at, patience),
+            None => self.base.end(call, Ending::Failed(Failure::NotMounted)),
+        }
+        self.touched.insert(id);
     }
 
     /// Tells what became of an attempt, if this client can: one of its own id.

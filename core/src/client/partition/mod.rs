@@ -184,8 +184,8 @@ impl Partition {
         at: Option<Mark>,
         patience: Patience,
     ) {
-        if let Some(failure) = self.broken.clone() {
-            return base.end(call, Ending::Failed(failure));
+        if let Some(failure) = &self.broken {
+            return base.end(call, Ending::Failed(failure.clone()));
         }
         let gate = self.gate();
         self.window.append(base, gate.as_ref(), call, draft, at, patience);

@@ -236,6 +236,7 @@ impl Window {
         self.outstanding.len() + self.executing.len() < base.config.max_outstanding
     }
 
+    #[inline(always)]
     fn send_draft(
         &mut self,
         base: &mut Base,
