@@ -137,6 +137,7 @@ impl Client {
             calls: receiver,
             weak: client.calls.downgrade(),
             shared: client.shared.clone(),
+            hand_on_errors: false,
         };
         let machine = ClientMachine::new(id, config.clone(), runtime.random());
         driver::start(runtime, machine, config, callbacks, handles);

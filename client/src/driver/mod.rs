@@ -52,6 +52,8 @@ pub(crate) struct Handles {
     pub(crate) calls: CallReceiver,
     pub(crate) weak: WeakCallSender,
     pub(crate) shared: Arc<Shared>,
+    /// Whoever holds them is handed the error of a partition that ends, and says what it means.
+    pub(crate) hand_on_errors: bool,
 }
 
 /// Starts a client's driver.
@@ -79,6 +81,7 @@ pub(crate) fn start<R: Runtime>(
         slots: Slots::default(),
         workers: BTreeMap::new(),
         shared: handles.shared,
+        hands_on_errors: handles.hand_on_errors,
         callbacks,
         loader,
         closers: Vec::new(),
@@ -125,6 +128,7 @@ struct Driver<R: Runtime> {
     slots: Slots<Slot>,
     workers: BTreeMap<PartitionId, UnboundedSender<Work>>,
     shared: Arc<Shared>,
+    hands_on_errors: bool,
     loader: Option<Loader>,
     closers: Vec<oneshot::Sender<()>>,
     /// The first partition whose callbacks panicked.
@@ -497,7 +501,7 @@ impl<R: Runtime> Driver<R> {
         let machine = ClientMachine::new(id, config.clone(), self.runtime.random());
         let telemetry = Telemetry::silent();
         let shared = Shared::new(config.max_pending, config.max_pending_bytes, telemetry);
-        let handles = Handles { calls, weak: weak.clone(), shared };
+        let handles = Handles { calls, weak: weak.clone(), shared, hand_on_errors: true };
         start(self.runtime.clone(), machine, config, sources.clone(), handles);
         self.runtime.spawn(sources.watch(weak, backlog, until_now));
     }
@@ -515,6 +519,7 @@ impl<R: Runtime> Driver<R> {
         match level {
             Level::Info => tracing::info!(partition, peer, "{text}"),
             Level::Warning => tracing::warn!(partition, peer, "{text}"),
+            Level::Error if self.hands_on_errors => tracing::debug!(partition, peer, "{text}"),
             Level::Error => tracing::error!(partition, peer, "{text}"),
         }
         if *level != Level::Info {

@@ -34,7 +34,8 @@ pub(super) async fn seek<R: Runtime>(
     let question = Question::Resolve(in_doubt);
     calls.send(Call::Ask { question, done }).map_err(|_| Unanswered::Closed)?;
     let shared = Shared::new(config.max_pending, config.max_pending_bytes, Telemetry::silent());
-    let handles = Handles { calls: receiver, weak: calls.downgrade(), shared };
+    let handles =
+        Handles { calls: receiver, weak: calls.downgrade(), shared, hand_on_errors: true };
     let client = in_doubt.req_id.client;
     let machine = ClientMachine::succeeding(client, config.clone(), runtime.random());
     start(runtime, machine, config, Arc::new(NoDatabase::after(in_doubt.mark)), handles);

@@ -84,7 +84,10 @@ fn a_damaged_backup_and_one_without_its_beginning_are_refused() {
     assert!(create(&file).status.success());
     let trim = ["admin", "partition", "trim", "--partition=0", "--to=499", "--yes"];
     assert!(node.run(trim).status.success());
-    assert_eq!(json_lines(&create(&trimmed))[0]["first"], 500);
+    let created = create(&trimmed);
+    assert_eq!(json_lines(&created)[0]["first"], 500);
+    let said = String::from_utf8_lossy(&created.stderr);
+    assert!(!said.contains("ERROR"), "{said}");
 
     let mut bytes = std::fs::read(&file).unwrap();
     let middle = bytes.len() / 2;
