@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::mpsc;
-use waltz_core::client::{FeedStart, LogFork, Start};
+use waltz_core::client::{Failure, FeedStart, LogFork, Start};
 use waltz_core::id::{CreationId, Mark};
 use waltz_core::record::Run;
 
@@ -138,9 +138,13 @@ impl Source {
         lock(&self.batches).take();
     }
 
-    /// Why the feed ended, once.
+    /// Why the feed ended, once. The error does not say where a log forked, so that is logged.
     pub(super) fn error(&self) -> Option<FeedError> {
-        lock(&self.error).take()
+        let error = lock(&self.error).take()?;
+        if let (FeedError::OtherLog { partition, .. }, Some(fork)) = (&error, self.fork()) {
+            tracing::error!(%partition, "{}", Failure::Forked(fork));
+        }
+        Some(error)
     }
 }
 
