@@ -326,9 +326,11 @@ impl Serving {
                 if !self.planted.has(PlantedBug::IgnoreInFlightLocks) {
                     self.locks.note(id, record);
                 }
+                assert!(sent.news.is_empty(), "an append has nothing to say but to replicas");
                 // A full run leaves at once.
-                let news = outputs.pass_on(sent);
-                assert!(news.is_empty(), "an append has nothing to say but to replicas");
+                if !sent.letters.is_empty() {
+                    outputs.pass_on(sent);
+                }
             }
             Err(conflict) => {
                 let (sequence, mut said) = (record.req_id().sequence, MountsOutputs::new());

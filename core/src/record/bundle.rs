@@ -158,7 +158,7 @@ fn write(before: &RecordHead, head: &RecordHead, body: Body<'_>, out: &mut Bytes
     fixed[0] = told;
     // A copy of a known length needs no call.
     match length {
-        2 => out.put_slice(&fixed[..2]),
+        2 => out.put_slice(&[told, body_bytes as u8]),
         3 => out.put_slice(&fixed[..3]),
         _ => out.put_slice(&fixed[..length]),
     }

@@ -38,6 +38,9 @@ impl Payloads {
 
     /// The data of a record.
     pub(in crate::bench) fn of(&self, number: u64) -> Bytes {
+        if self.all.len() == self.length {
+            return self.all.clone();
+        }
         let different = self.all.len().checked_div(self.length).unwrap_or(1);
         let begin = (number % different as u64) as usize * self.length;
         self.all.slice(begin..begin + self.length)
