@@ -5,6 +5,8 @@
 use postcard::ser_flavors::Flavor;
 use serde::Serialize;
 
+use crate::crc::crc32c_append;
+
 /// Adds a value's encoding to a buffer.
 pub(crate) fn append<T: Serialize + ?Sized>(buffer: &mut Vec<u8>, value: &T) {
     write(value, Some(buffer));
@@ -48,7 +50,7 @@ struct Sink<'a> {
 
 impl Sink<'_> {
     fn flush(&mut self) {
-        self.crc = crc32c::crc32c_append(self.crc, &self.gathered[..self.filled]);
+        self.crc = crc32c_append(self.crc, &self.gathered[..self.filled]);
         self.filled = 0;
     }
 
@@ -57,7 +59,7 @@ impl Sink<'_> {
             self.flush();
         }
         if bytes.len() > GATHERED_BYTES {
-            self.crc = crc32c::crc32c_append(self.crc, bytes);
+            self.crc = crc32c_append(self.crc, bytes);
         } else {
             self.gathered[self.filled..][..bytes.len()].copy_from_slice(bytes);
             self.filled += bytes.len();

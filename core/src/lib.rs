@@ -13,6 +13,7 @@ pub mod archiving;
 pub mod client;
 pub mod coordinator;
 pub mod council;
+pub mod crc;
 pub mod duration;
 mod encoding;
 #[cfg(any(test, feature = "planted-bugs"))]

@@ -23,6 +23,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
+use crate::crc::crc32c_append;
 use crate::encoding;
 use crate::id::Incarnation;
 
@@ -193,7 +194,7 @@ impl BatchHeader {
         header.put_u32_le(self.previous);
         header.put_u64_le(0);
         assert_eq!(header.len(), CHECKED_BYTES, "the header has its documented length");
-        header.put_u32_le(crc32c::crc32c_append(identity.seed, &header));
+        header.put_u32_le(crc32c_append(identity.seed, &header));
         out.put_slice(&header);
     }
 
@@ -207,7 +208,7 @@ impl BatchHeader {
             return None;
         }
         let (checked, mut checksum) = input.split_at(CHECKED_BYTES);
-        let is_sound = checksum.get_u32_le() == crc32c::crc32c_append(identity.seed, checked);
+        let is_sound = checksum.get_u32_le() == crc32c_append(identity.seed, checked);
         Self::parse(input).filter(|_| is_sound)
     }
 
@@ -245,6 +246,6 @@ pub(super) fn entry_checksum(
     out.put_u32_le(index);
     out.put_u32_le(head.len() as u32);
     out.put_u32_le(body.len() as u32);
-    let checksum = crc32c::crc32c_append(previous, &position);
-    crc32c::crc32c_append(crc32c::crc32c_append(checksum, head), body)
+    let checksum = crc32c_append(previous, &position);
+    crc32c_append(crc32c_append(checksum, head), body)
 }

@@ -9,6 +9,8 @@ use super::layout::{BLOCK_BYTES, SEAL_STEP, SECTOR_BYTES, align};
 use super::seal::Seal;
 use super::segment::SegmentEnd;
 
+use crate::crc::crc32c;
+
 /// Where the readable seals of a segment are, by the numbers of their batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Seals(BTreeMap<u64, u32>);
@@ -80,7 +82,7 @@ fn is_torn(seal: &Seal<'_>, contents: Contents<'_>) -> bool {
     let Some(bytes) = contents.bytes.get(start..start + stretch) else { return false };
     let mut lost = 0;
     let explained = bytes.chunks(SECTOR_BYTES).zip(seal.sectors()).all(|(sector, checksum)| {
-        let is_lost = crc32c::crc32c(sector) != checksum;
+        let is_lost = crc32c(sector) != checksum;
         lost += usize::from(is_lost);
         !is_lost || are_zeros(sector)
     });

@@ -23,6 +23,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
+use crate::crc::crc32c_append;
 use crate::id::Incarnation;
 
 use super::batch::{BATCH_HEADER_BYTES, BatchHeader};
@@ -67,8 +68,8 @@ impl<'a> Seal<'a> {
         let found = (&input[CHECKED_BYTES - FIELDS_BYTES..]).get_u32_le();
         let bytes = bytes.get(..seal_length)?;
         let rest = bytes.get(SEAL_HEADER_BYTES..)?;
-        let header = crc32c::crc32c_append(identity.seed, &bytes[..CHECKED_BYTES]);
-        if found != crc32c::crc32c_append(header, rest) {
+        let header = crc32c_append(identity.seed, &bytes[..CHECKED_BYTES]);
+        if found != crc32c_append(header, rest) {
             return None;
         }
         let sectors = (length as usize).div_ceil(SECTOR_BYTES) * 4;
@@ -109,8 +110,8 @@ pub(super) fn encode_seal(
     seal.resize(SEAL_HEADER_BYTES, 0);
     seal.put_slice(sectors);
     seal.put_slice(table);
-    let header = crc32c::crc32c_append(identity.seed, &seal[..CHECKED_BYTES]);
-    let checksum = crc32c::crc32c_append(header, &seal[SEAL_HEADER_BYTES..]);
+    let header = crc32c_append(identity.seed, &seal[..CHECKED_BYTES]);
+    let checksum = crc32c_append(header, &seal[SEAL_HEADER_BYTES..]);
     seal[CHECKED_BYTES..SEAL_HEADER_BYTES].copy_from_slice(&checksum.to_le_bytes());
     Bytes::from(seal)
 }
@@ -128,7 +129,7 @@ impl Sectors {
     pub(super) fn add(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             let (now, rest) = bytes.split_at(bytes.len().min(SECTOR_BYTES - self.filled));
-            self.current = crc32c::crc32c_append(self.current, now);
+            self.current = crc32c_append(self.current, now);
             self.filled += now.len();
             if self.filled == SECTOR_BYTES {
                 self.checksums.put_u32_le(self.current);

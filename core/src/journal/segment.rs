@@ -39,6 +39,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
+use crate::crc::crc32c;
 use crate::id::{ClusterKey, Incarnation, NodeId, StorageId};
 
 use super::header_error::HeaderError;
@@ -157,7 +158,7 @@ impl SegmentHeader {
         block.put_u64_le(previous.end.next_batch);
         block.put_u32_le(self.replay_from.unwrap_or(0));
         assert_eq!(block.len(), CHECKED_BYTES, "the header has its documented length");
-        block.put_u32_le(crc32c::crc32c(&block));
+        block.put_u32_le(crc32c(&block));
         block.resize(BLOCK_BYTES as usize, 0);
         Bytes::from(block)
     }
@@ -181,7 +182,7 @@ impl SegmentHeader {
         let (before, offset, chain) = (input.get_u32_le(), input.get_u32_le(), input.get_u32_le());
         let (first_segment, next_batch) = (input.get_u32_le(), input.get_u64_le());
         let replay_from = Some(input.get_u32_le()).filter(|&segment| segment != 0);
-        let computed = crc32c::crc32c(&block[..CHECKED_BYTES]);
+        let computed = crc32c(&block[..CHECKED_BYTES]);
         let found = input.get_u32_le();
         if found != computed {
             return Err(HeaderError::Checksum { found, computed });
@@ -238,7 +239,7 @@ impl SegmentHeader {
 
     /// What the checksums of the segment's contents rest on.
     pub(super) fn identity(&self) -> Identity {
-        let seed = crc32c::crc32c(&self.encode()[..CHECKED_BYTES]);
+        let seed = crc32c(&self.encode()[..CHECKED_BYTES]);
         Identity { segment: self.segment, incarnation: self.incarnation, seed }
     }
 

@@ -32,6 +32,7 @@ use serde::{Deserialize, Serialize};
 
 use super::labels::LabelsView;
 use super::{Body, RecordError, RecordHead, RecordView, u16_at, u32_at, u64_at};
+use crate::crc::crc32c;
 use crate::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
 use crate::time::WallTime;
 use crate::varint;
@@ -114,7 +115,7 @@ impl OpenBundle {
         let length = bundle.len() as u32 | IS_BUNDLE;
         bundle[..4].copy_from_slice(&length.to_le_bytes());
         bundle[16..18].copy_from_slice(&self.count.to_le_bytes());
-        let checksum = crc32c::crc32c(&bundle[8..]);
+        let checksum = crc32c(&bundle[8..]);
         bundle[4..8].copy_from_slice(&checksum.to_le_bytes());
     }
 }
@@ -191,7 +192,7 @@ impl<'a> Bundled<'a> {
             let need = ((said & !IS_BUNDLE) as usize).max(HEAD_BYTES);
             return Err(RecordError::Short { have: buffer.len(), need });
         };
-        let (found, computed) = (u32_at(buffer, 4), crc32c::crc32c(&buffer[8..length]));
+        let (found, computed) = (u32_at(buffer, 4), crc32c(&buffer[8..length]));
         if found != computed {
             return Err(RecordError::Checksum { found, computed });
         }

@@ -25,6 +25,7 @@ use bytes::{BufMut, BytesMut};
 
 use super::labels::{LENGTH_BYTES, Labels, LabelsView};
 use super::{Body, RecordError, RecordHead, RecordView, u16_at, u32_at, u64_at};
+use crate::crc::crc32c;
 use crate::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
 use crate::limits::Limits;
 use crate::lock::{LockId, LockKind};
@@ -62,7 +63,7 @@ pub(super) fn parse(buffer: &[u8]) -> Result<(RecordView<'_>, &[u8]), RecordErro
         return Err(RecordError::Short { have: buffer.len(), need: length.max(HEADER_BYTES) });
     }
     let (bytes, rest) = buffer.split_at(length);
-    let (found, computed) = (u32_at(bytes, 4), crc32c::crc32c(&bytes[8..]));
+    let (found, computed) = (u32_at(bytes, 4), crc32c(&bytes[8..]));
     if found != computed {
         return Err(RecordError::Checksum { found, computed });
     }
@@ -246,6 +247,6 @@ fn write_fixed(head: &RecordHead, out: &mut BytesMut) {
 pub(super) fn finish(record: &mut [u8]) {
     let length = record.len() as u32;
     record[..4].copy_from_slice(&length.to_le_bytes());
-    let checksum = crc32c::crc32c(&record[8..]);
+    let checksum = crc32c(&record[8..]);
     record[4..8].copy_from_slice(&checksum.to_le_bytes());
 }

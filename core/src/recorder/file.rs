@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use super::replay::{Part, Replay};
 use super::{Fingerprint, Recorded, Recorder, RecordingError};
+use crate::crc::{crc32c, crc32c_append};
 use crate::encoding::encoded;
 use crate::node::Node;
 
@@ -199,8 +200,8 @@ fn put_part(out: &mut Vec<u8>, kind: u8, body: &[u8]) {
 }
 
 fn checksum(kind: u8, body: &[u8]) -> u32 {
-    let crc = crc32c::crc32c_append(crc32c::crc32c(&[kind]), &(body.len() as u64).to_le_bytes());
-    crc32c::crc32c_append(crc, body)
+    let crc = crc32c_append(crc32c(&[kind]), &(body.len() as u64).to_le_bytes());
+    crc32c_append(crc, body)
 }
 
 /// Takes parts off the front.

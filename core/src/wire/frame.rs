@@ -17,6 +17,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::crc::{crc32c, crc32c_append};
 use crate::limits::Limits;
 
 /// Bytes before the head.
@@ -140,7 +141,7 @@ fn checksum(head_length: u32, payload_length: u32, head: &[u8]) -> u32 {
     let mut lengths = [0; 8];
     lengths[..4].copy_from_slice(&head_length.to_le_bytes());
     lengths[4..].copy_from_slice(&payload_length.to_le_bytes());
-    crc32c::crc32c_append(crc32c::crc32c(&lengths), head)
+    crc32c_append(crc32c(&lengths), head)
 }
 
 #[cfg(test)]

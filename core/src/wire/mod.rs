@@ -32,6 +32,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::address::Address;
+use crate::crc::crc32c;
 use crate::encoding;
 use crate::id::NodeId;
 use crate::limits::Limits;
@@ -183,7 +184,7 @@ impl Message {
             return Err(TooLong { bytes, limit, agreed: Version::NEWEST });
         }
         match is_long {
-            true => Ok(Self::Long { checksum: crc32c::crc32c(&frame.head) }.with(frame.head)),
+            true => Ok(Self::Long { checksum: crc32c(&frame.head) }.with(frame.head)),
             false => Ok(frame),
         }
     }
@@ -195,7 +196,7 @@ impl Message {
     /// When the payload is damaged, or no message.
     pub fn open(self, payload: Bytes) -> Result<(Self, Bytes), MessageError> {
         let Self::Long { checksum: found } = self else { return Ok((self, payload)) };
-        let (bytes, computed) = (payload.len(), crc32c::crc32c(&payload));
+        let (bytes, computed) = (payload.len(), crc32c(&payload));
         if found != computed {
             return Err(MessageError::Damaged { bytes, found, computed });
         }

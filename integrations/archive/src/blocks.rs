@@ -26,6 +26,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
+use waltz_core::crc::crc32c;
 use waltz_core::id::TransactionId;
 use waltz_core::record::{Encoding, RecordView, Run, RunWriter, parse, said_extent};
 use waltz_core::time::WallTime;
@@ -150,7 +151,7 @@ impl BlockWriter {
             self.head.put_u32_le(next.count);
             self.head.put_u32_le(next.records.len() as u32);
             self.head.put_u32_le(block.len() as u32);
-            self.head.put_u32_le(crc32c::crc32c(&block));
+            self.head.put_u32_le(crc32c(&block));
             self.head.put_u64_le(time.map_or(0, |time| time.0));
             self.blocks.extend_from_slice(&block);
             self.packing.pop_front();
@@ -165,7 +166,7 @@ impl BlockWriter {
         let mut piece = self.head;
         let count = ((piece.len() - FIXED_BYTES) / ENTRY_BYTES) as u32;
         piece[32..FIXED_BYTES].copy_from_slice(&count.to_le_bytes());
-        piece.put_u32_le(crc32c::crc32c(&piece));
+        piece.put_u32_le(crc32c(&piece));
         piece.extend_from_slice(&self.blocks);
         piece
     }
@@ -206,7 +207,7 @@ impl Index {
         let count = u32_at(head.get(..FIXED_BYTES).ok_or_else(cut_short)?, 32) as usize;
         let end = count.saturating_mul(ENTRY_BYTES).saturating_add(FIXED_BYTES);
         let (index, rest) = head.split_at_checked(end).ok_or_else(cut_short)?;
-        if u32_at(rest.get(..4).ok_or_else(cut_short)?, 0) != crc32c::crc32c(index) {
+        if u32_at(rest.get(..4).ok_or_else(cut_short)?, 0) != crc32c(index) {
             let reason = "the checksum of its index is not what was written".to_owned();
             return Err(damaged(end, reason));
         }
@@ -276,7 +277,7 @@ impl Index {
             let damaged = |reason| StreamError::Damaged { offset: block.place.start, reason };
             let stored = &bytes[(block.place.start - place.start) as usize..]
                 [..(block.place.end - block.place.start) as usize];
-            if crc32c::crc32c(stored) != block.checksum {
+            if crc32c(stored) != block.checksum {
                 return Err(damaged("the checksum of a block is not what was written".to_owned()));
             }
             let records = &mut unpacked[begin..begin + block.unpacked];

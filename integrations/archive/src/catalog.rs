@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use waltz_core::crc::crc32c;
 use waltz_core::id::{LogId, Mark, PartitionId};
 use waltz_core::lineage::Lineage;
 use waltz_core::membership::{LogSettings, MAX_PARTITIONS};
@@ -103,7 +104,7 @@ impl Catalog {
 
     fn encode(&self) -> Bytes {
         let json = serde_json::to_string(self).expect("it has texts and numbers") + "\n";
-        format!("{MAGIC}{VERSION} {:08x}\n{json}", crc32c::crc32c(json.as_bytes())).into()
+        format!("{MAGIC}{VERSION} {:08x}\n{json}", crc32c(json.as_bytes())).into()
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, StreamError> {
@@ -117,7 +118,7 @@ impl Catalog {
         if found != VERSION {
             return Err(StreamError::Version { found, read: VERSION });
         }
-        if checksum != format!("{:08x}", crc32c::crc32c(json.as_bytes())) {
+        if checksum != format!("{:08x}", crc32c(json.as_bytes())) {
             return Err(damaged("its checksum is not what was written"));
         }
         let catalog: Self = serde_json::from_str(json).map_err(|it| damaged(&it.to_string()))?;

@@ -409,7 +409,7 @@ mod tests {
         for (at, number) in [36, 40, 44].into_iter().flat_map(|at| [0, 3, !0].map(|n| (at, n))) {
             let mut bytes = sound.to_vec();
             bytes[at..at + 4].copy_from_slice(&u32::to_le_bytes(number));
-            let checksum = crc32c::crc32c(&bytes[..60]);
+            let checksum = waltz_core::crc::crc32c(&bytes[..60]);
             bytes[60..64].copy_from_slice(&checksum.to_le_bytes());
             assert!(verify(&bytes).is_err(), "{number} at {at}");
         }

@@ -18,6 +18,7 @@ use std::io::{self, Read, Write};
 
 use bytes::Bytes;
 use thiserror::Error;
+use waltz_core::crc::crc32c_append;
 use waltz_core::id::{PartitionId, TransactionId};
 use waltz_core::record::{HEADER_BYTES, RecordView};
 
@@ -120,7 +121,7 @@ impl<W: Write> RecordWriter<W> {
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.checksum = crc32c::crc32c_append(self.checksum, bytes);
+        self.checksum = crc32c_append(self.checksum, bytes);
         self.out.write_all(bytes)
     }
 }
@@ -265,7 +266,7 @@ impl<R: Read> RecordReader<R> {
             }
             Err(error) => return Err(error.into()),
         }
-        self.checksum = crc32c::crc32c_append(self.checksum, bytes);
+        self.checksum = crc32c_append(self.checksum, bytes);
         self.offset += bytes.len() as u64;
         Ok(())
     }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::parts::Part;
 use super::{BATCH_BYTES, Complete, HEAD_BYTES, Taken};
 use crate::coordinator::Coordinator;
+use crate::crc::crc32c;
 use crate::id::{CheckpointNumber, Mark, PartitionId, TransactionId};
 use crate::io::{Context, Effect, Level, Ticket};
 use crate::journal::{Entry, EntryHead, Place};
@@ -321,7 +322,7 @@ impl Storage {
         let Stage::Writing(writing) = &mut self.checkpoints.stage else { return };
         let part = writing.parts.len() as u32;
         let head = EntryHead::Checkpoint { number: writing.number, part };
-        let (bytes, checksum) = (body.len() as u32, crc32c::crc32c(&body));
+        let (bytes, checksum) = (body.len() as u32, crc32c(&body));
         let ticket = cx.append(Entry { head, body });
         let part = WrittenPart { ticket, bytes, checksum, place: None };
         writing.awaited_bytes += part.cost();
@@ -456,9 +457,8 @@ impl Reading {
             Err(error) => return Some((self.next, error)),
         };
         (self.next..self.next + count).enumerate().find_map(|(read, part)| {
-            let is_sound = bodies
-                .get(read)
-                .is_some_and(|body| crc32c::crc32c(body) == self.parts[part].checksum);
+            let is_sound =
+                bodies.get(read).is_some_and(|body| crc32c(body) == self.parts[part].checksum);
             (!is_sound).then_some((part, "it is not what was written"))
         })
     }
