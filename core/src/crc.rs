@@ -23,7 +23,7 @@ pub fn crc32c_append(before: u32, bytes: &[u8]) -> u32 {
 mod wide {
     use crc_fast::{CrcAlgorithm, Digest, crc32_iscsi};
 
-    /// For fewer bytes it takes too long to begin.
+    /// Shorter input takes about as long either way.
     pub(super) const LEAST_BYTES: usize = 256;
 
     pub(super) fn append(before: u32, bytes: &[u8]) -> u32 {
