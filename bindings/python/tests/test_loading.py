@@ -1,0 +1,23 @@
+"""The native library works whichever thread has loaded it."""
+
+import subprocess
+import sys
+
+SCRIPT = """
+import threading
+
+def use():
+    import waltz
+    with waltz.testing.TestCluster() as cluster, waltz.connect(cluster) as client:
+        print(client.append(waltz.partition_of("key", 4), "data"))
+
+for _ in range(10):
+    thread = threading.Thread(target=use)
+    thread.start()
+    thread.join()
+"""
+
+
+def test_the_library_outlives_the_thread_that_loaded_it() -> None:
+    ended = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, timeout=120, check=False)
+    assert (ended.returncode, ended.stdout.split()) == (0, ["0"] * 10), ended.stderr
