@@ -124,6 +124,12 @@ impl AccessConfig {
         Ok(())
     }
 
+    /// Turns token authentication on, even if no rule names a token. Without this, an empty list of
+    /// tokens would be the same as no access control, and everyone would be an admin.
+    pub fn require_tokens(&mut self) {
+        self.allow(Bearer::Token(TokenHash::UNOBTAINABLE), Role::Reader);
+    }
+
     /// Whether there is no rule, so that everyone may do everything.
     pub fn is_open(&self) -> bool {
         self.rules.is_empty()

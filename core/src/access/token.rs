@@ -25,6 +25,9 @@ pub struct TokenHash([u8; 32]);
 pub struct NotATokenHash;
 
 impl TokenHash {
+    /// A hash that no token has: finding one would break SHA-256.
+    pub(super) const UNOBTAINABLE: Self = Self([0; 32]);
+
     /// A token's hash.
     pub fn of(token: &str) -> Self {
         Self(Sha256::digest(token).into())

@@ -1,12 +1,12 @@
 //! SIGHUP: the node reads certificates, tokens, rules of access and the log's filter again. This
 //! ends no connection. Files that can't be used are reported, and the former settings stay in
-//! force.
+//! force. A reload never turns access control off: a configuration file may have been cut short.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::task::{Context, Poll};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::spawn_blocking;
@@ -87,7 +87,7 @@ impl Rereading {
 
     fn read(&mut self) {
         match load(self.config.as_deref(), environment(), &self.flags) {
-            Ok(loaded) => self.settings = loaded.settings,
+            Ok(loaded) => self.adopt(loaded.settings),
             Err(problems) => {
                 tracing::error!(
                     "the configuration can't be used, the former stays in force: {problems}"
@@ -99,7 +99,7 @@ impl Rereading {
             let error = error.in_one_line();
             tracing::error!("certificates can't be used, the former stay in force: {error}");
         }
-        match self.access() {
+        match security::access(&self.settings) {
             // A loop that has ended goes by no rules.
             Ok(access) => self.rules.iter().for_each(|rules| drop(rules.send(access.clone()))),
             Err(error) => {
@@ -114,8 +114,25 @@ impl Rereading {
         );
     }
 
-    fn access(&self) -> anyhow::Result<AccessConfig> {
-        security::check(&self.settings, self.listen)?;
-        security::access(&self.settings)
+    /// Takes the sections that can change without a restart. The others stay as they are in force,
+    /// because the new access rules are checked against them.
+    fn adopt(&mut self, read: Settings) {
+        self.settings.log = read.log;
+        let proposed = Settings { access: read.access, ..self.settings.clone() };
+        match self.check(&proposed) {
+            Ok(()) => self.settings = proposed,
+            Err(error) => {
+                tracing::error!("rules of access can't be used, the former stay in force: {error}");
+            }
+        }
+    }
+
+    fn check(&self, proposed: &Settings) -> anyhow::Result<()> {
+        ensure!(
+            security::has_rules(&proposed.access) || !security::has_rules(&self.settings.access),
+            "the configuration has no access rule left, which would make every caller an admin; \
+             restart the node to turn access control off"
+        );
+        Ok(security::check(proposed, self.listen)?)
     }
 }

@@ -102,6 +102,10 @@ pub(super) fn access(settings: &Settings) -> anyhow::Result<AccessConfig> {
         let bytes = std::fs::read(path).with_context(read)?;
         let text = text::decode_around(&bytes).with_context(read)?;
         add_tokens(&mut access, &text, path)?;
+        if !access.has_tokens() {
+            tracing::warn!("{} lists no token, so every token is refused", path.display());
+            access.require_tokens();
+        }
     }
     Ok(access)
 }

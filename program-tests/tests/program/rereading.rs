@@ -114,3 +114,68 @@ fn a_feed_ends_when_its_token_is_taken_back() {
     let error = String::from_utf8_lossy(&ended.stderr);
     assert!(!ended.status.success() && error.contains("gives no role to this token"), "{error}");
 }
+
+/// Whether a caller without a token is refused both as an admin and as a writer.
+fn refuses_anonymous_callers(node: &Node) -> bool {
+    let created = node.run(["admin", "log", "create", "orders"]);
+    let appended = node.run(["append", "--partition=0", "--data=text"]);
+    [created, appended].iter().all(|output| output.status.code() == Some(5))
+}
+
+#[test]
+fn a_tokens_file_without_tokens_admits_nobody() {
+    let directory = tempfile::tempdir().unwrap();
+    let at = |name: &str| directory.path().join(name);
+    let line = token("admin", &at("admin"));
+    std::fs::write(at("tokens"), "").unwrap();
+    let tokens = format!("--tokens={}", at("tokens").display());
+    let log = File::create(at("log")).unwrap();
+    let node = Node::start_logging(&at("data"), &[&tokens], log.into());
+    assert!(refuses_anonymous_callers(&node) && !appends(&node, &at("admin")));
+    assert!(std::fs::read_to_string(at("log")).unwrap().contains("lists no token"));
+
+    std::fs::write(at("tokens"), &line).unwrap();
+    node.signal(Signal::HUP);
+    wait_until("the token is accepted", || appends(&node, &at("admin")));
+    std::fs::write(at("tokens"), format!("\u{feff}# {line}\r\n\r\n")).unwrap();
+    node.signal(Signal::HUP);
+    wait_until("the last token is revoked", || !appends(&node, &at("admin")));
+    assert!(refuses_anonymous_callers(&node));
+}
+
+#[test]
+fn a_reload_never_turns_access_control_off() {
+    let directory = tempfile::tempdir().unwrap();
+    let at = |name: &str| directory.path().join(name);
+    let [first, second] = ["first", "second"].map(|name| token("writer", &at(name)));
+    std::fs::write(at("tokens"), &first).unwrap();
+    std::fs::write(at("waltz.toml"), format!("[access]\ntokens = {:?}\n", at("tokens"))).unwrap();
+    let config = format!("--config={}", at("waltz.toml").display());
+    let log = File::create(at("log")).unwrap();
+    let node = Node::start_logging(&at("data"), &[&config], log.into());
+    let logged = |text: &str| std::fs::read_to_string(at("log")).unwrap().matches(text).count();
+    let reload = || {
+        let before = logged("read certificates");
+        node.signal(Signal::HUP);
+        wait_until("the node has reloaded", || logged("read certificates") > before);
+    };
+
+    for cut_short in ["", "[access]\n", "[access]\nadmins = []\ninsecure = true\n"] {
+        std::fs::write(at("waltz.toml"), cut_short).unwrap();
+        reload();
+        assert!(refuses_anonymous_callers(&node) && appends(&node, &at("first")), "{cut_short:?}");
+    }
+    assert_eq!(logged("no access rule left"), 3);
+
+    // The tokens file of the rules in force is still read.
+    std::fs::write(at("tokens"), &second).unwrap();
+    reload();
+    wait_until("the token is replaced", || appends(&node, &at("second")));
+    assert!(!appends(&node, &at("first")));
+
+    for missing in ["tokens", "waltz.toml"] {
+        std::fs::remove_file(at(missing)).unwrap();
+        reload();
+        assert!(refuses_anonymous_callers(&node) && appends(&node, &at("second")), "{missing}");
+    }
+}
