@@ -52,7 +52,8 @@ impl Call {
         Self(Kind::Append(append))
     }
 
-    pub(crate) fn polled(future: impl Future<Output = Ended> + Send + 'static) -> Self {
+    /// A call that makes progress only while it is polled.
+    pub fn polled(future: impl Future<Output = Ended> + Send + 'static) -> Self {
         Self(Kind::Polled(Box::pin(future)))
     }
 

@@ -1,49 +1,40 @@
-//! The calls of an event loop. A socket tells the loop that some have ended.
+//! The calls of an asyncio loop. A socket tells the loop that some have ended.
 
-use std::io::{Read, Write};
-use std::os::fd::{AsRawFd, RawFd};
-use std::os::unix::net::UnixStream;
+use std::os::fd::RawFd;
 use std::sync::Arc;
-use std::task::{Poll, Wake, Waker};
+use std::task::{Poll, Waker};
 
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use waltz_bridge::Value;
 
 use crate::convert::{python_of, result_of};
+use crate::notifier::Notifier;
 use crate::object::Object;
+use crate::process::Local;
 
 #[pyclass(frozen, module = "waltz._native")]
-pub(crate) struct Completions {
+pub(crate) struct Completions(Local<State>);
+
+struct State {
     calls: waltz_bridge::Completions,
-    heard: UnixStream,
-    bell: Waker,
-}
-
-struct Bell(UnixStream);
-
-impl Wake for Bell {
-    fn wake(self: Arc<Self>) {
-        // A socket that is full is readable already, and one that is closed has no loop.
-        let _ = (&self.0).write(&[0]);
-    }
+    notifier: Arc<Notifier>,
+    waker: Waker,
 }
 
 #[pymethods]
 impl Completions {
     #[new]
     fn new() -> PyResult<Self> {
-        let (heard, rung) = UnixStream::pair()?;
-        heard.set_nonblocking(true)?;
-        rung.set_nonblocking(true)?;
-        let (calls, bell) = (waltz_bridge::Completions::default(), Arc::new(Bell(rung)).into());
-        // From now on the bell is rung.
-        calls.take(&bell);
-        Ok(Self { calls, heard, bell })
+        let (calls, notifier) = (waltz_bridge::Completions::default(), Notifier::new()?);
+        let waker = notifier.clone().into();
+        // This registers the waker.
+        calls.take(&waker);
+        Ok(Self(Local::new(State { calls, notifier, waker })))
     }
 
-    fn fileno(&self) -> RawFd {
-        self.heard.as_raw_fd()
+    fn fileno(&self) -> PyResult<RawFd> {
+        Ok(self.0.get()?.notifier.fileno())
     }
 
     /// The result of a call that has ended at once; for others, the ellipsis.
@@ -54,19 +45,20 @@ impl Completions {
         name: &str,
         arguments: &Bound<'_, PyTuple>,
     ) -> PyResult<Py<PyAny>> {
-        match self.calls.add(number, target.call(name, arguments)?) {
+        match self.0.get()?.calls.add(number, target.call(name, arguments)?) {
             Poll::Ready(ended) => result_of(arguments.py(), ended),
             Poll::Pending => Ok(arguments.py().Ellipsis()),
         }
     }
 
-    fn cancel(&self, number: i64) {
-        self.calls.cancel(number);
+    fn cancel(&self, number: i64) -> PyResult<()> {
+        self.0.get()?.calls.cancel(number);
+        Ok(())
     }
 
     fn take(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
-        // What is left rings again.
-        let _ = (&self.heard).read(&mut [0; 64]);
-        python_of(py, Value::List(self.calls.take(&self.bell)))
+        let State { calls, notifier, waker } = self.0.get()?;
+        notifier.clear();
+        python_of(py, Value::List(calls.take(waker)))
     }
 }

@@ -4,10 +4,14 @@ use bytes::Bytes;
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
-use pyo3::types::{PyByteArray, PyBytes, PyInt, PyList, PyMemoryView, PyString, PyTuple};
+use pyo3::sync::PyOnceLock;
+use pyo3::types::{
+    PyByteArray, PyBytes, PyInt, PyIterator, PyList, PyMemoryView, PyString, PyTuple,
+};
 use waltz_bridge::{Ended, Value};
 
 use crate::object::Object;
+use crate::process::Local;
 use crate::transaction::Transaction;
 
 /// No argument has more lists in each other.
@@ -38,14 +42,25 @@ fn value_of(item: &Bound<'_, PyAny>, depth: usize) -> PyResult<Value> {
         Value::Text(text.to_str()?.to_owned())
     } else if item.is_instance_of::<PyByteArray>() || item.is_instance_of::<PyMemoryView>() {
         Value::Bytes(PyByteArray::from(item)?.to_vec().into())
+    } else if item.is_instance_of::<PyIterator>() {
+        static CONSUME: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+        value_of(&CONSUME.import(item.py(), "waltz._iterators", "consume")?.call1((item,))?, depth)?
     } else if let Ok(items) = item.try_iter() {
         Value::List(items.map(|item| value_of(&item?, depth + 1)).collect::<PyResult<_>>()?)
+    } else if depth > 0 && is_uuid(item)? {
+        // The key of a lock. All languages hash a UUID's canonical text.
+        Value::Text(item.str()?.to_str()?.to_owned())
     } else {
         let kind = item.get_type().name()?;
         return Err(PyTypeError::new_err(format!(
             "Waltz takes whole numbers, texts and bytes, and this is of the type {kind}"
         )));
     })
+}
+
+fn is_uuid(item: &Bound<'_, PyAny>) -> PyResult<bool> {
+    static UUID: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    item.is_instance(UUID.import(item.py(), "uuid", "UUID")?)
 }
 
 pub(crate) fn python_of(py: Python<'_>, value: Value) -> PyResult<Py<PyAny>> {
@@ -62,7 +77,7 @@ pub(crate) fn python_of(py: Python<'_>, value: Value) -> PyResult<Py<PyAny>> {
             let all = all.into_iter().map(|one| Transaction::new(one, client.as_ref()));
             PyList::new(py, all)?.into_py_any(py)
         }
-        Value::Object(object) => Object(object).into_py_any(py),
+        Value::Object(object) => Object(Local::new(object)).into_py_any(py),
     }
 }
 
@@ -73,4 +88,12 @@ pub(crate) fn result_of(py: Python<'_>, ended: Ended) -> PyResult<Py<PyAny>> {
         Err(fault) => python_of(py, fault.into())?,
     };
     Err(PyErr::from_value(py.import("waltz._errors")?.call_method1("error_of", (fault,))?))
+}
+
+/// An exception of a class in `waltz._errors`.
+pub(crate) fn error_named(class: &str, message: &str) -> PyErr {
+    Python::attach(|py| {
+        let error = py.import("waltz._errors").and_then(|all| all.call_method1(class, (message,)));
+        error.map_or_else(|failure| failure, PyErr::from_value)
+    })
 }

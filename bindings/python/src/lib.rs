@@ -1,17 +1,36 @@
 //! `waltz._native`: the objects of the bridge, for Python. `waltz/_native.pyi` has their types.
 
+mod appends;
 mod completions;
 mod convert;
+mod notifier;
 mod object;
+mod process;
 mod transaction;
+mod waiting;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use pyo3::prelude::*;
 
+use crate::process::Local;
+
 #[pymodule]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    process::count_forks()?;
+    module.add_class::<appends::Appends>()?;
+    module.add_class::<appends::Pending>()?;
     module.add_class::<completions::Completions>()?;
     module.add_class::<object::Object>()?;
-    module.add_class::<object::Pending>()?;
+    module.add_class::<process::ProcessLocal>()?;
     module.add_class::<transaction::Transaction>()?;
-    module.add("library", object::Object(waltz_bridge::library()))
+    module.add_class::<waiting::Wakeups>()?;
+    module.add_function(wrap_pyfunction!(process::forks, module)?)?;
+    module.add("__version__", env!("CARGO_PKG_VERSION"))?;
+    module.add("library", object::Object(Local::stateless(waltz_bridge::library())))
+}
+
+/// Ignores poisoning: the panic was raised in Python where it happened.
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

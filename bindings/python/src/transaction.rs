@@ -8,7 +8,8 @@ use pyo3::types::PyBytes;
 use waltz_bridge::{Call, lock_kind_name, mark_number, micros};
 use waltz_client::Client;
 
-use crate::object::wait;
+use crate::process::Local;
+use crate::waiting::wait;
 
 /// A committed transaction.
 #[pyclass(frozen, module = "waltz")]
@@ -19,13 +20,13 @@ pub(crate) struct Transaction {
 }
 
 struct Lazy {
-    client: Option<Client>,
+    client: Local<Option<Client>>,
     data: OnceLock<Py<PyAny>>,
 }
 
 impl Transaction {
     pub(crate) fn new(transaction: waltz_client::Transaction, client: Option<&Client>) -> Self {
-        let lazy = || Box::new(Lazy { client: client.cloned(), data: OnceLock::new() });
+        let lazy = || Box::new(Lazy { client: Local::new(client.cloned()), data: OnceLock::new() });
         Self { lazy: transaction.loaded_bytes().is_none().then(lazy), transaction }
     }
 }
@@ -90,7 +91,8 @@ impl Transaction {
         if let Some(data) = data.get() {
             return Ok(data.clone_ref(py));
         }
-        let loaded = wait(py, Call::data_of(self.transaction.clone(), client.clone()), None)?;
+        let client = client.get()?.clone();
+        let loaded = wait(py, Call::data_of(self.transaction.clone(), client), None)?;
         Ok(data.get_or_init(|| loaded).clone_ref(py))
     }
 

@@ -1,5 +1,14 @@
+import contextlib
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+import textwrap
 import threading
 import time
+from http.client import HTTPConnection
 
 import pytest
 
@@ -35,3 +44,97 @@ def no_thread_is_left(until):
     before = set(threading.enumerate())
     yield
     until(lambda: set(threading.enumerate()) <= before)
+
+
+@pytest.fixture
+def waltz_program():
+    return os.environ.get("WALTZ_TEST_PROGRAM") or pytest.skip("WALTZ_TEST_PROGRAM does not name the node's program")
+
+
+@pytest.fixture
+def start_node(waltz_program, tmp_path):
+    """`with start_node(*flags) as address` runs a real node."""
+
+    @contextlib.contextmanager
+    def start(*flags):
+        command = [waltz_program, "serve", "--listen=0", f"--data={tmp_path / 'data'}", *flags]
+        with (tmp_path / "log").open("w") as log, subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log) as it:
+            try:
+                yield re.search(r"127\.0\.0\.1:\d+", it.stdout.readline().decode())[0]
+            finally:
+                it.kill()
+
+    return start
+
+
+@pytest.fixture
+def node(start_node):
+    """The address of a real node, which several processes can share."""
+    with start_node() as address:
+        yield address
+
+
+@contextlib.contextmanager
+def process_group(command, **options):
+    """Runs a command, and finally kills it with all its children."""
+    with subprocess.Popen(command, start_new_session=True, **options) as process:
+        try:
+            yield process
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+
+
+@pytest.fixture
+def run_program(tmp_path):
+    """Runs source code in a new interpreter, which has to succeed. Returns its standard output and error."""
+
+    def run(source, *arguments):
+        (tmp_path / "program.py").write_text(textwrap.dedent(source))
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+        with process_group([sys.executable, "program.py", *arguments], cwd=tmp_path, **pipes) as process:
+            output, errors = process.communicate(timeout=60)
+        assert process.returncode == 0, errors
+        return output, errors
+
+    return run
+
+
+WEB_SERVERS = {
+    "gunicorn": "gunicorn --preload --workers={workers} --bind=fd://{fd} app:application",
+    "gunicorn-gevent": "gunicorn --preload --workers={workers} --bind=fd://{fd} --worker-class=gevent app:application",
+    "uwsgi": "uwsgi --master --enable-threads --need-app --processes={workers} --http-socket=fd://{fd} --module=app",
+}
+
+
+@pytest.fixture
+def web_server(tmp_path):
+    """`with web_server(kind, source) as get` serves the WSGI `application` of a source that is loaded before the fork.
+
+    `get(path)` returns the body of a successful response.
+    """
+
+    @contextlib.contextmanager
+    def serve(kind, source, workers=2, env=None):
+        (tmp_path / "app.py").write_text(textwrap.dedent(source))
+        listener = socket.create_server(("127.0.0.1", 0))
+        address, fd = listener.getsockname(), listener.fileno()
+        program, *arguments = WEB_SERVERS[kind].format(workers=workers, fd=fd).split()
+        command = [os.path.join(os.path.dirname(sys.executable), program), *arguments]
+
+        def get(path):
+            with contextlib.closing(HTTPConnection(*address, timeout=60)) as connection:
+                connection.request("GET", path)
+                response = connection.getresponse()
+                body = response.read().decode()
+            assert response.status == 200, body
+            return body
+
+        # gunicorn puts its control socket into one of these folders.
+        variables = {**os.environ, "HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path), **(env or {})}
+        with listener, process_group(command, cwd=tmp_path, env=variables, pass_fds=[fd], stdin=subprocess.DEVNULL):
+            # From now on a request fails at once if the server has died.
+            listener.close()
+            yield get
+
+    return serve

@@ -1,8 +1,5 @@
 """Settings, access and trims, on a real node. The variable WALTZ_TEST_PROGRAM names the program."""
 
-import contextlib
-import os
-import re
 import socket
 import subprocess
 
@@ -11,26 +8,16 @@ import pytest
 import waltz
 
 
-def program():
-    return os.environ.get("WALTZ_TEST_PROGRAM") or pytest.skip("no program is named")
+@pytest.fixture
+def run(waltz_program):
+    def run_command(*arguments):
+        return subprocess.run([waltz_program, *arguments], check=True, capture_output=True, text=True).stdout
+
+    return run_command
 
 
-def run(*arguments):
-    return subprocess.run([program(), *arguments], check=True, capture_output=True, text=True).stdout
-
-
-@contextlib.contextmanager
-def node(folder, *flags):
-    command = [program(), "serve", "--listen=0", f"--data={folder / 'data'}", *flags]
-    with (folder / "log").open("w") as log, subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log) as it:
-        try:
-            yield re.search(r"127\.0\.0\.1:\d+", it.stdout.readline().decode())[0]
-        finally:
-            it.kill()
-
-
-def test_arguments_win_over_variables_and_these_over_their_file(tmp_path, monkeypatch):
-    with node(tmp_path) as address:
+def test_arguments_win_over_variables_and_these_over_their_file(start_node, run, tmp_path, monkeypatch):
+    with start_node() as address:
         run("admin", "log", "create", "orders", "--partitions=2", "--yes", f"--server={address}")
         file = tmp_path / "client.toml"
         file.write_bytes(f'server = "{address}"\r\n\r\nlog = "missing"\r\n'.encode("utf-16"))
@@ -50,7 +37,7 @@ def test_a_node_that_does_not_answer_is_named():
             waltz.connect([address], connect_timeout=0.2)
 
 
-def test_tls_and_tokens_guard_a_node(tmp_path):
+def test_tls_and_tokens_guard_a_node(start_node, run, tmp_path):
     def openssl(words):
         subprocess.run(["openssl", *words.split()], check=True, capture_output=True, cwd=tmp_path)
 
@@ -65,7 +52,7 @@ def test_tls_and_tokens_guard_a_node(tmp_path):
         f"--tls-{kind}={tmp_path / name}"
         for kind, name in [("ca", "ca.pem"), ("cert", "node.pem"), ("key", "node.key")]
     ]
-    with node(tmp_path, *files, "--tls-clients=optional", "--allow-node=node", f"--tokens={tokens}") as address:
+    with start_node(*files, "--tls-clients=optional", "--allow-node=node", f"--tokens={tokens}") as address:
         with pytest.raises(waltz.Denied):
             waltz.connect(address, tls_ca=tmp_path / "ca.pem")
         with waltz.connect(address, tls_ca=tmp_path / "ca.pem", token=token) as reader:
@@ -74,8 +61,8 @@ def test_tls_and_tokens_guard_a_node(tmp_path):
                 reader.append(0, "x")
 
 
-def test_what_was_trimmed_is_said_to_be(tmp_path):
-    with node(tmp_path) as address, waltz.connect(address) as client:
+def test_what_was_trimmed_is_said_to_be(start_node, run):
+    with start_node() as address, waltz.connect(address) as client:
         for _ in range(5):
             client.append(0, "x")
         run("admin", "partition", "trim", "--partition=0", "--to=2", "--yes", f"--server={address}")

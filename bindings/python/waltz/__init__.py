@@ -15,6 +15,7 @@ from ._client import Client, Feed, connect
 from ._database import Database, Statements
 from ._decision import Decided, Decision
 from ._errors import (
+    AppendsFailed,
     Closed,
     Conflict,
     DatabaseError,
@@ -29,13 +30,17 @@ from ._errors import (
     Trimmed,
     Unavailable,
     WaltzError,
+    WouldDeadlock,
 )
-from ._native import Pending, Transaction
+from ._health import Health, PartitionHealth
+from ._native import Pending, Transaction, __version__
+from ._process import PerProcess
 from ._values import END, NOTHING, History, Lock, Match, Position, Record, batch, partition_of, records
 
 __all__ = [
     "END",
     "NOTHING",
+    "AppendsFailed",
     "AsyncClient",
     "AsyncFeed",
     "Callbacks",
@@ -49,6 +54,7 @@ __all__ = [
     "Decision",
     "Denied",
     "Feed",
+    "Health",
     "History",
     "InDoubt",
     "Lock",
@@ -56,7 +62,9 @@ __all__ = [
     "NotFound",
     "NotYetKnown",
     "OtherLog",
+    "PartitionHealth",
     "Pending",
+    "PerProcess",
     "Position",
     "Record",
     "Refused",
@@ -66,6 +74,8 @@ __all__ = [
     "Trimmed",
     "Unavailable",
     "WaltzError",
+    "WouldDeadlock",
+    "__version__",
     "batch",
     "connect",
     "connect_async",

@@ -2,15 +2,18 @@
 
 import asyncio
 import inspect
+import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, TypeVar, overload
 
-from ._callbacks import Callbacks, in_callback
+from ._callbacks import Callbacks, in_callback, logger
 from ._connection import Connection, Reading, Server, positions_of
-from ._decision import Decided, Decision
-from ._errors import ApplicationFailed
+from ._decision import Decided, Decision, Submission, decided, is_lazy_value
+from ._errors import ApplicationFailed, WaltzError
+from ._functions import refuse_generator, resolved
 from ._loop import Calls
 from ._native import Object, Transaction
+from ._tracing import label_pairs
 from ._values import (
     NOTHING,
     Data,
@@ -21,6 +24,7 @@ from ._values import (
     Start,
     alternatives,
     beginning,
+    checked_mark,
     micros,
     position_of,
 )
@@ -34,11 +38,12 @@ async def connect_async(
     callbacks: Callbacks | None = None,
     lazy: bool = False,
     threads: int = 4,
+    close_timeout: float = 30,
     **settings: object,
 ) -> "AsyncClient":
     """Connects as `connect` does. The client belongs to the running loop."""
     loop = asyncio.get_running_loop()
-    client = AsyncClient(server, callbacks, lazy, threads, settings, loop)
+    client = AsyncClient(server, callbacks, lazy, threads, close_timeout, settings, loop)
     client._calls = Calls(client._native, loop)
     try:
         await client._ask("connect")
@@ -119,27 +124,30 @@ class AsyncClient(Connection):
         timeout: float | None = None,
         retries: int | None = None,
     ) -> Decided[Any]:
-        """Executes a function or coroutine in this task until it is committed and applied, or declines."""
-        submitted = self._native.ask("submit", partition, micros(timeout), retries)
-        value = None
-        errors: list[Exception] = []
+        """Executes a function or coroutine in this task until its transaction is committed, or it declines.
+
+        A coroutine that is still running after the `timeout` is cancelled, and `TimedOut` is raised.
+        """
+        self._calls.check_loop()
+        submission = Submission(self._native, self._deadlocks, partition, timeout, retries)
         try:
-            while (step := await self._calls.ask(submitted, "next"))[0] == "execute":
-                decision = Decision(partition, step[2], step[1])
+            while (step := await self._calls.ask(submission.native, "next"))[0] == "execute":
+                decision = submission.begin_execution(step)
                 try:
                     value = decide(decision)
                     if inspect.isawaitable(value):
-                        value = await value
-                    decision._finish()
+                        value = await _until_deadline(value, submission)
+                    if not is_lazy_value(value, decision):
+                        refuse_generator(value, "decide")
                 except Exception as error:
-                    errors[:] = [error]
-                    decision._fail(error)
-            return Decided(value, step[1])
+                    submission.error = error
+                submission.finish(decision)
+            return decided(value, step)
         except ApplicationFailed:
             pass
         finally:
-            submitted.ask("cancel")
-        raise errors.pop()
+            submission.close()
+        raise submission.take_error()
 
     async def append(
         self,
@@ -158,9 +166,10 @@ class AsyncClient(Connection):
         retries: int | None = None,
     ) -> int:
         """Appends one transaction, once, and returns its id."""
+        self._deadlocks.before_applied(partition)
         arguments = (
-            partition, at, micros(timeout), retries,
-            data, header, event, labels.items() if labels else None,
+            partition, checked_mark(at), micros(timeout), retries,
+            data, header, event, label_pairs(labels),
             write_locks, read_locks, append_locks, alternatives(unless),
         )  # fmt: skip
         id: int = await self._calls.ask(self._native, "append", arguments)
@@ -173,7 +182,12 @@ class AsyncClient(Connection):
 
     async def flush(self) -> None:
         """Waits until all earlier calls are decided, and all that is committed by then is applied."""
+        self._deadlocks.before_flush()
         await self._ask("flush")
+
+    async def wait_applied(self, partition: int, id: int | None, *, timeout: float | None = None) -> None:
+        """Waits until this client has applied a transaction, whoever appended it: for reading one's own writes."""
+        await self._ask("wait_until_applied", *self._wait_applied_arguments(partition, id, timeout))
 
     async def feed(
         self,
@@ -186,7 +200,8 @@ class AsyncClient(Connection):
     ) -> AsyncFeed:
         """Reads a partition, or all of them. `fetch` loads the data of a lazy feed without blocking."""
         start = beginning(partition, after)
-        return AsyncFeed(await self._ask("feed", partition, start, until_now, lazy, alternatives(query)), self)
+        arguments = partition, start, bool(until_now), bool(lazy), alternatives(query)
+        return AsyncFeed(await self._ask("feed", *arguments), self)
 
     async def history(
         self,
@@ -198,7 +213,8 @@ class AsyncClient(Connection):
         newest_first: bool = False,
     ) -> History:
         """Looks up the transactions that match a query."""
-        return History(*await self._ask("history", partition, alternatives(query), after, limit, newest_first))
+        arguments = partition, alternatives(query), checked_mark(after), limit, bool(newest_first)
+        return History(*await self._ask("history", *arguments))
 
     async def fetch(self, partition: int, id: int) -> Transaction:
         """Loads one committed transaction."""
@@ -229,8 +245,15 @@ class AsyncClient(Connection):
             await self._ask("remove_consumer", consumer, partition)
 
     async def close(self) -> None:
-        """Ends the client with its feeds and threads. What was sent ends `InDoubt`: `flush` first."""
-        await self._ask("close")
+        """Ends the client with its feeds and threads. What was sent ends `InDoubt`: `flush` first.
+
+        It may be called from any loop. In a forked child it does nothing.
+        """
+        if self._native.inherited:
+            return
+        if self._calls.is_in_loop():
+            await self._ask("close")
+        self._closer.close(0)
         self._calls.close()
         # Callbacks that are coroutines need the loop to end, and one of them may be closing the client.
         if not in_callback.get():
@@ -239,5 +262,55 @@ class AsyncClient(Connection):
     async def __aenter__(self) -> "AsyncClient":
         return self
 
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
+    async def __aexit__(self, kind: object = None, error: BaseException | None = None, trace: object = None) -> None:
+        """Closes the client. Unless the task is cancelled, it first lets other tasks finish their appends."""
+        try:
+            if not isinstance(error, asyncio.CancelledError | KeyboardInterrupt | GeneratorExit):
+                await self._finish_appends()
+        finally:
+            await self.close()
+
+    async def _finish_appends(self) -> None:
+        # Tasks that were created but have not started yet begin their calls now.
+        await asyncio.sleep(0)
+        if not (self._closer.is_open() and self._calls.is_in_loop() and self.pending) or in_callback.get():
+            return
+        try:
+            await asyncio.wait_for(self.flush(), self._closer.timeout)
+        except (asyncio.TimeoutError, WaltzError) as error:
+            if self.pending:
+                logger.error("closing with %d unfinished appends and decisions, after %r", self.pending, error)
+
+
+async def _until_deadline(deciding: Awaitable[Any], submission: Submission) -> Any:
+    """Awaits a decision in the current task, and cancels it at the deadline. Python 3.10 has no `asyncio.timeout`."""
+    seconds, task = submission.seconds_left(), asyncio.current_task()
+    if seconds is None or task is None:
+        return await resolved(deciding)
+    has_expired = False
+
+    def expire() -> None:
+        nonlocal has_expired
+        has_expired = True
+        submission.expire()
+        task.cancel()
+
+    earlier_cancellations = _cancellations(task)
+    timer = task.get_loop().call_later(seconds, expire)
+    try:
+        return await resolved(deciding)
+    except asyncio.CancelledError:
+        # Somebody else may have cancelled the task as well.
+        if not has_expired or _cancellations(task) > earlier_cancellations + 1:
+            raise
+        return None
+    finally:
+        timer.cancel()
+        if sys.version_info >= (3, 11) and has_expired:
+            task.uncancel()
+
+
+def _cancellations(task: "asyncio.Task[Any]") -> int:
+    if sys.version_info >= (3, 11):
+        return task.cancelling()
+    return 0

@@ -1,31 +1,37 @@
 """The application's callbacks, and the threads that call them."""
 
 import asyncio
+import contextlib
 import contextvars
 import inspect
 import logging
+import operator
 from collections.abc import Awaitable, Sequence
-from typing import Any, TypeVar
+from concurrent import futures
+from typing import Any
 
-from ._errors import DatabaseWentBack, NotYetKnown, error_of, failure_of
+from . import _tracing
+from ._deadlocks import Deadlocks
+from ._errors import Closed, DatabaseWentBack, NotYetKnown, error_of, failure_of
+from ._functions import awaited, discard, finished, refuse_generator, require_function, require_synchronous
+from ._gevent import let_others_run, thread_or_greenlet
 from ._native import Object, Transaction
 from ._values import END, Position, _End, position_of
-
-T = TypeVar("T")
 
 logger = logging.getLogger("waltz")
 in_callback = contextvars.ContextVar("in_callback", default=False)
 
 _LEVELS = {"ERROR": logging.ERROR, "WARN": logging.WARNING, "INFO": logging.INFO}
 _APPLIED_AT_ONCE = 256
+_SECONDS_BETWEEN_LOOP_CHECKS = 1
 
 
 class Callbacks:
     """The application's state, which the log drives. `Database` is such callbacks for SQL.
 
     The client calls these on its own threads: one at a time and in order for each partition, several
-    partitions at once. With an `AsyncClient`, `position`, `follow` and `apply` may be coroutines, which run
-    in its loop.
+    partitions at once. With an `AsyncClient`, each may be a coroutine, which runs in the client's loop.
+    `connect` refuses coroutines with a `TypeError`, and both clients refuse generators.
     """
 
     def position(self, partition: int) -> int | Position | _End | Awaitable[int | Position | _End]:
@@ -38,8 +44,18 @@ class Callbacks:
 
     def apply_some(self, ready: Sequence[Transaction]) -> int | Awaitable[int]:
         """Applies the first of these transactions or more, and says how many. An exception says: none."""
-        applying = self.apply(ready[0])
-        return _one_after(applying) if inspect.isawaitable(applying) else 1
+        transaction = ready[0]
+        if _tracing.active is None or inspect.iscoroutinefunction(self.apply):
+            result = self.apply(transaction)
+        else:
+            with _tracing.applying(transaction):
+                result = self.apply(transaction)
+        if result is None:
+            return 1
+        if inspect.isawaitable(result):
+            return _one_after(transaction, result)
+        refuse_generator(result, "apply")
+        return 1
 
     def follow(self, partition: int, log: str, former: Position | None) -> Awaitable[None] | None:
         """Stores the id of the log beside the mark, for `position` to tell.
@@ -48,37 +64,66 @@ class Callbacks:
         `former.mark`.
         """
 
-    def failed(self, transaction: Transaction, error: BaseException) -> None:
+    def failed(self, transaction: Transaction, error: BaseException) -> Awaitable[None] | None:
         """Hears that a transaction could not be applied. By default that is logged."""
         logger.error("%r failed to apply, and will come again", transaction, exc_info=error)
+        return None
 
-    def feed_ended(self, partition: int, error: Exception) -> None:
+    def feed_ended(self, partition: int, error: Exception) -> Awaitable[None] | None:
         """Hears that a partition can't be fed any more: it was trimmed too far, or is another log."""
 
 
-async def _one_after(applying: Awaitable[None]) -> int:
-    await applying
+async def _one_after(transaction: Transaction, applying: Awaitable[None]) -> int:
+    with _tracing.applying(transaction):
+        await awaited(applying, "apply")
     return 1
 
 
-async def _coroutine_of(awaitable: Awaitable[T]) -> T:
-    in_callback.set(True)
-    return await awaitable
+def check_callbacks(callbacks: Callbacks, can_await: bool) -> None:
+    """Raises `TypeError` for callbacks that the client could not run."""
+    if isinstance(callbacks, type) or not hasattr(callbacks, "position"):
+        raise TypeError(f"`callbacks` has to be an instance of `waltz.Callbacks`, not {callbacks!r}")
+    names = ["position", "follow", "apply_some", "failed", "feed_ended"]
+    # An `apply_some` of the application's own decides what becomes of `apply`.
+    if getattr(type(callbacks), "apply_some", None) is Callbacks.apply_some:
+        names.append("apply")
+    require = require_function if can_await else require_synchronous
+    for name in names:
+        if (function := getattr(callbacks, name, None)) is not None:
+            require(function, name)
 
 
 class Worker:
-    """Does the tasks of a client until that has ended."""
+    """Does the tasks of a client until that has ended. Each callback thread has its own worker."""
 
-    def __init__(self, native: Object, callbacks: Callbacks, loop: asyncio.AbstractEventLoop | None) -> None:
-        self._native, self._callbacks, self._loop = native, callbacks, loop
+    def __init__(
+        self, native: Object, callbacks: Callbacks, loop: asyncio.AbstractEventLoop | None, deadlocks: Deadlocks
+    ) -> None:
+        self._native, self._callbacks, self._loop, self._deadlocks = native, callbacks, loop, deadlocks
+        self._blocked_partition: int | None = None
 
     def run(self) -> None:
-        while (task := self._native.ask("next")) is not None:
-            try:
-                self._do(task)
-            # No exception may end the thread: partitions would wait for it.
-            except BaseException:
-                logger.exception("a callback failed")
+        try:
+            while (task := self._native.ask_in_background("next")) is not None:
+                self._run_task(task)
+                let_others_run()
+        except Closed:
+            # Under gevent this is a greenlet, and so it is copied into a forked child.
+            if not self._native.inherited:
+                raise
+
+    def _run_task(self, task: list[Any]) -> None:
+        self._blocked_partition = None if task[0] in ("log", "feed_end") else task[1]
+        caller = thread_or_greenlet()
+        self._deadlocks.callbacks[caller] = self._blocked_partition
+        try:
+            self._do(task)
+        # No exception may end the thread: partitions would wait for it.
+        except BaseException:
+            self._native.check_process()
+            logger.exception("a callback failed")
+        finally:
+            del self._deadlocks.callbacks[caller]
 
     def _do(self, task: list[Any]) -> None:
         match task:
@@ -87,7 +132,7 @@ class Worker:
             case ["log", level, line]:
                 logger.log(_LEVELS[level], "%s", line)
             case ["feed_end", partition, fault]:
-                self._callbacks.feed_ended(partition, error_of(fault))
+                self._call("feed_ended", partition, error_of(fault))
             case [name, partition, asker, *arguments]:
                 try:
                     self._locate(name, partition, asker, *arguments)
@@ -96,9 +141,9 @@ class Worker:
 
     def _locate(self, name: str, partition: int, asker: Object, log: str = "", former: list[Any] | None = None) -> None:
         if name == "follow":
-            self._wait(self._callbacks.follow(partition, log, Position(*former) if former else None))
+            self._call("follow", partition, log, Position(*former) if former else None)
             asker.ask("done")
-        elif (place := self._wait(self._callbacks.position(partition))) is None:
+        elif (place := self._call("position", partition)) is None:
             raise TypeError("`position` has returned None; -1 says that nothing was applied")
         else:
             asker.ask("position", *(() if place is END else position_of(place)))
@@ -107,24 +152,48 @@ class Worker:
         applied = 0
         try:
             while applied < len(ready):
+                self._native.check_process()
                 some = ready[applied : applied + _APPLIED_AT_ONCE]
-                count = self._wait(self._callbacks.apply_some(some))
+                count = self._callbacks.apply_some(some)
+                if type(count) is not int:
+                    count = operator.index(self._result(count, "apply_some"))
                 if not 0 < count <= len(some):
                     raise ValueError(f"`apply_some` says that it has applied {count} of {len(some)}")
                 applied += count
         except BaseException as error:
             try:
                 if not isinstance(error, NotYetKnown | DatabaseWentBack):
-                    self._callbacks.failed(ready[applied], error)
+                    self._call("failed", ready[applied], error)
             finally:
                 asker.ask("fail", *failure_of(error), applied)
         else:
             asker.ask("done")
 
-    def _wait(self, result: Any) -> Any:
-        if type(result) is int or not inspect.isawaitable(result):
-            return result
-        if self._loop is None:
-            raise TypeError("callbacks that are coroutines need `connect_async`")
-        running = asyncio.run_coroutine_threadsafe(_coroutine_of(result), self._loop)
-        return running.result()
+    def _call(self, name: str, *arguments: object) -> Any:
+        self._native.check_process()
+        return self._result(getattr(self._callbacks, name)(*arguments), name)
+
+    def _result(self, returned: object, name: str) -> Any:
+        """What a callback has returned, after the client's loop has awaited it if need be."""
+        if self._loop is None or not inspect.isawaitable(returned):
+            return finished(returned, name)
+        if not self._loop.is_closed():
+            running = asyncio.run_coroutine_threadsafe(self._await_in_loop(returned, name), self._loop)
+            # A loop that is closed completes none of its futures.
+            while not running.done() and not self._loop.is_closed():
+                with contextlib.suppress(futures.TimeoutError):
+                    running.exception(_SECONDS_BETWEEN_LOOP_CHECKS)
+            if running.done():
+                return running.result()
+        else:
+            discard(returned)
+        raise RuntimeError(f"`{name}` cannot finish, because the client's loop was closed: close the client first")
+
+    async def _await_in_loop(self, returned: object, name: str) -> Any:
+        in_callback.set(True)
+        task = asyncio.current_task()
+        self._deadlocks.callbacks[task] = self._blocked_partition
+        try:
+            return await awaited(returned, name)
+        finally:
+            del self._deadlocks.callbacks[task]

@@ -5,9 +5,11 @@ from typing import TypeVar
 
 from ._callbacks import Callbacks
 from ._connection import Connection, Reading, Server, positions_of
-from ._decision import Decided, Decision
+from ._decision import Decided, Decision, Submission, decided, is_lazy_value
 from ._errors import ApplicationFailed
+from ._functions import finished
 from ._native import Pending, Transaction
+from ._tracing import label_pairs
 from ._values import (
     NOTHING,
     Data,
@@ -18,6 +20,7 @@ from ._values import (
     Start,
     alternatives,
     beginning,
+    checked_mark,
     micros,
     position_of,
 )
@@ -31,6 +34,7 @@ def connect(
     callbacks: Callbacks | None = None,
     lazy: bool = False,
     threads: int = 4,
+    close_timeout: float = 30,
     **settings: object,
 ) -> "Client":
     """Connects to a cluster.
@@ -40,9 +44,11 @@ def connect(
     a file with settings, and `token` is the token itself. Times are seconds, or texts such as "2min".
 
     `callbacks` get every committed transaction, on so many `threads`. If they are `lazy`, data is loaded when
-    they ask for it.
+    they ask for it. Closing waits at most `close_timeout` seconds for what `append_nowait` has begun.
+
+    A client belongs to the process that connected it. In a forked child its calls raise `Closed`.
     """
-    client = Client(server, callbacks, lazy, threads, settings, None)
+    client = Client(server, callbacks, lazy, threads, close_timeout, settings, None)
     try:
         client._native.ask("connect")
     except BaseException:
@@ -55,6 +61,7 @@ class Feed(Reading):
     """Committed transactions, in the order of each partition. One thread reads it."""
 
     def __iter__(self) -> Iterator[Transaction]:
+        self._native.check_process()
         ready = self._ready
         while ready or self._receive(None):
             while ready:
@@ -65,6 +72,7 @@ class Feed(Reading):
 
         `None` says that the feed has ended.
         """
+        self._native.check_process()
         try:
             return self._take_ready() if self._ready or self._receive(timeout) else None
         except TimeoutError:
@@ -88,29 +96,32 @@ class Client(Connection):
         timeout: float | None = None,
         retries: int | None = None,
     ) -> Decided[T]:
-        """Executes a function on this thread until its transaction is committed and applied, or it declines.
+        """Executes a function on this thread until its transaction is committed, or it declines.
 
         It is executed again after each conflict, at most `retries` times, so it must do nothing but read and
-        decide. Its exceptions are raised here.
+        decide. Its exceptions are raised here. It cannot be interrupted, but if it returns after the `timeout`,
+        nothing is appended and `TimedOut` is raised.
+
+        The call returns once the callbacks were given the transaction. `Decided.applied` says whether they succeeded.
+        If they are still running at the `timeout`, it returns then, with `applied` false.
         """
-        submitted = self._native.ask("submit", partition, micros(timeout), retries)
-        values: list[T] = []
-        errors: list[Exception] = []
+        submission = Submission(self._native, self._deadlocks, partition, timeout, retries)
         try:
-            while (step := submitted.ask("next"))[0] == "execute":
-                decision = Decision(partition, step[2], step[1])
+            while (step := submission.native.ask("next"))[0] == "execute":
+                decision = submission.begin_execution(step)
                 try:
-                    values[:] = [decide(decision)]
-                    decision._finish()
+                    value = decide(decision)
+                    if not is_lazy_value(value, decision):
+                        finished(value, "decide")
                 except Exception as error:
-                    errors[:] = [error]
-                    decision._fail(error)
-            return Decided(values[0], step[1])
+                    submission.error = error
+                submission.finish(decision)
+            return decided(value, step)
         except ApplicationFailed:
             pass
         finally:
-            submitted.ask("cancel")
-        raise errors.pop()
+            submission.close()
+        raise submission.take_error()
 
     def append(
         self,
@@ -135,10 +146,12 @@ class Client(Connection):
         came that matches `unless`. Without `at`, locks are checked against what the client has applied.
 
         A transaction that got lost with its server is sent again `retries` times; by default it is not.
+        `timeout` bounds the time until the commit. The call then waits until `apply` has returned or failed.
         """
+        self._deadlocks.before_applied(partition)
         id: int = self._native.ask(
-            "append", partition, at, micros(timeout), retries,
-            data, header, event, labels.items() if labels else None,
+            "append", partition, checked_mark(at), micros(timeout), retries,
+            data, header, event, label_pairs(labels),
             write_locks, read_locks, append_locks, alternatives(unless),
         )  # fmt: skip
         return id
@@ -158,10 +171,14 @@ class Client(Connection):
         timeout: float | None = None,
         retries: int | None = None,
     ) -> Pending:
-        """Begins an `append`. Those of a partition are sent in the order of the calls."""
-        return self._native.append_nowait(
-            partition, at, micros(timeout), retries,
-            data, header, event, labels.items() if labels else None,
+        """Begins an `append`. Those of a partition are sent in the order of the calls.
+
+        Closing the client waits for it. If it fails and nobody calls `result`, that is logged; and if its `Pending`
+        was dropped, the end of the `with` block raises `AppendsFailed`.
+        """
+        return self._closer.appends.begin(
+            partition, checked_mark(at), micros(timeout), retries,
+            data, header, event, label_pairs(labels),
             write_locks, read_locks, append_locks,
         )  # fmt: skip
 
@@ -172,7 +189,17 @@ class Client(Connection):
 
     def flush(self) -> None:
         """Waits until all earlier calls are decided, and all that is committed by then is applied."""
+        self._deadlocks.before_flush()
         self._native.ask("flush")
+        self._closer.log_failures()
+
+    def wait_applied(self, partition: int, id: int | None, *, timeout: float | None = None) -> None:
+        """Waits until this client has applied a transaction, whoever appended it: for reading one's own writes.
+
+        After `timeout`, by default the setting `request_timeout`, it raises `TimedOut`. The id `None`, of a decision
+        that declined, is not waited for.
+        """
+        self._native.ask("wait_until_applied", *self._wait_applied_arguments(partition, id, timeout))
 
     def feed(
         self,
@@ -189,7 +216,7 @@ class Client(Connection):
         goes on for ever, unless it reads `until_now`. If it is `lazy`, data is loaded when it is asked for.
         """
         start = beginning(partition, after)
-        return Feed(self._native.ask("feed", partition, start, until_now, lazy, alternatives(query)), self)
+        return Feed(self._native.ask("feed", partition, start, bool(until_now), bool(lazy), alternatives(query)), self)
 
     def history(
         self,
@@ -201,7 +228,9 @@ class Client(Connection):
         newest_first: bool = False,
     ) -> History:
         """Looks up the transactions that match a query. `append(unless=query, at=history.mark)` goes on."""
-        found = self._native.ask("history", partition, alternatives(query), after, limit, newest_first)
+        found = self._native.ask(
+            "history", partition, alternatives(query), checked_mark(after), limit, bool(newest_first)
+        )
         return History(*found)
 
     def fetch(self, partition: int, id: int) -> Transaction:
@@ -232,13 +261,26 @@ class Client(Connection):
         for partition in self.consumer_positions(consumer):
             self._native.ask("remove_consumer", consumer, partition)
 
-    def close(self) -> None:
-        """Ends the client with its feeds and threads. What was sent ends `InDoubt`: `flush` first."""
-        self._native.ask("close")
+    def close(self, timeout: float | None = None) -> None:
+        """Waits for what `append_nowait` has begun, then ends the client with its feeds and threads.
+
+        It waits at most `timeout`, by default the `close_timeout` of `connect`, and not at all within a callback.
+        Calls that are unfinished then end with `InDoubt` if they were sent, and with `Closed` otherwise. Failed
+        appends that nobody has looked at are logged. In a forked child this does nothing.
+        """
+        if self._native.inherited:
+            return
+        if self._deadlocks.is_in_callback():
+            timeout = 0
+        self._closer.close(self._closer.timeout if timeout is None else timeout)
         self._join()
 
     def __enter__(self) -> "Client":
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    def __exit__(self, kind: object = None, error: BaseException | None = None, traceback: object = None) -> None:
+        """Closes the client. Unless another exception is on its way, it raises `AppendsFailed` for lost appends."""
+        self.close(0 if isinstance(error, KeyboardInterrupt) else None)
+        is_normal = error is None or (isinstance(error, SystemExit) and not error.code)
+        if is_normal and not self._native.inherited and (failed := self._closer.failures.take_error()):
+            raise failed from failed.errors[0]

@@ -1,7 +1,6 @@
 """What the clients for threads and for asyncio have in common."""
 
 import asyncio
-import atexit
 import os
 import threading
 import weakref
@@ -11,15 +10,15 @@ from functools import partial
 from itertools import chain, islice
 from typing import Any, TypeAlias
 
-from ._callbacks import Callbacks, Worker
-from ._errors import Closed
+from ._callbacks import Callbacks, Worker, check_callbacks
+from ._closing import Closer
+from ._deadlocks import Deadlocks
+from ._health import Health, health_of
 from ._native import Object, Transaction, library
-from ._values import Position
+from ._values import Position, checked_mark, micros
 from .testing import TestCluster
 
 Server: TypeAlias = str | Iterable[str] | TestCluster | None
-
-_open: "weakref.WeakSet[Connection]" = weakref.WeakSet()
 
 
 class Connection:
@@ -31,25 +30,36 @@ class Connection:
         callbacks: Callbacks | None,
         lazy: bool,
         threads: int,
+        close_timeout: float,
         settings: Mapping[str, object],
         loop: asyncio.AbstractEventLoop | None,
     ) -> None:
         if threads < 1:
             raise ValueError("a client needs at least one thread")
+        if not close_timeout >= 0:
+            raise ValueError(f"`close_timeout` can't be {close_timeout}")
+        if callbacks is not None:
+            check_callbacks(callbacks, can_await=loop is not None)
         opener = server._native if isinstance(server, TestCluster) else library
         given = {**settings, "server": None if isinstance(server, TestCluster) else server}
         pairs = [(key, _setting(key, value)) for key, value in given.items() if value is not None]
-        self._native: Object = opener.ask("open", pairs, callbacks is not None, lazy)
-        worker = Worker(self._native, callbacks or Callbacks(), loop)
-        # Without callbacks, one thread is enough for the lines of the log.
-        count = 1 if callbacks is None else threads
-        self._threads = [threading.Thread(target=worker.run, name="waltz-callbacks", daemon=True) for _ in range(count)]
+        self._native: Object = opener.ask("open", pairs, callbacks is not None, bool(lazy))
+        self._deadlocks = Deadlocks(loop is not None, has_one_worker=callbacks is not None and threads == 1)
+        self._closer = Closer(self._native, close_timeout, self._deadlocks.before_applied)
         # A client that is forgotten must not keep its threads.
-        self._forgotten = weakref.finalize(self, self._native.ask, "begin_to_close")
-        self._forgotten.atexit = False
+        weakref.finalize(self, self._closer.close_forgotten).atexit = False
+        if callbacks is None:
+            # One thread is enough for the lines of the log.
+            callbacks, threads = Callbacks(), 1
+        workers = [Worker(self._native, callbacks, loop, self._deadlocks) for _ in range(threads)]
+        self._threads = [threading.Thread(target=one.run, name="waltz-callbacks", daemon=True) for one in workers]
         for thread in self._threads:
             thread.start()
-        _open.add(self)
+
+    @property
+    def health(self) -> Health:
+        """The connection state and the lag of each partition. It never blocks, so health checks can read it."""
+        return health_of(self._native.ask("health"))
 
     @property
     def partitions(self) -> int:
@@ -73,9 +83,15 @@ class Connection:
         mark: int | None = self._native.ask("applied", partition)
         return mark
 
+    def _wait_applied_arguments(self, partition: int, id: int | None, timeout: float | None) -> tuple[object, ...]:
+        mark = -1 if id is None else checked_mark(id)
+        applied = self.applied(partition)
+        if timeout != 0 and mark > (-1 if applied is None else applied):
+            self._deadlocks.before_applied(partition)
+        return partition, mark, micros(timeout)
+
     def _join(self) -> None:
         """Waits for callbacks that run, unless one of them is closing the client."""
-        _open.discard(self)
         if threading.current_thread() not in self._threads:
             for thread in self._threads:
                 thread.join()
@@ -84,7 +100,7 @@ class Connection:
 def _setting(key: str, value: object) -> str:
     if isinstance(value, str):
         return value
-    if isinstance(value, os.PathLike):
+    if isinstance(value, bytes | os.PathLike):
         return os.fsdecode(value)
     if isinstance(value, Iterable):
         return ",".join(map(str, value)) or "none"
@@ -102,6 +118,7 @@ class Reading:
         self._client = client
         self._ready: deque[Transaction] = deque()
         self._closed_at: dict[int, Position] | None = None
+        _feeds.add(self)
 
     @property
     def positions(self) -> dict[int, Position]:
@@ -114,7 +131,9 @@ class Reading:
         return positions
 
     def close(self) -> None:
-        """Ends the feed, also for whoever waits in it."""
+        """Ends the feed, also for whoever waits in it. In a forked child this does nothing."""
+        if self._native.inherited:
+            return
         self._native.ask("close")
         self._closed_at = self.positions
         self._ready.clear()
@@ -136,29 +155,13 @@ def positions_of(told: list[Any]) -> dict[int, Position]:
     return {partition: Position(mark, log) for partition, mark, log in told}
 
 
-class _Forked:
-    """Stands for a client of the parent process, whose threads a child does not have."""
-
-    def __getattr__(self, _: str) -> Any:
-        raise Closed("this client belongs to the parent process: connect after the fork")
+_feeds: "weakref.WeakSet[Reading]" = weakref.WeakSet()
 
 
-# What a child has inherited is never dropped: its locks may be held by threads that are gone.
-_inherited: list[Object] = []
+def _empty_inherited_feeds() -> None:
+    """Sends a loop over a feed to the native library, which refuses it. Checking each item would slow reading."""
+    for feed in list(_feeds):
+        feed._ready.clear()
 
 
-def _after_fork() -> None:
-    for connection in list(_open):
-        connection._forgotten.detach()
-        _inherited.append(connection._native)
-        vars(connection)["_native"] = _Forked()
-    _open.clear()
-
-
-@atexit.register
-def _close_all() -> None:
-    for connection in list(_open):
-        connection._native.ask("close")
-
-
-os.register_at_fork(after_in_child=_after_fork)
+os.register_at_fork(after_in_child=_empty_inherited_feeds)

@@ -1,12 +1,18 @@
 """Decisions: functions that compute a transaction, as often as it takes."""
 
-from collections.abc import Iterable, Mapping
+import math
+import time
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Generic, TypeVar
+from types import GeneratorType
+from typing import Any, Generic, TypeVar
 
-from ._errors import failure_of
+from ._deadlocks import Deadlocks
+from ._errors import TimedOut, failure_of
+from ._iterators import consume
 from ._native import Object
-from ._values import Data, Lock, Query, alternatives
+from ._tracing import current_labels, with_trace
+from ._values import Data, Lock, Query, alternatives, checked_mark, micros
 
 T = TypeVar("T")
 
@@ -14,7 +20,7 @@ T = TypeVar("T")
 class Decision:
     """One execution of a submitted function. Unless the function calls `append`, it declines."""
 
-    __slots__ = ("_asker", "_draft", "_read_at", "mark", "partition")
+    __slots__ = ("_asker", "_draft", "_has_ended", "_labels", "_lists", "_read_at", "mark", "partition")
 
     def __init__(self, partition: int, mark: int, asker: Object) -> None:
         self.partition = partition
@@ -23,6 +29,9 @@ class Decision:
         self._asker = asker
         self._read_at = mark
         self._draft: tuple[object, ...] | None = None
+        self._labels: Mapping[str, str] | None = None
+        self._lists: list[tuple[object, object]] = []
+        self._has_ended = False
 
     def append(
         self,
@@ -37,28 +46,123 @@ class Decision:
         unless: Query | None = None,
     ) -> None:
         """Says what is appended when the function returns. `Client.append` describes the arguments."""
+        self._require_running("append")
         if self._draft is not None:
             raise ValueError("a decision appends one transaction; `waltz.batch` puts several records in one")
-        locks = write_locks, read_locks, append_locks
-        self._draft = data, header, event, labels.items() if labels else None, *locks, alternatives(unless)
+        lists = write_locks, read_locks, append_locks, alternatives(unless)
+        self._lists = [(given, _copy(given)) for given in lists]
+        self._draft, self._labels = (data, header, event), labels
 
     def computed_at(self, mark: int) -> None:
         """Names the mark of a state that was read. The oldest of all marks counts."""
-        self._read_at = min(self._read_at, mark)
+        self._require_running("computed_at")
+        self._read_at = min(self._read_at, checked_mark(mark))
 
-    def _finish(self) -> None:
+    def _require_running(self, method: str) -> None:
+        if self._has_ended:
+            raise ValueError(f"this decision has ended: call `{method}` before the submitted function returns")
+
+    def _finish(self, trace: dict[str, str]) -> None:
         if self._draft is None:
             self._asker.ask("done")
         else:
-            self._asker.ask("append", self._read_at, *self._draft)
+            lists = [_with_additions(given, copy) for given, copy in self._lists]
+            self._asker.ask("append", self._read_at, *self._draft, with_trace(self._labels, trace), *lists)
 
-    def _fail(self, error: BaseException) -> None:
-        self._asker.ask("fail", *failure_of(error), 0)
+
+def _copy(items: object) -> object:
+    """Evaluates locks or conditions now: a list may be cleared, and a cursor closed, before the decision returns."""
+    # The native library checks these types.
+    if items is None or isinstance(items, tuple | str | bytes) or not isinstance(items, Iterable):
+        return items
+    return consume(items) if isinstance(items, Iterator) else tuple(items)
+
+
+def _with_additions(given: object, copy: Any) -> object:
+    """The copy, and whatever the decision has added to its collection since. Neither may be dropped."""
+    if given is copy or not isinstance(given, Collection):
+        return copy
+    now = tuple(given)
+    return copy if now == copy else (*copy, *(item for item in now if item not in copy))
 
 
 @dataclass(frozen=True)
 class Decided(Generic[T]):
-    """What the last execution has returned, and the id of its transaction unless it declined."""
+    """The result of `submit`."""
 
     value: T
+    """What the last execution returned."""
     id: int | None
+    """The id of the committed transaction, or `None` if the decision declined."""
+    applied: bool = True
+    """False if the transaction is committed, but this client has not applied it: usually `apply` has failed.
+
+    Do not submit it again. The client keeps trying to apply it, and `wait_applied` waits for that. A decision that
+    declined has nothing to apply, so this is true.
+    """
+
+
+class Submission:
+    """One call of `submit`. The client runs the function whenever `native` asks for an execution."""
+
+    def __init__(
+        self, client: Object, deadlocks: Deadlocks, partition: int, timeout: float | None, retries: int | None
+    ) -> None:
+        deadlocks.before_applied(partition)
+        self._deadlocks, self._partition, self._timeout = deadlocks, partition, timeout
+        self._deadline = None if timeout is None else time.monotonic() + timeout
+        self._trace = current_labels()
+        self._decision: Decision | None = None
+        self.error: Exception | None = None
+        """What the latest execution raised."""
+        self.native: Object = client.ask("submit", partition, micros(timeout), retries)
+        self._caller = deadlocks.current()
+        deadlocks.enter_submit(self._caller)
+
+    def begin_execution(self, step: list[Any]) -> Decision:
+        self._decision, self.error = Decision(self._partition, step[2], step[1]), None
+        return self._decision
+
+    def close(self) -> None:
+        """Withdraws the submission unless it has ended."""
+        self._deadlocks.leave_submit(self._caller)
+        if self._decision is not None:
+            self._decision._has_ended = True
+        if not self.native.inherited:
+            self.native.ask("cancel")
+
+    def seconds_left(self) -> float | None:
+        return None if self._deadline is None else self._deadline - time.monotonic()
+
+    def expire(self) -> None:
+        """Ends the time now. An event loop's timer may fire slightly before the deadline."""
+        self._deadline = -math.inf
+
+    def finish(self, decision: Decision) -> None:
+        """Hands over what an execution has decided, or its `error`. Raises `TimedOut` if it came too late."""
+        decision._has_ended = True
+        if (left := self.seconds_left()) is not None and left <= 0:
+            message = f"the decision was still running after its timeout of {self._timeout} s; nothing was appended"
+            raise TimedOut(message) from self.error
+        if self.error is None:
+            try:
+                decision._finish(self._trace)
+                return
+            except Exception as error:
+                self.error = error
+        decision._asker.ask("fail", *failure_of(self.error), 0)
+
+    def take_error(self) -> Exception:
+        """The function's exception. It is removed, as its traceback refers back to this object."""
+        error, self.error = self.error, None
+        assert error is not None
+        return error
+
+
+def decided(value: T, end: list[Any]) -> Decided[T]:
+    return Decided(value, end[1], end[1] is None or bool(end[2]))
+
+
+def is_lazy_value(value: object, decision: Decision) -> bool:
+    """Whether this is a generator that the function has computed as its value, rather than its own body."""
+    return isinstance(value, GeneratorType) and (value.gi_code.co_name == "<genexpr>" or decision._draft is not None)

@@ -1,5 +1,6 @@
 """The exceptions. Each class says what to do."""
 
+from collections.abc import Sequence
 from typing import Any
 
 
@@ -66,6 +67,21 @@ class OtherLog(WaltzError):
 
 class Closed(WaltzError):
     """The client was closed, and nothing was appended. Connect anew."""
+
+
+class AppendsFailed(WaltzError):
+    """Raised at the end of a `with` block: appends failed whose `Pending` was dropped without a call of `result`.
+
+    `count` says how many, and `errors` has the exceptions of the first 100. An `InDoubt` among them may be committed.
+    """
+
+    def __init__(self, message: str, count: int = 0, errors: Sequence[Exception] = ()) -> None:
+        super().__init__(message)
+        self.count, self.errors = count, list(errors)
+
+
+class WouldDeadlock(WaltzError):
+    """The call would wait for the callback or decision that makes it. Make it in another thread or task."""
 
 
 class DatabaseError(WaltzError):

@@ -1,6 +1,7 @@
 """Has an event loop wait for calls of the native part."""
 
 import asyncio
+import contextlib
 import itertools
 from typing import Any
 
@@ -21,8 +22,19 @@ class Calls:
         self._futures: dict[int, asyncio.Future[Any]] = {}
         loop.add_reader(self._completions.fileno(), self._deliver)
 
+    def is_in_loop(self) -> bool:
+        return asyncio.get_running_loop() is self._loop
+
+    def check_loop(self) -> None:
+        """Refuses a call from another loop before anything is sent: its result could never be delivered."""
+        if not self.is_in_loop():
+            self._client.check_process()
+            raise RuntimeError("this client belongs to the event loop that connected it: connect in this loop")
+
     async def ask(self, target: Object, name: str, arguments: tuple[object, ...] = ()) -> Any:
         """Cancelling this withdraws the call."""
+        if asyncio.get_running_loop() is not self._loop:
+            self.check_loop()
         number = next(self._numbers)
         result = self._completions.add(number, target, name, arguments)
         if result is not ...:
@@ -36,7 +48,15 @@ class Calls:
             raise
 
     def close(self) -> None:
-        """The client has ended, and all calls with it."""
+        """The client has ended, and all calls with it. This may be called from any thread."""
+        if self.is_in_loop():
+            self._stop_reading()
+        else:
+            # A loop that is closed has no readers.
+            with contextlib.suppress(RuntimeError):
+                self._loop.call_soon_threadsafe(self._stop_reading)
+
+    def _stop_reading(self) -> None:
         self._deliver()
         self._loop.remove_reader(self._completions.fileno())
 

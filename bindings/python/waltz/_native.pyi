@@ -1,11 +1,38 @@
+from collections.abc import Callable
 from datetime import datetime
-from typing import Any, Literal, final
+from typing import Any, Generic, Literal, TypeVar, final
+
+_T = TypeVar("_T")
 
 @final
 class Object:
     def ask(self, name: str, *arguments: object) -> Any: ...
     def ask_within(self, seconds: float | None, name: str, *arguments: object) -> Any: ...
-    def append_nowait(self, *arguments: object) -> Pending: ...
+    def ask_in_background(self, name: str, *arguments: object) -> Any: ...
+    @property
+    def inherited(self) -> bool: ...
+    def check_process(self) -> None: ...
+
+@final
+class Appends:
+    def __new__(
+        cls, client: Object, report: Callable[[list[list[Any]]], None], before_wait: Callable[[int], None]
+    ) -> Appends: ...
+    def begin(self, *arguments: object) -> Pending: ...
+    def report_dropped(self) -> None: ...
+    def take_unseen(self) -> list[list[Any]]: ...
+    def close(self) -> None: ...
+    def wait(self, seconds: float) -> None: ...
+
+@final
+class ProcessLocal(Generic[_T]):
+    def __new__(cls, value: _T) -> ProcessLocal[_T]: ...
+    def get(self) -> _T: ...
+
+@final
+class Wakeups:
+    def fileno(self) -> int: ...
+    def take(self) -> list[int]: ...
 
 @final
 class Completions:
@@ -16,10 +43,10 @@ class Completions:
 
 @final
 class Pending:
-    """An append that is under way. It goes on if nobody waits for it."""
+    """An append that is in flight. It goes on if nobody waits for it."""
 
     def result(self, timeout: float | None = None) -> int:
-        """Waits for the id of the transaction. After a `TimeoutError` the append is still under way."""
+        """Waits for the id of the transaction. After a `TimeoutError` the append is still in flight."""
 
     def done(self) -> bool: ...
 
@@ -53,4 +80,7 @@ class Transaction:
     def data(self) -> bytes:
         """Its data. That of a lazy feed is loaded now, and the thread waits."""
 
+def forks() -> int: ...
+
 library: Object
+__version__: str

@@ -3,7 +3,8 @@
 import enum
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta, timezone
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias, TypeVar
+from uuid import UUID
 
 from ._native import Transaction, library
 
@@ -12,6 +13,8 @@ Data: TypeAlias = bytes | bytearray | memoryview | str
 
 NOTHING: Final = -1
 """The mark before a partition's first transaction. Any other mark is the id of the last one."""
+
+_Mark = TypeVar("_Mark", bound=int | None)
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 _MICROSECOND = timedelta(microseconds=1)
@@ -26,10 +29,13 @@ END: Final = _End.END
 
 
 class Lock(NamedTuple):
-    """A fact that transactions depend on or change: `Lock("account", 7)`, `Lock("user", "ada")`."""
+    """A fact that transactions depend on or change: `Lock("account", 7)`, `Lock("user", "ada")`.
+
+    A `UUID` is the same key as its canonical text.
+    """
 
     name: str
-    key: int | str | bytes
+    key: int | str | bytes | UUID
 
     @property
     def id(self) -> int:
@@ -72,9 +78,9 @@ class Record(NamedTuple):
     data: bytes
 
 
-def partition_of(key: Data, partitions: int) -> int:
-    """The partition of a key. All languages and releases agree on it."""
-    partition: int = library.ask("partition_of", key, partitions)
+def partition_of(key: Data | UUID, partitions: int) -> int:
+    """The partition of a key. All languages and releases agree on it. A `UUID` counts as its canonical text."""
+    partition: int = library.ask("partition_of", str(key) if isinstance(key, UUID) else key, partitions)
     return partition
 
 
@@ -90,7 +96,16 @@ def records(data: bytes) -> list[Record]:
 
 
 def position_of(place: int | Position) -> Position:
-    return Position(*place) if isinstance(place, tuple) else Position(place)
+    position = Position(*place) if isinstance(place, tuple) else Position(place)
+    checked_mark(position.mark)
+    return position
+
+
+def checked_mark(mark: _Mark) -> _Mark:
+    """Refuses a `bool`, which Python counts as 0 or 1: as a mark, it would skip transactions or hide a conflict."""
+    if mark is True or mark is False:
+        raise TypeError(f"a mark is a transaction id or -1, not {mark}")
+    return mark
 
 
 def alternatives(query: Query | None) -> Sequence[Match] | None:
@@ -101,8 +116,12 @@ def micros(seconds: float | None) -> int | None:
     return None if seconds is None else max(0, round(seconds * 1e6))
 
 
-def time_of(since_1970: int) -> datetime:
-    return _EPOCH + since_1970 * _MICROSECOND
+def time_of(microseconds: int) -> datetime:
+    return _EPOCH + microseconds * _MICROSECOND
+
+
+def since_1970(time: datetime) -> int:
+    return (time.astimezone(timezone.utc) - _EPOCH) // _MICROSECOND
 
 
 def beginning(partition: int | None, after: Start) -> object:
@@ -110,7 +129,7 @@ def beginning(partition: int | None, after: Start) -> object:
     if after is END:
         return None
     if isinstance(after, datetime):
-        return (after.astimezone(timezone.utc) - _EPOCH) // _MICROSECOND
+        return since_1970(after)
     if isinstance(after, Mapping):
         return [(one, *position_of(place)) for one, place in after.items()]
     if partition is not None:

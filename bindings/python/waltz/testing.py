@@ -1,6 +1,35 @@
-"""A cluster within a test: the machines that run in production, without sockets and disks."""
+"""Tools for the tests of applications: a cluster without sockets and disks, and made-up transactions."""
 
-from ._native import Object, library
+from collections.abc import Iterable, Mapping
+from datetime import datetime, timezone
+
+from ._native import Object, Transaction, library
+from ._values import Data, Lock, since_1970
+
+
+def transaction(
+    data: Data = b"",
+    *,
+    partition: int = 0,
+    id: int = 0,
+    event: str | None = None,
+    header: int = 0,
+    labels: Mapping[str, str] | None = None,
+    write_locks: Iterable[Lock] | None = None,
+    read_locks: Iterable[Lock] | None = None,
+    append_locks: Iterable[Lock] | None = None,
+    computed_at: int | None = None,
+    time: datetime | None = None,
+) -> Transaction:
+    """Constructs a `Transaction`, to test `apply` without a cluster.
+
+    By default it was computed at the mark `id - 1`, and committed now.
+    """
+    constructed: Transaction = library.ask(
+        "transaction", partition, id, since_1970(time or datetime.now(timezone.utc)), computed_at,
+        data, header, event, labels.items() if labels else None, write_locks, read_locks, append_locks,
+    )[0]  # fmt: skip
+    return constructed
 
 
 class TestCluster:
@@ -36,9 +65,18 @@ class TestCluster:
         """Stops all nodes as a crash would, and starts them again."""
         self._native.ask("restart")
 
+    def stop_nodes(self) -> None:
+        """Stops all nodes as a crash would, until `start_nodes`."""
+        self._native.ask("stop_nodes")
+
+    def start_nodes(self) -> None:
+        """Starts the stopped nodes with the data that they had."""
+        self._native.ask("start_nodes")
+
     def close(self) -> None:
-        """Ends the cluster and its thread."""
-        self._native.ask("close")
+        """Ends the cluster and its thread. In a forked child this does nothing."""
+        if not self._native.inherited:
+            self._native.ask("close")
 
     def __enter__(self) -> "TestCluster":
         return self

@@ -1,0 +1,146 @@
+"""Closes clients without losing appends silently: on request, after garbage collection, and when the process exits."""
+
+import atexit
+import logging
+import sys
+import threading
+import time
+from collections.abc import Callable
+from typing import Any
+
+from ._errors import AppendsFailed, error_of
+from ._native import Appends, Object
+from ._process import PerProcess
+
+logger = logging.getLogger("waltz")
+
+_ERRORS_KEPT = 100
+_SECONDS_BETWEEN_LOGS = 1
+
+
+class Failures:
+    """The failed appends whose `Pending` the application has dropped without calling `result`."""
+
+    def __init__(self) -> None:
+        self._count = 0
+        self._errors: list[Exception] = []
+        self._unlogged = 0
+        self._latest: list[Any] = []
+        self._next_log = time.monotonic()
+
+    def add(self, faults: list[list[Any]]) -> None:
+        self._count += len(faults)
+        self._unlogged += len(faults)
+        self._latest = faults[-1]
+        self._errors += map(error_of, faults[: max(0, _ERRORS_KEPT - len(self._errors))])
+        if time.monotonic() >= self._next_log:
+            self.log()
+
+    def log(self) -> None:
+        """Logs the failures that were added since the last log line."""
+        count, self._unlogged = self._unlogged, 0
+        if count:
+            self._next_log = time.monotonic() + _SECONDS_BETWEEN_LOGS
+            _log_failures(count, self._latest)
+
+    def take_error(self) -> AppendsFailed | None:
+        """An exception for the failures since the last call, if there were any."""
+        count, errors, self._count, self._errors = self._count, self._errors, 0, []
+        return AppendsFailed(_describe(count, errors[0]), count, errors) if errors else None
+
+
+def _log_failures(count: int, fault: list[Any]) -> None:
+    logger.error("%s", _describe(count, error_of(fault)))
+
+
+def _describe(count: int, example: Exception) -> str:
+    return (
+        f"{count} of the appends begun by `append_nowait` failed or ended in doubt, and nobody called `result`. "
+        f"One of them ended with {type(example).__name__}: {example}"
+    )
+
+
+class Closer:
+    """What has to outlive a client that is garbage-collected: its native object and its unfinished appends."""
+
+    def __init__(self, native: Object, timeout: float, before_wait: Callable[[int], None]) -> None:
+        self._native, self.timeout = native, timeout
+        self.failures = Failures()
+        self.appends = Appends(native, self.failures.add, before_wait)
+        _open.get().add(self)
+
+    def is_open(self) -> bool:
+        """Whether the client is open, and belongs to this process."""
+        return self in (_open.peek() or ())
+
+    def close(self, timeout: float) -> None:
+        """Waits at most `timeout` for the appends, closes the client, and logs the failures that nobody has seen."""
+        try:
+            self._wait(timeout)
+        finally:
+            self._native.ask("close")
+            self._finish()
+
+    def close_forgotten(self) -> None:
+        """Closes without blocking, because the garbage collector can run on any thread."""
+        if not self.is_open():
+            return
+        if self._wait(0):
+            self._native.ask("begin_to_close")
+            self._finish()
+        else:
+            threading.Thread(target=self.close, args=[self.timeout], name="waltz-close", daemon=True).start()
+
+    def flush_before_exit(self) -> None:
+        """Waits for the appends. The client stays open for threads that still run, unless the time is up."""
+        if self._wait(self.timeout):
+            self._log_all_failures()
+        else:
+            self.close(0)
+
+    def log_failures(self) -> None:
+        """Logs the failures of appends whose `Pending` was dropped."""
+        self.appends.report_dropped()
+        self.failures.log()
+
+    def _wait(self, timeout: float) -> bool:
+        try:
+            self.appends.wait(timeout)
+        except TimeoutError:
+            return False
+        return True
+
+    def _finish(self) -> None:
+        self.appends.close()
+        self._log_all_failures()
+        _open.get().discard(self)
+
+    def _log_all_failures(self) -> None:
+        self.log_failures()
+        # The application still holds these, and may ask for their results later. So they are only logged.
+        if unseen := self.appends.take_unseen():
+            _log_failures(len(unseen), unseen[0])
+
+
+def _new_registry() -> set[Closer]:
+    # A child of `multiprocessing` ends with `os._exit`, and skips `atexit`. Its finalizers run before its
+    # other threads are joined.
+    if (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
+        from multiprocessing.util import Finalize
+
+        Finalize(None, _flush_all, exitpriority=0)
+    return set()
+
+
+_open = PerProcess(_new_registry)
+
+
+def _flush_all() -> None:
+    for closer in list(_open.peek() or ()):
+        closer.flush_before_exit()
+
+
+@atexit.register
+def _close_all() -> None:
+    for closer in list(_open.peek() or ()):
+        closer.close(closer.timeout)

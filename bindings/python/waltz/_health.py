@@ -1,0 +1,41 @@
+"""A client's connection state and lag."""
+
+from dataclasses import dataclass
+from typing import Any, Literal
+
+
+@dataclass(frozen=True)
+class PartitionHealth:
+    """The state of one mounted partition. Marks and lag are `None` while they are unknown."""
+
+    state: Literal["mounting", "ready", "stalled", "ended"]
+    """`mounting`: looking for the server, or catching up. `stalled`: `apply` fails or hangs. `ended`: for good."""
+    applied: int | None
+    """The mark that this client has applied."""
+    end: int | None
+    """The newest transaction that this client knows of."""
+    lag: int | None
+    """How many transactions up to `end` are not applied yet."""
+    problem: str | None
+    """Why the partition is not ready."""
+
+
+@dataclass(frozen=True)
+class Health:
+    """What a client knows about itself. It is true if the client is `healthy`."""
+
+    healthy: bool
+    """The client is connected, and all its partitions are ready."""
+    connected: bool
+    """At least one node answers."""
+    problem: str | None
+    """Why the client is not healthy."""
+    partitions: dict[int, PartitionHealth]
+
+    def __bool__(self) -> bool:
+        return self.healthy
+
+
+def health_of(reply: list[Any]) -> Health:
+    healthy, connected, problem, partitions, *_ = reply
+    return Health(bool(healthy), bool(connected), problem, {one[0]: PartitionHealth(*one[1:6]) for one in partitions})

@@ -1,0 +1,43 @@
+"""The client's hooks for distributed tracing. They do nothing until `waltz.opentelemetry.instrument` is called."""
+
+import contextlib
+from collections.abc import Iterable, Mapping
+from contextlib import AbstractContextManager
+from typing import Protocol
+
+from ._native import Transaction
+
+
+class Tracing(Protocol):
+    def current_labels(self) -> dict[str, str]:
+        """The labels that identify the current span. They are empty if there is none."""
+
+    def applying(self, transaction: Transaction) -> AbstractContextManager[object]:
+        """A span for applying a transaction, in the trace that appended it."""
+
+
+active: Tracing | None = None
+
+_UNTRACED = contextlib.nullcontext()
+
+
+def label_pairs(labels: Mapping[str, str] | None) -> Iterable[tuple[str, str]] | None:
+    """The labels of a new transaction, with those of the current trace unless the application has set its own."""
+    if active is None:
+        return labels.items() if labels else None
+    return with_trace(labels, active.current_labels())
+
+
+def current_labels() -> dict[str, str]:
+    return {} if active is None else active.current_labels()
+
+
+def with_trace(labels: Mapping[str, str] | None, trace: dict[str, str]) -> Iterable[tuple[str, str]]:
+    if not labels:
+        return tuple(trace.items())
+    return tuple((labels if "traceparent" in labels else {**trace, **labels}).items())
+
+
+def applying(transaction: Transaction) -> AbstractContextManager[object]:
+    """Wraps the application's `apply`, so that its spans continue the trace that appended the transaction."""
+    return _UNTRACED if active is None else active.applying(transaction)

@@ -1,0 +1,54 @@
+"""Carries OpenTelemetry traces from `submit` and `append` to `apply`. Needs the extra `waltz[opentelemetry]`.
+
+    waltz.opentelemetry.instrument()
+
+From then on, a transaction that is appended within a span gets the W3C labels `traceparent` and `tracestate`, and
+every instrumented client applies it within a child span. Baggage is not stored.
+"""
+
+import contextlib
+from contextlib import AbstractContextManager
+
+from opentelemetry import trace
+from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
+
+from . import _tracing
+from ._native import Transaction, __version__
+
+__all__ = ["applying", "instrument", "uninstrument"]
+
+
+def instrument(tracer_provider: trace.TracerProvider | None = None) -> None:
+    """Turns tracing on for all clients of this process. By default, spans go to the global provider."""
+    _tracing.active = _OpenTelemetry(trace.get_tracer("waltz", __version__, tracer_provider))
+
+
+def uninstrument() -> None:
+    """Turns tracing off."""
+    _tracing.active = None
+
+
+def applying(transaction: Transaction) -> AbstractContextManager[object]:
+    """Continues the trace of a transaction. Waltz does so around `apply`; use this in `apply_some` or with a feed."""
+    return _tracing.applying(transaction)
+
+
+class _OpenTelemetry:
+    def __init__(self, tracer: trace.Tracer) -> None:
+        self._tracer, self._propagator = tracer, TraceContextTextMapPropagator()
+
+    def current_labels(self) -> dict[str, str]:
+        labels: dict[str, str] = {}
+        self._propagator.inject(labels)
+        return labels
+
+    def applying(self, transaction: Transaction) -> AbstractContextManager[object]:
+        parent = self._propagator.extract(transaction.labels)
+        if not trace.get_current_span(parent).get_span_context().is_valid:
+            return contextlib.nullcontext()
+        attributes: dict[str, str] = {
+            "messaging.system": "waltz",
+            "messaging.destination.partition.id": str(transaction.partition),
+            "messaging.message.id": str(transaction.id),
+        }
+        return self._tracer.start_as_current_span("waltz.apply", parent, trace.SpanKind.CONSUMER, attributes)
