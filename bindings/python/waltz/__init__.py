@@ -12,7 +12,7 @@ logger `waltz`.
 from ._async import AsyncClient, AsyncFeed, connect_async
 from ._callbacks import Callbacks
 from ._client import Client, Feed, connect
-from ._database import Database, Statements
+from ._database import Database
 from ._decision import Decided, Decision
 from ._errors import (
     AppendsFailed,
@@ -35,6 +35,7 @@ from ._errors import (
 from ._health import Health, PartitionHealth
 from ._native import Pending, Transaction, __version__
 from ._process import PerProcess
+from ._statements import Statements
 from ._values import END, NOTHING, History, Lock, Match, Position, Record, batch, partition_of, records
 
 __all__ = [

@@ -1,68 +1,141 @@
-"""Connections to a database that are used again."""
+"""A bounded pool of database connections. Each process needs its own."""
 
 import contextlib
 import threading
-from collections.abc import Callable, Iterator
-from typing import Any
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Generic, Protocol, TypeVar
 
-from ._dialects import dialect_of
-
-
-class Pool:
-    """Has as many connections as were ever used at once."""
-
-    def __init__(self, connect: Callable[[], Any], dialect: str | None) -> None:
-        self._connect = connect
-        first = self._open()
-        self.dialect = dialect_of(first, dialect)
-        self._shared: list[Any] = []
-        self._own = threading.local()
-        self._idle().append(first)
-
-    @contextlib.contextmanager
-    def connection(self) -> Iterator[Any]:
-        """Its user ends the transactions that it begins. An exception rolls them back."""
-        idle = self._idle()
-        try:
-            connection = idle.pop()
-        except IndexError:
-            connection = self._open()
-        try:
-            yield connection
-        except BaseException:
-            # Where the driver has not begun the transaction, its own `rollback` may do nothing.
-            _give_back(idle, connection, lambda: connection.cursor().execute("ROLLBACK"))
-            raise
-        _give_back(idle, connection, connection.rollback)
-
-    def close(self) -> None:
-        """Connections that belong to other threads close when they are collected."""
-        idle = self._idle()
-        while idle:
-            idle.pop().close()
-        self._own = threading.local()
-
-    def _idle(self) -> list[Any]:
-        idle: list[Any] = self._shared if self.dialect.has_threads else vars(self._own).setdefault("idle", [])
-        return idle
-
-    def _open(self) -> Any:
-        """Transactions begin by a statement, so the driver must begin none."""
-        connection = self._connect()
-        # `sqlite3` does not while one is open, unless it was told to keep one open.
-        autocommit = getattr(connection, "autocommit", None)
-        if autocommit is False:
-            connection.commit()
-            connection.autocommit = True
-        return connection
+from ._drivers import NoConnection
 
 
-def _give_back(idle: list[Any], connection: Any, roll_back: Callable[[], object]) -> None:
-    try:
-        roll_back()
-    # It is broken, and the database rolls back by itself.
-    except Exception:
+class Closeable(Protocol):
+    def close(self) -> object: ...
+
+
+C = TypeVar("C", bound=Closeable)
+
+
+@dataclass(frozen=True)
+class Limits:
+    """Times are in seconds."""
+
+    size: int
+    wait: float
+    """How long a snapshot waits for a connection."""
+    lifetime: float = 1800
+    idle: float = 300
+
+    def __post_init__(self) -> None:
+        if self.size < 2:
+            raise ValueError(f"the pool size is {self.size}, but `apply` and snapshots need one connection each")
+
+
+@dataclass(eq=False)
+class Pooled(Generic[C]):
+    connection: C
+    generation: int
+    opened_at: float
+    returned_at: float = 0
+    permits: contextlib.ExitStack | None = None
+
+
+class Pool(Generic[C]):
+    """Has at most `limits.size` connections, one of which snapshots can never take.
+
+    Expired connections are closed whenever the pool is used: it has no thread of its own.
+    """
+
+    def __init__(
+        self,
+        connect: Callable[[], C],
+        limits: Limits,
+        *,
+        has_one_writer: bool,
+        is_usable_here: Callable[[C], bool] = lambda _: True,
+    ) -> None:
+        self._connect, self._limits, self._is_usable_here = connect, limits, is_usable_here
+        self._users = threading.Semaphore(limits.size)
+        self._readers = threading.Semaphore(limits.size - 1)
+        # SQLite's writers poll for their turn. Those of one process queue here instead.
+        self._writers = threading.Semaphore(1 if has_one_writer else limits.size)
+        self._lock = threading.Lock()
+        self._idle: list[Pooled[C]] = []
+        self._in_use = 0
+        self._generation = 0
+
+    def take(self, *, for_snapshot: bool) -> Pooled[C]:
+        """Waits for a connection. Only a snapshot can time out: the other users always make progress."""
+        with contextlib.ExitStack() as permits:
+            if not for_snapshot:
+                permits.enter_context(self._writers)
+            elif self._readers.acquire(timeout=min(self._limits.wait, threading.TIMEOUT_MAX)):
+                permits.callback(self._readers.release)
+            else:
+                raise NoConnection(
+                    f"all {self._limits.size - 1} database connections for snapshots stayed in use for "
+                    f"{self._limits.wait} seconds: keep snapshots short, don't nest them, or raise the pool size"
+                )
+            permits.enter_context(self._users)
+            with self._lock:
+                self._in_use += 1
+            permits.callback(self._count_returned)
+            generation = self._generation
+            pooled = self._reuse() or Pooled(self._connect(), generation, time.monotonic())
+            pooled.permits = permits.pop_all()
+            return pooled
+
+    def give_back(self, pooled: Pooled[C], *, reusable: bool) -> None:
+        """Returns a connection that has no open transaction, or closes one that is not `reusable`."""
+        assert pooled.permits is not None
+        with pooled.permits:
+            pooled.returned_at = time.monotonic()
+            with self._lock:
+                if reusable:
+                    self._idle.append(pooled)
+                closing = self._remove_expired() + ([] if reusable else [pooled])
+            _close_all(closing)
+
+    def clear(self) -> None:
+        """Closes the idle connections now, and the others when they are returned. The pool stays usable."""
+        with self._lock:
+            self._generation += 1
+            closing = self._remove_expired()
+        _close_all(closing)
+
+    def _reuse(self) -> Pooled[C] | None:
+        """Takes the most recently used idle connection, so that surplus ones expire."""
+        with self._lock:
+            closing = self._remove_expired()
+            found = next((idle for idle in reversed(self._idle) if self._is_usable_here(idle.connection)), None)
+            if found is not None:
+                self._idle.remove(found)
+            elif self._idle and len(self._idle) + self._in_use > self._limits.size:
+                closing.append(self._idle.pop(0))
+        _close_all(closing)
+        return found
+
+    def _remove_expired(self) -> list[Pooled[C]]:
+        now, limits = time.monotonic(), self._limits
+        expired = [
+            idle
+            for idle in self._idle
+            if idle.generation != self._generation
+            or now - idle.opened_at >= limits.lifetime
+            or now - idle.returned_at >= limits.idle
+        ]
+        for idle in expired:
+            self._idle.remove(idle)
+        return expired
+
+    def _count_returned(self) -> None:
+        with self._lock:
+            self._in_use -= 1
+
+
+def _close_all(closing: list[Pooled[C]]) -> None:
+    while closing:
+        # A broken connection may fail to close. One of `sqlite3` from another thread closes when it is dropped.
         with contextlib.suppress(Exception):
-            connection.close()
-    else:
-        idle.append(connection)
+            closing.pop().connection.close()

@@ -1,14 +1,9 @@
-"""`Database` on SQLite, and on the servers that the variables WALTZ_TEST_POSTGRES and …_MARIADB name."""
+"""`Database` as the callbacks of a client."""
 
 import contextlib
-import os
 import sqlite3
-import uuid
 from concurrent.futures import ThreadPoolExecutor
-from urllib.parse import urlsplit
 
-import psycopg
-import pymysql
 import pytest
 
 import waltz
@@ -16,22 +11,9 @@ import waltz
 TABLES = ["CREATE TABLE IF NOT EXISTS applied (part INTEGER, id INTEGER, data VARCHAR(20))"]
 
 
-@pytest.fixture(params=["sqlite", "postgres", "mariadb"])
-def connect(request, tmp_path):
-    """Opens connections to an empty database."""
-    if request.param == "sqlite":
-        return lambda: sqlite3.connect(tmp_path / "test.db")
-    url = os.environ.get(f"WALTZ_TEST_{request.param.upper()}") or pytest.skip("no server is named")
-    name = f"test_{uuid.uuid4().hex}"
-    if request.param == "postgres":
-        with psycopg.connect(url, autocommit=True) as first:
-            first.execute(f"CREATE SCHEMA {name}")
-        return lambda: psycopg.connect(url, options=f"-c search_path={name}")
-    parts = urlsplit(url)
-    server = {"user": parts.username, "host": parts.hostname, "port": parts.port}
-    with pymysql.connect(**server) as first:
-        first.cursor().execute(f"CREATE DATABASE {name}")
-    return lambda: pymysql.connect(**server, database=name)
+@pytest.fixture
+def connect(store):
+    return store.connect
 
 
 def note(transaction, statements):
@@ -169,6 +151,8 @@ def test_broken_connections_are_replaced(cluster, connect):
         count(client, database, 0)
         client.flush()
         for connection in list(opened):
-            connection.close()
+            # PyMySQL refuses to close a connection twice.
+            if getattr(connection, "open", True):
+                connection.close()
         count(client, database, 0)
         assert (len(applied(connect)), database.errors) == (2, [])

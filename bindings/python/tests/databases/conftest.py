@@ -1,0 +1,86 @@
+"""Empty databases: SQLite, and the servers that WALTZ_TEST_POSTGRES and WALTZ_TEST_MARIADB name."""
+
+import contextlib
+import os
+import sqlite3
+import uuid
+from dataclasses import dataclass
+from urllib.parse import SplitResult, urlsplit
+
+import psycopg
+import pymysql
+import pytest
+
+
+@dataclass
+class Store:
+    kind: str
+    name: str
+    """The file, the PostgreSQL schema or the MariaDB database."""
+    url: SplitResult | None = None
+
+    def connect(self, **options):
+        if self.kind == "sqlite":
+            return sqlite3.connect(self.name, **options)
+        if self.kind == "postgres":
+            return psycopg.connect(self.conninfo, **options)
+        server = {"user": self.url.username, "host": self.url.hostname, "port": self.url.port}
+        return pymysql.connect(**{**server, "database": self.name, **options})
+
+    @property
+    def conninfo(self):
+        options = f"-c search_path={self.name}"
+        return psycopg.conninfo.make_conninfo(self.url.geturl(), options=options, application_name=self.name)
+
+    def execute(self, *statements, **options):
+        """Commits the statements on a new connection, and returns the rows of the last one."""
+        with contextlib.closing(self.connect(**options)) as connection:
+            cursor = connection.cursor()
+            for statement in statements:
+                cursor.execute(statement)
+            rows = [tuple(row) for row in cursor.fetchall()] if cursor.description else None
+            connection.commit()
+        return rows
+
+
+@pytest.fixture
+def new_store(tmp_path):
+    def create(kind):
+        name = f"test_{uuid.uuid4().hex}"
+        if kind == "sqlite":
+            return Store(kind, str(tmp_path / name))
+        url = os.environ.get(f"WALTZ_TEST_{kind.upper()}") or pytest.skip("no server is named")
+        store = Store(kind, name, urlsplit(url))
+        if kind == "postgres":
+            store.execute(f"CREATE SCHEMA {name}")
+        else:
+            store.execute(f"CREATE DATABASE {name}", database=None)
+        return store
+
+    return create
+
+
+@pytest.fixture(params=["sqlite", "postgres", "mariadb"])
+def store(request, new_store):
+    return new_store(request.param)
+
+
+@pytest.fixture
+def sqlite(new_store):
+    return new_store("sqlite")
+
+
+@pytest.fixture
+def postgres(new_store):
+    return new_store("postgres")
+
+
+@pytest.fixture
+def mariadb(new_store):
+    return new_store("mariadb")
+
+
+@pytest.fixture
+def transactions(client):
+    """Three committed transactions of partition 0, with the data "a", "b" and "c"."""
+    return [client.fetch(0, client.append(0, data)) for data in "abc"]

@@ -1,0 +1,125 @@
+"""Differences between DB-API drivers. Differences between databases belong to the Rust state machine."""
+
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+from ._errors import DatabaseError, DatabaseWentBack, NotYetKnown
+
+_DRIVERS = {"postgresql": ("psycopg", "psycopg2"), "mysql": ("pymysql", "MySQLdb"), "sqlite": ("sqlite3",)}
+# `sqlite3.LEGACY_TRANSACTION_CONTROL`, which exists from Python 3.12 on.
+_SQLITE_LEGACY_CONTROL = -1
+
+
+class NoConnection(DatabaseError):
+    """No connection to the database could be obtained."""
+
+
+class Failure(NamedTuple):
+    """An exception in the form that the state machine classifies."""
+
+    kind: str
+    sqlstate: str | None
+    code: int | None
+    message: str
+
+
+def unwrapped(connection: Any) -> Any:
+    """Returns the driver's own connection if `connection` is a proxy, as those of many pools are."""
+    inner = getattr(connection.cursor(), "connection", None)
+    return connection if inner is None else inner
+
+
+def dialect_of(connection: Any, name: str | None) -> str:
+    """Validates the dialect `name`, or detects the dialect from the connection's driver."""
+    modules = {base.__module__.partition(".")[0] for base in type(connection).__mro__}
+    for dialect, drivers in _DRIVERS.items():
+        if dialect == name or (name is None and modules.intersection(drivers)):
+            return dialect
+    what = f"a {type(connection).__module__}.{type(connection).__name__}" if name is None else repr(name)
+    raise DatabaseError(f"the database of {what} is not known; `dialect` takes {', '.join(_DRIVERS)}")
+
+
+def disable_autocommit(connection: Any, dialect: str) -> None:
+    """Switches autocommit off, for which the DB-API has no standard. No transaction may be open."""
+    current = getattr(connection, "autocommit", None)
+    if dialect == "sqlite":
+        # Only in this mode can Waltz send its own BEGIN, and end the transaction with `commit()`.
+        if isinstance(current, bool):
+            connection.autocommit = _SQLITE_LEGACY_CONTROL
+            connection.commit()
+    elif callable(current):
+        current(False)
+    elif current:
+        connection.autocommit = False
+
+
+def is_autocommit(connection: Any) -> bool:
+    """Whether a connection to PostgreSQL or MySQL commits each statement by itself."""
+    if hasattr(connection, "get_autocommit"):
+        return bool(connection.get_autocommit())
+    return getattr(connection, "autocommit", None) is True
+
+
+def text_of(sql: Any, cursor: Any) -> str:
+    """Returns the text of a statement in any form that drivers accept, so that the guard can check it."""
+    if hasattr(sql, "as_string"):
+        sql = sql.as_string(cursor)
+    if isinstance(sql, bytes | bytearray | memoryview):
+        return bytes(sql).decode(errors="replace")
+    if isinstance(sql, str):
+        return _valid_unicode(sql)
+    raise TypeError(f"a statement must be a str, bytes or composed SQL, not {type(sql).__name__}")
+
+
+def describe(error: BaseException, *, from_driver: bool) -> Failure:
+    """Finds the driver's error inside the wrappers of frameworks.
+
+    `from_driver` says that no application code ran, so an `OSError` concerns the database connection.
+    """
+    message = _valid_unicode(f"{type(error).__name__}: {error}")
+    if isinstance(error, NotYetKnown | DatabaseWentBack):
+        return Failure("application", None, None, message)
+    chain = list(_causes(error))
+    found = [cause for cause in chain if _is_a(cause, "DatabaseError", "InterfaceError") or _sqlstate(cause)]
+    if any(_is_disconnect(cause) or (from_driver and isinstance(cause, OSError)) for cause in chain):
+        kind = "connection"
+    elif any(_is_a(cause, "OperationalError") for cause in found):
+        kind = "operational"
+    else:
+        kind = "database" if found else "application"
+    sqlstate = next(filter(None, map(_sqlstate, found)), None)
+    return Failure(kind, sqlstate, next(filter(None, map(_code, found)), None), message)
+
+
+def _causes(error: BaseException) -> Iterator[BaseException]:
+    seen: set[int] = set()
+    cause: object = error
+    while isinstance(cause, BaseException) and id(cause) not in seen:
+        seen.add(id(cause))
+        yield cause
+        cause = getattr(cause, "orig", None) or cause.__cause__
+
+
+def _is_a(error: BaseException, *names: str) -> bool:
+    """Each driver defines its own exception classes, with the names that the DB-API gives them."""
+    return not isinstance(error, DatabaseError) and any(base.__name__ in names for base in type(error).__mro__)
+
+
+def _is_disconnect(error: BaseException) -> bool:
+    invalidated_by_sqlalchemy = getattr(error, "connection_invalidated", False) is True
+    return invalidated_by_sqlalchemy or isinstance(error, NoConnection) or _is_a(error, "InterfaceError")
+
+
+def _sqlstate(error: BaseException) -> str | None:
+    state = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
+    return state if isinstance(state, str) else None
+
+
+def _code(error: BaseException) -> int | None:
+    code = getattr(error, "sqlite_errorcode", error.args[0] if error.args else None)
+    return code if isinstance(code, int) else None
+
+
+def _valid_unicode(text: str) -> str:
+    """Replaces lone surrogates, which the native library rejects."""
+    return text if text.isascii() else text.encode(errors="replace").decode()
