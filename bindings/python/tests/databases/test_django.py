@@ -1,0 +1,211 @@
+"""`waltz.django`: the ORM stays inside Waltz's transaction, or fails loudly."""
+
+import contextlib
+import functools
+import os
+import signal
+
+import django
+import pymysql
+import pytest
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management import CommandError, call_command
+from django.db import IntegrityError, connection, connections, models
+from django.db import transaction as db_transaction
+from django.test import override_settings
+
+import waltz
+import waltz.django
+
+pymysql.install_as_MySQLdb()
+IN_MEMORY = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
+settings.configure(DATABASES={"default": {**IN_MEMORY}, "other": {**IN_MEMORY}}, INSTALLED_APPS=["waltz.django"])
+django.setup()
+
+
+class Entry(models.Model):
+    id = models.IntegerField(primary_key=True)
+
+    class Meta:
+        app_label = "tests"
+        db_table = "entries"
+
+
+@pytest.fixture
+def orm(store):
+    """Points the alias "default" at the store, and migrates it."""
+    place = {"ENGINE": "django.db.backends.sqlite3", "NAME": store.name, "OPTIONS": {}}
+    if store.kind != "sqlite":
+        place |= {"USER": store.url.username, "HOST": store.url.hostname, "PORT": store.url.port}
+        place["ENGINE"] = "django.db.backends.mysql"
+    if store.kind == "postgres":
+        place |= {"ENGINE": "django.db.backends.postgresql", "NAME": store.url.path[1:]}
+        place["OPTIONS"] = {"options": f"-c search_path={store.name}"}
+    connections.settings["default"].update(place)
+    connections["default"] = connections.create_connection("default")
+    call_command("migrate", verbosity=0)
+    with connection.schema_editor() as editor:
+        editor.create_model(Entry)
+    yield store
+    connections.close_all()
+
+
+only_sqlite = pytest.mark.parametrize("store", ["sqlite"], indirect=True)
+
+
+def then(action=None):
+    """An `apply` that creates an entry, and calls `action` for the second transaction."""
+
+    def apply(transaction):
+        Entry.objects.create(id=transaction.id)
+        if transaction.id == 1 and action:
+            action()
+
+    return apply
+
+
+def apply_all(apply, transactions):
+    with contextlib.closing(waltz.django.Database(apply, patience=0.05)) as database:
+        database.position(0)
+        while transactions:
+            transactions = transactions[database.apply_some(transactions) :]
+
+
+def state(store):
+    """The ids of the entries, and the stored `next_id`."""
+    ids = [id for (id,) in store.execute("SELECT id FROM entries ORDER BY id")]
+    return ids, store.execute("SELECT next_id FROM waltz_marks WHERE partition_id = 0")[0][0]
+
+
+@only_sqlite
+def test_the_migration_matches_the_model(orm):
+    call_command("makemigrations", "waltz", check=True, dry_run=True, verbosity=0)
+
+
+def test_nested_atomic_blocks_work_as_usual(orm, transactions):
+    def nest():
+        with pytest.raises(IntegrityError), db_transaction.atomic():
+            Entry.objects.create(id=10)
+            Entry.objects.create(id=0)
+        Entry.objects.get_or_create(id=11)
+
+    apply_all(then(nest), transactions)
+    assert state(orm) == ([0, 1, 2, 11], 3)
+
+
+def test_on_commit_hooks_run_once_after_the_commit_and_cannot_fail_it(orm, transactions, caplog):
+    seen = []
+
+    def hooked(transaction):
+        db_transaction.on_commit(functools.partial(int, "not a number"))
+        db_transaction.on_commit(lambda: seen.append((transaction.id, state(orm))))
+        then(lambda: 1 / 0)(transaction)
+
+    with pytest.raises(ZeroDivisionError):
+        apply_all(hooked, transactions)
+    assert seen == [(0, ([0], 1))]
+    assert "on_commit hook" in caplog.text
+
+
+def test_an_error_of_the_database_fails_only_its_transaction(orm, transactions):
+    with pytest.raises(IntegrityError):
+        apply_all(then(lambda: Entry.objects.create(id=0)), transactions)
+    assert state(orm) == ([0], 1)
+
+
+def ignore_error():
+    with contextlib.suppress(IntegrityError):
+        Entry.objects.create(id=0)
+
+
+def ignore_refused_alias():
+    with contextlib.suppress(waltz.DatabaseError):
+        Entry.objects.using("other").create(id=10)
+
+
+@pytest.mark.parametrize(
+    "action",
+    [
+        pytest.param(lambda: connection.cursor().execute("COMMIT"), id="raw"),
+        pytest.param(lambda: db_transaction.set_rollback(True), id="set_rollback"),
+        pytest.param(lambda: db_transaction.atomic().__enter__(), id="open_atomic"),
+        pytest.param(lambda: connection.close(), id="close"),
+        ignore_error,
+        ignore_refused_alias,
+    ],
+)
+def test_what_ends_or_leaves_the_transaction_fails_and_keeps_nothing(orm, transactions, action):
+    apply_all(then(), transactions[:1])
+    with pytest.raises(waltz.DatabaseError):
+        apply_all(then(action), transactions[1:])
+    assert state(orm) == ([0], 1)
+
+
+def test_apply_cannot_use_a_connection_that_it_has_kept(orm, transactions):
+    kept = connections["default"]
+    with pytest.raises(waltz.DatabaseError, match="another connection"):
+        apply_all(then(lambda: kept.cursor().execute("INSERT INTO entries VALUES (10)")), transactions)
+    assert connections["default"] is kept
+    assert state(orm) == ([0], 1)
+
+
+def count(decision):
+    seen = Entry.objects.count()
+    decision.append(str(seen), write_locks=[waltz.Lock("count", 0)])
+    return seen
+
+
+def test_views_submit_decisions_and_read_their_writes(orm, cluster):
+    with override_settings(WALTZ={"APPLY": then(), "CLIENT": {"server": cluster}}):
+        for number in range(3):
+            assert waltz.django.submit(0, count).value == number
+            assert Entry.objects.count() == number + 1
+        with pytest.raises(waltz.DatabaseError, match="ATOMIC_REQUESTS"), db_transaction.atomic():
+            waltz.django.submit(0, count)
+        with pytest.raises((waltz.DatabaseError, django.db.DatabaseError), match=r"(?i)read.only"):
+            waltz.django.submit(0, lambda _: Entry.objects.create(id=10))
+        with pytest.raises(waltz.DatabaseError, match="'other'"):
+            waltz.django.submit(0, lambda _: Entry.objects.using("other").count())
+    assert state(orm) == ([0, 1, 2], 3)
+
+
+@only_sqlite
+def test_the_consumer_catches_up(orm, cluster, transactions):
+    with override_settings(WALTZ={"APPLY": then(), "CLIENT": {"server": cluster}}):
+        call_command("waltz_consume", until_now=True)
+    assert state(orm) == ([0, 1, 2], 3)
+
+
+@only_sqlite
+def test_the_consumer_runs_until_sigterm(orm, cluster, transactions):
+    def stop():
+        db_transaction.on_commit(lambda: os.kill(os.getpid(), signal.SIGTERM))
+
+    with override_settings(WALTZ={"APPLY": then(stop), "CLIENT": {"server": cluster}}):
+        call_command("waltz_consume")
+    assert state(orm)[0][:2] == [0, 1]
+
+
+@only_sqlite
+def test_the_consumer_fails_on_a_database_of_another_log(orm, cluster, transactions):
+    orm.execute("INSERT INTO waltz_marks VALUES (0, 1, '00000000000000aa')")
+    with override_settings(WALTZ={"APPLY": then(), "CLIENT": {"server": cluster}}), pytest.raises(CommandError):
+        call_command("waltz_consume")
+    assert state(orm) == ([], 1)
+
+
+@only_sqlite
+def test_catching_up_fails_if_apply_does(orm, cluster, transactions):
+    with (
+        override_settings(WALTZ={"APPLY": then(lambda: 1 / 0), "CLIENT": {"server": cluster}}),
+        pytest.raises(CommandError, match="ZeroDivisionError"),
+    ):
+        call_command("waltz_consume", until_now=True)
+    assert state(orm) == ([0], 1)
+
+
+@pytest.mark.parametrize("setting", [{}, {"APPLY": "builtins.print", "DATABSE": "other"}])
+def test_wrong_settings_are_refused(setting):
+    with override_settings(WALTZ=setting), pytest.raises(ImproperlyConfigured):
+        waltz.django.client()

@@ -1,0 +1,133 @@
+"""Performs the state machine's steps on a Django connection, and keeps the ORM inside its transaction."""
+
+import contextlib
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+from django.db import connections
+from django.db import transaction as django_transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from .._callbacks import logger
+from .._drivers import NoConnection
+from .._errors import DatabaseError
+from .._functions import finished
+from .._guard import refused_write
+from .._marks import Lease, Mode, execute_on
+from .._native import Transaction
+from .._pool import Pool, Pooled
+
+
+def open_connection(alias: str) -> BaseDatabaseWrapper:
+    """Opens a connection with the settings of `alias` that belongs to Waltz and not to a thread."""
+    connection: BaseDatabaseWrapper = connections[alias].copy()
+    connection.settings_dict.update(AUTOCOMMIT=True, CONN_MAX_AGE=None, CONN_HEALTH_CHECKS=False)
+    # Django's own pool is shared with requests and with forked children. An immediate or exclusive SQLite
+    # transaction would let a snapshot block `apply`.
+    for option in ("pool", "transaction_mode"):
+        connection.settings_dict["OPTIONS"].pop(option, None)
+    connection.inc_thread_sharing()
+    connection.ensure_connection()
+    return connection
+
+
+class OrmLease(Lease):
+    """Makes a connection of Waltz's pool the current thread's connection for `alias`."""
+
+    def __init__(self, alias: str, pool: Pool[BaseDatabaseWrapper], apply: Callable[[Transaction], object]) -> None:
+        self._alias, self._pool, self._apply = alias, pool, apply
+        self._pooled: Pooled[BaseDatabaseWrapper] | None = None
+        self._atomic = contextlib.ExitStack()
+        self._violation: DatabaseError | None = None
+
+    def begin(self, mode: Mode) -> None:
+        self._mode = mode
+        self._others = {alias: connections[alias] for alias in connections}
+        self._pooled = self._pool.take(for_snapshot=mode == "read")
+        connections[self._alias] = self._connection = self._pooled.connection
+        if mode != "autocommit":
+            self._atomic.enter_context(django_transaction.atomic(self._alias))
+
+    def execute(self, sql: str) -> tuple[int, Sequence[Any] | None]:
+        connection = self._connection
+        if connection.closed_in_transaction:
+            raise NoConnection("the database connection was closed during the transaction")
+        # Django's own cursor refuses statements after an error, but the state machine has to ask the database.
+        with connection.wrap_database_errors:
+            return execute_on(connection.connection, sql)
+
+    def apply(self, transaction: Transaction) -> None:
+        with self.lend():
+            finished(self._apply(transaction), "apply")
+
+    def commit(self) -> None:
+        # Django would run the hooks as part of the commit, and a hook's exception would look like a failed commit.
+        hooks, self._connection.run_on_commit = self._connection.run_on_commit, []
+        self._atomic.close()
+        for _, hook, *_ in hooks:
+            try:
+                finished(hook(), "on_commit")
+            except Exception:
+                logger.exception("the on_commit hook %r failed; its transaction stays applied", hook)
+
+    def release(self, discard: bool) -> None:
+        if self._pooled is None:
+            return
+        if discard:
+            # The other connections lead to the same server.
+            self._pool.clear()
+        connection, reusable = self._connection, False
+        try:
+            if discard:
+                connection.close()
+            elif connection.in_atomic_block:
+                connection.set_rollback(True)
+                self._atomic.close()
+            reusable = not discard and not connection.in_atomic_block and connection.connection is not None
+        finally:
+            connections[self._alias] = self._others[self._alias]
+            self._pool.give_back(self._pooled, reusable=reusable)
+
+    @contextlib.contextmanager
+    def lend(self) -> Iterator[None]:
+        """Lets the application use the ORM, and then checks that the transaction can still commit."""
+        connection = self._connection
+        changes = self._sqlite_changes()
+        with contextlib.ExitStack() as wrappers:
+            wrappers.enter_context(connection.execute_wrapper(self._guarded))
+            for other in self._others.values():
+                wrappers.enter_context(other.execute_wrapper(self._refused))
+            yield
+        if self._violation is not None:
+            raise self._violation
+        # In both cases, Django would leave the outermost `atomic()` silently without a commit.
+        if connection.needs_rollback:
+            raise DatabaseError(
+                "the database transaction is marked for rollback, by `set_rollback()`, `close()` or an error that "
+                "was caught: use a nested `atomic()` around changes that may fail"
+            ) from self.guard.last_error
+        if connection.savepoint_ids or not connection.in_atomic_block:
+            raise DatabaseError("an `atomic()` block was entered and not left, or the reverse")
+        if self._mode == "read" and connection.run_on_commit:
+            raise DatabaseError("a snapshot never commits, so `on_commit` can't be used in it: use it in `apply`")
+        if self._mode == "read" and self._sqlite_changes() != changes:
+            raise refused_write()
+
+    def _sqlite_changes(self) -> int:
+        """SQLite has no read-only transactions, but counts the rows that a connection has changed."""
+        return int(getattr(self._connection.connection, "total_changes", 0))
+
+    def _guarded(self, execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
+        self.guard.check(sql, context["cursor"].cursor)
+        try:
+            return execute(sql, params, many, context)
+        except Exception as error:
+            self.guard.failed(error)
+            raise
+
+    def _refused(self, _execute: object, _sql: object, _params: object, _many: bool, context: dict[str, Any]) -> Any:
+        self._violation = DatabaseError(
+            f"another connection, of the alias {context['connection'].alias!r}, would work outside of Waltz's "
+            f"database transaction: route all queries of `apply` and of decisions to {self._alias!r}"
+        )
+        raise self._violation

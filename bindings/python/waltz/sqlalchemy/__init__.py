@@ -1,0 +1,17 @@
+"""Applies the log to a database through SQLAlchemy sessions. Needs the extra `waltz[sqlalchemy]`.
+
+    def apply(transaction: waltz.Transaction, session: Session) -> None:
+        session.add(Entry(text=transaction.data.decode()))
+
+    database = waltz.sqlalchemy.Database(engine, apply)
+    with waltz.connect(callbacks=database) as client:
+        ...
+
+`AsyncDatabase` does the same for asyncio, and `marks_table` declares the marks table for Alembic.
+"""
+
+from ._async import AsyncDatabase
+from ._sync import Database
+from ._table import marks_table
+
+__all__ = ["AsyncDatabase", "Database", "marks_table"]

@@ -1,0 +1,104 @@
+"""Callbacks for SQLAlchemy's asyncio extension.
+
+The driver loop is synchronous. It runs in a greenlet that yields to the event loop whenever it waits, which is how
+`AsyncSession` itself works.
+"""
+
+import asyncio
+import contextlib
+import inspect
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+
+from sqlalchemy import Table
+from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession
+from sqlalchemy.util import await_only, greenlet_spawn
+
+from .._callbacks import Callbacks
+from .._decision import Decision
+from .._functions import awaited
+from .._marks import Marks
+from .._native import Transaction
+from .._values import Position
+from ._lease import SESSION_OPTIONS, SessionLease, new_marks
+from ._pools import pools_for
+
+
+class _GreenletMarks(Marks[SessionLease]):
+    def sleep(self, seconds: float) -> None:
+        await_only(asyncio.sleep(seconds))
+
+    def load(self, transactions: Sequence[Transaction]) -> list[int]:
+        # Loading the data of a lazy transaction blocks its thread.
+        return await_only(asyncio.to_thread(super().load, transactions))
+
+
+class AsyncDatabase(Callbacks):
+    """`Database` for an `AsyncEngine` and a client of `connect_async`. `apply` is a coroutine function.
+
+    `sessions` is the application's `async_sessionmaker`.
+    """
+
+    def __init__(
+        self,
+        engine: AsyncEngine,
+        apply: Callable[[Transaction, AsyncSession], Awaitable[object]],
+        *,
+        marks: str | Table = "waltz_marks",
+        sessions: Callable[..., AsyncSession] | None = None,
+        patience: float = 10,
+    ) -> None:
+        if not isinstance(engine, AsyncEngine):
+            raise TypeError(f"`AsyncDatabase` needs an `AsyncEngine`, not {engine!r}; otherwise use `Database`")
+        self._engine, self._apply, self._sessions = engine, apply, sessions or AsyncSession
+        self._pools = pools_for(engine.sync_engine)
+        self._marks = new_marks(_GreenletMarks, engine.sync_engine, self._pools, self._apply_on, marks, patience)
+
+    @contextlib.asynccontextmanager
+    async def snapshot(self, decision: Decision | None = None) -> AsyncIterator[AsyncSession]:
+        """Reads one state of the database. The log judges a decision by the mark of this state."""
+        snapshot = self._snapshot(decision)
+        session = await greenlet_spawn(snapshot.__enter__)
+        try:
+            yield session
+        except BaseException as error:
+            await greenlet_spawn(snapshot.__exit__, type(error), error, error.__traceback__)
+            raise
+        await greenlet_spawn(snapshot.__exit__, None, None, None)
+
+    async def close(self) -> None:
+        """Closes the connections that Waltz has opened in this process. Close the client first."""
+        await greenlet_spawn(self._pools.get().clear)
+
+    async def position(self, partition: int) -> Position:
+        return await greenlet_spawn(self._marks.position, partition)
+
+    async def follow(self, partition: int, log: str, former: Position | None) -> None:
+        await greenlet_spawn(self._marks.follow, partition, log, former)
+
+    async def apply(self, transaction: Transaction) -> None:
+        await self.apply_some([transaction])
+
+    async def apply_some(self, ready: Sequence[Transaction]) -> int:
+        return await greenlet_spawn(self._marks.apply_some, ready)
+
+    def _apply_on(self, transaction: Transaction, lease: SessionLease) -> None:
+        with self._session(lease) as session:
+            await_only(self._await_apply(transaction, session))
+
+    async def _await_apply(self, transaction: Transaction, session: AsyncSession) -> None:
+        applying = self._apply(transaction, session)
+        if not inspect.isawaitable(applying):
+            # A plain function can't await the session, so its statements would never run.
+            raise TypeError("`apply` of an `AsyncDatabase` must be a coroutine function: declare it with `async def`")
+        await awaited(applying, "apply")
+
+    @contextlib.contextmanager
+    def _snapshot(self, decision: Decision | None) -> Iterator[AsyncSession]:
+        with self._marks.snapshot(decision) as lease, self._session(lease) as session:
+            yield session
+
+    @contextlib.contextmanager
+    def _session(self, lease: SessionLease) -> Iterator[AsyncSession]:
+        session = self._sessions(bind=AsyncConnection(self._engine, lease.connection), **SESSION_OPTIONS)
+        with lease.lend(session.sync_session):
+            yield session

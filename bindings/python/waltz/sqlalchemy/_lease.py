@@ -1,0 +1,221 @@
+"""Performs the state machine's steps on a SQLAlchemy connection, and keeps sessions inside its transaction.
+
+All of this is synchronous code. `AsyncDatabase` runs it in a greenlet, as SQLAlchemy's asyncio extension does.
+"""
+
+import contextlib
+import contextvars
+import sqlite3
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, TypeVar
+
+from sqlalchemy import Connection, Engine, Pool, PoolProxiedConnection, Table, event, exc
+from sqlalchemy.engine import ExceptionContext
+from sqlalchemy.orm import Session
+
+from .._drivers import NoConnection, disable_autocommit, is_autocommit
+from .._errors import DatabaseError
+from .._guard import refused_call, refused_write
+from .._marks import Lease, Marks, Mode, execute_on
+from .._native import Transaction
+from .._process import PerProcess
+from ._pools import Pools
+
+M = TypeVar("M", bound=Marks["SessionLease"])
+Apply = Callable[[Transaction, "SessionLease"], None]
+
+SESSION_OPTIONS: dict[str, Any] = {"join_transaction_mode": "rollback_only"}
+_DIALECTS = {"postgresql": "postgresql", "mysql": "mysql", "mariadb": "mysql", "sqlite": "sqlite"}
+_applying: contextvars.ContextVar["SessionLease | None"] = contextvars.ContextVar("waltz_applying", default=None)
+
+
+class _LeasedConnection(Connection):
+    lease: "SessionLease | None" = None
+    """Set once the application's listeners for the beginning of a transaction have run."""
+
+    def _rollback_impl(self) -> None:
+        """Leaves the rollback to `SessionLease.release`.
+
+        A session rolls back whenever a flush fails. If that reached the database, the state machine could not tell it
+        from a statement that got past the guard, and would stop the partition. SQLAlchemy has no public hook for this.
+        """
+
+
+class SessionLease(Lease):
+    """A connection that is lent to one session after another."""
+
+    connection: _LeasedConnection
+
+    def __init__(self, engine: Engine, pools: Pools, apply: Apply) -> None:
+        self._engine, self._pools, self._apply = engine, pools, apply
+        self._pool: Pool | None = None
+        self._is_lent = False
+        self._violation: DatabaseError | None = None
+
+    def begin(self, mode: Mode) -> None:
+        self._mode = mode
+        pool = self._pools.get(for_snapshot=mode == "read")
+        try:
+            pooled = pool.connect()
+        except exc.TimeoutError as error:
+            raise NoConnection(f"no database connection became free: {error}") from error
+        try:
+            self.connection = _LeasedConnection(self._engine, pooled)
+        except BaseException:
+            pooled.invalidate()
+            raise
+        self._pool, self._driver = pool, pooled.driver_connection
+        if isinstance(self._driver, sqlite3.Connection):
+            disable_autocommit(self._driver, "sqlite")
+        elif is_autocommit(self._driver) or is_autocommit(pooled.dbapi_connection):
+            # Any level switches autocommit off. The state machine sets the level of the transaction.
+            self.connection.execution_options(isolation_level="SERIALIZABLE")
+        self._transaction = self.connection.begin()
+        if self._engine.dialect.name == "sqlite":
+            # Many applications send BEGIN from a listener, but the state machine has to send its own.
+            pooled.rollback()
+        self.connection.lease = self
+        event.listen(self.connection, "commit", self._before_commit)
+
+    def execute(self, sql: str) -> tuple[int, Sequence[Any] | None]:
+        return execute_on(self._dbapi(), sql, commit=self._mode == "autocommit")
+
+    def apply(self, transaction: Transaction) -> None:
+        token = _applying.set(self)
+        try:
+            self._apply(transaction, self)
+        finally:
+            _applying.reset(token)
+
+    def commit(self) -> None:
+        self._dbapi().commit()
+        if getattr(self._driver, "in_transaction", False) is True:
+            raise DatabaseError("the SQLite driver ignores `commit()`: remove `autocommit` from `connect_args`")
+
+    def release(self, discard: bool) -> None:
+        if self._pool is None:
+            return
+        reusable = False
+        try:
+            self._dbapi().rollback()
+            reusable = not discard and self._pools.is_current(self._pool)
+        finally:
+            if not self.connection.closed:
+                if not reusable:
+                    self.connection.invalidate()
+                self.connection.close()
+            if discard:
+                # The other connections lead to the same server.
+                self._pools.clear()
+
+    @contextlib.contextmanager
+    def lend(self, session: Session) -> Iterator[None]:
+        """Lets the application use a new session of this connection, then flushes and closes the session."""
+        self._is_lent = True
+        changes = self._sqlite_changes()
+        try:
+            session.connection(bind_arguments={"bind": self.connection})
+            joined = session.get_transaction()
+            event.listen(session, "before_commit", self._before_session_commit)
+            event.listen(session, "after_begin", self._after_session_begin)
+            yield
+            self._require_intact()
+            if session.get_transaction() is not joined:
+                raise refused_call("closing or rolling back the session")
+            session.flush()
+            while (savepoint := session.get_nested_transaction()) is not None:
+                savepoint.commit()
+            if self._mode == "read" and self._sqlite_changes() != changes:
+                raise refused_write()
+        finally:
+            self._is_lent = False
+            if not self.guard.is_inherited:
+                # After a failure, rolling back to open savepoints may fail too, which must not hide the cause.
+                with contextlib.suppress(Exception):
+                    session.close()
+
+    def _sqlite_changes(self) -> int:
+        """SQLite has no read-only transactions, but counts the rows that a connection has changed."""
+        return int(getattr(self._driver, "total_changes", 0)) if self._mode == "read" else 0
+
+    def _dbapi(self) -> PoolProxiedConnection:
+        """The DB-API connection, which is not affected by what SQLAlchemy believes about the transaction."""
+        if self.connection.closed or self.connection.invalidated:
+            raise NoConnection("the database connection was closed or invalidated during the transaction")
+        return self.connection.connection
+
+    def _require_intact(self) -> None:
+        if self._violation is not None:
+            raise self._violation
+        if not self._transaction.is_active:
+            raise DatabaseError(
+                "the database transaction was rolled back, by `rollback()` or by a failed flush: "
+                "use `begin_nested()` around changes that may fail"
+            ) from self.guard.last_error
+
+    def _violate(self, error: DatabaseError) -> None:
+        """Raises the error, now and at the end: catching it must not let the transaction commit."""
+        self._violation = error
+        raise error
+
+    def _before_commit(self, _: Connection) -> None:
+        self._violate(refused_call("`commit()`"))
+
+    def _before_session_commit(self, session: Session) -> None:
+        if not session.in_nested_transaction():
+            self._violate(refused_call("`session.commit()`"))
+
+    def _after_session_begin(self, _session: Session, _transaction: object, connection: Connection) -> None:
+        if connection is not self.connection:
+            self._violate(_outside(connection))
+
+    def _before_statement(self, connection: Connection, cursor: Any, statement: str) -> None:
+        if connection is not self.connection:
+            if self._is_lent and _address(connection.engine) == _address(self._engine):
+                self._violate(_outside(connection))
+        else:
+            self.guard.check(statement, cursor)
+            self._require_intact()
+
+
+def new_marks(
+    kind: type[M], engine: Engine, pools: PerProcess[Pools], apply: Apply, table: str | Table, patience: float
+) -> M:
+    """Creates the `Marks` of an engine. A `Table` is one that the application's migrations create."""
+    if (dialect := _DIALECTS.get(engine.dialect.name)) is None:
+        raise DatabaseError(f"Waltz does not support {engine.dialect.name}, only {', '.join(_DIALECTS)}")
+    return kind(
+        lambda: SessionLease(engine, pools.get(), apply),
+        dialect=dialect,
+        table=table if isinstance(table, str) else table.fullname,
+        # SQLite's drivers open no transaction before a query.
+        explicit_begin=dialect == "sqlite",
+        create_table=isinstance(table, str),
+        patience=patience,
+    )
+
+
+def _address(engine: Engine) -> tuple[object, ...]:
+    return engine.url.host, engine.url.port, engine.url.database
+
+
+def _outside(connection: Connection) -> DatabaseError:
+    return DatabaseError(
+        f"another connection to {connection.engine.url!r} would work outside of Waltz's database transaction: "
+        "use only the session that Waltz provides"
+    )
+
+
+# These listen to all engines, because another engine can lead to the same database.
+@event.listens_for(Engine, "before_cursor_execute")
+def _before_cursor_execute(connection: Connection, cursor: Any, statement: str, *_: object) -> None:
+    lease = connection.lease if isinstance(connection, _LeasedConnection) else _applying.get()
+    if lease is not None:
+        lease._before_statement(connection, cursor, statement)
+
+
+@event.listens_for(Engine, "handle_error")
+def _handle_error(context: ExceptionContext) -> None:
+    connection = context.connection
+    if isinstance(connection, _LeasedConnection) and connection.lease is not None:
+        connection.lease.guard.failed(context.sqlalchemy_exception or context.original_exception)

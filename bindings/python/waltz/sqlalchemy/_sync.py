@@ -1,0 +1,64 @@
+"""Callbacks for synchronous SQLAlchemy sessions."""
+
+import contextlib
+from collections.abc import Callable, Iterator
+
+from sqlalchemy import Engine, Table
+from sqlalchemy.orm import Session
+
+from .._decision import Decision
+from .._functions import finished, require_synchronous
+from .._marks import Marks, MarksCallbacks
+from .._native import Transaction
+from ._lease import SESSION_OPTIONS, SessionLease, new_marks
+from ._pools import pools_for
+
+
+class Database(MarksCallbacks[SessionLease]):
+    """Applies each transaction once, however many instances of any language share the database.
+
+    `apply` gets a new session for each transaction, inside the serializable database transaction that moves the mark.
+    It may be called again, so it must do nothing but use that session. Waltz flushes and commits.
+
+    `marks` is the name of the marks table, which Waltz then creates when it is needed, or the result of
+    `marks_table`. `sessions` is the application's `sessionmaker`. Deadlocks and lost connections are retried for
+    `patience` seconds before they are reported.
+
+    The constructor does no I/O. Each process opens its own connections, with the engine's pool settings.
+    """
+
+    def __init__(
+        self,
+        engine: Engine,
+        apply: Callable[[Transaction, Session], object],
+        *,
+        marks: str | Table = "waltz_marks",
+        sessions: Callable[..., Session] | None = None,
+        patience: float = 10,
+    ) -> None:
+        if not isinstance(engine, Engine) or engine.dialect.is_async:
+            raise TypeError(f"`Database` needs a synchronous `Engine`, not {engine!r}; for asyncio use `AsyncDatabase`")
+        require_synchronous(apply, "apply")
+        self._apply, self._sessions = apply, sessions or Session
+        self._pools = pools_for(engine)
+        self._marks = new_marks(Marks, engine, self._pools, self._apply_on, marks, patience)
+
+    @contextlib.contextmanager
+    def snapshot(self, decision: Decision | None = None) -> Iterator[Session]:
+        """Reads one state of the database. The log judges a decision by the mark of this state."""
+        with self._marks.snapshot(decision) as lease, self._session(lease) as session:
+            yield session
+
+    def close(self) -> None:
+        """Closes the connections that Waltz has opened in this process. Close the client first."""
+        self._pools.get().clear()
+
+    def _apply_on(self, transaction: Transaction, lease: SessionLease) -> None:
+        with self._session(lease) as session:
+            finished(self._apply(transaction, session), "apply")
+
+    @contextlib.contextmanager
+    def _session(self, lease: SessionLease) -> Iterator[Session]:
+        session = self._sessions(bind=lease.connection, **SESSION_OPTIONS)
+        with lease.lend(session):
+            yield session
