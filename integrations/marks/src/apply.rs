@@ -1,0 +1,307 @@
+//! Applies a batch of transactions, in as many database transactions as it takes.
+
+use std::num::NonZeroUsize;
+use std::ops::Range;
+
+use waltz_core::id::{Mark, PartitionId, TransactionId};
+use waltz_core::planted::PlantedBug;
+
+use crate::backoff::Backoff;
+use crate::dialect::Dialect;
+use crate::error::Error;
+use crate::failure::Severity;
+use crate::marks::Options;
+use crate::operation::{Mode, Reply, Step};
+use crate::progress::Progress;
+use crate::session::{Session, Setback, bigint, retry};
+use crate::statement::{Layout, Purpose, claim_of};
+
+/// How many transactions a driver is asked to load at a time.
+const LOADS_AT_ONCE: usize = 32;
+
+const MOVE_MARK: &str = "move the high-water mark";
+
+/// The result of [`Marks::apply`](crate::Marks::apply).
+#[derive(Debug)]
+pub struct Applied<E> {
+    /// How many of the transactions are applied now, by whichever instance. It is at least one
+    /// unless there is an error.
+    pub count: usize,
+    /// Why the transaction after these could not be applied.
+    pub error: Option<Error<E>>,
+}
+
+/// Consecutive transactions that go into one database transaction.
+struct Batch {
+    partition: PartitionId,
+    /// Their indexes as the driver knows them.
+    indexes: Range<usize>,
+    first: TransactionId,
+    last: TransactionId,
+}
+
+/// The outcome of one database transaction.
+enum Attempt<E> {
+    Committed,
+    /// Another instance has applied this many transactions of the batch.
+    AppliedElsewhere(usize),
+    /// The application failed at this offset in the batch.
+    Rejected(usize, Error<E>),
+    /// The batch can't be committed, and it is not known which transaction is the cause.
+    NotCommitted(Error<E>),
+    /// Applying the batch together did not work; the text is a warning, if it failed.
+    NotTogether(Option<String>),
+    /// A commit or rollback got past the guard.
+    Ended,
+}
+
+impl<E> Session<E> {
+    pub(crate) async fn apply(
+        &mut self,
+        partition: PartitionId,
+        first: TransactionId,
+        count: NonZeroUsize,
+    ) -> Applied<E> {
+        let length = match self.load(count).await {
+            Ok(length) => length,
+            Err(error) => return Applied { count: 0, error: Some(error) },
+        };
+        let (mut progress, mut together) = (Progress::new(length), self.options().apply_together);
+        while let Some(indexes) = progress.next() {
+            let id = |index: usize| TransactionId(first.0.saturating_add(index as u64));
+            let (start, first, last) = (indexes.start, id(indexes.start), id(indexes.end - 1));
+            let batch = Batch { partition, indexes, first, last };
+            let attempt = retry!(self, self.attempt(&batch, together));
+            self.release().await;
+            self.backoff = Backoff::default();
+            match attempt {
+                Ok(Attempt::Committed) => progress.applied(),
+                Ok(Attempt::AppliedElsewhere(count)) => {
+                    progress.applied_elsewhere(length.min(start.saturating_add(count)));
+                }
+                Ok(Attempt::Rejected(offset, error)) => progress.rejected(offset, error),
+                Ok(Attempt::NotCommitted(error)) => progress.not_committed(error),
+                Ok(Attempt::NotTogether(warning)) => {
+                    together = false;
+                    if let Some(warning) = warning {
+                        self.warn(warning).await;
+                    }
+                }
+                Ok(Attempt::Ended) => {
+                    return Applied { count: start, error: Some(self.stop(&batch).await) };
+                }
+                Err(error) => return Applied { count: start, error: Some(error) },
+            }
+        }
+        let (count, error) = progress.ended();
+        Applied { count, error }
+    }
+
+    /// Loads data before any lock is taken in the database. Returns how many transactions fit a batch.
+    async fn load(&mut self, count: NonZeroUsize) -> Result<usize, Error<E>> {
+        let most = count.min(self.options().max_transactions).get();
+        let (mut length, mut bytes) = (0, 0_usize);
+        while length < most {
+            let wanted = length..most.min(length + LOADS_AT_ONCE);
+            let sizes = match self.port.ask(Step::Load(wanted.clone())).await {
+                Reply::Loaded(sizes) if !sizes.is_empty() => sizes,
+                // The transactions before the failed one are applied first.
+                Reply::Failed(..) if length > 0 => break,
+                Reply::Failed(failure, cause) => {
+                    return Err(Error::Application { reason: failure.message, cause });
+                }
+                _ => vec![0; wanted.len()],
+            };
+            for size in sizes.into_iter().take(wanted.len()) {
+                (length, bytes) = (length + 1, bytes.saturating_add(size));
+                if bytes >= self.options().max_bytes {
+                    return Ok(length);
+                }
+            }
+        }
+        Ok(length)
+    }
+
+    /// Runs one database transaction: see the crate's documentation.
+    async fn attempt(&mut self, batch: &Batch, together: bool) -> Result<Attempt<E>, Setback<E>> {
+        let (partition, dialect, planted) =
+            (batch.partition, self.options().dialect, self.options().planted);
+        let layout = self.layout().await?;
+        let (first, last) = (bigint(partition, batch.first)?, bigint(partition, batch.last)?);
+        let finished = layout.encode(last + 1);
+        let claim = match planted.has(PlantedBug::MarkBeforeApply) {
+            true => finished,
+            false => claim_of(first),
+        };
+        self.begin(Mode::Write).await?;
+        // A busy instance may never let this one write. It does not have to: it applies the same
+        // transactions, which reading the mark reveals.
+        if dialect.has_one_writer()
+            && let Some(count @ 1..) = self.applied_elsewhere(layout, batch).await?
+        {
+            return Ok(Attempt::AppliedElsewhere(count));
+        }
+        let from = Some(layout.encode(first)).filter(|_| !planted.has(PlantedBug::ClaimAnyMark));
+        let log = self.followed(partition).filter(|_| layout == Layout::Current);
+        let claiming = Purpose::Claim { partition, from, to: claim, log };
+        if self.execute(MOVE_MARK, layout, claiming).await?.count != 1 {
+            return self.claim_failed(layout, batch).await;
+        }
+        if matches!(dialect, Dialect::MySql | Dialect::Sqlite) {
+            self.execute(MOVE_MARK, layout, Purpose::Savepoint).await?;
+        }
+        let failed = self.run_application(batch, together).await?;
+        let checked = self.check_transaction(layout, failed.is_some()).await?;
+        if matches!(checked, Some(Attempt::Ended)) {
+            return Ok(Attempt::Ended);
+        }
+        if let Some(failed) = failed.or(checked) {
+            return Ok(failed);
+        }
+        let finish = Purpose::Finish { partition, from: claim, to: finished };
+        if self.execute(MOVE_MARK, layout, finish).await?.count != 1 {
+            return Ok(Attempt::Ended);
+        }
+        match self.commit().await {
+            Ok(()) => Ok(Attempt::Committed),
+            // A deferred constraint, for example.
+            Err(Setback::Final(error)) => Ok(Attempt::NotCommitted(error)),
+            Err(_) if planted.has(PlantedBug::TrustLostCommit) => Ok(Attempt::Committed),
+            Err(transient) => Err(transient),
+        }
+    }
+
+    /// Finds out why the row was not as the claim expected.
+    async fn claim_failed(
+        &mut self,
+        layout: Layout,
+        batch: &Batch,
+    ) -> Result<Attempt<E>, Setback<E>> {
+        match self.applied_elsewhere(layout, batch).await? {
+            Some(0) => Err(Setback::transient("the high-water mark was elsewhere for a moment")),
+            Some(count) => Ok(Attempt::AppliedElsewhere(count)),
+            None => {
+                self.release().await;
+                self.begin(Mode::Autocommit).await?;
+                self.read_or_insert(layout, batch.partition).await?;
+                Err(Setback::transient("the partition had no row"))
+            }
+        }
+    }
+
+    /// Returns how far the stored mark is beyond the start of the batch; `None` if there is no row.
+    async fn applied_elsewhere(
+        &mut self,
+        layout: Layout,
+        batch: &Batch,
+    ) -> Result<Option<usize>, Setback<E>> {
+        let Some(position) = self.read(layout, batch.partition).await? else { return Ok(None) };
+        self.check(batch.partition, position, Mark::before(batch.first))?;
+        Ok(Some(usize::try_from(position.mark.count() - batch.first.0).unwrap_or(usize::MAX)))
+    }
+
+    /// Has the application apply the batch. Returns the outcome if that did not succeed.
+    async fn run_application(
+        &mut self,
+        batch: &Batch,
+        together: bool,
+    ) -> Result<Option<Attempt<E>>, Setback<E>> {
+        if together && batch.indexes.len() > 1 {
+            let reply = self.port.ask(Step::ApplyTogether(batch.indexes.clone())).await;
+            let is_declined = matches!(reply, Reply::Declined);
+            match self.judge(reply)? {
+                Some(error) => {
+                    return Ok(Some(Attempt::NotTogether(Some(format!(
+                        "partition {}: the transactions from {} on can't be applied together, and go one by \
+                         one: {error}",
+                        batch.partition, batch.first
+                    )))));
+                }
+                None if !is_declined => return Ok(None),
+                None if self.guard.is_used() => return Ok(Some(Attempt::NotTogether(None))),
+                None => {}
+            }
+        }
+        for (offset, index) in batch.indexes.clone().enumerate() {
+            self.guard.forget_savepoints();
+            let reply = self.port.ask(Step::Apply(index)).await;
+            if let Some(error) = self.judge(reply)? {
+                return Ok(Some(Attempt::Rejected(offset, error)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Combines the application's result with the errors that the guard has seen, which the
+    /// application may have caught. Returns the error that rejects the transaction, if any.
+    fn judge(&mut self, reply: Reply<E>) -> Result<Option<Error<E>>, Setback<E>> {
+        let (failure, cause) = match reply {
+            Reply::Failed(failure, cause) => (Some(failure), Some(cause)),
+            _ => (None, None),
+        };
+        let raised = failure.map(|it| (it.severity(self.options().dialect), it.message));
+        let seen = self.guard.failure();
+        let mut both = seen.iter().chain(&raised);
+        if let Some((severity, reason)) = both.find(|(it, _)| *it != Severity::Permanent) {
+            return Err(self.transient(*severity, reason.clone(), cause));
+        }
+        Ok(match (raised, cause, seen) {
+            (Some((_, reason)), Some(cause), _) => Some(Error::Application { reason, cause }),
+            (_, _, Some((_, reason))) if self.options().abort_on_error => {
+                Some(Error::StatementFailed(reason))
+            }
+            _ => None,
+        })
+    }
+
+    /// Checks that the database transaction is still the one that made the claim, and can commit.
+    async fn check_transaction(
+        &mut self,
+        layout: Layout,
+        has_failed: bool,
+    ) -> Result<Option<Attempt<E>>, Setback<E>> {
+        let &Options { dialect, explicit_begin, planted, .. } = self.options();
+        // Other databases have no common syntax for savepoints. If their transaction was rolled
+        // back, the claim is gone, which the next statement notices.
+        if dialect == Dialect::Other || planted.has(PlantedBug::SkipSavepointCheck) {
+            return Ok(None);
+        }
+        // ORMs and SQLite roll back by themselves after some errors. That is an ordinary failure if
+        // no later statement can have committed. An earlier commit has left its claim in any case.
+        let may_autocommit = explicit_begin || dialect == Dialect::Sqlite;
+        if has_failed && (!may_autocommit || self.guard.stopped_at_first_failure()) {
+            return Ok(None);
+        }
+        let error = match self.execute(MOVE_MARK, layout, Purpose::CheckTransaction).await {
+            Ok(rows) if dialect != Dialect::Postgres || rows.count > 0 => return Ok(None),
+            Ok(_) => None,
+            // PostgreSQL refuses statements after an error.
+            Err(Setback::Final(error)) => (dialect == Dialect::Postgres).then_some(error),
+            Err(transient) => return Err(transient),
+        };
+        let is_aborted = error.is_some() || self.guard.stopped_at_first_failure();
+        let caught = self.guard.failure().map(|(_, reason)| Error::StatementFailed(reason));
+        let error = caught.or(error).filter(|_| is_aborted);
+        Ok(Some(error.map_or(Attempt::Ended, Attempt::NotCommitted)))
+    }
+
+    /// Stops the partition for all instances. After a commit of the application, its claim does
+    /// that already. After a rollback there is no claim, but later statements may have committed.
+    async fn stop(&mut self, batch: &Batch) -> Error<E> {
+        let &Batch { partition, first, last, .. } = batch;
+        if let Err(error) = retry!(self, self.try_stop(batch)) {
+            let text = format!("partition {partition} could not be marked as stopped: {error}");
+            self.warn(text).await;
+        }
+        Error::TransactionEnded { partition, first, last }
+    }
+
+    async fn try_stop(&mut self, batch: &Batch) -> Result<(), Setback<E>> {
+        let (layout, partition) = (self.layout().await?, batch.partition);
+        let claim = claim_of(bigint(partition, batch.first)?);
+        self.begin(Mode::Autocommit).await?;
+        self.execute("stop the partition", layout, Purpose::Stop { partition, claim }).await?;
+        self.release().await;
+        Ok(())
+    }
+}

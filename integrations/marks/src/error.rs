@@ -1,0 +1,140 @@
+//! The errors with which an operation ends.
+
+use std::time::Duration;
+
+use thiserror::Error;
+use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
+
+use crate::statement::claimed_from;
+
+/// Why an operation failed. `E` is the driver's own error type, which is handed back unchanged.
+#[derive(Debug, Error)]
+pub enum Error<E> {
+    /// The application failed to apply a transaction, or its data could not be loaded.
+    #[error("{reason}")]
+    Application {
+        /// The error's text.
+        reason: String,
+        /// The error.
+        cause: E,
+    },
+    /// The database failed, and a retry would not help.
+    #[error("could not {action}: {reason}")]
+    Database {
+        /// What was attempted.
+        action: &'static str,
+        /// The error's text.
+        reason: String,
+        /// The error.
+        cause: E,
+    },
+    /// Transient failures went on for longer than [`Options::timeout`](crate::Options::timeout).
+    #[error("the database has failed for {} ms; last: {reason}", timeout.as_millis())]
+    Unavailable {
+        /// How long the operation was retried.
+        timeout: Duration,
+        /// The last error's text.
+        reason: String,
+        /// The last error, unless the application caught it.
+        cause: Option<E>,
+    },
+    /// The application caught the error of a statement, and the database transaction could not go on.
+    #[error("nothing was applied, as a statement failed: {0}")]
+    StatementFailed(String),
+    /// A commit or rollback got past the guard. The partition is stopped.
+    #[error(
+        "the application ended the database transaction while it applied transactions {first} to {last} of partition {partition}, so some of them may be applied in part. {REPAIR}"
+    )]
+    TransactionEnded {
+        /// The partition.
+        partition: PartitionId,
+        /// The first transaction of the batch.
+        first: TransactionId,
+        /// The last transaction of the batch.
+        last: TransactionId,
+    },
+    /// The database lacks transactions that the client has applied.
+    #[error(
+        "partition {partition}: the database has applied up to {mark}, and this client everything before {id}: it was set back, by a failover or a restore"
+    )]
+    Gap {
+        /// The partition.
+        partition: PartitionId,
+        /// The mark in the database.
+        mark: Mark,
+        /// The transaction that the client would apply next.
+        id: TransactionId,
+    },
+    /// The row names another log than the one that the client follows.
+    #[error("partition {partition}: the database follows log {stored}, and log {log} answered")]
+    OtherLog {
+        /// The partition.
+        partition: PartitionId,
+        /// The log in the row.
+        stored: CreationId,
+        /// The log that the client follows.
+        log: CreationId,
+        /// Whether the row has changed since the client read it.
+        has_changed: bool,
+    },
+    /// The row was removed or reset while its log was being stored.
+    #[error("partition {partition}: its row in the marks table was removed or reset meanwhile")]
+    RowChanged {
+        /// The partition.
+        partition: PartitionId,
+    },
+    /// The row holds a negative id: see [`describe_invalid_mark`].
+    #[error("{}", describe_invalid_mark(*partition, *stored))]
+    InvalidMark {
+        /// The partition.
+        partition: PartitionId,
+        /// The value in the row.
+        stored: i64,
+    },
+    /// The row's `log_id` is not a hexadecimal number.
+    #[error(
+        "partition {partition}: {stored:?} is stored as the log that it follows, which names none"
+    )]
+    InvalidLog {
+        /// The partition.
+        partition: PartitionId,
+        /// The value in the row.
+        stored: String,
+    },
+    /// An id does not fit a `BIGINT`.
+    #[error("partition {partition}: transaction {id} is beyond what the database can count")]
+    TooLarge {
+        /// The partition.
+        partition: PartitionId,
+        /// The id.
+        id: TransactionId,
+    },
+}
+
+const REPAIR: &str = "The partition is stopped. Remove the commit or rollback from the application, make the \
+    tables match the log up to some transaction, and set the partition's mark in the marks table to match";
+
+impl<E> Error<E> {
+    /// Whether the database is no longer in the state that the client knew. The client then has to
+    /// read the mark again, and go on from there.
+    pub fn went_back(&self) -> bool {
+        matches!(self, Self::Gap { .. } | Self::OtherLog { has_changed: true, .. })
+    }
+}
+
+/// Explains a value in the marks table that is not a mark. Values below -1 are claims that a commit
+/// of the application has made permanent.
+pub fn describe_invalid_mark(partition: PartitionId, stored: i64) -> String {
+    match claimed_from(stored) {
+        Some(first) => format!(
+            "partition {partition}: the marks table holds {stored}, because the application ended the database \
+             transaction while it applied a batch from transaction {first} on, so some of the batch may be applied \
+             in part. {REPAIR}"
+        ),
+        None => {
+            format!(
+                "partition {partition}: {stored} is stored as its next transaction, which is no id"
+            )
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! The guard on the application's statements.
+//!
+//! The application runs its statements in the database transaction that also moves the mark, or in
+//! a snapshot. The guard refuses those that could end that transaction. It also remembers failed
+//! statements, because an application may catch an error after which the database has rolled back.
+//!
+//! The guard protects against mistakes, not against an application that means to get past it.
+//! [`Marks::apply`](crate::Marks::apply) detects a commit that does.
+
+mod lexer;
+mod rules;
+#[cfg(test)]
+mod tests;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use thiserror::Error;
+use waltz_core::planted::{Planted, PlantedBug};
+
+use crate::dialect::Dialect;
+use crate::failure::{Failure, Severity};
+use crate::marks::Options;
+use rules::Verdict;
+
+/// Judges the application's statements within one operation. Clones share their state.
+#[derive(Debug, Clone)]
+pub struct Guard {
+    dialect: Dialect,
+    abort_on_error: bool,
+    planted: Planted,
+    state: Arc<Mutex<State>>,
+}
+
+/// What has happened in the current database transaction.
+#[derive(Debug, Default)]
+struct State {
+    /// The savepoints that were set for the transaction that is being applied, oldest first.
+    savepoints: Vec<String>,
+    /// The failure that no rollback to a savepoint has undone.
+    failure: Option<(Severity, String)>,
+    is_used: bool,
+    has_failed: bool,
+    went_on_after_failure: bool,
+}
+
+/// SQL text that the guard has accepted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Accepted {
+    /// The number of statements in it.
+    pub count: usize,
+    /// Whether any of them sets, releases or rolls back to a savepoint.
+    pub is_about_savepoint: bool,
+}
+
+/// Why the driver must not execute a statement.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum Refusal {
+    /// The statement could end or change the database transaction.
+    #[error(
+        "{word} is refused here, because it could end or change the database transaction that Waltz manages"
+    )]
+    Statement {
+        /// The first word of the statement, as it was written.
+        word: String,
+        /// The words that statements may begin with.
+        allowed: &'static [&'static str],
+    },
+    /// The statement names a savepoint that is not the application's, or that was set while an
+    /// earlier transaction of the batch was applied.
+    #[error(
+        "{word} is refused here, because the savepoint {name:?} does not belong to the transaction that is being applied"
+    )]
+    Savepoint {
+        /// The first word of the statement, as it was written.
+        word: String,
+        /// The savepoint.
+        name: String,
+    },
+    /// The database transaction will be rolled back because of this earlier error.
+    #[error("an earlier statement failed, so this one was not executed: {0}")]
+    Aborted(String),
+}
+
+impl Guard {
+    pub(crate) fn new(options: &Options) -> Self {
+        let &Options { dialect, abort_on_error, planted, .. } = options;
+        Self { dialect, abort_on_error, planted, state: Arc::default() }
+    }
+
+    /// Checks SQL text before the driver executes it.
+    ///
+    /// # Errors
+    /// When any of the statements is refused. The driver then executes none of them.
+    pub fn check(&self, sql: &str) -> Result<Accepted, Refusal> {
+        let statements = rules::judge(self.dialect, sql);
+        let mut state = self.lock();
+        let (mut savepoints, mut failure) = (state.savepoints.clone(), state.failure.as_ref());
+        if let Some((_, reason)) = failure.filter(|(it, _)| self.ends_transaction(*it)) {
+            return Err(Refusal::Aborted(reason.clone()));
+        }
+        for &(word, ref verdict) in &statements {
+            let recovers = matches!(verdict, Verdict::RollbackTo(_));
+            if let Some((_, reason)) = failure.filter(|_| self.abort_on_error && !recovers) {
+                return Err(Refusal::Aborted(reason.clone()));
+            }
+            let foreign =
+                |name: &String| Refusal::Savepoint { word: word.to_owned(), name: name.clone() };
+            let find = |name: &String| savepoints.iter().rposition(|known| known == name);
+            match verdict {
+                Verdict::Harmless => {}
+                Verdict::Savepoint(name) => savepoints.push(name.clone()),
+                Verdict::Release(name) => savepoints.truncate(find(name).unwrap_or(usize::MAX)),
+                Verdict::RollbackTo(name) => {
+                    savepoints.truncate(find(name).ok_or_else(|| foreign(name))? + 1);
+                    failure = None;
+                }
+                Verdict::ReservedSavepoint(name) => return Err(foreign(name)),
+                Verdict::Refused => return Err(self.refusal_of(word)),
+            }
+        }
+        (state.failure, state.savepoints) = (failure.cloned(), savepoints);
+        state.is_used = true;
+        state.went_on_after_failure = state.has_failed;
+        let is_about_savepoint = statements.iter().any(|(_, it)| *it != Verdict::Harmless);
+        Ok(Accepted { count: statements.len(), is_about_savepoint })
+    }
+
+    /// Checks SQL text that is being prepared. The driver still calls [`Self::check`] for each
+    /// execution, since savepoints and errors change what is allowed.
+    ///
+    /// # Errors
+    /// When a statement in it is never allowed.
+    pub fn check_prepared(&self, sql: &str) -> Result<(), Refusal> {
+        let statements = rules::judge(self.dialect, sql);
+        match statements.iter().find(|(_, verdict)| *verdict == Verdict::Refused) {
+            Some((word, _)) => Err(self.refusal_of(word)),
+            None => Ok(()),
+        }
+    }
+
+    fn refusal_of(&self, word: &str) -> Refusal {
+        Refusal::Statement { word: word.to_owned(), allowed: self.dialect.allowed_statements() }
+    }
+
+    /// Records that a statement failed, whether or not the application catches the error.
+    pub fn statement_failed(&self, failure: &Failure) {
+        if self.planted.has(PlantedBug::IgnoreCaughtDeadlock) {
+            return;
+        }
+        let mut state = self.lock();
+        state.has_failed = true;
+        let severity = failure.severity(self.dialect);
+        // Later errors may only be consequences of the first, but a transient one asks for a retry.
+        let replaces = |(first, _): &(Severity, String)| {
+            *first == Severity::Permanent && severity != Severity::Permanent
+        };
+        if state.failure.as_ref().is_none_or(replaces) {
+            state.failure = Some((severity, failure.message.clone()));
+        }
+    }
+
+    /// Records a successful rollback to a savepoint through the driver's API instead of SQL.
+    pub fn rolled_back_to_savepoint(&self) {
+        self.lock().failure.take_if(|(severity, _)| !self.ends_transaction(*severity));
+    }
+
+    /// Whether an error may have rolled back the whole transaction, savepoints included. PostgreSQL
+    /// never does that: it refuses statements until the application rolls back.
+    fn ends_transaction(&self, severity: Severity) -> bool {
+        severity != Severity::Permanent && self.dialect != Dialect::Postgres
+    }
+
+    /// Starts a new database transaction.
+    pub(crate) fn reset(&self) {
+        *self.lock() = State::default();
+    }
+
+    /// Starts the next transaction of a batch, which must not undo an earlier one.
+    pub(crate) fn forget_savepoints(&self) {
+        self.lock().savepoints.clear();
+    }
+
+    pub(crate) fn failure(&self) -> Option<(Severity, String)> {
+        self.lock().failure.clone()
+    }
+
+    /// Whether any statement was accepted.
+    pub(crate) fn is_used(&self) -> bool {
+        self.lock().is_used
+    }
+
+    /// Whether a statement failed, and none was accepted after it.
+    pub(crate) fn stopped_at_first_failure(&self) -> bool {
+        let state = self.lock();
+        state.has_failed && !state.went_on_after_failure
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,174 @@
+use super::*;
+use crate::Dialect::{MySql, Other, Postgres, Sqlite};
+use crate::FailureKind;
+
+fn guard(dialect: Dialect) -> Guard {
+    Guard::new(&Options::new(dialect))
+}
+
+#[track_caller]
+fn assert_verdicts(dialects: &[Dialect], statements: &[&str], is_allowed: bool) {
+    for (dialect, sql) in dialects.iter().flat_map(|it| statements.iter().map(move |sql| (it, sql)))
+    {
+        assert_eq!(guard(*dialect).check(sql).is_ok(), is_allowed, "{dialect:?}: {sql}");
+    }
+}
+
+#[test]
+fn transaction_control_is_refused_wherever_it_hides() {
+    let everywhere = [
+        "COMMIT",
+        " commit ;",
+        "\u{feff}COMMIT",
+        "-- a comment\nROLLBACK",
+        "-- a comment\r\nROLLBACK WORK",
+        "ROLLBACK AND CHAIN",
+        "/* a comment */ Commit",
+        "/**/COMMIT/**/",
+        "END",
+        "ABORT",
+        "BEGIN TRANSACTION",
+        "START TRANSACTION",
+        "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED",
+        "PREPARE TRANSACTION 'a'",
+        "SELECT 1;;COMMIT",
+        "SELECT 'it''s;'; COMMIT",
+        "SELECT 1 -- ;\n; COMMIT",
+        "SELECT 1 /* ; */; /* ; */ COMMIT",
+        "ROLLBACK TO never_set",
+        "RELEASE SAVEPOINT waltz_batch",
+        "SAVEPOINT \"WALTZ_BATCH\"",
+    ];
+    assert_verdicts(&[Postgres, MySql, Sqlite, Other], &everywhere, false);
+    assert_verdicts(&[Postgres, MySql, Sqlite], &["BEGIN", "SELECT 1; END", "VACUUM"], false);
+    assert_verdicts(&[Postgres, Sqlite], &["SELECT 'a\\'; COMMIT --'"], false);
+    let postgres = [
+        "/* /* */ SELECT 1 */ COMMIT",
+        "-- a comment\rCOMMIT",
+        "SELECT $1; COMMIT; SELECT $1",
+        "SELECT a$b$; COMMIT; SELECT a$b$",
+        "SELECT E'\\''; COMMIT",
+        "CREATE FUNCTION f() RETURNS void BEGIN ATOMIC END; END",
+        "CREATE FUNCTION f() RETURNS int BEGIN ATOMIC SELECT 1; END; COMMIT",
+        "RESET ALL",
+    ];
+    assert_verdicts(&[Postgres], &postgres, false);
+    let sqlite =
+        ["SELECT [a']; COMMIT", "CREATE TRIGGER a AFTER INSERT ON b BEGIN SELECT 1; END; END"];
+    assert_verdicts(&[Sqlite], &sqlite, false);
+}
+
+#[test]
+fn implicit_commits_of_mysql_are_refused() {
+    let statements = [
+        "ANALYZE TABLE a",
+        "OPTIMIZE TABLE a",
+        "CHECK TABLE a",
+        "FLUSH TABLES",
+        "CREATE TABLE a (b INT)",
+        "TRUNCATE a",
+        "LOCK TABLES a WRITE",
+        "LOAD INDEX INTO CACHE a",
+        "CALL a()",
+        "EXECUTE IMMEDIATE 'COMMIT'",
+        "XA START 'a'",
+        "SET autocommit=1",
+        "SET @@session.autocommit = 1",
+        "SET @@autocommit := 1",
+        "SET @a = 1, `autocommit` = ON",
+        "SET PASSWORD = 'a'",
+        "SET STATEMENT max_statement_time = 1 FOR ANALYZE TABLE a",
+        "# a comment\nCOMMIT",
+        "/*! COMMIT */",
+        "/*!40101 SET autocommit=1*/",
+        "/*M! COMMIT */",
+        "/* /* */ COMMIT",
+        "SELECT 1--1; COMMIT",
+        "SELECT 'a\\''; COMMIT",
+    ];
+    assert_verdicts(&[MySql], &statements, false);
+}
+
+#[test]
+fn harmless_statements_are_allowed() {
+    let everywhere = [
+        "",
+        "\n  insert INTO a VALUES (1);",
+        "-- why\nUPDATE a SET b = 'ä; COMMIT; --'",
+        "/* why; COMMIT */ DELETE FROM a ; -- done",
+        "(SELECT 1) UNION (SELECT CASE WHEN a THEN 1 END)",
+        "SELECT \"a;commit\" FROM b; SELECT 2",
+        "SAVEPOINT a; ROLLBACK TO SAVEPOINT \"A\"; RELEASE SAVEPOINT a",
+        "EXPLAIN SELECT 1",
+        "SELECT 'unterminated \\",
+    ];
+    assert_verdicts(&[Postgres, MySql, Sqlite, Other], &everywhere, true);
+    let postgres = [
+        "SET LOCAL search_path = tenant",
+        "SET CONSTRAINTS ALL DEFERRED",
+        "DO $$ BEGIN PERFORM 1; END $$",
+        "SELECT $a$ $$; COMMIT $a$",
+        "SELECT E'\\'; COMMIT'",
+        "CREATE FUNCTION f() RETURNS int BEGIN ATOMIC SELECT 1; END",
+        "ANALYZE a",
+        "COPY a FROM STDIN",
+        "{call a(?)}",
+    ];
+    assert_verdicts(&[Postgres], &postgres, true);
+    let mysql = [
+        "SET @autocommit = @@autocommit",
+        "SET foreign_key_checks = 0",
+        "SET STATEMENT max_statement_time = 1 FOR SELECT 1",
+        "CREATE TEMPORARY TABLE a (b INT)",
+        "SELECT /*! STRAIGHT_JOIN */ 'it\\'s; COMMIT' # ; COMMIT",
+    ];
+    assert_verdicts(&[MySql], &mysql, true);
+    let sqlite =
+        ["PRAGMA table_info(a)", "CREATE TEMP TRIGGER a AFTER INSERT ON b BEGIN SELECT 1; END"];
+    assert_verdicts(&[Sqlite], &sqlite, true);
+    assert_verdicts(&[Other], &["BEGIN a(); END;", "EXEC a"], true);
+}
+
+#[test]
+fn a_transaction_can_not_roll_back_an_earlier_one_of_the_batch() {
+    let guard = guard(Postgres);
+    guard.check("SAVEPOINT a").unwrap();
+    guard.forget_savepoints();
+    assert!(matches!(guard.check("ROLLBACK TO a"), Err(Refusal::Savepoint { .. })));
+    assert_eq!(
+        guard.check("SAVEPOINT a; ROLLBACK TO a; ROLLBACK TO a; RELEASE a").unwrap().count,
+        4
+    );
+    assert!(guard.check("ROLLBACK TO a").is_err(), "only the earlier savepoint is left");
+}
+
+#[test]
+fn nothing_runs_after_a_deadlock_unless_the_database_kept_the_savepoints() {
+    let (sqlstate, code) = (Some("40001".to_owned()), Some(1213));
+    let deadlock = Failure { sqlstate, code, ..Failure::new(FailureKind::Database, "deadlock") };
+    for (dialect, recovers) in [(MySql, false), (Postgres, true)] {
+        let guard = guard(dialect);
+        guard.check("SAVEPOINT a").unwrap();
+        guard.statement_failed(&deadlock);
+        guard.statement_failed(&Failure::new(FailureKind::Database, "a consequence"));
+        assert_eq!(guard.failure(), Some((Severity::Contention, "deadlock".to_owned())));
+        assert_eq!(guard.check("ROLLBACK TO a; SELECT 1").is_ok(), recovers);
+        guard.rolled_back_to_savepoint();
+        assert_eq!(guard.failure().is_none(), recovers);
+    }
+}
+
+#[test]
+fn no_text_makes_the_lexer_panic() {
+    let pieces =
+        ["'", "\"", "\\", "ä", "$", "E", "/*", "*/", "/*!", "--", "[", ";", "SET ", "@", "FOR "];
+    let mut random = waltz_core::time::Random::new(7);
+    let mut statements = 0;
+    for _ in 0..20_000 {
+        let sql: String = (0..6).map(|_| pieces[random.bits() as usize % pieces.len()]).collect();
+        for dialect in [Postgres, MySql, Sqlite, Other] {
+            statements += rules::judge(dialect, &sql).len();
+        }
+    }
+    assert!(statements > 20_000);
+}

@@ -1,0 +1,64 @@
+//! The state machine that applies each transaction of a log to a SQL database exactly once.
+//!
+//! It owns every rule of the marks table: the SQL text, migration, the [`Guard`] on the
+//! application's statements, error classification, retries, batch splitting, gaps and forks. It
+//! does no I/O and reads no clock. A *driver* starts an [`Operation`] on [`Marks`], performs each
+//! [`Step`] on a connection of its own, and passes the [`Reply`] back. `waltz-sql`, the Python and
+//! Java clients and the simulator are such drivers.
+//!
+//! # The marks table
+//!
+//! The table has one row for each partition:
+//!
+//! | column | meaning |
+//! |---|---|
+//! | `partition_id` | the partition |
+//! | `next_id` | the id of the first transaction that is not applied |
+//! | `log_id` | the log that this id belongs to, in hexadecimal; `NULL` until a log has answered |
+//!
+//! Tables of the first release have no `log_id`. Tables of WePay's Waltz have `HIGH_WATER_MARK`,
+//! the last applied id, in the place of both. Either is used as it is, without the check of the log.
+//!
+//! # Applying a batch
+//!
+//! The transactions `first..=last` are applied in one serializable database transaction:
+//!
+//! 1. *Claim*: a compare-and-set changes `next_id` from `first` to `-2 - first`. It locks the row,
+//!    so only one instance applies the batch. The others read how far the mark has moved.
+//! 2. The application applies each transaction, while the guard refuses statements that could end
+//!    the database transaction.
+//! 3. A check confirms that the database transaction is still the one that made the claim.
+//! 4. `next_id` becomes `last + 1`, and the database transaction commits.
+//!
+//! The negative value is never visible unless a commit got past the guard. Then a part of the batch
+//! is in the database, and every instance refuses to go on with the partition, also after a
+//! restart, until an operator has repaired the row. No transaction is skipped or applied twice.
+//!
+//! If the connection is lost during the commit, the batch is claimed again, which reveals whether
+//! the commit succeeded.
+
+mod apply;
+mod backoff;
+mod dialect;
+mod error;
+mod failure;
+mod guard;
+mod marks;
+mod migrate;
+mod operation;
+mod position;
+mod progress;
+mod session;
+mod statement;
+mod table;
+
+pub use apply::Applied;
+pub use dialect::{Dialect, UnknownDialect};
+pub use error::{Error, describe_invalid_mark};
+pub use failure::{Failure, FailureKind};
+pub use guard::{Accepted, Guard, Refusal};
+pub use marks::{Marks, Options};
+pub use operation::{Cell, Mode, Next, Operation, Reply, Rows, Step};
+pub use position::Position;
+pub use statement::{Layout, Purpose, Statement};
+pub use table::{TableName, TableNameError};

@@ -1,0 +1,178 @@
+//! A marks table: its options, what is known about it, and the operations on it.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use waltz_core::client::LogFork;
+use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_core::planted::Planted;
+use waltz_core::time::Random;
+
+use crate::apply::Applied;
+use crate::dialect::Dialect;
+use crate::error::Error;
+use crate::guard::Guard;
+use crate::operation::{Operation, Port};
+use crate::position::Position;
+use crate::session::Session;
+use crate::statement::Layout;
+use crate::table::TableName;
+
+/// Describes a marks table and its driver.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// The kind of database.
+    pub dialect: Dialect,
+    /// The table's name.
+    pub table: TableName,
+    /// Whether connections are in autocommit mode, so that a `BEGIN` statement has to open each
+    /// transaction. Otherwise the driver or its framework opens them.
+    pub explicit_begin: bool,
+    /// Whether the first operation creates or upgrades the table, as [`Marks::migrate`] does.
+    pub create_table: bool,
+    /// Whether the driver supports [`Step::ApplyTogether`](crate::Step::ApplyTogether).
+    pub apply_together: bool,
+    /// Whether a failed statement always fails the transaction that is being applied, unless the
+    /// application rolls back to a savepoint. Otherwise the database decides: PostgreSQL aborts,
+    /// while MySQL and SQLite go on.
+    pub abort_on_error: bool,
+    /// The most transactions in one database transaction.
+    pub max_transactions: NonZeroUsize,
+    /// A database transaction takes no more transactions once their data has this many bytes.
+    pub max_bytes: usize,
+    /// How long transient failures are retried.
+    pub timeout: Duration,
+    /// Seeds the jitter of the pauses between retries.
+    pub seed: u64,
+    /// The rule that a simulation breaks on purpose.
+    pub planted: Planted,
+}
+
+impl Options {
+    /// The defaults: `waltz_marks`, batches of 256 transactions or 4 MiB, and retries for 30 s.
+    pub fn new(dialect: Dialect) -> Self {
+        Self {
+            dialect,
+            table: TableName::default(),
+            explicit_begin: false,
+            create_table: false,
+            apply_together: false,
+            abort_on_error: false,
+            max_transactions: const { NonZeroUsize::new(256).unwrap() },
+            max_bytes: 4 << 20,
+            timeout: Duration::from_secs(30),
+            seed: 0,
+            planted: Planted::NONE,
+        }
+    }
+}
+
+/// A marks table as one instance of a service uses it. Clones share their state.
+#[derive(Debug, Clone)]
+pub struct Marks(Arc<(Options, Mutex<Known>)>);
+
+/// What earlier operations have read.
+#[derive(Debug)]
+pub(crate) struct Known {
+    pub(crate) layout: Option<Layout>,
+    /// The log that the client follows in each partition, if the table stores it.
+    pub(crate) logs: BTreeMap<PartitionId, CreationId>,
+    pub(crate) random: Random,
+}
+
+impl Marks {
+    /// Describes a table. The database is not contacted.
+    pub fn new(options: Options) -> Self {
+        let random = Random::new(options.seed);
+        Self(Arc::new((options, Mutex::new(Known { layout: None, logs: BTreeMap::new(), random }))))
+    }
+
+    /// The options.
+    pub fn options(&self) -> &Options {
+        &self.0.0
+    }
+
+    /// Creates the table unless it exists, adds the `log_id` column if it is missing, and executes
+    /// the application's own idempotent `definitions`. Several instances may do so at once.
+    pub fn migrate<E: Send + 'static>(
+        &self,
+        definitions: Vec<String>,
+    ) -> Operation<Result<(), Error<E>>, E> {
+        self.start(|mut session| async move { session.migrate(&definitions).await })
+    }
+
+    /// Reads a partition's mark, and inserts its row if there is none. Later operations check the
+    /// row against the log that this one returns.
+    pub fn position<E: Send + 'static>(
+        &self,
+        partition: PartitionId,
+    ) -> Operation<Result<Position, Error<E>>, E> {
+        self.start(move |mut session| async move { session.position(partition).await })
+    }
+
+    /// Reads a partition's mark as [`Self::position`] does, but leaves the followed log as it is.
+    pub fn mark<E: Send + 'static>(
+        &self,
+        partition: PartitionId,
+    ) -> Operation<Result<Mark, Error<E>>, E> {
+        self.start(move |mut session| async move { Ok(session.stored(partition).await?.mark) })
+    }
+
+    /// Stores the log that a partition follows. It fails if the row names another log.
+    pub fn follow<E: Send + 'static>(
+        &self,
+        partition: PartitionId,
+        log: CreationId,
+    ) -> Operation<Result<(), Error<E>>, E> {
+        self.start(move |mut session| async move { session.follow(partition, log, None).await })
+    }
+
+    /// Replaces a log by its fork after an unsafe recovery. It fails if the database has applied
+    /// more than the two logs share.
+    pub fn follow_fork<E: Send + 'static>(
+        &self,
+        partition: PartitionId,
+        fork: LogFork,
+    ) -> Operation<Result<(), Error<E>>, E> {
+        let former = Some((fork.former, fork.shared));
+        self.start(
+            move |mut session| async move { session.follow(partition, fork.log, former).await },
+        )
+    }
+
+    /// Applies the `count` transactions from `first` on, or as many of them as fit one batch. It
+    /// skips those that another instance has applied.
+    pub fn apply<E: Send + 'static>(
+        &self,
+        partition: PartitionId,
+        first: TransactionId,
+        count: NonZeroUsize,
+    ) -> Operation<Applied<E>, E> {
+        self.start(move |mut session| async move { session.apply(partition, first, count).await })
+    }
+
+    /// Opens a read transaction, and leaves it open for the driver to lend out and release.
+    ///
+    /// For a decision, `at_least` is its partition and the mark that the client has applied. The
+    /// result is then the mark of the snapshot, by which the log has to judge the decision.
+    pub fn snapshot<E: Send + 'static>(
+        &self,
+        at_least: Option<(PartitionId, Mark)>,
+    ) -> Operation<Result<Option<Mark>, Error<E>>, E> {
+        self.start(move |mut session| async move { session.snapshot(at_least).await })
+    }
+
+    fn start<E, F: Future + Send + 'static>(
+        &self,
+        rules: impl FnOnce(Session<E>) -> F,
+    ) -> Operation<F::Output, E> {
+        let ((inner, outer), guard) = (Port::pair(), Guard::new(self.options()));
+        Operation::new(outer, guard.clone(), rules(Session::new(self.clone(), inner, guard)))
+    }
+
+    pub(crate) fn known(&self) -> MutexGuard<'_, Known> {
+        self.0.1.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,193 @@
+//! The interface between the state machine and a driver.
+//!
+//! The rules are written as `async fn`s, which the compiler turns into state machines. No runtime
+//! polls them: [`Operation::resume`] advances one to its next [`Step`], and the only thing that it
+//! ever waits for is the driver's [`Reply`]. The same replies at the same times give the same steps.
+
+use std::fmt;
+use std::future::poll_fn;
+use std::ops::Range;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use waltz_core::time::Time;
+
+use crate::failure::Failure;
+use crate::guard::Guard;
+use crate::statement::Statement;
+
+/// What the driver has to do next. Indexes count from the first transaction of the batch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    /// Load the data of these transactions, and reply [`Reply::Loaded`]. No connection is held.
+    Load(Range<usize>),
+    /// Take a connection, open a transaction as the mode says, and execute the statements.
+    Begin {
+        /// The kind of transaction.
+        mode: Mode,
+        /// With [`Options::explicit_begin`](crate::Options::explicit_begin), these open it.
+        statements: Vec<String>,
+    },
+    /// Execute a statement, and reply [`Reply::Rows`].
+    Execute(Statement),
+    /// Have the application apply one transaction, under the [guard](Operation::guard).
+    Apply(usize),
+    /// Have the application apply several transactions at once, or reply [`Reply::Declined`].
+    ApplyTogether(Range<usize>),
+    /// Commit the transaction.
+    Commit,
+    /// Roll back whatever is open, and give the connection back. It follows every [`Step::Begin`].
+    Release {
+        /// Close the connection instead of reusing it.
+        discard: bool,
+    },
+    /// Wait. No connection is held.
+    Sleep(Duration),
+    /// Log a warning.
+    Warn(String),
+}
+
+/// The kind of transaction that [`Step::Begin`] opens.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// None: each statement commits by itself.
+    Autocommit,
+    /// A transaction that writes.
+    Write,
+    /// A transaction that reads one snapshot.
+    Read,
+}
+
+/// The outcome of a [`Step`].
+#[derive(Debug)]
+pub enum Reply<E> {
+    /// The step succeeded, and has no result.
+    Done,
+    /// The data sizes in bytes of the requested transactions, or of a non-empty prefix of them.
+    Loaded(Vec<usize>),
+    /// The result of a statement.
+    Rows(Rows),
+    /// The application wants the transactions one by one.
+    Declined,
+    /// The step failed with this error.
+    Failed(Failure, E),
+}
+
+/// The result of a statement.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Rows {
+    /// The number of rows that it returned or, if it has no result set, changed.
+    pub count: u64,
+    /// The first row that it returned; otherwise empty.
+    pub first: Vec<Cell>,
+}
+
+/// A value in a row.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Cell {
+    /// `NULL`.
+    Null,
+    /// An integer.
+    Number(i64),
+    /// A text.
+    Text(String),
+}
+
+/// What an operation yields.
+#[derive(Debug)]
+pub enum Next<T> {
+    /// Perform the step, and resume the operation with the reply.
+    Step(Step),
+    /// The operation has ended. It must not be resumed again.
+    End(T),
+}
+
+/// A running operation on the marks table, with the result `T` and the driver's error type `E`.
+///
+/// It may be dropped at any step. The driver then releases the connection itself.
+pub struct Operation<T, E> {
+    rules: Pin<Box<dyn Future<Output = T> + Send>>,
+    port: Port<E>,
+    guard: Guard,
+}
+
+impl<T, E> Operation<T, E> {
+    pub(crate) fn new(
+        port: Port<E>,
+        guard: Guard,
+        rules: impl Future<Output = T> + Send + 'static,
+    ) -> Self {
+        Self { rules: Box::pin(rules), port, guard }
+    }
+
+    /// Advances to the next step. The first call passes [`Reply::Done`].
+    ///
+    /// # Panics
+    /// When the operation has ended.
+    pub fn resume(&mut self, now: Time, reply: Reply<E>) -> Next<T> {
+        *self.port.lock() = Exchange { now, step: None, reply: Some(reply) };
+        match self.rules.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(result) => Next::End(result),
+            Poll::Pending => {
+                Next::Step(self.port.lock().step.take().expect("the rules only wait for a reply"))
+            }
+        }
+    }
+
+    /// The guard for the application's statements within this operation's transactions.
+    pub fn guard(&self) -> &Guard {
+        &self.guard
+    }
+
+    /// Converts the result.
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U + Send + 'static) -> Operation<U, E>
+    where
+        T: 'static,
+    {
+        let Self { rules, port, guard } = self;
+        Operation::new(port, guard, async move { convert(rules.await) })
+    }
+}
+
+impl<T, E> fmt::Debug for Operation<T, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Operation").field("guard", &self.guard).finish_non_exhaustive()
+    }
+}
+
+/// Passes steps from the rules to [`Operation::resume`], and replies back.
+pub(crate) struct Port<E>(Arc<Mutex<Exchange<E>>>);
+
+struct Exchange<E> {
+    now: Time,
+    step: Option<Step>,
+    reply: Option<Reply<E>>,
+}
+
+impl<E> Port<E> {
+    /// Makes the two ends of a port.
+    pub(crate) fn pair() -> (Self, Self) {
+        let shared = Arc::new(Mutex::new(Exchange { now: Time::ZERO, step: None, reply: None }));
+        (Self(shared.clone()), Self(shared))
+    }
+
+    /// Yields a step to the driver, and returns its reply.
+    pub(crate) async fn ask(&self, step: Step) -> Reply<E> {
+        {
+            let mut exchange = self.lock();
+            (exchange.step, exchange.reply) = (Some(step), None);
+        }
+        poll_fn(|_| self.lock().reply.take().map_or(Poll::Pending, Poll::Ready)).await
+    }
+
+    /// The time of the latest reply.
+    pub(crate) fn now(&self) -> Time {
+        self.lock().now
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Exchange<E>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,177 @@
+//! Reads a partition's row, stores the log that it follows, and opens snapshots for decisions.
+
+use waltz_core::id::{CreationId, Mark, PartitionId};
+
+use crate::error::Error;
+use crate::operation::{Cell, Mode};
+use crate::session::{Session, Setback, bigint, retry};
+use crate::statement::{Layout, Purpose};
+
+/// The contents of a partition's row.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Position {
+    /// The last transaction that is applied.
+    pub mark: Mark,
+    /// The log that the mark belongs to, if the row names one.
+    pub log: Option<CreationId>,
+}
+
+impl<E> Session<E> {
+    pub(crate) async fn position(&mut self, partition: PartitionId) -> Result<Position, Error<E>> {
+        let position = self.stored(partition).await?;
+        self.remember(partition, position.log);
+        Ok(position)
+    }
+
+    /// Reads a partition's row, and inserts it if there is none.
+    pub(crate) async fn stored(&mut self, partition: PartitionId) -> Result<Position, Error<E>> {
+        retry!(self, self.try_stored(partition))
+    }
+
+    async fn try_stored(&mut self, partition: PartitionId) -> Result<Position, Setback<E>> {
+        let layout = self.current_layout().await?;
+        self.begin(Mode::Autocommit).await?;
+        let position = self.read_or_insert(layout, partition).await?;
+        self.release().await;
+        Ok(position)
+    }
+
+    pub(crate) async fn follow(
+        &mut self,
+        partition: PartitionId,
+        log: CreationId,
+        former: Option<(CreationId, Mark)>,
+    ) -> Result<(), Error<E>> {
+        let former = match former {
+            Some((former, shared)) => Some((former, bigint(partition, shared.next())?)),
+            None => None,
+        };
+        let is_stored = retry!(self, self.try_follow(partition, log, former))?;
+        self.remember(partition, is_stored.then_some(log));
+        Ok(())
+    }
+
+    /// Returns `false` if the table has no column for the log.
+    async fn try_follow(
+        &mut self,
+        partition: PartitionId,
+        log: CreationId,
+        former: Option<(CreationId, i64)>,
+    ) -> Result<bool, Setback<E>> {
+        let layout = self.current_layout().await?;
+        if layout != Layout::Current {
+            return Ok(false);
+        }
+        self.begin(Mode::Autocommit).await?;
+        let (action, follow) =
+            ("store which log is followed", Purpose::Follow { partition, log, former });
+        self.execute(action, layout, follow).await?;
+        let stored = self.read(layout, partition).await?.and_then(|position| position.log);
+        self.release().await;
+        match stored {
+            Some(stored) if stored == log => Ok(true),
+            Some(stored) => {
+                Err(Error::OtherLog { partition, stored, log, has_changed: false }.into())
+            }
+            // The row was removed or reset since the client read it.
+            None => Err(Error::RowChanged { partition }.into()),
+        }
+    }
+
+    pub(crate) async fn snapshot(
+        &mut self,
+        at_least: Option<(PartitionId, Mark)>,
+    ) -> Result<Option<Mark>, Error<E>> {
+        retry!(self, self.try_snapshot(at_least))
+    }
+
+    async fn try_snapshot(
+        &mut self,
+        at_least: Option<(PartitionId, Mark)>,
+    ) -> Result<Option<Mark>, Setback<E>> {
+        let Some((partition, applied)) = at_least else {
+            return self.begin(Mode::Read).await.map(|()| None);
+        };
+        let layout = self.layout().await?;
+        self.begin(Mode::Read).await?;
+        let position = self.read(layout, partition).await?.unwrap_or_default();
+        self.check(partition, position, applied)?;
+        Ok(Some(position.mark))
+    }
+
+    /// Checks that a row belongs to the followed log, and includes what the client has `applied`.
+    pub(crate) fn check(
+        &self,
+        partition: PartitionId,
+        Position { mark, log: stored }: Position,
+        applied: Mark,
+    ) -> Result<(), Error<E>> {
+        match (self.followed(partition), stored) {
+            (Some(log), Some(stored)) if log != stored => {
+                Err(Error::OtherLog { partition, stored, log, has_changed: true })
+            }
+            _ if mark < applied => Err(Error::Gap { partition, mark, id: applied.next() }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Needs a connection in autocommit mode.
+    pub(crate) async fn read_or_insert(
+        &mut self,
+        layout: Layout,
+        partition: PartitionId,
+    ) -> Result<Position, Setback<E>> {
+        if let Some(position) = self.read(layout, partition).await? {
+            return Ok(position);
+        }
+        let insert = Purpose::Insert { partition, mark: layout.encode(0) };
+        let setback = match self.execute("insert the partition's row", layout, insert).await {
+            Ok(_) => Setback::transient("the partition's row vanished after it was inserted"),
+            // Another instance may have inserted the row first.
+            Err(setback @ Setback::Final(_)) => setback,
+            Err(transient) => return Err(transient),
+        };
+        self.read(layout, partition).await?.ok_or(setback)
+    }
+
+    /// Returns `None` if the partition has no row.
+    pub(crate) async fn read(
+        &mut self,
+        layout: Layout,
+        partition: PartitionId,
+    ) -> Result<Option<Position>, Setback<E>> {
+        let action = "read the high-water mark";
+        let rows = self.execute(action, layout, Purpose::Read { partition }).await?;
+        Ok((!rows.first.is_empty()).then(|| parse(layout, partition, &rows.first)).transpose()?)
+    }
+
+    fn remember(&self, partition: PartitionId, log: Option<CreationId>) {
+        let logs = &mut self.marks.known().logs;
+        match log {
+            Some(log) => logs.insert(partition, log),
+            None => logs.remove(&partition),
+        };
+    }
+}
+
+fn parse<E>(layout: Layout, partition: PartitionId, row: &[Cell]) -> Result<Position, Error<E>> {
+    let stored = match &row[0] {
+        Cell::Number(stored) => Some(*stored),
+        // Some drivers return a NUMERIC column as text.
+        Cell::Text(text) => text.parse().ok(),
+        Cell::Null => None,
+    };
+    let next = stored.and_then(|stored| layout.decode(stored));
+    let next = next.ok_or(Error::InvalidMark { partition, stored: stored.unwrap_or(-1) })?;
+    let log = match row.get(1) {
+        None | Some(Cell::Null) => None,
+        Some(Cell::Text(text)) => match u64::from_str_radix(text, 16) {
+            Ok(log) => Some(CreationId(log)),
+            Err(_) => return Err(Error::InvalidLog { partition, stored: text.clone() }),
+        },
+        Some(Cell::Number(number)) => {
+            return Err(Error::InvalidLog { partition, stored: number.to_string() });
+        }
+    };
+    Ok(Position { mark: Mark::before(next), log })
+}

@@ -1,0 +1,224 @@
+//! The SQL text of every statement on the marks table.
+//!
+//! Values are written as literals, so no statement depends on a driver's parameter syntax. They
+//! are integers and hexadecimal ids, and [`TableName`](crate::TableName) is a plain identifier.
+
+use waltz_core::id::{CreationId, PartitionId, TransactionId};
+
+use crate::dialect::Dialect;
+use crate::marks::Options;
+use crate::operation::Mode;
+
+/// The savepoint whose existence proves that a database transaction has not ended.
+pub(crate) const SAVEPOINT: &str = "waltz_batch";
+
+/// A statement for the driver to execute. It has no parameters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Statement {
+    /// The text, which a real database executes.
+    pub sql: String,
+    /// The meaning, which the simulated database executes.
+    pub purpose: Purpose,
+    /// The columns that the statement expects.
+    pub layout: Layout,
+}
+
+/// The columns of a marks table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Layout {
+    /// `next_id` and `log_id`.
+    Current,
+    /// `next_id` only, as the first release created it.
+    WithoutLog,
+    /// `HIGH_WATER_MARK`, as WePay's Waltz created it.
+    WePay,
+}
+
+/// What a [`Statement`] does. Marks are the values as the column stores them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum Purpose {
+    /// Creates or alters a table.
+    Define(String),
+    /// Returns the mark of a partition and, in the current layout, its log.
+    Read { partition: PartitionId },
+    /// Inserts the row of a partition. It may fail if the row exists.
+    Insert { partition: PartitionId, mark: i64 },
+    /// Stores a log in a row that names none. With `former`, it replaces that log instead, if the
+    /// mark is at most the given one.
+    Follow { partition: PartitionId, log: CreationId, former: Option<(CreationId, i64)> },
+    /// Sets the mark `to` a claim if it is `from`, and the row names `log` or none.
+    Claim { partition: PartitionId, from: Option<i64>, to: i64, log: Option<CreationId> },
+    /// Sets the savepoint that [`Self::CheckTransaction`] looks for.
+    Savepoint,
+    /// Fails, or on PostgreSQL returns no row, if the database transaction has ended since the claim.
+    CheckTransaction,
+    /// Replaces the claim `from` by the mark `to`.
+    Finish { partition: PartitionId, from: i64, to: i64 },
+    /// Stops a partition by storing a `claim` permanently, unless one is stored already.
+    Stop { partition: PartitionId, claim: i64 },
+}
+
+/// The value that marks a row as claimed for a batch. It is a valid mark in no layout.
+pub(crate) fn claim_of(first: i64) -> i64 {
+    -2 - first
+}
+
+/// The first transaction of the batch that a stored value claims, if it is a claim.
+pub(crate) fn claimed_from(stored: i64) -> Option<TransactionId> {
+    u64::try_from((-2_i64).checked_sub(stored)?).ok().map(TransactionId)
+}
+
+impl Layout {
+    /// The value that the table stores when `next` is the first transaction that is not applied.
+    pub(crate) fn encode(self, next: i64) -> i64 {
+        next - i64::from(self == Self::WePay)
+    }
+
+    /// The inverse of [`Self::encode`]; `None` if the value is not a mark.
+    pub(crate) fn decode(self, stored: i64) -> Option<TransactionId> {
+        u64::try_from(stored.checked_add((self == Self::WePay).into())?).ok().map(TransactionId)
+    }
+
+    fn column(self) -> &'static str {
+        if self == Self::WePay { "HIGH_WATER_MARK" } else { "next_id" }
+    }
+}
+
+// The marks table is so small that PostgreSQL would scan all of it. Partitions would then read each
+// other's rows and fail each other's serializable transactions. So sequential scans are off for the
+// statements on this table only. The application may also change the search path and the role, which
+// are restored for the last statement. All of these settings are local to the transaction, so their
+// presence shows that it has not ended.
+const POSTGRES_SAVE_SETTINGS: &str = "SELECT \
+    set_config('waltz.enable_seqscan', current_setting('enable_seqscan'), true), \
+    set_config('waltz.search_path', current_setting('search_path'), true), \
+    set_config('waltz.role', current_setting('role'), true), \
+    set_config('enable_seqscan', 'off', true)";
+const POSTGRES_AFTER_CLAIM: &str =
+    " RETURNING set_config('enable_seqscan', current_setting('waltz.enable_seqscan'), true)";
+const POSTGRES_CHECK_TRANSACTION: &str = "SELECT \
+    set_config('search_path', current_setting('waltz.search_path'), true), \
+    set_config('role', current_setting('waltz.role'), true), \
+    set_config('enable_seqscan', 'off', true) \
+    WHERE current_setting('waltz.role', true) <> ''";
+
+/// Creating a table that another session is creating is an error in PostgreSQL, so sessions take
+/// turns. The number is "waltz" in ASCII.
+const POSTGRES_LOCK_DEFINITIONS: &str = "SELECT 1 FROM pg_advisory_xact_lock(512735605882)";
+
+impl Statement {
+    pub(crate) fn new(options: &Options, layout: Layout, purpose: Purpose) -> Self {
+        Self { sql: text(options, layout, &purpose), purpose, layout }
+    }
+}
+
+fn text(Options { dialect, table, .. }: &Options, layout: Layout, purpose: &Purpose) -> String {
+    let (column, is_postgres) = (layout.column(), *dialect == Dialect::Postgres);
+    let set = |mark: i64, PartitionId(partition): PartitionId| {
+        format!("UPDATE {table} SET {column} = {mark} WHERE partition_id = {partition}")
+    };
+    match *purpose {
+        Purpose::Define(ref sql) => sql.clone(),
+        Purpose::Read { partition: PartitionId(partition) } => {
+            let log = if layout == Layout::Current { ", log_id" } else { "" };
+            format!("SELECT {column}{log} FROM {table} WHERE partition_id = {partition}")
+        }
+        Purpose::Insert { partition: PartitionId(partition), mark } => {
+            let row = format!("INTO {table} (partition_id, {column}) VALUES ({partition}, {mark})");
+            match dialect {
+                Dialect::Postgres | Dialect::Sqlite => {
+                    format!("INSERT {row} ON CONFLICT DO NOTHING")
+                }
+                Dialect::MySql => format!("INSERT IGNORE {row}"),
+                Dialect::Other => format!("INSERT {row}"),
+            }
+        }
+        Purpose::Follow { partition: PartitionId(partition), log, former } => {
+            let was = former.map_or("log_id IS NULL".to_owned(), |(former, mark)| {
+                format!("log_id = '{former}' AND {column} BETWEEN 0 AND {mark}")
+            });
+            format!(
+                "UPDATE {table} SET log_id = '{log}' WHERE partition_id = {partition} AND {was}"
+            )
+        }
+        Purpose::Claim { partition, from, to, log } => {
+            let mut sql = set(to, partition);
+            sql.extend(from.map(|from| format!(" AND {column} = {from}")));
+            sql.extend(log.map(|log| format!(" AND (log_id IS NULL OR log_id = '{log}')")));
+            sql.extend(is_postgres.then_some(POSTGRES_AFTER_CLAIM));
+            sql
+        }
+        Purpose::Savepoint => format!("SAVEPOINT {SAVEPOINT}"),
+        Purpose::CheckTransaction if is_postgres => POSTGRES_CHECK_TRANSACTION.to_owned(),
+        Purpose::CheckTransaction => format!("RELEASE SAVEPOINT {SAVEPOINT}"),
+        Purpose::Finish { partition, from, to } => {
+            format!("{} AND {column} = {from}", set(to, partition))
+        }
+        Purpose::Stop { partition, claim } => {
+            format!("{} AND {column} >= -1", set(claim, partition))
+        }
+    }
+}
+
+/// The statements that open a serializable transaction or a snapshot.
+pub(crate) fn begin(options: &Options, mode: Mode) -> Vec<String> {
+    let postgres = if options.explicit_begin { "BEGIN" } else { "SET TRANSACTION" };
+    match (options.dialect, mode) {
+        (_, Mode::Autocommit) | (Dialect::Other, _) => Vec::new(),
+        (Dialect::Postgres, Mode::Write) => vec![
+            format!("{postgres} ISOLATION LEVEL SERIALIZABLE READ WRITE"),
+            POSTGRES_SAVE_SETTINGS.to_owned(),
+        ],
+        (Dialect::Postgres, Mode::Read) => {
+            vec![format!("{postgres} ISOLATION LEVEL REPEATABLE READ READ ONLY")]
+        }
+        // The level applies to the next transaction only, so the session keeps its own.
+        (Dialect::MySql, Mode::Write) => vec![
+            "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE".to_owned(),
+            "START TRANSACTION READ WRITE".to_owned(),
+        ],
+        (Dialect::MySql, Mode::Read) => vec![
+            "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ".to_owned(),
+            "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY".to_owned(),
+        ],
+        (Dialect::Sqlite, _) => {
+            Vec::from_iter(options.explicit_begin.then(|| "BEGIN DEFERRED".to_owned()))
+        }
+    }
+}
+
+/// The statements that open a transaction for table definitions. `None` where definitions are not
+/// transactional.
+pub(crate) fn begin_definitions(options: &Options) -> Option<Vec<String>> {
+    let begin = |sql: &str| options.explicit_begin.then(|| sql.to_owned()).into_iter();
+    match options.dialect {
+        Dialect::Postgres => {
+            Some(begin("BEGIN").chain([POSTGRES_LOCK_DEFINITIONS.to_owned()]).collect())
+        }
+        Dialect::Sqlite => Some(begin("BEGIN IMMEDIATE").collect()),
+        Dialect::MySql | Dialect::Other => None,
+    }
+}
+
+/// The statement that prepares the database outside of any transaction. With a write-ahead log,
+/// SQLite's readers don't wait for its writer.
+pub(crate) fn prepare_database(options: &Options) -> Option<String> {
+    (options.dialect == Dialect::Sqlite).then(|| "PRAGMA journal_mode = WAL".to_owned())
+}
+
+pub(crate) fn create_table(Options { dialect, table, .. }: &Options) -> String {
+    let columns =
+        "(partition_id BIGINT NOT NULL PRIMARY KEY, next_id BIGINT NOT NULL, log_id VARCHAR(16))";
+    match dialect {
+        Dialect::Postgres | Dialect::Sqlite => {
+            format!("CREATE TABLE IF NOT EXISTS {table} {columns}")
+        }
+        Dialect::MySql => format!("CREATE TABLE IF NOT EXISTS {table} {columns} ENGINE = InnoDB"),
+        Dialect::Other => format!("CREATE TABLE {table} {columns}"),
+    }
+}
+
+pub(crate) fn add_log_column(Options { table, .. }: &Options) -> String {
+    format!("ALTER TABLE {table} ADD COLUMN log_id VARCHAR(16)")
+}
