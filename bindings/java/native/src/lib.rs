@@ -5,6 +5,7 @@
 
 mod codec;
 mod held;
+mod wakeups;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
@@ -14,7 +15,7 @@ use jni::errors::{Error, ThrowRuntimeExAndDefault};
 use jni::objects::{JByteArray, JClass};
 use jni::sys::jlong;
 use jni::{Env, EnvUnowned, jni_mangle};
-use waltz_bridge::{Call, Completions, Ended, Fault};
+use waltz_bridge::{Call, Completions, Ended, Fault, Value};
 
 use held::Held;
 
@@ -66,13 +67,35 @@ pub fn resume<'local>(
     call: jlong,
     micros: jlong,
 ) -> JByteArray<'local> {
-    let resume = |env: &mut Env<'local>| match held::get(call) {
-        Some(Held::Call(call)) => {
-            reply(env, call.lock().unwrap_or_else(PoisonError::into_inner).wait(slice(micros)))
-        }
-        _ => reply(env, Poll::Ready(Err(Fault::closed()))),
-    };
+    let resume =
+        |env: &mut Env<'local>| reply(env, with_call(call, |call| call.wait(slice(micros))));
     env.with_env(resume).resolve::<ThrowRuntimeExAndDefault>()
+}
+
+/// Polls a call that is held, without waiting. [`woken`] returns its number when it is worth polling again.
+#[jni_mangle("waltz.client.Native")]
+pub fn poll<'local>(
+    mut env: EnvUnowned<'local>,
+    _: JClass<'local>,
+    call: jlong,
+) -> JByteArray<'local> {
+    let waker = wakeups::waker(call);
+    let poll = |env: &mut Env<'local>| reply(env, with_call(call, |call| call.poll(&waker)));
+    env.with_env(poll).resolve::<ThrowRuntimeExAndDefault>()
+}
+
+/// Waits until calls that were [polled](poll) are woken, and replies with their numbers.
+#[jni_mangle("waltz.client.Native")]
+pub fn woken<'local>(
+    mut env: EnvUnowned<'local>,
+    _: JClass<'local>,
+    micros: jlong,
+) -> JByteArray<'local> {
+    let woken = |env: &mut Env<'local>| {
+        let calls = wakeups::take(duration(micros)).into_iter().map(Value::Number).collect();
+        reply(env, Poll::Ready(Ok(Value::List(calls))))
+    };
+    env.with_env(woken).resolve::<ThrowRuntimeExAndDefault>()
 }
 
 /// Calls an object, and adds the call to completions unless it ends at once.
@@ -123,6 +146,17 @@ pub fn held<'local>(_: EnvUnowned<'local>, _: JClass<'local>) -> jlong {
     held::count().try_into().unwrap_or(jlong::MAX)
 }
 
+fn with_call(number: jlong, poll: impl FnOnce(&mut Call) -> Poll<Ended>) -> Poll<Ended> {
+    match held::get(number) {
+        Some(Held::Call(call)) => poll(&mut call.lock().unwrap_or_else(PoisonError::into_inner)),
+        _ => Poll::Ready(Err(Fault::closed())),
+    }
+}
+
+fn duration(micros: jlong) -> Duration {
+    Duration::from_micros(micros.max(0).cast_unsigned())
+}
+
 fn slice(micros: jlong) -> Duration {
-    Duration::from_micros(micros.max(0).cast_unsigned()).min(LOOK_UP)
+    duration(micros).min(LOOK_UP)
 }

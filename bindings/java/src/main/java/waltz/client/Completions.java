@@ -1,5 +1,6 @@
 package waltz.client;
 
+import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -15,18 +16,20 @@ final class Completions implements Runnable {
     private static final int TOGETHER = 384;
 
     private final Handle client;
+    private final Deadlocks deadlocks;
     private final Handle calls = new Handle(Native.completions());
     private final AtomicLong numbers = new AtomicLong();
     private final Map<Long, Call<?>> waiting = new ConcurrentHashMap<>();
 
-    Completions(Handle client) {
+    Completions(Handle client, Deadlocks deadlocks) {
         this.client = client;
+        this.deadlocks = deadlocks;
     }
 
     /** Cancelling the future withdraws the call. */
-    <T> CompletableFuture<T> start(Handle target, Request request) {
+    <T> CompletableFuture<T> start(Handle target, Request request, int partition) {
         byte[] bytes = request.bytes();
-        Call<T> call = new Call<>(numbers.incrementAndGet());
+        Call<T> call = new Call<>(numbers.incrementAndGet(), partition);
         waiting.put(call.number, call);
         byte[] ended = Native.start(calls.number(), call.number, target.number(), bytes);
         if (ended != null) {
@@ -38,6 +41,11 @@ final class Completions implements Runnable {
             }
         }
         return call;
+    }
+
+    /** A live view of the calls whose results have not been delivered. */
+    Collection<? extends CompletableFuture<?>> pending() {
+        return waiting.values();
     }
 
     /** Has the thread end after the last call. */
@@ -77,22 +85,32 @@ final class Completions implements Runnable {
 
     /** Waits on a thread of the client, which no interrupt of the application may end. */
     static Object nextOf(Handle source, Request next) {
-        while (true) {
-            try {
-                return source.ask(next);
-            } catch (WaltzClientRuntimeException error) {
-                if (!Thread.interrupted()) {
-                    throw error;
-                }
-            }
-        }
+        Thread.interrupted();
+        return source.askUninterruptibly(next);
     }
 
-    private final class Call<T> extends CompletableFuture<T> {
+    private final class Call<T> extends ClientFuture<T> {
         private final Long number;
+        private final int partition;
 
-        Call(Long number) {
+        Call(Long number, int partition) {
             this.number = number;
+            this.partition = partition;
+        }
+
+        @Override
+        Deadlocks deadlocks() {
+            return deadlocks;
+        }
+
+        @Override
+        int partition() {
+            return partition;
+        }
+
+        @Override
+        boolean isCompletedBy(Object duty) {
+            return duty == Completions.this;
         }
 
         @SuppressWarnings("unchecked")

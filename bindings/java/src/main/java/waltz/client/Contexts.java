@@ -3,17 +3,15 @@ package waltz.client;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Semaphore;
-import java.util.concurrent.atomic.AtomicLong;
 
 /** The {@link TransactionContext}s of a client that are under way. */
 final class Contexts {
     private final Map<Long, TransactionContext> byNumber = new ConcurrentHashMap<>();
-    private final AtomicLong numbers = new AtomicLong();
     private final Map<Integer, Semaphore> room = new ConcurrentHashMap<>();
-    private final Submission.Maker submissions;
+    private final Submissions submissions;
     private final int roomInPartition;
 
-    Contexts(Submission.Maker submissions, int roomInPartition) {
+    Contexts(Submissions submissions, int roomInPartition) {
         this.submissions = submissions;
         this.roomInPartition = roomInPartition;
     }
@@ -31,47 +29,54 @@ final class Contexts {
         boolean waits = !Threads.isOwn();
         Submission submission;
         try {
-            submission = begin(context, waits);
-        } catch (RuntimeException | Error error) {
+            // An execution that submits a context may hold the permit that this context would wait for.
+            submission = begin(context, waits && submissions.running.get() == null ? 1 : 0);
+        } catch (Throwable error) {
             Threads.tell(() -> context.onException(error));
             throw error;
         }
         if (waits) {
-            submission.attend();
+            submission.runUntilSent();
+            submission.throwFailure();
         }
-        Throwable failure = submission.ended().handle((id, error) -> error).getNow(null);
-        if (failure instanceof RuntimeException error) {
-            throw error;
-        } else if (failure instanceof Error error) {
-            throw error;
-        }
-        submission.goOn();
+        submission.runInBackground();
     }
 
-    private Submission begin(TransactionContext context, boolean waits) {
-        int partition = context.partitionId((int) submissions.client().askNumber("partitions"));
+    private Submission begin(TransactionContext context, int taken) {
+        int partition = context.partitionId((int) submissions.client.askNumber("partitions"));
         Semaphore permits = room.computeIfAbsent(partition, one -> new Semaphore(roomInPartition));
-        int taken = waits ? 1 : 0;
-        permits.acquireUninterruptibly(taken);
-        long number = numbers.incrementAndGet();
+        acquire(permits, taken);
+        long number = submissions.nextNumber();
         byNumber.put(number, context);
         Submission submission;
         try {
-            submission = submissions.submit(partition, Patience.DEFAULT, number, codeOf(context));
+            submission = submissions.submitContext(number, partition, codeOf(context));
         } catch (RuntimeException error) {
             forget(number);
             permits.release(taken);
             throw error;
         }
-        submission.ended().whenComplete((transactionId, error) -> {
+        submission.ended().whenComplete((end, error) -> {
             permits.release(taken);
             if (error != null) {
                 Threads.tell(() -> context.onException(error));
-            } else if (transactionId == null) {
+            } else if (end.transactionId() == null) {
                 Threads.tell(() -> context.onCompletion(false));
             }
         });
         return submission;
+    }
+
+    /** An interrupt matters only if the thread has to wait. */
+    private static void acquire(Semaphore permits, int count) {
+        try {
+            if (!permits.tryAcquire(count)) {
+                permits.acquire(count);
+            }
+        } catch (InterruptedException interrupt) {
+            Thread.currentThread().interrupt();
+            throw new WaltzClientRuntimeException("interrupted", interrupt);
+        }
     }
 
     private static Submission.Code codeOf(TransactionContext context) {

@@ -1,12 +1,17 @@
 package waltz.client;
 
 import java.util.ArrayList;
+import java.util.Collection;
+import java.util.Collections;
 import java.util.LinkedHashMap;
-import java.util.List;
+import java.util.LinkedHashSet;
 import java.util.Map;
 import java.util.Objects;
 
-/** A transaction that is not in the log yet. Its methods change it, and return it. */
+/**
+ * A transaction that is not in the log yet. Its methods change it, and return it. Several threads may add labels,
+ * locks and conditions at once.
+ */
 public final class Draft {
     private static final int ROOM_BESIDE_DATA = 32;
 
@@ -14,10 +19,10 @@ public final class Draft {
     private int header;
     private String event;
     private Map<String, String> labels;
-    private List<PartitionLocalLock> writeLocks;
-    private List<PartitionLocalLock> readLocks;
-    private List<PartitionLocalLock> appendLocks;
-    private List<Match> unless;
+    private Collection<PartitionLocalLock> writeLocks;
+    private Collection<PartitionLocalLock> readLocks;
+    private Collection<PartitionLocalLock> appendLocks;
+    private Collection<Match> unless;
     private Long at;
 
     /** A transaction with this data. */
@@ -43,37 +48,40 @@ public final class Draft {
     }
 
     /** Sets a text beside the data, such as the {@code traceparent} of a trace. */
-    public Draft label(String name, String text) {
+    public synchronized Draft label(String name, String text) {
         labels = labels == null ? new LinkedHashMap<>() : labels;
         labels.put(name, text);
         return this;
     }
 
     /** Depends on a lock, and changes it. */
-    public Draft writeLock(PartitionLocalLock lock) {
+    public synchronized Draft writeLock(PartitionLocalLock lock) {
         writeLocks = with(writeLocks, lock);
         return this;
     }
 
     /** Depends on a lock: there is a conflict if it was changed since the mark. */
-    public Draft readLock(PartitionLocalLock lock) {
+    public synchronized Draft readLock(PartitionLocalLock lock) {
         readLocks = with(readLocks, lock);
         return this;
     }
 
     /** Changes a lock without depending on it. */
-    public Draft appendLock(PartitionLocalLock lock) {
+    public synchronized Draft appendLock(PartitionLocalLock lock) {
         appendLocks = with(appendLocks, lock);
         return this;
     }
 
     /** Conflicts with every transaction since the mark that matches. */
-    public Draft unless(Match match) {
+    public synchronized Draft unless(Match match) {
         unless = with(unless, match);
         return this;
     }
 
-    /** Names the mark of the state that it was computed from. By default that is what the client has applied. */
+    /**
+     * Names the mark of the state that it was computed from, replacing an earlier one. By default that is what the
+     * client has applied. A decision that reads several states calls {@link TransactionBuilder#computedAt} for each.
+     */
     public Draft at(long mark) {
         at = mark;
         return this;
@@ -83,32 +91,72 @@ public final class Draft {
         data = Objects.requireNonNull(bytes, "the data of a transaction");
     }
 
-    void writeLocks(List<PartitionLocalLock> locks) {
-        writeLocks = copyOf(locks);
+    void addWriteLocks(Collection<PartitionLocalLock> locks) {
+        writeLocks = union(writeLocks, locks);
     }
 
-    void readLocks(List<PartitionLocalLock> locks) {
-        readLocks = copyOf(locks);
+    void addReadLocks(Collection<PartitionLocalLock> locks) {
+        readLocks = union(readLocks, locks);
     }
 
-    void appendLocks(List<PartitionLocalLock> locks) {
-        appendLocks = copyOf(locks);
+    void addAppendLocks(Collection<PartitionLocalLock> locks) {
+        appendLocks = union(appendLocks, locks);
     }
 
-    Request toAppend(int partition, Patience patience) {
+    /** Keeps the older of its mark and this one. */
+    void atMost(long mark) {
+        at = at == null ? mark : Math.min(at, mark);
+    }
+
+    /** Adds another draft's locks and conditions, and keeps the older mark. */
+    void addGuardsOf(Draft other) {
+        synchronized (other) {
+            addWriteLocks(other.writeLocks);
+            addReadLocks(other.readLocks);
+            addAppendLocks(other.appendLocks);
+            unless = union(unless, other.unless);
+        }
+        if (other.at != null) {
+            atMost(other.at);
+        }
+    }
+
+    /** Takes over another draft's data, header, event and labels. */
+    void copyContentOf(Draft other) {
+        data = other.data;
+        header = other.header;
+        event = other.event;
+        labels = other.labels;
+    }
+
+    Request toAppend(int partition, Patience patience, Map<String, String> trace) {
         Request request = new Request("append", data.length + ROOM_BESIDE_DATA).putNumber(partition).put(at);
-        return putInto(request.put(patience.timeout()).put(patience.retries()));
+        return putInto(request.put(patience.timeout()).put(patience.retries()), trace);
     }
 
-    /** The answer of a context that has read nothing older than a mark. */
-    Request toAnswer(long readAt) {
-        Request request = new Request("append", data.length + ROOM_BESIDE_DATA);
-        return putInto(request.putNumber(at == null ? readAt : Math.min(at, readAt)));
+    /** The answer of an execution. */
+    Request toAnswer(Map<String, String> trace) {
+        return putInto(new Request("append", data.length + ROOM_BESIDE_DATA).put(at), trace);
     }
 
-    private Request putInto(Request request) {
+    /** The call that makes a committed transaction of it, for tests. */
+    Request toTransaction(int partition, long transactionId, long micros) {
+        return putInto(Request.of("transaction", partition, transactionId, micros, at), Map.of());
+    }
+
+    /** The application's labels, with the trace context unless the application has set its own. */
+    private Map<String, String> labelsWith(Map<String, String> trace) {
+        if (trace.isEmpty() || labels != null && !Collections.disjoint(labels.keySet(), trace.keySet())) {
+            return labels;
+        }
+        Map<String, String> all = new LinkedHashMap<>(labels == null ? Map.of() : labels);
+        all.putAll(trace);
+        return all;
+    }
+
+    private Request putInto(Request request, Map<String, String> trace) {
         request.put(data).putNumber(Integer.toUnsignedLong(header));
-        Object[] parts = {event, labels, writeLocks, readLocks, appendLocks, unless};
+        Object[] parts = {event, labelsWith(trace), writeLocks, readLocks, appendLocks, unless};
         // Arguments that are left out at the end are null.
         int count = parts.length;
         while (count > 0 && parts[count - 1] == null) {
@@ -120,12 +168,18 @@ public final class Draft {
         return request;
     }
 
-    private static <T> List<T> copyOf(List<T> items) {
-        return items == null ? null : new ArrayList<>(items);
+    /** Adds to a set, so that a lock that is named again does not count against the limit of a transaction. */
+    private static <T> Collection<T> union(Collection<T> items, Collection<T> added) {
+        if (added == null) {
+            return items;
+        }
+        Collection<T> all = items == null ? new LinkedHashSet<>() : items;
+        all.addAll(added);
+        return all;
     }
 
-    private static <T> List<T> with(List<T> items, T item) {
-        List<T> more = items == null ? new ArrayList<>() : items;
+    private static <T> Collection<T> with(Collection<T> items, T item) {
+        Collection<T> more = items == null ? new ArrayList<>() : items;
         more.add(Objects.requireNonNull(item));
         return more;
     }

@@ -1,58 +1,97 @@
 package waltz.client;
 
+import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
+import java.util.function.BiConsumer;
 
-/** One execution of a context or decision. */
+/**
+ * One execution of a context or decision. Locks, conditions and marks only accumulate: nothing that the application
+ * sets later removes one. Drafts and lists are read when the execution ends, so later additions to them count.
+ */
 final class Execution implements TransactionBuilder {
     private final int partition;
     private final long mark;
-    private long readAt;
-    private Draft draft;
+    /** Every draft that was set. The last one supplies the content. */
+    private final List<Draft> drafts = new ArrayList<>(1);
+    private final List<Locks> lockLists = new ArrayList<>(1);
+    /** The locks that the lists held when they were set, and the oldest mark. */
+    private final Draft guards;
+    /** The header and data that were set after the last draft, or null. */
+    private Integer header;
+    private byte[] data;
+    private boolean hasDraft;
+    private boolean hasEnded;
+
+    private record Locks(List<PartitionLocalLock> list, BiConsumer<Draft, List<PartitionLocalLock>> add) {
+    }
 
     Execution(int partition, long mark) {
         this.partition = partition;
         this.mark = mark;
-        this.readAt = mark;
+        guards = new Draft(new byte[0]).at(mark);
     }
 
-    /** Whether anything of a transaction was set. */
-    boolean hasDraft() {
-        return draft != null;
+    /** Refuses all further changes, and returns whether any part of a transaction was set. */
+    synchronized boolean end() {
+        hasEnded = true;
+        return hasDraft;
     }
 
-    Request answer() {
-        return draft().toAnswer(readAt);
+    /** The transaction of an execution that has ended. The application's drafts are left unchanged. */
+    synchronized Request answer(Map<String, String> trace) {
+        lockLists.forEach(locks -> locks.add.accept(guards, locks.list));
+        drafts.forEach(guards::addGuardsOf);
+        if (!drafts.isEmpty()) {
+            guards.copyContentOf(drafts.get(drafts.size() - 1));
+        }
+        if (header != null) {
+            guards.header(header);
+        }
+        if (data != null) {
+            guards.data(data);
+        }
+        return guards.toAnswer(trace);
     }
 
     @Override
-    public void set(Draft whole) {
-        draft = Objects.requireNonNull(whole);
+    public synchronized void set(Draft draft) {
+        Objects.requireNonNull(draft, "the draft");
+        change();
+        drafts.add(draft);
+        header = null;
+        data = null;
     }
 
     @Override
-    public void setHeader(int header) {
-        draft().header(header);
+    public synchronized void setHeader(int bits) {
+        change();
+        header = bits;
     }
 
     @Override
     public <T> void setTransactionData(T transactionData, Serializer<T> serializer) {
-        draft().data(serializer.serialize(transactionData));
+        byte[] bytes = Objects.requireNonNull(serializer.serialize(transactionData), "the data of a transaction");
+        synchronized (this) {
+            change();
+            data = bytes;
+        }
     }
 
     @Override
     public void setWriteLocks(List<PartitionLocalLock> partitionLocalLocks) {
-        draft().writeLocks(partitionLocalLocks);
+        addLocks(partitionLocalLocks, Draft::addWriteLocks);
     }
 
     @Override
     public void setReadLocks(List<PartitionLocalLock> partitionLocalLocks) {
-        draft().readLocks(partitionLocalLocks);
+        addLocks(partitionLocalLocks, Draft::addReadLocks);
     }
 
     @Override
     public void setAppendLocks(List<PartitionLocalLock> partitionLocalLocks) {
-        draft().appendLocks(partitionLocalLocks);
+        addLocks(partitionLocalLocks, Draft::addAppendLocks);
     }
 
     @Override
@@ -66,12 +105,28 @@ final class Execution implements TransactionBuilder {
     }
 
     @Override
-    public void computedAt(long stateMark) {
-        readAt = Math.min(readAt, stateMark);
+    public synchronized void computedAt(long stateMark) {
+        requireRunning();
+        guards.atMost(stateMark);
     }
 
-    private Draft draft() {
-        draft = draft == null ? new Draft(new byte[0]) : draft;
-        return draft;
+    private synchronized void addLocks(List<PartitionLocalLock> list, BiConsumer<Draft, List<PartitionLocalLock>> add) {
+        change();
+        if (list != null) {
+            add.accept(guards, list);
+            lockLists.add(new Locks(list, add));
+        }
+    }
+
+    private void change() {
+        requireRunning();
+        hasDraft = true;
+    }
+
+    private void requireRunning() {
+        if (hasEnded) {
+            throw new IllegalStateException("this builder's execution has returned, so the call would have no effect;"
+                + " use only the builder that the running execution was given, before that execution returns");
+        }
     }
 }

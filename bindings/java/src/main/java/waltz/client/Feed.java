@@ -1,6 +1,7 @@
 package waltz.client;
 
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
@@ -13,7 +14,7 @@ import java.util.concurrent.TimeoutException;
 public final class Feed implements Iterable<Transaction>, AutoCloseable {
     private final Request next = Request.of("next");
     private final Handle feed;
-    private final Handle client;
+    private final Transaction.Source source;
     /** Its client's feeds. */
     private final Set<Feed> open;
     private List<Transaction> ready = List.of();
@@ -22,9 +23,9 @@ public final class Feed implements Iterable<Transaction>, AutoCloseable {
     private volatile Map<Integer, Position> endedAt;
     private volatile boolean isClosed;
 
-    Feed(Handle feed, Handle client, Set<Feed> open) {
+    Feed(Handle feed, Transaction.Source source, Set<Feed> open) {
         this.feed = feed;
-        this.client = client;
+        this.source = source;
         this.open = open;
     }
 
@@ -52,7 +53,7 @@ public final class Feed implements Iterable<Transaction>, AutoCloseable {
         if (!fill(timeout)) {
             return null;
         }
-        List<Transaction> all = ready.subList(taken, ready.size());
+        List<Transaction> all = new ArrayList<>(ready.subList(taken, ready.size()));
         taken = ready.size();
         return all;
     }
@@ -94,7 +95,7 @@ public final class Feed implements Iterable<Transaction>, AutoCloseable {
             if (told == null) {
                 return endedAt == null ? end() : afterClient();
             }
-            ready = Transaction.listOf(told, client);
+            ready = Transaction.listOf(told, source);
             taken = 0;
             return true;
         } catch (TimeoutException nothing) {

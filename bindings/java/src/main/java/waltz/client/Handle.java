@@ -5,16 +5,44 @@ import java.util.concurrent.TimeoutException;
 
 /** An object of the native library. Once it is released, its calls fail as closed. */
 record Handle(long number) {
+    private static final Runnable NO_CHECK = () -> { };
+
     /** Calls it and waits. An interrupt withdraws the call. */
     Object ask(String name, Object... arguments) {
         return ask(Request.of(name, arguments));
     }
 
     Object ask(Request request) {
+        return askChecking(request, NO_CHECK);
+    }
+
+    /** As {@link #ask}. While a platform thread waits, it runs the check now and then, which may throw. */
+    Object askChecking(Request request, Runnable check) {
         try {
-            return askWithin(null, request);
+            return await(null, request, check);
         } catch (TimeoutException impossible) {
             throw new AssertionError(impossible);
+        }
+    }
+
+    /** As {@link #ask}, but repeats the call after an interrupt. The thread stays interrupted. */
+    Object askUninterruptibly(Request request) {
+        boolean isInterrupted = false;
+        try {
+            while (true) {
+                try {
+                    return ask(request);
+                } catch (WaltzClientRuntimeException error) {
+                    if (!(error.getCause() instanceof InterruptedException)) {
+                        throw error;
+                    }
+                    isInterrupted |= Thread.interrupted();
+                }
+            }
+        } finally {
+            if (isInterrupted) {
+                Thread.currentThread().interrupt();
+            }
         }
     }
 
@@ -24,16 +52,22 @@ record Handle(long number) {
 
     /** As {@link #ask}, at most so long; null is for ever. */
     Object askWithin(Duration patience, Request request) throws TimeoutException {
+        return await(patience, request, NO_CHECK);
+    }
+
+    private Object await(Duration patience, Request request, Runnable check) throws TimeoutException {
         long began = System.nanoTime();
-        Reply reply = new Reply(Native.ask(number, request.bytes(), left(patience, began)));
+        boolean isVirtual = VirtualThreads.isCurrent();
+        Reply reply = new Reply(Native.ask(number, request.bytes(), isVirtual ? 0 : left(patience, began)));
         if (!reply.isUnfinished()) {
             return reply.result();
         }
         long call = (Long) reply.result();
         try {
             while (!Thread.currentThread().isInterrupted()) {
+                check.run();
                 long left = left(patience, began);
-                byte[] ended = Native.resume(call, left);
+                byte[] ended = isVirtual ? VirtualThreads.resume(call, left) : Native.resume(call, left);
                 if (ended != null) {
                     return new Reply(ended).result();
                 }

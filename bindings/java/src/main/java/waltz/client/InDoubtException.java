@@ -4,7 +4,7 @@ package waltz.client;
 public final class InDoubtException extends WaltzClientRuntimeException {
     private static final long serialVersionUID = 1;
 
-    /** {@link WaltzClient#outcomeOf} tells by this what became of it. It can be stored. */
+    /** {@link WaltzClient#outcomeOf} tells by this what became of it. It can be stored. Null after an interrupt. */
     public final String attempt;
 
     InDoubtException(String message, String attempt) {

@@ -8,7 +8,7 @@ import java.nio.file.StandardCopyOption;
 
 /** The native library, which the jar has inside. {@code native/src/lib.rs} describes its methods. */
 final class Native {
-    private static final String FILE = System.mapLibraryName("waltz_java");
+    private static final String FILE = Platform.LIBRARY_FILE;
 
     static {
         load();
@@ -24,6 +24,10 @@ final class Native {
 
     static native byte[] resume(long call, long micros);
 
+    static native byte[] poll(long call);
+
+    static native byte[] woken(long micros);
+
     static native byte[] start(long completions, long number, long target, byte[] request);
 
     static native long completions();
@@ -35,12 +39,7 @@ final class Native {
     private static native long library();
 
     private static void load() {
-        String system = System.getProperty("os.name") + "-" + System.getProperty("os.arch");
-        try (InputStream library = Native.class.getResourceAsStream(system + "/" + FILE)) {
-            if (library == null) {
-                throw new UnsatisfiedLinkError(
-                    "this jar of Waltz has no native library for " + system + "; build the jar on such a machine");
-            }
+        try (InputStream library = Platform.current().openLibrary(Native.class::getResourceAsStream)) {
             String named = System.getProperty("waltz.tmpdir", System.getProperty("java.io.tmpdir"));
             Path folder = Files.createTempDirectory(Path.of(named), "waltz");
             try {

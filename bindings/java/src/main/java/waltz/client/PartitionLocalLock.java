@@ -2,6 +2,7 @@ package waltz.client;
 
 import java.util.List;
 import java.util.Objects;
+import java.util.UUID;
 
 /** A fact that transactions of one partition depend on or change, named by a word and a number or key. */
 public class PartitionLocalLock {
@@ -17,6 +18,11 @@ public class PartitionLocalLock {
     /** The lock {@code name=key}, such as that of the user "ada". */
     public PartitionLocalLock(String name, String key) {
         this(name, 0, Objects.requireNonNull(key, "the key of a lock"));
+    }
+
+    /** The lock whose key is the UUID's canonical text. Other languages use the same key. */
+    public PartitionLocalLock(String name, UUID key) {
+        this(name, Objects.requireNonNull(key, "the key of a lock").toString());
     }
 
     private PartitionLocalLock(String name, long id, String key) {

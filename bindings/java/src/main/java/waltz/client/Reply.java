@@ -4,6 +4,7 @@ import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.OptionalLong;
 
 /** Reads what {@code native/src/codec.rs} says of a call. */
 final class Reply {
@@ -32,6 +33,11 @@ final class Reply {
             throw exceptionOf(value);
         }
         return value;
+    }
+
+    /** Reads a number that may be absent. */
+    static OptionalLong optional(Object value) {
+        return value instanceof Long number ? OptionalLong.of(number) : OptionalLong.empty();
     }
 
     static RuntimeException exceptionOf(Object told) {

@@ -1,114 +1,223 @@
 package waltz.client;
 
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Executor;
-import java.util.concurrent.RejectedExecutionException;
 
-/** A context or decision that was submitted. It is executed whenever the native part says so. */
+/** A context or decision that was submitted. It is executed whenever the native client says so. */
 final class Submission {
+    private final Submissions all;
     private final Handle submitted;
+    private final long number;
+    private final boolean isContext;
     private final int partition;
     private final Code code;
-    private final Maker maker;
-    /** The id of its transaction; null if it declined. */
-    private final CompletableFuture<Long> ended = new CompletableFuture<>();
-    private Throwable thrown;
+    /** The submitter's trace context. */
+    private final Map<String, String> trace;
+    private final CompletableFuture<End> ended = new CompletableFuture<>();
+    private volatile Throwable thrown;
+    private volatile boolean mayBeSent;
+    /** Whether the native client has ended it. {@link #ended} is completed a little later. */
+    private volatile boolean isOver;
+    private volatile QueuedExecution queued;
 
     /** The application's part. */
     interface Code {
-        /** Whether there is something to append. */
+        /** Returns whether there is something to append. */
         boolean execute(Execution execution) throws Exception;
 
         default void conflicted() {
         }
     }
 
-    /** What all submissions of a client use. */
-    record Maker(Handle client, Completions completions, Executor executor) {
-        /** With a number, the client's tasks tell when it is committed and applied. */
-        Submission submit(int partition, Patience patience, Long number, Code code) {
-            Handle submitted = (Handle) client.ask("submit", partition, patience.timeout(), patience.retries(), number);
-            return new Submission(submitted, partition, code, this);
-        }
+    /** How a submission ended without an error. The id is null if it declined. */
+    record End(Long transactionId, boolean isApplied) {
     }
 
-    private Submission(Handle submitted, int partition, Code code, Maker maker) {
+    Submission(Submissions all, Handle submitted, long number, boolean isContext, int partition, Code code,
+        Map<String, String> trace) {
+        this.all = all;
         this.submitted = submitted;
+        this.number = number;
+        this.isContext = isContext;
         this.partition = partition;
         this.code = code;
-        this.maker = maker;
+        this.trace = trace;
     }
 
-    CompletableFuture<Long> ended() {
+    long number() {
+        return number;
+    }
+
+    CompletableFuture<End> ended() {
         return ended;
     }
 
+    /** Whether its last execution gave the native client a transaction. */
+    boolean mayBeSent() {
+        return mayBeSent;
+    }
+
+    boolean needsExecution() {
+        return !mayBeSent && !isOver;
+    }
+
     /** Executes it on this thread until it has something to append or has ended. */
-    void attend() {
-        boolean hasAppended = false;
-        while (!hasAppended && !ended.isDone()) {
-            try {
-                hasAppended = take((List<?>) submitted.ask("next"));
-            } catch (WaltzClientRuntimeException error) {
-                fail(error);
-            }
+    void runUntilSent() {
+        while (!mayBeSent && !isOver) {
+            runStep();
         }
     }
 
-    /** Leaves it to the threads of the client. */
-    void goOn() {
-        if (!ended.isDone()) {
-            maker.completions.<List<?>>start(submitted, Request.of("next")).whenComplete((step, error) -> {
-                Runnable work = error == null ? () -> takeAndGoOn(step) : () -> fail(error);
-                try {
-                    maker.executor.execute(work);
-                } catch (RejectedExecutionException closed) {
-                    work.run();
-                }
-            });
+    /** Executes it on this thread until it has ended. */
+    void runToEnd() {
+        while (!isOver) {
+            runStep();
         }
     }
 
-    /** Whoever waits for its next step is told that it has ended. */
+    /** Leaves all further steps to the threads of the client. */
+    void runInBackground() {
+        if (!isOver) {
+            all.steps.<List<?>>start(submitted, Request.of("next"), partition).whenComplete(this::dispatch);
+        }
+    }
+
+    /** Withdraws it. Whoever waits for its next step is told that it has ended. */
     void cancel() {
         Native.ask(submitted.number(), Request.of("cancel").bytes(), 0);
     }
 
-    private void takeAndGoOn(List<?> step) {
-        take(step);
-        goOn();
+    /** Throws what a submission that has ended failed with, if anything. */
+    void throwFailure() {
+        Throwable failure = ended.handle((end, error) -> error).getNow(null);
+        if (failure instanceof RuntimeException error) {
+            throw error;
+        } else if (failure instanceof Error error) {
+            throw error;
+        } else if (failure != null) {
+            throw new WaltzClientRuntimeException("the decision failed: " + failure, failure);
+        }
     }
 
-    /** Whether a transaction was given to the client. */
-    private boolean take(List<?> step) {
-        switch ((String) step.get(0)) {
-            case "execute" -> {
-                return execute((Handle) step.get(1), new Execution(partition, (Long) step.get(2)));
+    private void runStep() {
+        List<?> step = null;
+        RuntimeException failure = null;
+        try {
+            step = (List<?>) submitted.ask("next");
+        } catch (RuntimeException error) {
+            boolean isInDoubt = mayBeSent && error.getCause() instanceof InterruptedException;
+            failure = !isInDoubt ? error : new InDoubtException(
+                "interrupted after the transaction was sent; it may be committed all the same", null);
+        }
+        if (isLast(step)) {
+            release();
+            complete(step, failure);
+        } else {
+            perform(step);
+        }
+    }
+
+    private void dispatch(List<?> step, Throwable failure) {
+        if (isLast(step)) {
+            release();
+            all.results.execute(() -> complete(step, failure));
+        } else if (isContext) {
+            all.decisions.execute(() -> {
+                performTraced(step);
+                runInBackground();
+            });
+        } else {
+            // The next step is awaited during the execution, because it may be the deadline or a cancellation.
+            mayBeSent = false;
+            queued = new QueuedExecution(step);
+            all.decisions.execute(queued);
+            runInBackground();
+        }
+    }
+
+    private static boolean isLast(List<?> step) {
+        return step == null || step.get(0).equals("end");
+    }
+
+    private void release() {
+        isOver = true;
+        submitted.release();
+        QueuedExecution execution = queued;
+        if (execution != null && !execution.hasStarted && all.decisions.remove(execution)) {
+            execution.discard();
+        }
+    }
+
+    private void complete(List<?> step, Throwable failure) {
+        all.pending.remove(this);
+        if (failure == null) {
+            ended.complete(new End((Long) step.get(1), (Long) step.get(2) != 0));
+        } else {
+            ended.completeExceptionally(failure instanceof Reply.ApplicationFailed ? thrown : failure);
+        }
+    }
+
+    private void performTraced(List<?> step) {
+        try (Tracing.Scope scope = all.tracing.activate(trace)) {
+            perform(step);
+        }
+    }
+
+    private void perform(List<?> step) {
+        Submission outer = all.running.get();
+        all.running.set(this);
+        try {
+            if (step.get(0).equals("execute")) {
+                execute((Handle) step.get(1), new Execution(partition, (Long) step.get(2)));
+            } else {
+                Threads.tell(code::conflicted);
             }
-            case "conflict" -> Threads.tell(code::conflicted);
-            default -> {
-                submitted.release();
-                ended.complete((Long) step.get(1));
+        } finally {
+            if (outer == null) {
+                all.running.remove();
+            } else {
+                all.running.set(outer);
             }
         }
-        return false;
     }
 
-    private boolean execute(Handle asker, Execution execution) {
+    private void execute(Handle asker, Execution execution) {
+        mayBeSent = false;
         try {
             boolean appends = code.execute(execution);
-            asker.answer(appends ? execution.answer() : Request.of("done"));
-            return appends;
+            execution.end();
+            mayBeSent = appends;
+            asker.answer(appends ? execution.answer(trace) : Request.of("done"));
         } catch (Throwable error) {
+            execution.end();
+            mayBeSent = false;
             thrown = error;
             asker.fail(error, 0);
-            return false;
         }
     }
 
-    private void fail(Throwable error) {
-        submitted.release();
-        ended.completeExceptionally(error instanceof Reply.ApplicationFailed ? thrown : error);
+    /** An execution of a decision that waits for a thread. It is skipped if the submission ends meanwhile. */
+    private final class QueuedExecution implements Runnable {
+        private final List<?> step;
+        private volatile boolean hasStarted;
+
+        QueuedExecution(List<?> step) {
+            this.step = step;
+        }
+
+        @Override
+        public void run() {
+            hasStarted = true;
+            if (isOver) {
+                discard();
+            } else {
+                performTraced(step);
+            }
+        }
+
+        void discard() {
+            ((Handle) step.get(1)).release();
+        }
     }
 }

@@ -1,50 +1,50 @@
 package waltz.client;
 
-import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
-import java.util.concurrent.Executor;
 
 /** Gives the tasks of a client to the application. Those of one partition are done in order. */
 final class Tasks implements Runnable {
     private static final int APPLIED_AT_ONCE = 256;
 
-    private final List<Executor> lanes = new ArrayList<>();
-    private final Handle client;
+    private final List<Lane> lanes;
+    private final Transaction.Source source;
     /** Null for a client that has none, and gets no tasks for them. */
     private final WaltzClientCallbacks callbacks;
     private final Contexts contexts;
 
-    Tasks(Handle client, WaltzClientCallbacks callbacks, Contexts contexts, Threads threads, int count) {
-        this.client = client;
+    Tasks(Transaction.Source source, WaltzClientCallbacks callbacks, Contexts contexts, List<Lane> lanes) {
+        this.source = source;
         this.callbacks = callbacks;
         this.contexts = contexts;
-        for (int lane = 0; lane < count; lane++) {
-            lanes.add(threads.pool("waltz-callbacks", 1));
-        }
+        this.lanes = lanes;
     }
 
     @Override
     public void run() {
         Request next = Request.of("next");
-        while (Completions.nextOf(client, next) instanceof List<?> task) {
+        while (Completions.nextOf(source.client(), next) instanceof List<?> task) {
             if (task.get(1) instanceof Long partition) {
-                Executor lane = lanes.get((int) (partition % lanes.size()));
-                lane.execute(() -> Threads.tell(() -> perform(task, partition.intValue())));
+                dispatch(task, partition.intValue());
             } else {
                 Threads.tell(() -> Threads.LOG.log(levelOf((String) task.get(1)), (String) task.get(2)));
             }
         }
     }
 
-    private void perform(List<?> task, int partition) {
+    private void dispatch(List<?> task, int partition) {
+        Lane lane = Lane.of(lanes, partition);
         Object subject = task.get(2);
         switch ((String) task.get(0)) {
-            case "apply" -> apply((Handle) subject, Transaction.listOf(task.get(3), client));
-            case "committed" -> contexts.get((Long) subject).onCompletion(true);
-            case "applied" -> contexts.get((Long) subject).onApplication();
-            case "gone" -> contexts.forget((Long) subject);
-            case "feed_end" -> callbacks.onFeedEnd(partition, Reply.exceptionOf(subject));
-            default -> locate(task, partition, (Handle) subject);
+            case "apply" -> lane.ask(() -> {
+                lane.beginApplying(partition);
+                lane.endApplying(partition, apply((Handle) subject, Transaction.listOf(task.get(3), source)));
+            });
+            case "committed" -> lane.tell(() -> contexts.get((Long) subject).onCompletion(true));
+            case "applied" -> lane.tell(() -> contexts.get((Long) subject).onApplication());
+            case "gone" -> lane.tell(() -> contexts.forget((Long) subject));
+            case "feed_end" -> lane.tell(() -> callbacks.onFeedEnd(partition, Reply.exceptionOf(subject)));
+            default -> lane.ask(() -> locate(task, partition, (Handle) subject));
         }
     }
 
@@ -64,12 +64,13 @@ final class Tasks implements Runnable {
         }
     }
 
-    private void apply(Handle asker, List<Transaction> ready) {
+    /** Returns whether all of the transactions were applied. */
+    private boolean apply(Handle asker, List<Transaction> ready) {
         int applied = 0;
         try {
             while (applied < ready.size()) {
                 List<Transaction> some = ready.subList(applied, Math.min(ready.size(), applied + APPLIED_AT_ONCE));
-                int count = callbacks.applySome(some);
+                int count = callbacks.applySome(Collections.unmodifiableList(some));
                 if (count < 1 || count > some.size()) {
                     throw new IllegalStateException("applySome has applied " + count + " of " + some.size());
                 }
@@ -81,9 +82,10 @@ final class Tasks implements Runnable {
                 Threads.tell(() -> callbacks.uncaughtException(failed.getPartitionId(), failed.transactionId, error));
             }
             asker.fail(error, applied);
-            return;
+            return false;
         }
         asker.answer(Request.of("done"));
+        return true;
     }
 
     private static System.Logger.Level levelOf(String name) {

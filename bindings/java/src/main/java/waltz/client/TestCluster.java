@@ -58,11 +58,22 @@ public final class TestCluster implements AutoCloseable {
         cluster.ask("restart");
     }
 
+    /** Stops all nodes as a crash would, for a test of an outage. */
+    public void stopNodes() {
+        cluster.ask("stop_nodes");
+    }
+
+    /** Starts the nodes again after {@link #stopNodes}. */
+    public void startNodes() {
+        cluster.ask("start_nodes");
+    }
+
     /** Ends the cluster and its thread. */
     @Override
     public void close() {
         try {
-            cluster.answer(Request.of("close"));
+            cluster.askUninterruptibly(Request.of("close"));
+            cluster.release();
         } catch (ClientClosedException before) {
             cluster.release();
         }

@@ -2,71 +2,135 @@ package waltz.client;
 
 import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executor;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 
-/** The threads of a client. They keep no program from ending. */
+/** The threads of a client. They are daemons, so they keep no program from ending. */
 final class Threads {
     static final System.Logger LOG = System.getLogger("waltz");
 
     private static final long IDLE_SECONDS = 30;
 
     private final List<Thread> loops = new ArrayList<>();
-    private final List<ExecutorService> pools = new ArrayList<>();
+    private final List<Pool> pools = new ArrayList<>();
+    private final ClassLoader contextLoader;
+
+    /**
+     * The threads get the context class loader of the constructing thread, unless that loader cannot see the
+     * application's class. A worker of the common fork-join pool has such a loader in a Spring Boot jar.
+     */
+    Threads(Class<?> application) {
+        ClassLoader current = Thread.currentThread().getContextClassLoader();
+        contextLoader = canSee(current, application) ? current : application.getClassLoader();
+    }
 
     /** Whether a thread of any client runs this. It must not wait for what it would have to do itself. */
     static boolean isOwn() {
         return Thread.currentThread() instanceof Own;
     }
 
+    /** The loop or {@link Pool} that the current thread works for; null on a thread of the application. */
+    static Object currentDuty() {
+        return Thread.currentThread() instanceof Own own ? own.duty : null;
+    }
+
     /** Calls the application, of whose failure nobody else can be told. */
     static void tell(Runnable callback) {
         try {
             callback.run();
-        } catch (RuntimeException | Error error) {
+        } catch (Throwable error) {
             LOG.log(System.Logger.Level.ERROR, "a callback failed", error);
         }
     }
 
     void loop(String name, Runnable loop) {
-        Thread thread = new Own(name, loop);
+        Thread thread = new Own(name, loop, loop, contextLoader);
         loops.add(thread);
         thread.start();
     }
 
     /** Starts its threads when they are needed. The client bounds what it is given. */
-    ExecutorService pool(String name, int threads) {
-        ThreadPoolExecutor pool = new ThreadPoolExecutor(
-            threads, threads, IDLE_SECONDS, TimeUnit.SECONDS, new LinkedBlockingQueue<>(), work -> new Own(name, work));
-        pool.allowCoreThreadTimeOut(true);
+    Pool pool(String name, int threads) {
+        Pool pool = new Pool(name, threads, contextLoader);
         pools.add(pool);
         return pool;
     }
 
-    /** Waits for the loops, and for all that they have given to the pools. */
+    /** Waits for the loops, and then for each pool in the order of their creation. */
     void end() throws InterruptedException {
         for (Thread loop : loops) {
             loop.join();
         }
-        pools.forEach(ExecutorService::shutdown);
-        for (ExecutorService pool : pools) {
-            pool.awaitTermination(Long.MAX_VALUE, TimeUnit.DAYS);
+        for (Pool pool : pools) {
+            pool.executor.shutdown();
+            pool.executor.awaitTermination(Long.MAX_VALUE, TimeUnit.DAYS);
         }
     }
 
     /** Runs work on a new thread that is none of the loops. */
-    static Thread beside(String name, Runnable work) {
-        Thread thread = new Own(name, work);
+    Thread beside(String name, Runnable work) {
+        Thread thread = new Own(name, work, work, contextLoader);
         thread.start();
         return thread;
     }
 
+    private static boolean canSee(ClassLoader loader, Class<?> type) {
+        try {
+            return Class.forName(type.getName(), false, loader) == type;
+        } catch (ClassNotFoundException | LinkageError invisible) {
+            return false;
+        }
+    }
+
+    /** A fixed number of threads that run the application's code. */
+    static final class Pool implements Executor {
+        private final ThreadPoolExecutor executor;
+
+        private Pool(String name, int threads, ClassLoader contextLoader) {
+            executor = new ThreadPoolExecutor(threads, threads, IDLE_SECONDS, TimeUnit.SECONDS,
+                new LinkedBlockingQueue<>(), work -> new Own(name, work, this, contextLoader));
+            executor.allowCoreThreadTimeOut(true);
+        }
+
+        /** After the client has closed, the work runs on the calling thread. */
+        @Override
+        public void execute(Runnable work) {
+            try {
+                executor.execute(work);
+            } catch (RejectedExecutionException closed) {
+                work.run();
+            }
+        }
+
+        /** Takes work out of the queue. Returns false if it has been started. */
+        boolean remove(Runnable work) {
+            return executor.remove(work);
+        }
+
+        int size() {
+            return executor.getCorePoolSize();
+        }
+    }
+
     private static final class Own extends Thread {
-        Own(String name, Runnable work) {
-            super(work, name);
+        private final Object duty;
+
+        /**
+         * Any caller may happen to start a thread of a pool. That thread serves all callers, so it must not inherit
+         * the first caller's thread locals, such as a security context. Only the constructing thread's are passed on.
+         */
+        Own(String name, Runnable work, Object duty, ClassLoader contextLoader) {
+            super(null, work, name, 0, !(duty instanceof Pool) || isLoop(currentDuty()));
+            this.duty = duty;
             setDaemon(true);
+            setContextClassLoader(contextLoader);
+        }
+
+        private static boolean isLoop(Object duty) {
+            return duty != null && !(duty instanceof Pool);
         }
     }
 }

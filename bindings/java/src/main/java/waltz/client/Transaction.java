@@ -25,7 +25,13 @@ public final class Transaction {
     /** Null if it came without. */
     private final byte[] fed;
     private volatile byte[] loaded;
-    private Handle client;
+    private Source source;
+    /** The thread on which its trace context is active, if any. */
+    private Thread tracedOn;
+
+    /** What a transaction needs of the client that has read it. */
+    record Source(Handle client, Tracing tracing) {
+    }
 
     Transaction(long transactionId, ReqId reqId, int header, long computedAt, long micros, String event,
         List<?> labels, List<?> locks, byte[] fed) {
@@ -40,12 +46,22 @@ public final class Transaction {
         this.fed = fed;
     }
 
+    /**
+     * Makes a transaction for a test of callbacks, as if the draft had been committed now. It needs no cluster, and
+     * the draft's conditions are not checked.
+     */
+    public static Transaction of(int partitionId, long transactionId, Draft draft) {
+        long now = ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
+        Object made = Native.LIBRARY.ask(draft.toTransaction(partitionId, transactionId, now));
+        return listOf(made, new Source(null, new SafeTracing(null))).get(0);
+    }
+
     /** The transactions of a reply, before the application sees them. The client loads what they lack. */
     @SuppressWarnings("unchecked")
-    static List<Transaction> listOf(Object told, Handle client) {
+    static List<Transaction> listOf(Object told, Source source) {
         List<Transaction> transactions = (List<Transaction>) told;
         for (Transaction transaction : transactions) {
-            transaction.client = client;
+            transaction.source = source;
         }
         return transactions;
     }
@@ -99,7 +115,7 @@ public final class Transaction {
             return fed;
         }
         if (loaded == null) {
-            loaded = listOf(client.ask("fetch", getPartitionId(), transactionId), client).get(0).getData();
+            loaded = listOf(source.client.ask("fetch", getPartitionId(), transactionId), source).get(0).getData();
         }
         return loaded;
     }
@@ -107,6 +123,23 @@ public final class Transaction {
     /** The value of its data. */
     public <T> T getTransactionData(Serializer<T> serializer) {
         return serializer.deserialize(getData());
+    }
+
+    /**
+     * Makes the trace context that it was appended in current, until the scope is closed. Readers of a feed and
+     * callbacks that override {@link WaltzClientCallbacks#applySome} call this for each transaction. It does nothing
+     * if the client has no {@link Tracing}, or if this thread has activated the context already.
+     */
+    public Tracing.Scope activateTrace() {
+        Tracing.Scope scope = tracedOn == Thread.currentThread() ? SafeTracing.NO_SCOPE : source.tracing.activate(this);
+        if (scope == SafeTracing.NO_SCOPE) {
+            return scope;
+        }
+        tracedOn = Thread.currentThread();
+        return () -> {
+            tracedOn = null;
+            scope.close();
+        };
     }
 
     @Override

@@ -2,9 +2,12 @@ package waltz.client;
 
 import java.util.List;
 
-/** Takes what one execution of a context or decision computes. */
+/**
+ * Takes what one execution of a context or decision computes. Locks, conditions and marks accumulate: no call removes
+ * one that was set before. After the execution has returned, the setters throw {@link IllegalStateException}.
+ */
 public interface TransactionBuilder {
-    /** Sets the whole transaction. */
+    /** Replaces the data, header, event and labels by those of a draft, and adds its locks, conditions and mark. */
     void set(Draft draft);
 
     /** Sets 32 bits that are the application's own. */
@@ -13,13 +16,13 @@ public interface TransactionBuilder {
     /** Sets the data to a serialized value. */
     <T> void setTransactionData(T transactionData, Serializer<T> serializer);
 
-    /** Sets the locks that it depends on, and changes. */
+    /** Adds locks that it depends on, and changes. */
     void setWriteLocks(List<PartitionLocalLock> partitionLocalLocks);
 
-    /** Sets the locks that it depends on, and leaves as they are. */
+    /** Adds locks that it depends on, and leaves as they are. */
     void setReadLocks(List<PartitionLocalLock> partitionLocalLocks);
 
-    /** Sets the locks that it changes without depending on them. */
+    /** Adds locks that it changes without depending on them. */
     void setAppendLocks(List<PartitionLocalLock> partitionLocalLocks);
 
     /** The partition that the transaction is for. */

@@ -19,9 +19,14 @@ public interface WaltzClientCallbacks {
             + " failed to apply, and will come again", exception);
     }
 
-    /** Applies the first of these transactions or more, and says how many. An exception says: none. */
+    /**
+     * Applies the first of these transactions or more, and says how many. An exception says: none. The list is
+     * unmodifiable. An override calls {@link Transaction#activateTrace} for each transaction, to continue its trace.
+     */
     default int applySome(List<Transaction> ready) {
-        applyTransaction(ready.get(0));
+        try (Tracing.Scope scope = ready.get(0).activateTrace()) {
+            applyTransaction(ready.get(0));
+        }
         return 1;
     }
 

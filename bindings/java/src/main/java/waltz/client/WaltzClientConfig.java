@@ -4,6 +4,8 @@ import java.time.Duration;
 import java.util.Collection;
 import java.util.LinkedHashMap;
 import java.util.Map;
+import java.util.Objects;
+import java.util.Properties;
 import java.util.Set;
 import java.util.stream.Collectors;
 
@@ -19,7 +21,7 @@ public class WaltzClientConfig {
     public static final String LAZY = "client.lazy";
     /** Whether all partitions are mounted. Otherwise {@link WaltzClient#setPartitions} chooses. */
     public static final String AUTO_MOUNT = "client.autoMount";
-    /** How many threads execute decisions, and contexts after a conflict. */
+    /** How many threads execute decisions, and contexts after a conflict. As many complete decisions' futures. */
     public static final String NUM_TRANSACTION_RETRY_THREADS = "client.numTransactionRetryThreads";
     /** How many threads call the callbacks. */
     public static final String NUM_CONSUMER_THREADS = "client.numConsumerThreads";
@@ -47,6 +49,8 @@ public class WaltzClientConfig {
 
     private final Map<String, String> values = new LinkedHashMap<>();
     private final Handle cluster;
+    /** Null if the application has installed none. */
+    private final Tracing tracing;
 
     /** All is as the variables say. */
     public WaltzClientConfig() {
@@ -65,11 +69,27 @@ public class WaltzClientConfig {
 
     WaltzClientConfig(String prefix, Map<?, ?> configValues, Handle cluster) {
         this.cluster = cluster;
-        configValues.forEach((key, value) -> {
-            if (key instanceof String name && name.startsWith(prefix) && value != null) {
-                values.put(name.substring(prefix.length()), textOf(value));
-            }
-        });
+        this.tracing = null;
+        if (configValues instanceof Properties properties) {
+            // Its defaults are not among its entries.
+            properties.stringPropertyNames().forEach(key -> put(prefix, key, properties.getProperty(key)));
+        }
+        configValues.forEach((key, value) -> put(prefix, key, value));
+    }
+
+    private WaltzClientConfig(WaltzClientConfig original, Tracing tracing) {
+        this.cluster = original.cluster;
+        this.tracing = tracing;
+        values.putAll(original.values);
+    }
+
+    /** Returns a copy of these settings whose client carries trace contexts from appends to callbacks. */
+    public WaltzClientConfig withTracing(Tracing hook) {
+        return new WaltzClientConfig(this, Objects.requireNonNull(hook, "the tracing hook"));
+    }
+
+    Tracing tracing() {
+        return new SafeTracing(tracing);
     }
 
     Handle opener() {
@@ -111,6 +131,12 @@ public class WaltzClientConfig {
             throw new IllegalArgumentException(key + ": write a number from 1 on, not \"" + text + "\"");
         }
         return Integer.parseInt(text);
+    }
+
+    private void put(String prefix, Object key, Object value) {
+        if (key instanceof String name && name.startsWith(prefix) && value != null) {
+            values.put(name.substring(prefix.length()), textOf(value));
+        }
     }
 
     private static String textOf(Object value) {

@@ -143,6 +143,16 @@ class ClientTest extends OnCluster {
     }
 
     @Test
+    void changingAPolledListDoesNotDisturbTheFeed() {
+        append(0, "a");
+        try (Feed feed = client.feed(FeedOptions.partition(0))) {
+            feed.poll(Duration.ofHours(1)).clear();
+            append(0, "b");
+            assertEquals(1, feed.iterator().next().transactionId);
+        }
+    }
+
+    @Test
     void aConsumerGoesOnWhereItHasStopped() {
         IntStream.range(0, 20).forEach(number -> append(number % 4, String.valueOf(number)));
         List<Integer> seen = new ArrayList<>();
@@ -172,7 +182,7 @@ class ClientTest extends OnCluster {
         });
         closed.close();
         assertNull(reading.join());
-        client.close();
+        client.close(Duration.ZERO);
         failure(ClientClosedException.class, readingOn);
         assertTrue(append.isCompletedExceptionally() && decision.isCompletedExceptionally());
         failure(ClientClosedException.class, client.append(0, new Draft("x")));

@@ -2,6 +2,7 @@ package waltz.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
@@ -148,6 +149,22 @@ class ContextTest extends OnCluster {
             service.flushTransactions();
         }
         assertEquals(List.of("apply 0", "1 throws too deep", "apply 1", "apply 2"), heard);
+    }
+
+    @Test
+    void aCallbackCannotSkipTransactionsByChangingItsBatch() throws InterruptedException {
+        List.of("a", "b", "c").forEach(text -> append(0, text));
+        InMemoryCallbacks removing = new InMemoryCallbacks() {
+            @Override
+            public int applySome(List<Transaction> ready) {
+                applyTransaction(ready.remove(0));
+                return 1;
+            }
+        };
+        try (WaltzClient service = new WaltzClient(removing, cluster.config(ONE))) {
+            assertInstanceOf(UnsupportedOperationException.class, removing.failures.take());
+            assertEquals(-1, service.getApplied(0).orElseThrow());
+        }
     }
 
     @Test

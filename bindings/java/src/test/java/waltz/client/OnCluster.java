@@ -38,6 +38,14 @@ abstract class OnCluster {
         return assertInstanceOf(kind, assertThrows(CompletionException.class, future::join).getCause());
     }
 
+    /** A decision that appends a text without locks. */
+    static Decision<Void> appending(String text) {
+        return builder -> {
+            builder.set(new Draft(text));
+            return null;
+        };
+    }
+
     long append(int partition, String text) {
         return client.append(partition, new Draft(text)).join();
     }

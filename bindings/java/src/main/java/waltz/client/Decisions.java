@@ -1,0 +1,95 @@
+package waltz.client;
+
+import java.util.Objects;
+import java.util.OptionalLong;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicReference;
+
+/** Submits {@link Decision}s, and turns their ends into {@link Decided} results. */
+final class Decisions {
+    private final Submissions submissions;
+
+    Decisions(Submissions submissions) {
+        this.submissions = submissions;
+    }
+
+    <T> CompletableFuture<Decided<T>> submit(int partition, Patience patience, Decision<T> decision) {
+        AtomicReference<T> value = new AtomicReference<>();
+        Submission submission;
+        try {
+            submission = submissions.submitDecision(partition, patience, codeOf(decision, value));
+        } catch (WaltzClientRuntimeException | IllegalArgumentException error) {
+            return CompletableFuture.failedFuture(error);
+        }
+        CompletableFuture<Decided<T>> decided = new Result<>(submission, partition);
+        submission.ended().whenComplete((end, error) -> {
+            if (error == null) {
+                decided.complete(resultOf(value.get(), end));
+            } else {
+                decided.completeExceptionally(error);
+            }
+        });
+        decided.whenComplete((ignored, error) -> {
+            if (!submission.ended().isDone()) {
+                submission.cancel();
+            }
+        });
+        submission.runInBackground();
+        return decided;
+    }
+
+    <T> Decided<T> submitAndWait(int partition, Patience patience, Decision<T> decision) {
+        AtomicReference<T> value = new AtomicReference<>();
+        Submission.Code code = codeOf(Objects.requireNonNull(decision, "the decision"), value);
+        Submission submission = submissions.submitDecision(partition, patience, execution -> {
+            boolean appends = code.execute(execution);
+            if (appends && submissions.deadlocks.applies(partition)) {
+                throw Deadlocks.inCallback(partition, ". Nothing was appended");
+            }
+            return appends;
+        });
+        submission.runToEnd();
+        submission.throwFailure();
+        return resultOf(value.get(), submission.ended().join());
+    }
+
+    private static <T> Submission.Code codeOf(Decision<T> decision, AtomicReference<T> value) {
+        return execution -> {
+            value.set(decision.decide(execution));
+            return execution.end();
+        };
+    }
+
+    private static <T> Decided<T> resultOf(T value, Submission.End end) {
+        if (end.transactionId() == null) {
+            return new Decided<>(value, OptionalLong.empty());
+        }
+        long id = end.transactionId();
+        return end.isApplied() ? new Decided<>(value, OptionalLong.of(id)) : Decided.notApplied(value, id);
+    }
+
+    private final class Result<T> extends ClientFuture<T> {
+        private final Submission submission;
+        private final int partition;
+
+        Result(Submission submission, int partition) {
+            this.submission = submission;
+            this.partition = partition;
+        }
+
+        @Override
+        Deadlocks deadlocks() {
+            return submissions.deadlocks;
+        }
+
+        @Override
+        int partition() {
+            return partition;
+        }
+
+        @Override
+        Submission submission() {
+            return submission;
+        }
+    }
+}

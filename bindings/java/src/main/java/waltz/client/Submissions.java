@@ -1,0 +1,66 @@
+package waltz.client;
+
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicLong;
+
+/** Starts a client's submissions, and holds what they share. */
+final class Submissions {
+    final Handle client;
+    /** Receives the steps of all submissions. Its thread never runs the application's code. */
+    final Completions steps;
+    final Threads.Pool decisions;
+    /** Completes futures, so that blocked decisions delay no result and no deadline. */
+    final Threads.Pool results;
+    final Deadlocks deadlocks;
+    final Tracing tracing;
+    /** The submissions that have not ended. */
+    final Set<Submission> pending = ConcurrentHashMap.newKeySet();
+    /** The submission whose code the current thread is running, if any. */
+    final ThreadLocal<Submission> running = new ThreadLocal<>();
+
+    private final AtomicLong numbers = new AtomicLong();
+
+    Submissions(Handle client, Threads.Pool decisions, Threads.Pool results, Deadlocks deadlocks, Tracing tracing) {
+        this.client = client;
+        this.steps = new Completions(client, deadlocks);
+        this.decisions = decisions;
+        this.results = results;
+        this.deadlocks = deadlocks;
+        this.tracing = tracing;
+    }
+
+    /** A number that no other submission of this client has. */
+    long nextNumber() {
+        return numbers.incrementAndGet();
+    }
+
+    Submission submitDecision(int partition, Patience patience, Submission.Code code) {
+        return submit(nextNumber(), false, partition, patience, code);
+    }
+
+    /** The client's tasks report under the number when the context is committed and applied. */
+    Submission submitContext(long number, int partition, Submission.Code code) {
+        return submit(number, true, partition, Patience.DEFAULT, code);
+    }
+
+    private Submission submit(long number, boolean isContext, int partition, Patience patience, Submission.Code code) {
+        deadlocks.checkAppend(partition);
+        Map<String, String> trace = tracing.capture();
+        Handle submitted = (Handle) client.ask("submit", partition, patience.timeout(), patience.retries(),
+            isContext ? number : null, isContext ? orderKey() : null);
+        Submission submission = new Submission(this, submitted, number, isContext, partition, code, trace);
+        pending.add(submission);
+        return submission;
+    }
+
+    /**
+     * Contexts with the same key are appended in the order of their submission. Each thread has a key. Contexts that
+     * an execution submits have a key of their own, so that they never wait for that execution.
+     */
+    private long orderKey() {
+        Submission outer = running.get();
+        return outer == null ? 2 * Thread.currentThread().getId() : 2 * outer.number() + 1;
+    }
+}
