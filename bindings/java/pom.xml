@@ -14,6 +14,12 @@
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <cargo.target>${project.basedir}/../target</cargo.target>
+    <!-- Libraries that were built on other machines, one folder per platform: linux-aarch64/libwaltz_java.so -->
+    <native.libraries>${project.basedir}/prebuilt</native.libraries>
+    <!-- The profiles below give known platforms the names that Platform.java looks for. -->
+    <native.folder>${os.name}-${os.arch}</native.folder>
+    <native.arch>${os.arch}</native.arch>
+    <native.libc/>
   </properties>
 
   <!-- Tests and the example use these. The jar needs only the JDK. -->
@@ -24,6 +30,10 @@
     </dependency>
     <dependency>
       <groupId>com.zaxxer</groupId><artifactId>HikariCP</artifactId><version>7.0.2</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>com.h2database</groupId><artifactId>h2</artifactId><version>2.5.252</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -43,12 +53,20 @@
   <build>
     <resources>
       <resource>
+        <directory>${native.libraries}</directory>
+        <includes>
+          <include>*/libwaltz_java.so</include>
+          <include>*/libwaltz_java.dylib</include>
+        </includes>
+        <targetPath>waltz/client/native</targetPath>
+      </resource>
+      <resource>
         <directory>${cargo.target}/release</directory>
         <includes>
           <include>libwaltz_java.so</include>
           <include>libwaltz_java.dylib</include>
         </includes>
-        <targetPath>waltz/client/${os.name}-${os.arch}</targetPath>
+        <targetPath>waltz/client/${native.folder}</targetPath>
       </resource>
     </resources>
     <plugins>
@@ -71,7 +89,11 @@
           </execution>
         </executions>
       </plugin>
-      <plugin><artifactId>maven-resources-plugin</artifactId><version>3.3.1</version></plugin>
+      <plugin>
+        <artifactId>maven-resources-plugin</artifactId><version>3.3.1</version>
+        <!-- The library that was just built replaces a prebuilt one of the same platform. -->
+        <configuration><overwrite>true</overwrite></configuration>
+      </plugin>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId><version>3.14.1</version>
         <configuration>
@@ -90,6 +112,23 @@
           </archive>
         </configuration>
       </plugin>
+      <plugin>
+        <artifactId>maven-source-plugin</artifactId><version>3.3.1</version>
+        <configuration><excludeResources>true</excludeResources></configuration>
+        <executions>
+          <execution><goals><goal>jar-no-fork</goal></goals></execution>
+        </executions>
+      </plugin>
+      <plugin>
+        <artifactId>maven-javadoc-plugin</artifactId><version>3.11.2</version>
+        <configuration>
+          <doclint>all,-missing</doclint>
+          <quiet>true</quiet>
+        </configuration>
+        <executions>
+          <execution><goals><goal>jar</goal></goals></execution>
+        </executions>
+      </plugin>
       <plugin><artifactId>maven-install-plugin</artifactId><version>3.1.4</version></plugin>
       <plugin><artifactId>maven-dependency-plugin</artifactId><version>3.8.1</version></plugin>
       <plugin>
@@ -100,6 +139,7 @@
           <includeResources>false</includeResources>
           <sourceDirectories>
             <sourceDirectory>src</sourceDirectory>
+            <sourceDirectory>../conformance/consumers/java/src</sourceDirectory>
             <sourceDirectory>../measure</sourceDirectory>
             <sourceDirectory>../../examples/inventory</sourceDirectory>
           </sourceDirectories>
@@ -112,4 +152,27 @@
       </plugin>
     </plugins>
   </build>
+
+  <profiles>
+    <profile>
+      <id>linux</id>
+      <activation><os><name>Linux</name></os></activation>
+      <properties><native.folder>native/linux-${native.arch}${native.libc}</native.folder></properties>
+    </profile>
+    <profile>
+      <id>macos</id>
+      <activation><os><family>mac</family></os></activation>
+      <properties><native.folder>native/macos-${native.arch}</native.folder></properties>
+    </profile>
+    <profile>
+      <id>x86_64</id>
+      <activation><os><arch>amd64</arch></os></activation>
+      <properties><native.arch>x86_64</native.arch></properties>
+    </profile>
+    <profile>
+      <id>musl</id>
+      <activation><file><exists>/etc/alpine-release</exists></file></activation>
+      <properties><native.libc>-musl</native.libc></properties>
+    </profile>
+  </profiles>
 </project>
