@@ -1,77 +1,123 @@
 package waltz.client;
 
 import java.sql.Connection;
+import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.ArrayList;
+import java.util.List;
 import javax.sql.DataSource;
 
-/** A connection of a data source within one transaction. It goes back as it came, and rolls back what is open. */
-final class DatabaseTransaction implements AutoCloseable {
+/** A connection borrowed for one database transaction. It is returned with the settings that it came with. */
+final class DatabaseTransaction {
     private final Connection connection;
-    private final boolean hadAutoCommit;
-    private final Dialect dialect;
-    /** Null unless it was changed. */
+    /** Null until {@link #begin}. */
+    private Boolean hadAutoCommit;
+    /** Null unless the isolation level was changed. */
     private Integer hadIsolation;
-    private boolean isClosed;
+    private boolean isReleased;
 
-    /** Until {@link #begin}, each statement is a transaction of its own. */
+    /** What a statement returned: the number of rows read or changed, and the first row if there is one. */
+    record Result(long count, List<Object> firstRow) {
+    }
+
     DatabaseTransaction(DataSource source) throws SQLException {
         connection = source.getConnection();
-        try {
-            hadAutoCommit = connection.getAutoCommit();
-            dialect = Dialect.of(connection);
-            connection.setAutoCommit(true);
-        } catch (SQLException | RuntimeException error) {
-            connection.close();
-            throw error;
-        }
     }
 
     Connection connection() {
         return connection;
     }
 
-    Dialect dialect() {
-        return dialect;
-    }
-
-    /** One that writes is serializable. One that reads sees one state. */
-    void begin(boolean writes) throws SQLException {
-        if (dialect == Dialect.MYSQL || dialect == Dialect.OTHER) {
-            hadIsolation = connection.getTransactionIsolation();
-            boolean hasSnapshots = !writes && dialect == Dialect.MYSQL;
-            connection.setTransactionIsolation(
-                hasSnapshots ? Connection.TRANSACTION_REPEATABLE_READ : Connection.TRANSACTION_SERIALIZABLE);
-        }
-        connection.setAutoCommit(false);
-        // The table of marks is so small that PostgreSQL would read all of it to find a row, and partitions would
-        // fail each other's transactions.
-        if (dialect == Dialect.POSTGRESQL) {
-            MarksTable.update(connection, "SET TRANSACTION ISOLATION LEVEL "
-                + (writes ? "SERIALIZABLE; SET LOCAL enable_seqscan = off" : "REPEATABLE READ READ ONLY"));
+    boolean isClosed() {
+        try {
+            return connection.isClosed();
+        } catch (SQLException unusable) {
+            return true;
         }
     }
 
-    /** The mark was moved, and the application's statements follow. */
-    void afterAdvance() throws SQLException {
-        if (dialect == Dialect.POSTGRESQL) {
-            MarksTable.update(connection, "SET LOCAL enable_seqscan TO DEFAULT");
+    /** Opens a transaction, or leaves the connection in autocommit mode. */
+    void begin(boolean inTransaction, boolean setsSerializable) throws SQLException {
+        hadAutoCommit = connection.getAutoCommit();
+        // Ends a transaction that the pool's own statements left open: the isolation level can't change inside it.
+        connection.setAutoCommit(true);
+        if (inTransaction) {
+            if (setsSerializable) {
+                hadIsolation = connection.getTransactionIsolation();
+                connection.setTransactionIsolation(Connection.TRANSACTION_SERIALIZABLE);
+            }
+            connection.setAutoCommit(false);
         }
     }
 
-    @Override
-    public void close() throws SQLException {
-        if (isClosed) {
+    /** Executes one of the state machine's own statements. */
+    Result execute(String sql) throws SQLException {
+        try (Statement statement = connection.createStatement()) {
+            if (!statement.execute(sql)) {
+                return new Result(Math.max(0, statement.getUpdateCount()), null);
+            }
+            try (ResultSet rows = statement.getResultSet()) {
+                long count = 0;
+                List<Object> firstRow = null;
+                while (rows.next()) {
+                    firstRow = count++ == 0 ? valuesOf(rows) : firstRow;
+                }
+                return new Result(count, firstRow);
+            }
+        }
+    }
+
+    /** Rolls back what is open and returns the connection. With {@code discard}, the pool evicts it instead. */
+    void release(boolean discard) {
+        if (isReleased) {
             return;
         }
-        isClosed = true;
+        isReleased = true;
         try (connection) {
+            if (discard || !reset()) {
+                evict();
+            }
+        } catch (SQLException | RuntimeException error) {
+            Threads.LOG.log(System.Logger.Level.DEBUG, "a database connection was broken when it was returned", error);
+        }
+    }
+
+    private boolean reset() {
+        try {
             if (!connection.getAutoCommit()) {
                 connection.rollback();
             }
-            connection.setAutoCommit(hadAutoCommit);
+            if (hadAutoCommit != null) {
+                connection.setAutoCommit(hadAutoCommit);
+            }
             if (hadIsolation != null) {
                 connection.setTransactionIsolation(hadIsolation);
             }
+            return true;
+        } catch (SQLException | RuntimeException error) {
+            Threads.LOG.log(System.Logger.Level.DEBUG, "a database connection can't be reset and is evicted", error);
+            return false;
         }
+    }
+
+    /**
+     * JDBC has no call that evicts a connection, but a pool evicts one that it sees fail. So this closes the physical
+     * connection and then uses it, which throws.
+     */
+    private void evict() throws SQLException {
+        connection.abort(Runnable::run);
+        connection.createStatement().close();
+        // The driver ignores abort, as SQLite's does. The transaction must still end.
+        reset();
+    }
+
+    private static List<Object> valuesOf(ResultSet row) throws SQLException {
+        List<Object> values = new ArrayList<>();
+        for (int column = 1; column <= row.getMetaData().getColumnCount(); column++) {
+            Object value = row.getObject(column);
+            values.add(value == null || value instanceof Number ? value : row.getString(column));
+        }
+        return values;
     }
 }

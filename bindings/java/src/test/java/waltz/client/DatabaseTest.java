@@ -1,6 +1,8 @@
 package waltz.client;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assumptions.assumeTrue;
@@ -12,12 +14,16 @@ import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.Savepoint;
 import java.sql.Statement;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -26,10 +32,14 @@ import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.Parameter;
 import org.junit.jupiter.params.ParameterizedClass;
 import org.junit.jupiter.params.provider.ValueSource;
+import waltz.client.AbstractClientCallbacksForJDBC.ForbiddenJdbcCallException;
 
-/** Callbacks on SQLite, and on the servers that the variables WALTZ_TEST_POSTGRES and …_MARIADB name. */
+/**
+ * Callbacks on SQLite, on H2 as a database without a dialect, and on the servers that the variables
+ * WALTZ_TEST_POSTGRES and WALTZ_TEST_MARIADB name.
+ */
 @ParameterizedClass
-@ValueSource(strings = {"SQLITE", "POSTGRES", "MARIADB"})
+@ValueSource(strings = {"SQLITE", "H2", "POSTGRES", "MARIADB"})
 class DatabaseTest extends OnCluster {
     @Parameter
     String kind;
@@ -37,6 +47,7 @@ class DatabaseTest extends OnCluster {
     Path folder;
 
     private final HikariDataSource pool = new HikariDataSource();
+    private final long heldWithCluster = Native.held();
     private final List<String> errors = new CopyOnWriteArrayList<>();
 
     private interface Use {
@@ -58,7 +69,7 @@ class DatabaseTest extends OnCluster {
         @Override
         protected void applyTransaction(Transaction transaction, Connection connection) throws SQLException {
             String values = transaction.getPartitionId() + ", " + transaction.getTransactionData(Serializer.UTF_8);
-            MarksTable.update(connection, "INSERT INTO applied VALUES (" + values + ")");
+            column(connection, "INSERT INTO applied VALUES (" + values + ")");
             if (transaction.transactionId == 2) {
                 afterThird.with(connection);
             }
@@ -83,25 +94,34 @@ class DatabaseTest extends OnCluster {
     @BeforeEach
     void makeDatabase() throws SQLException {
         String named = System.getenv("WALTZ_TEST_" + kind);
-        assumeTrue(kind.equals("SQLITE") || named != null, "no server is named");
-        String url = "jdbc:sqlite:" + folder.resolve("test.db");
+        assumeTrue(!isServer() || named != null, "no server is named");
+        String url = (kind.equals("H2") ? "jdbc:h2:mem:" : "jdbc:sqlite:") + folder.resolve("test.db");
         if (named != null) {
             URI server = URI.create(named);
             String name = "test_" + UUID.randomUUID().toString().replace("-", "");
             url = "jdbc:" + (kind.equals("POSTGRES") ? "postgresql" : "mariadb") + "://127.0.0.1:" + server.getPort()
                 + "/%s?user=" + server.getUserInfo();
             try (Connection first = DriverManager.getConnection(url.formatted(server.getPath().substring(1)))) {
-                MarksTable.update(first, "CREATE DATABASE " + name);
+                column(first, "CREATE DATABASE " + name);
             }
             url = url.formatted(name);
         }
-        pool.setJdbcUrl(url);
+        pool.setJdbcUrl(kind.equals("H2") ? url + ";DB_CLOSE_DELAY=-1" : url);
         execute("CREATE TABLE applied (part INTEGER, seen INTEGER)");
     }
 
     @AfterEach
-    void closePool() {
+    void closePool() throws Exception {
         pool.close();
+        // Callbacks release their state machine when they are collected.
+        until(() -> {
+            System.gc();
+            return Native.held() <= heldWithCluster;
+        });
+    }
+
+    private boolean isServer() {
+        return kind.equals("POSTGRES") || kind.equals("MARIADB");
     }
 
     private List<String> execute(String sql) throws SQLException {
@@ -122,6 +142,12 @@ class DatabaseTest extends OnCluster {
 
     private String applied(int partition) throws SQLException {
         return String.join("", execute("SELECT seen FROM applied WHERE part = " + partition + " ORDER BY seen"));
+    }
+
+    /** A batch for calling the callbacks without a client. */
+    private static List<Transaction> firstThree(Noting noting) {
+        noting.getPosition(0);
+        return IntStream.range(0, 3).mapToObj(id -> Transaction.of(0, id, new Draft(String.valueOf(id)))).toList();
     }
 
     private void catchUp(WaltzClientCallbacks callbacks) {
@@ -154,7 +180,9 @@ class DatabaseTest extends OnCluster {
         List<Use> wrong = List.of(Connection::commit, Connection::rollback, it -> it.setAutoCommit(true),
             it -> it.unwrap(Connection.class), it -> it.createStatement().getConnection().commit(),
             it -> it.getMetaData().getConnection().commit(),
-            it -> it.prepareStatement("/* now */ COMMIT"), it -> it.createStatement().execute("SELECT * FROM missing"));
+            it -> it.prepareStatement("/* now */ COMMIT"), it -> it.createStatement().addBatch("COMMIT"),
+            it -> it.createStatement().executeQuery("SELECT 1").getStatement().execute("SELECT 1; COMMIT"),
+            it -> it.createStatement().execute("SELECT * FROM missing"));
         for (Use use : wrong) {
             errors.clear();
             try (WaltzClient service = new WaltzClient(new Noting(use), cluster.config())) {
@@ -165,6 +193,111 @@ class DatabaseTest extends OnCluster {
         }
         catchUp(new Noting());
         assertEquals("0123", applied(0));
+    }
+
+    @Test
+    void savepointsWorkWithinOneTransactionOfABatch() throws Exception {
+        List.of("0", "1", "2").forEach(text -> append(0, text));
+        AtomicReference<Savepoint> earlier = new AtomicReference<>();
+        catchUp(new Noting(it -> {
+            assertThrows(ForbiddenJdbcCallException.class, () -> it.rollback(earlier.get()));
+            Savepoint savepoint = it.setSavepoint();
+            column(it, "INSERT INTO applied VALUES (0, 8)");
+            assertThrows(SQLException.class, () -> column(it, "SELECT * FROM missing"));
+            it.rollback(savepoint);
+            for (String sql : List.of("SAVEPOINT own", "DELETE FROM applied", "ROLLBACK TO SAVEPOINT own")) {
+                it.prepareStatement(sql).execute();
+            }
+            column(it, "INSERT INTO applied VALUES (0, 9)");
+        }) {
+            @Override
+            protected void applyTransaction(Transaction transaction, Connection connection) throws SQLException {
+                super.applyTransaction(transaction, connection);
+                earlier.set(connection.setSavepoint());
+            }
+        });
+        assertEquals(List.of("0129", List.of()), List.of(applied(0), errors));
+    }
+
+    /** Fails the first attempt with a server's error. The retry must get another connection, and succeed. */
+    private void assertRetriedOnAnotherConnection(String postgresState, int mariadbNumber) throws SQLException {
+        assumeTrue(isServer(), "embedded databases have no sessions to lose");
+        boolean isPostgres = kind.equals("POSTGRES");
+        execute("CREATE FUNCTION fail() RETURNS INT " + (isPostgres
+            ? "LANGUAGE plpgsql AS $$ BEGIN RAISE SQLSTATE '" + postgresState + "'; END $$"
+            : "BEGIN SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = " + mariadbNumber + "; RETURN 0; END"));
+        List<String> sessions = new ArrayList<>();
+        Noting noting = new Noting(it -> {
+            sessions.addAll(column(it, isPostgres ? "SELECT pg_backend_pid()" : "SELECT CONNECTION_ID()"));
+            column(it, sessions.size() == 1 ? "SELECT fail()" : "SELECT 1");
+        });
+        assertEquals(List.of(3, "012"), List.of(noting.applySome(firstThree(noting)), applied(0)));
+        assertEquals(2, sessions.size());
+        assertNotEquals(sessions.get(0), sessions.get(1));
+    }
+
+    @Test
+    void aConnectionToAServerThatHasBecomeReadOnlyIsEvicted() throws SQLException {
+        assertRetriedOnAnotherConnection("25006", 1290);
+    }
+
+    @Test
+    void aConnectionThatThePoolEvictsDuringApplyDoesNotStopThePartition() throws SQLException {
+        // HikariCP evicts a connection after these errors, which say nothing about the connection.
+        assertRetriedOnAnotherConnection("0A000", 1105);
+    }
+
+    @Test
+    void aDeadlockInsideAnotherExceptionIsRetried() throws SQLException {
+        AtomicInteger attempts = new AtomicInteger();
+        Noting noting = new Noting(it -> {
+            if (attempts.getAndIncrement() == 0) {
+                throw new IllegalStateException(new SQLException("deadlock", "40001", kind.equals("SQLITE") ? 5 : 0));
+            }
+        });
+        assertEquals(List.of(3, "012"), List.of(noting.applySome(firstThree(noting)), applied(0)));
+    }
+
+    @Test
+    void onlyFailedAttemptsToReadAMarkAreReported() throws SQLException {
+        List<Integer> reported = new ArrayList<>();
+        try (HikariDataSource single = new HikariDataSource()) {
+            single.setJdbcUrl(pool.getJdbcUrl());
+            single.setMaximumPoolSize(1);
+            single.setConnectionTimeout(250);
+            Connection held = single.getConnection();
+            JdbcOptions options = new JdbcOptions().retryTimeout(Duration.ofMinutes(4));
+            WaltzClientCallbacks callbacks = new AbstractClientCallbacksForJDBC(single, options) {
+                @Override
+                protected void applyTransaction(Transaction transaction, Connection connection) {
+                    throw new AssertionError("nothing is applied");
+                }
+
+                @Override
+                protected void onErrorGettingClientHighWaterMark(int attempts, SQLException exception) {
+                    reported.add(attempts);
+                    if (attempts == 2) {
+                        assertDoesNotThrow(held::close);
+                    }
+                }
+            };
+            assertEquals(List.of(-1L, List.of(1, 2)), List.of(callbacks.getClientHighWaterMark(0), reported));
+        }
+    }
+
+    @Test
+    void aSnapshotEndsWhenItIsClosed() throws SQLException {
+        Noting noting = new Noting();
+        try (WaltzClient service = new WaltzClient(noting, cluster.config())) {
+            Statement kept = service.submit(0, builder -> {
+                try (Connection rows = noting.snapshot(builder)) {
+                    assertThrows(ForbiddenJdbcCallException.class, () -> column(rows, "COMMIT"));
+                    return rows.createStatement();
+                }
+            }).join().value();
+            assertThrows(SQLException.class, () -> kept.execute("DELETE FROM applied"));
+        }
+        assertEquals(0, pool.getHikariPoolMXBean().getActiveConnections());
     }
 
     @Test
@@ -219,6 +352,18 @@ class DatabaseTest extends OnCluster {
         assertThrows(OtherLogException.class, () -> noting.follow(0, forked, new Position(3, former)));
         noting.follow(0, forked, new Position(4, former));
         assertEquals(new Position(4, forked), noting.getPosition(0));
+    }
+
+    @Test
+    void aSubclassMayReadItsMarksByItself() throws SQLException {
+        List.of("0", "1").forEach(text -> append(0, text));
+        catchUp(new Noting() {
+            @Override
+            public long getClientHighWaterMark(int partitionId) {
+                return -1;
+            }
+        });
+        assertEquals("01", applied(0));
     }
 
     @Test

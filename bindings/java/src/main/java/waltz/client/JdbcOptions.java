@@ -1,0 +1,43 @@
+package waltz.client;
+
+import java.time.Duration;
+import java.util.Objects;
+
+/** The settings of {@link AbstractClientCallbacksForJDBC}. The methods change this object and return it. */
+public final class JdbcOptions {
+    String table = "waltz_marks";
+    boolean createTable = true;
+    Duration retryTimeout = Duration.ofSeconds(10);
+    TransactionFramework framework;
+
+    /** Starts from the defaults. */
+    public JdbcOptions() {
+    }
+
+    /** Names the marks table. The default is {@code waltz_marks}, as in the other languages. */
+    public JdbcOptions table(String name) {
+        table = Objects.requireNonNull(name, "the name of the marks table");
+        return this;
+    }
+
+    /** Whether the marks table is created or upgraded on first use (the default), or left to a migration tool. */
+    public JdbcOptions createTable(boolean create) {
+        createTable = create;
+        return this;
+    }
+
+    /** How long deadlocks and lost connections are retried before they are reported. The default is 10 seconds. */
+    public JdbcOptions retryTimeout(Duration timeout) {
+        if (timeout.isNegative()) {
+            throw new IllegalArgumentException("the retry timeout must not be negative, but is " + timeout);
+        }
+        retryTimeout = timeout;
+        return this;
+    }
+
+    /** Lets a framework take part in every database transaction that moves a mark. */
+    public JdbcOptions framework(TransactionFramework participant) {
+        framework = Objects.requireNonNull(participant, "the framework");
+        return this;
+    }
+}

@@ -1,0 +1,35 @@
+package waltz.client;
+
+import java.sql.Connection;
+import java.sql.SQLException;
+
+/**
+ * Connects a framework that manages transactions, such as Spring, to the database transaction that moves a mark.
+ * Waltz opens that transaction and decides how it ends. All calls for one transaction are made on one thread.
+ */
+public interface TransactionFramework {
+    /**
+     * Makes the framework use this connection on the current thread. Called before the first transaction of a batch
+     * is applied. The connection is the guarded one that {@code applyTransaction} gets.
+     */
+    Participant join(Connection connection) throws SQLException;
+
+    /** The framework's state for one database transaction. */
+    interface Participant extends AutoCloseable {
+        /**
+         * Runs the framework's commit protocol, which must call {@code commit} once. An exception before that call
+         * rolls the batch back. An exception after it is only logged, because the batch is applied.
+         */
+        void commit(Commit commit) throws SQLException;
+
+        /** Unbinds the framework from the thread. If there was no commit, Waltz rolls back after this call. */
+        @Override
+        void close();
+    }
+
+    /** The commit of the database transaction. */
+    interface Commit {
+        /** Commits, and returns the connection to its pool. */
+        void run() throws SQLException;
+    }
+}
