@@ -1,0 +1,74 @@
+package waltz.spring;
+
+import jakarta.persistence.CacheRetrieveMode;
+import jakarta.persistence.EntityManager;
+import java.util.List;
+import org.hibernate.engine.spi.SessionImplementor;
+import org.springframework.orm.jpa.EntityManagerHolder;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.ClassUtils;
+
+/** Operations on the JPA persistence contexts of the current thread. Without JPA they do nothing. */
+final class PersistenceContexts {
+    private static final boolean HAS_JPA =
+        isPresent("jakarta.persistence.EntityManager") && isPresent("org.springframework.orm.jpa.EntityManagerHolder");
+    private static final boolean HAS_HIBERNATE = HAS_JPA && isPresent("org.hibernate.engine.spi.SessionImplementor");
+
+    private PersistenceContexts() {
+    }
+
+    static void flushAndClear() {
+        if (HAS_JPA) {
+            for (EntityManager manager : Jpa.bound()) {
+                manager.flush();
+                manager.clear();
+            }
+        }
+    }
+
+    /** Detaches all entities, so that the next read goes to the database. */
+    static void clear() {
+        if (HAS_JPA) {
+            for (EntityManager manager : Jpa.bound()) {
+                manager.clear();
+            }
+        }
+    }
+
+    /** The second-level cache does not know what other instances have applied, or what a snapshot contains. */
+    static void bypassSharedCache() {
+        if (HAS_JPA) {
+            for (EntityManager manager : Jpa.bound()) {
+                // Hibernate's find reads the property, and ignores setCacheRetrieveMode.
+                manager.setProperty("jakarta.persistence.cache.retrieveMode", CacheRetrieveMode.BYPASS);
+            }
+        }
+    }
+
+    /**
+     * Returns the connection that an open-in-view session holds between transactions. Hibernate takes another one
+     * when it needs it. No transaction may be active.
+     */
+    static void releaseConnections() {
+        if (HAS_HIBERNATE) {
+            for (EntityManager manager : Jpa.bound()) {
+                if (manager.getDelegate() instanceof SessionImplementor session) {
+                    session.getJdbcCoordinator().getLogicalConnection().manualDisconnect();
+                }
+            }
+        }
+    }
+
+    private static boolean isPresent(String className) {
+        return ClassUtils.isPresent(className, PersistenceContexts.class.getClassLoader());
+    }
+
+    /** A class of its own, so that it is loaded only if JPA is present. */
+    private static final class Jpa {
+        static List<EntityManager> bound() {
+            return TransactionSynchronizationManager.getResourceMap().values().stream()
+                .filter(EntityManagerHolder.class::isInstance)
+                .map(holder -> ((EntityManagerHolder) holder).getEntityManager()).toList();
+        }
+    }
+}

@@ -1,0 +1,68 @@
+package waltz.spring;
+
+import java.time.Duration;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Set;
+import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.DefaultValue;
+import waltz.client.WaltzClientConfig;
+
+/**
+ * The properties under {@code waltz}. A misspelled one stops the application from starting.
+ *
+ * @param enabled whether the client is started
+ * @param client the client's settings, such as server, log and tls-ca
+ * @param partitions the number of partitions that keys are spread over; it must never change
+ * @param timeout the deadline of the calls of WaltzTemplate
+ * @param database the settings of the marks table
+ */
+@ConfigurationProperties(prefix = "waltz", ignoreUnknownFields = false)
+public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultValue Map<String, String> client,
+    Integer partitions, @DefaultValue("30s") Duration timeout, @DefaultValue Database database) {
+
+    /** The settings of the Java client are in camel case, and those of the native client in snake case. */
+    private static final List<String> CAMEL_CASE = List.of(WaltzClientConfig.AUTO_MOUNT,
+        WaltzClientConfig.NUM_TRANSACTION_RETRY_THREADS, WaltzClientConfig.NUM_CONSUMER_THREADS,
+        WaltzClientConfig.MAX_CONCURRENT_TRANSACTIONS);
+
+    /**
+     * The properties under {@code waltz.database}.
+     *
+     * @param table the name of the marks table
+     * @param createTable whether the marks table is created on first use; false leaves it to a migration
+     * @param retryTimeout how long deadlocks and lost connections are retried before they are reported
+     * @param unguardedDataSources names of other DataSource beans that may be used while a transaction is applied
+     */
+    public record Database(@DefaultValue("waltz_marks") String table, @DefaultValue("true") boolean createTable,
+        @DefaultValue("10s") Duration retryTimeout, @DefaultValue Set<String> unguardedDataSources) {
+    }
+
+    WaltzClientConfig clientConfig() {
+        return new WaltzClientConfig(clientSettings());
+    }
+
+    /** The items of a YAML list arrive as {@code server.0}, {@code server.1}, and are joined with commas. */
+    Map<String, String> clientSettings() {
+        Map<String, String> lists = new LinkedHashMap<>();
+        Map<String, String> settings = new LinkedHashMap<>();
+        // Spring lists the keys of the source with the highest precedence first.
+        client.forEach((key, value) -> {
+            String list = key.replaceFirst("\\.\\d+$", "");
+            if (!value.isEmpty() && list.equals(key)) {
+                settings.putIfAbsent(settingOf(key), value);
+            } else if (!value.isEmpty() && (lists.containsKey(list) || !settings.containsKey(settingOf(list)))) {
+                settings.put(settingOf(list), lists.merge(list, value, (first, next) -> first + "," + next));
+            }
+        });
+        return settings;
+    }
+
+    /** Accepts tls-ca, tls_ca, tlsCa, and tls.ca, which is how Spring reads {@code WALTZ_CLIENT_TLS_CA}. */
+    private static String settingOf(String key) {
+        String setting = "client." + key.replaceAll("(?<=[a-z])(?=[A-Z])|[-.]", "_").toLowerCase(Locale.ROOT);
+        return CAMEL_CASE.stream().filter(setting.replace("_", "")::equalsIgnoreCase).findAny().orElse(setting);
+    }
+}

@@ -1,0 +1,6 @@
+package waltz.spring;
+
+import org.springframework.data.jpa.repository.JpaRepository;
+
+interface Notes extends JpaRepository<Note, Integer> {
+}
