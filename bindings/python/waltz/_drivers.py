@@ -40,13 +40,16 @@ def dialect_of(connection: Any, name: str | None) -> str:
 
 
 def disable_autocommit(connection: Any, dialect: str) -> None:
-    """Switches autocommit off, for which the DB-API has no standard. No transaction may be open."""
+    """Switches autocommit off, for which the DB-API has no standard."""
     current = getattr(connection, "autocommit", None)
     if dialect == "sqlite":
         # Only in this mode can Waltz send its own BEGIN, and end the transaction with `commit()`.
         if isinstance(current, bool):
             connection.autocommit = _SQLITE_LEGACY_CONTROL
             connection.commit()
+        # If a commit gets past the guard, the next change then opens a new transaction, which is rolled back.
+        if getattr(connection, "isolation_level", "") is None:
+            connection.isolation_level = "DEFERRED"
     elif callable(current):
         current(False)
     elif current:
@@ -62,12 +65,12 @@ def is_autocommit(connection: Any) -> bool:
 
 def text_of(sql: Any, cursor: Any) -> str:
     """Returns the text of a statement in any form that drivers accept, so that the guard can check it."""
-    if hasattr(sql, "as_string"):
-        sql = sql.as_string(cursor)
-    if isinstance(sql, bytes | bytearray | memoryview):
-        return bytes(sql).decode(errors="replace")
     if isinstance(sql, str):
         return _valid_unicode(sql)
+    if hasattr(sql, "as_string"):
+        return _valid_unicode(sql.as_string(cursor))
+    if isinstance(sql, bytes | bytearray | memoryview):
+        return bytes(sql).decode(errors="replace")
     raise TypeError(f"a statement must be a str, bytes or composed SQL, not {type(sql).__name__}")
 
 

@@ -8,6 +8,7 @@ import signal
 import django
 import pymysql
 import pytest
+from django.apps import apps
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError, call_command
@@ -81,6 +82,16 @@ def state(store):
 @only_sqlite
 def test_the_migration_matches_the_model(orm):
     call_command("makemigrations", "waltz", check=True, dry_run=True, verbosity=0)
+
+
+def test_the_migration_adopts_a_table_of_the_first_release(orm, transactions):
+    call_command("migrate", "waltz", "zero", verbosity=0)
+    first = "CREATE TABLE waltz_marks (partition_id BIGINT PRIMARY KEY, next_id BIGINT NOT NULL)"
+    orm.execute("DROP TABLE waltz_marks", first, "INSERT INTO waltz_marks VALUES (0, 1)")
+    call_command("migrate", verbosity=0)
+    assert list(apps.get_model("waltz.Mark").objects.values_list()) == [(0, 1, None)]
+    apply_all(then(), transactions)
+    assert state(orm) == ([1, 2], 3)
 
 
 def test_nested_atomic_blocks_work_as_usual(orm, transactions):

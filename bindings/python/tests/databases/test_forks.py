@@ -52,22 +52,20 @@ def backend(decision=None):
 """
 
 APPLICATION = """
-import functools, os, psycopg, waltz
+import os, psycopg, waltz
 {setup}
 # The parent has used the database, so its connections are open during the fork.
 database.position(0)
 parent = str(backend())
 
-@functools.cache
-def client():
-    return waltz.connect(os.environ["NODE"], callbacks=database, partitions=[0])
+client = waltz.PerProcess(lambda: waltz.connect(os.environ["NODE"], callbacks=database, partitions=[0]))
 
 def decide(decision):
     decision.append("x")
     return backend(decision)
 
 def application(environ, start_response):
-    body = parent if environ["PATH_INFO"] == "/parent" else str(client().submit(0, decide).value)
+    body = parent if environ["PATH_INFO"] == "/parent" else str(client.get().submit(0, decide).value)
     start_response("200 OK", [])
     return [body.encode()]
 """
@@ -75,8 +73,14 @@ def application(environ, start_response):
 
 @pytest.mark.parametrize(
     ("server", "setup"),
-    [("gunicorn", DB_API), ("uwsgi", DB_API), ("gunicorn", SQLALCHEMY), ("uwsgi", SQLALCHEMY), ("gunicorn", DJANGO)],
-    ids=["gunicorn-dbapi", "uwsgi-dbapi", "gunicorn-sqlalchemy", "uwsgi-sqlalchemy", "gunicorn-django"],
+    [
+        pytest.param("gunicorn", DB_API, id="gunicorn-dbapi"),
+        pytest.param("gunicorn-gevent", DB_API, id="gevent-dbapi"),
+        pytest.param("uwsgi", DB_API, id="uwsgi-dbapi"),
+        pytest.param("gunicorn", SQLALCHEMY, id="gunicorn-sqlalchemy"),
+        pytest.param("uwsgi", SQLALCHEMY, id="uwsgi-sqlalchemy"),
+        pytest.param("gunicorn", DJANGO, id="gunicorn-django"),
+    ],
 )
 def test_preloaded_workers_apply_each_transaction_once(web_server, node, postgres, server, setup):
     postgres.execute("CREATE TABLE applied (id INTEGER)")

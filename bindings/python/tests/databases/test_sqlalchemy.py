@@ -114,6 +114,7 @@ def write_in_another_session(session):
         Session.close,
         pytest.param(lambda session: session.execute(text("COMMIT")), id="raw"),
         pytest.param(lambda session: session.connection().rollback(), id="connection_rollback"),
+        pytest.param(lambda session: session.connection().close(), id="connection_close"),
         ignore_refused_commit,
         ignore_failed_flush,
         write_in_another_session,

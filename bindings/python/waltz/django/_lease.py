@@ -9,7 +9,7 @@ from django.db import transaction as django_transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from .._callbacks import logger
-from .._drivers import NoConnection
+from .._drivers import NoConnection, disable_autocommit
 from .._errors import DatabaseError
 from .._functions import finished
 from .._guard import refused_write
@@ -47,6 +47,9 @@ class OrmLease(Lease):
         connections[self._alias] = self._connection = self._pooled.connection
         if mode != "autocommit":
             self._atomic.enter_context(django_transaction.atomic(self._alias))
+            if self._connection.vendor == "sqlite":
+                # Django only sends BEGIN, and leaves the driver in autocommit mode.
+                disable_autocommit(self._connection.connection, "sqlite")
 
     def execute(self, sql: str) -> tuple[int, Sequence[Any] | None]:
         connection = self._connection

@@ -33,6 +33,12 @@ class _LeasedConnection(Connection):
     lease: "SessionLease | None" = None
     """Set once the application's listeners for the beginning of a transaction have run."""
 
+    def close(self) -> None:
+        # The pool would get the connection back with Waltz's transaction still open.
+        if self.lease is not None and not self.lease.guard.is_over:
+            self.lease._violate(refused_call("closing the connection"))
+        super().close()
+
     def _rollback_impl(self) -> None:
         """Leaves the rollback to `SessionLease.release`.
 

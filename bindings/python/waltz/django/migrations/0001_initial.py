@@ -1,19 +1,38 @@
-"""Creates the marks table."""
+"""Creates the marks table, or adopts and upgrades the one that another Waltz client has created."""
+
+import contextlib
 
 from django.db import migrations, models
+from django.db.backends.base.schema import BaseDatabaseSchemaEditor
+
+from waltz.django import Database
+
+
+def create_or_adopt(_apps: object, schema_editor: BaseDatabaseSchemaEditor) -> None:
+    with contextlib.closing(Database(lambda _: None, using=schema_editor.connection.alias)) as database:
+        database._marks.migrate([])
 
 
 class Migration(migrations.Migration):
-    initial = True
+    # Waltz changes the table on a connection of its own.
+    atomic = False
 
     operations = (
-        migrations.CreateModel(
-            name="Mark",
-            fields=[
-                ("partition_id", models.BigIntegerField(primary_key=True, serialize=False)),
-                ("next_id", models.BigIntegerField()),
-                ("log_id", models.CharField(max_length=16, null=True)),
+        migrations.SeparateDatabaseAndState(
+            # Reversing keeps the table: without its marks, every transaction would be applied again.
+            database_operations=[
+                migrations.RunPython(create_or_adopt, migrations.RunPython.noop, hints={"model_name": "mark"})
             ],
-            options={"db_table": "waltz_marks", "default_permissions": ()},
+            state_operations=[
+                migrations.CreateModel(
+                    name="Mark",
+                    fields=[
+                        ("partition_id", models.BigIntegerField(primary_key=True, serialize=False)),
+                        ("next_id", models.BigIntegerField()),
+                        ("log_id", models.CharField(max_length=16, null=True)),
+                    ],
+                    options={"db_table": "waltz_marks", "default_permissions": ()},
+                )
+            ],
         ),
     )
