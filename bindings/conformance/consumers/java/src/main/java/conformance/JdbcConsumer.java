@@ -1,0 +1,96 @@
+package conformance;
+
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Savepoint;
+import java.sql.Statement;
+import java.util.Map;
+import waltz.client.AbstractClientCallbacksForJDBC;
+import waltz.client.Transaction;
+import waltz.client.TransactionBuilder;
+import waltz.client.WaltzClient;
+import waltz.client.WaltzClientConfig;
+
+/** A consumer on {@link AbstractClientCallbacksForJDBC}. */
+public final class JdbcConsumer implements Application {
+    private final Pool pool;
+    private final AbstractClientCallbacksForJDBC callbacks;
+    private final WaltzClient client;
+
+    private JdbcConsumer(String server, String url) {
+        pool = new Pool(url);
+        callbacks = new AbstractClientCallbacksForJDBC(pool) {
+            @Override
+            protected void applyTransaction(Transaction transaction, Connection connection) throws SQLException {
+                Protocol.runScript(transaction, new JdbcActions(transaction, connection));
+            }
+        };
+        Map<String, String> settings = Map.of("client.server", server, "client.partitions", "none");
+        client = new WaltzClient(callbacks, new WaltzClientConfig(settings));
+    }
+
+    public static void main(String[] arguments) {
+        Protocol.serve(JdbcConsumer::new);
+    }
+
+    @Override
+    public WaltzClient client() {
+        return client;
+    }
+
+    @Override
+    public long decide(int partition, String gate) {
+        return client.submit(partition, builder -> countRows(builder, gate)).join().transactionId().orElseThrow();
+    }
+
+    @Override
+    public void close() {
+        client.close();
+        pool.close();
+    }
+
+    private long countRows(TransactionBuilder builder, String gate) throws SQLException {
+        try (Connection snapshot = callbacks.snapshot(builder); Statement query = snapshot.createStatement()) {
+            Protocol.waitAt(gate);
+            ResultSet count = query.executeQuery(Protocol.COUNT + builder.getPartitionId());
+            count.next();
+            return Protocol.appendCount(builder, count.getLong(1));
+        }
+    }
+
+    private record JdbcActions(Transaction transaction, Connection connection) implements Actions {
+        @Override
+        public void insert(String note) throws SQLException {
+            try (PreparedStatement insert = connection.prepareStatement(Protocol.INSERT)) {
+                insert.setInt(1, transaction.getPartitionId());
+                insert.setLong(2, transaction.transactionId);
+                insert.setString(3, note);
+                insert.executeUpdate();
+            }
+        }
+
+        @Override
+        public void sql(String text) throws SQLException {
+            try (Statement statement = connection.createStatement()) {
+                statement.execute(text);
+            }
+        }
+
+        @Override
+        public void savepoints() throws SQLException {
+            Savepoint outer = connection.setSavepoint();
+            insert("outer");
+            Savepoint inner = connection.setSavepoint();
+            insert("inner");
+            connection.rollback(inner);
+            connection.releaseSavepoint(outer);
+        }
+
+        @Override
+        public void commit() throws SQLException {
+            connection.commit();
+        }
+    }
+}

@@ -1,0 +1,84 @@
+"""A consumer on `waltz.Database`. Its argument names the DB-API module."""
+
+import importlib
+import sys
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import urlsplit
+
+from protocol import append_count, run_script, serve, wait_at
+
+import waltz
+
+MODULE = importlib.import_module(sys.argv[1])
+PARAMETER = "?" if MODULE.paramstyle == "qmark" else "%s"
+
+
+def connect(url: str) -> Any:
+    parts = urlsplit(url)
+    if parts.scheme == "sqlite":
+        return MODULE.connect(parts.path)
+    if parts.scheme == "mysql":
+        return MODULE.connect(host=parts.hostname, port=parts.port, user=parts.username, database=parts.path[1:])
+    return MODULE.connect(url)
+
+
+@dataclass
+class Actions:
+    transaction: waltz.Transaction
+    rows: waltz.Statements
+
+    def insert(self, note: str | None) -> None:
+        values = ", ".join([PARAMETER] * 3)
+        self.rows.execute(
+            f"INSERT INTO applied (partition_id, transaction_id, note) VALUES ({values})",
+            (self.transaction.partition, self.transaction.id, note),
+        )
+
+    def sql(self, statement: str) -> None:
+        self.rows.execute(statement)
+
+    def savepoints(self) -> None:
+        self.sql("SAVEPOINT one")
+        self.insert("outer")
+        self.sql("SAVEPOINT two")
+        self.insert("inner")
+        self.sql("ROLLBACK TO SAVEPOINT two")
+        self.sql("RELEASE SAVEPOINT one")
+
+    def commit(self) -> None:
+        self.rows.execute("SELECT 1").connection.commit()
+
+    def raw_commit(self) -> None:
+        self._raw_connection().commit()
+
+    def raw_rollback(self) -> None:
+        self._raw_connection().rollback()
+
+    def _raw_connection(self) -> Any:
+        """The cursor is guarded too, but its unguarded methods are bound to the driver's own cursor."""
+        return self.rows.execute("SELECT 1").close.__self__.connection
+
+
+class Application:
+    def __init__(self, server: str, url: str) -> None:
+        self.database = waltz.Database(
+            lambda: connect(url), lambda transaction, rows: run_script(transaction, Actions(transaction, rows))
+        )
+        self.client = waltz.connect(server, callbacks=self.database, partitions="none")
+
+    def decide(self, partition: int, gate: str) -> int | None:
+        def count_rows(decision: waltz.Decision) -> None:
+            with self.database.snapshot(decision) as rows:
+                wait_at(gate)
+                [count] = rows.execute(f"SELECT COUNT(*) FROM applied WHERE partition_id = {partition}").fetchone()
+            append_count(decision, count)
+
+        return self.client.submit(partition, count_rows).id
+
+    def close(self) -> None:
+        self.client.close()
+        self.database.close()
+
+
+serve(Application)

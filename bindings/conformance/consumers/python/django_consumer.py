@@ -1,0 +1,88 @@
+"""A consumer on `waltz.django`, configured by its settings."""
+
+import contextlib
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import urlsplit
+
+import django
+import pymysql
+from django.apps import apps
+from django.conf import settings
+from django.core.management import call_command
+from django.db import connection
+from django.db.transaction import atomic, commit
+from protocol import append_count, run_script, serve, wait_at
+
+import waltz
+import waltz.django
+
+
+def rows() -> Any:
+    """The model's manager. The model can only be imported after `django.setup`."""
+    return apps.get_model("django_app", "Applied").objects
+
+
+@dataclass
+class Actions:
+    transaction: waltz.Transaction
+
+    def insert(self, note: str | None) -> None:
+        rows().create(partition_id=self.transaction.partition, transaction_id=self.transaction.id, note=note)
+
+    def sql(self, statement: str) -> None:
+        with connection.cursor() as cursor:
+            cursor.execute(statement)
+
+    def savepoints(self) -> None:
+        with atomic():
+            self.insert("outer")
+            with contextlib.suppress(LookupError), atomic():
+                self.insert("inner")
+                raise LookupError
+
+    def commit(self) -> None:
+        commit()
+
+    def raw_commit(self) -> None:
+        connection.connection.commit()
+
+    def raw_rollback(self) -> None:
+        connection.connection.rollback()
+
+
+def database_settings(url: str) -> dict[str, object]:
+    parts = urlsplit(url)
+    if parts.scheme == "sqlite":
+        return {"ENGINE": "django.db.backends.sqlite3", "NAME": parts.path}
+    place = {"HOST": parts.hostname, "PORT": parts.port, "USER": parts.username, "NAME": parts.path[1:]}
+    return {"ENGINE": f"django.db.backends.{parts.scheme}", **place}
+
+
+class Application:
+    def __init__(self, server: str, url: str) -> None:
+        pymysql.install_as_MySQLdb()
+        settings.configure(
+            DATABASES={"default": database_settings(url)},
+            INSTALLED_APPS=["waltz.django", "django_app"],
+            WALTZ={
+                "APPLY": lambda transaction: run_script(transaction, Actions(transaction)),
+                "CLIENT": {"server": server, "partitions": "none"},
+            },
+        )
+        django.setup()
+        call_command("migrate", verbosity=0)
+        self.client = waltz.django.client()
+
+    def decide(self, partition: int, gate: str) -> int | None:
+        def count_rows(decision: waltz.Decision) -> None:
+            wait_at(gate)
+            append_count(decision, rows().filter(partition_id=partition).count())
+
+        return waltz.django.submit(partition, count_rows).id
+
+    def close(self) -> None:
+        waltz.django.close()
+
+
+serve(Application)

@@ -1,0 +1,105 @@
+"""A consumer on `waltz.sqlalchemy.AsyncDatabase`. Its argument names the driver for PostgreSQL."""
+
+import asyncio
+import logging
+import os
+import sys
+
+from protocol import POLL_INTERVAL, Step, append_count, emit, read_command, steps_of
+from sqlalchemy import text
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.orm import Session
+from sqlalchemy_model import count_of, row_of, url_with_driver
+
+import waltz
+from waltz.sqlalchemy import AsyncDatabase
+
+DRIVERS = {"postgresql": sys.argv[1], "mysql": "aiomysql", "sqlite": "aiosqlite"}
+
+
+async def wait_at(gate: str) -> None:
+    emit("waiting", gate)
+    while os.path.exists(gate):
+        await asyncio.sleep(POLL_INTERVAL)
+
+
+def call_raw_connection(session: Session, method: str) -> None:
+    session.flush()
+    getattr(session.connection().connection.dbapi_connection, method)()
+
+
+async def perform(step: Step, transaction: waltz.Transaction, session: AsyncSession) -> None:
+    match step.verb:
+        case "insert":
+            session.add(row_of(transaction, step.argument))
+        case "insert_null":
+            session.add(row_of(transaction, None))
+        case "sql":
+            await session.flush()
+            await session.execute(text(step.argument))
+        case "savepoints":
+            async with session.begin_nested():
+                session.add(row_of(transaction, "outer"))
+                inner = await session.begin_nested()
+                session.add(row_of(transaction, "inner"))
+                await session.flush()
+                await inner.rollback()
+        case "commit":
+            await session.commit()
+        case "raw_commit" | "raw_rollback":
+            await session.run_sync(call_raw_connection, step.verb.removeprefix("raw_"))
+        case "wait":
+            await wait_at(step.argument)
+        case "fail":
+            raise RuntimeError("scripted failure")
+        case _:
+            raise ValueError(f"unknown verb {step.verb}")
+
+
+async def apply(transaction: waltz.Transaction, session: AsyncSession) -> None:
+    for step in steps_of(transaction):
+        with step.handling_errors():
+            await perform(step, transaction, session)
+
+
+async def decide(client: waltz.AsyncClient, database: AsyncDatabase, partition: int, gate: str) -> int | None:
+    async def count_rows(decision: waltz.Decision) -> None:
+        async with database.snapshot(decision) as session:
+            await wait_at(gate)
+            count = (await session.scalars(count_of(partition))).one()
+        append_count(decision, count)
+
+    decided: waltz.Decided[None] = await client.submit(partition, count_rows)
+    return decided.id
+
+
+async def answer(client: waltz.AsyncClient, database: AsyncDatabase, command: list[str]) -> object:
+    match command:
+        case ["mount", partition]:
+            await client.set_partitions([int(partition)])
+        case ["unmount"]:
+            await client.set_partitions([])
+        case ["flush"]:
+            await client.flush()
+        case ["stall", partition]:
+            return client.standstills.get(int(partition), "")
+        case ["decide", partition, gate]:
+            return await decide(client, database, int(partition), gate)
+        case _:
+            raise ValueError(f"unknown command {command}")
+    return ""
+
+
+async def serve() -> None:
+    _, server, url = read_command()
+    database = AsyncDatabase(create_async_engine(url_with_driver(url, DRIVERS)), apply)
+    async with await waltz.connect_async(server, callbacks=database, partitions="none") as client:
+        emit("ok", "")
+        while (command := await asyncio.to_thread(read_command)) != ["stop"]:
+            emit("ok", await answer(client, database, command))
+    await database.close()
+    emit("ok", "")
+
+
+logging.basicConfig()
+asyncio.run(serve())

@@ -1,0 +1,71 @@
+"""A consumer on `waltz.sqlalchemy.Database`."""
+
+from dataclasses import dataclass
+from typing import Any
+
+from protocol import append_count, run_script, serve, wait_at
+from sqlalchemy import create_engine, text
+from sqlalchemy.orm import Session
+from sqlalchemy_model import count_of, row_of, url_with_driver
+
+import waltz
+from waltz.sqlalchemy import Database
+
+DRIVERS = {"postgresql": "psycopg", "mysql": "pymysql", "sqlite": "pysqlite"}
+
+
+@dataclass
+class Actions:
+    transaction: waltz.Transaction
+    session: Session
+
+    def insert(self, note: str | None) -> None:
+        self.session.add(row_of(self.transaction, note))
+
+    def sql(self, statement: str) -> None:
+        self.session.flush()
+        self.session.execute(text(statement))
+
+    def savepoints(self) -> None:
+        with self.session.begin_nested():
+            self.insert("outer")
+            inner = self.session.begin_nested()
+            self.insert("inner")
+            self.session.flush()
+            inner.rollback()
+
+    def commit(self) -> None:
+        self.session.commit()
+
+    def raw_commit(self) -> None:
+        self._raw_connection().commit()
+
+    def raw_rollback(self) -> None:
+        self._raw_connection().rollback()
+
+    def _raw_connection(self) -> Any:
+        self.session.flush()
+        return self.session.connection().connection.dbapi_connection
+
+
+class Application:
+    def __init__(self, server: str, url: str) -> None:
+        engine = create_engine(url_with_driver(url, DRIVERS))
+        self.database = Database(engine, lambda one, session: run_script(one, Actions(one, session)))
+        self.client = waltz.connect(server, callbacks=self.database, partitions="none")
+
+    def decide(self, partition: int, gate: str) -> int | None:
+        def count_rows(decision: waltz.Decision) -> None:
+            with self.database.snapshot(decision) as session:
+                wait_at(gate)
+                count = session.scalars(count_of(partition)).one()
+            append_count(decision, count)
+
+        return self.client.submit(partition, count_rows).id
+
+    def close(self) -> None:
+        self.client.close()
+        self.database.close()
+
+
+serve(Application)

@@ -1,0 +1,79 @@
+"""A consumer program, driven over its standard input and output. README.md describes the protocol."""
+
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+
+from .steps import Switch
+from .waiting import until
+
+
+class Output:
+    """A stream that goes to a file, so that reading it returns all that the process has written so far."""
+
+    def __init__(self, path: Path) -> None:
+        self.path, self._start = path, 0
+
+    def read(self) -> str:
+        with self.path.open("rb") as file:
+            file.seek(self._start)
+            return file.read().decode(errors="replace")
+
+    def forget(self) -> None:
+        self._start = self.path.stat().st_size
+
+
+class Consumer:
+    """One instance of an application. It keeps the events and the log of the current scenario."""
+
+    def __init__(self, command: Sequence[str], folder: Path) -> None:
+        self._events, self.log = Output(folder / "events"), Output(folder / "log")
+        self._replies = 0
+        with self._events.path.open("wb") as events, self.log.path.open("wb") as log:
+            self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=events, stderr=log, text=True)
+
+    def send(self, *command: object) -> None:
+        """Sends a command without waiting. `reply` must be called before the next one."""
+        print(*command, sep="\t", file=self._process.stdin, flush=True)
+
+    def reply(self) -> str:
+        def has_replied() -> bool:
+            return len(self.events("ok")) > self._replies
+
+        until(lambda: has_replied() or self._process.poll() is not None, "the consumer's reply")
+        assert has_replied(), f"the consumer has exited:\n{self.log.read()[-4000:]}"
+        self._replies += 1
+        return self.events("ok")[-1]
+
+    def ask(self, *command: object) -> str:
+        self.send(*command)
+        return self.reply()
+
+    def begin_decision(self, partition: int, gate: Switch | None = None) -> None:
+        """Starts a decision, which pauses in its snapshot while the gate is on. Its reply is the committed id."""
+        self.send("decide", partition, gate.path if gate else "")
+
+    def decide(self, partition: int) -> int:
+        self.begin_decision(partition)
+        return int(self.reply())
+
+    def events(self, name: str) -> list[str]:
+        """The values of the events with this name, oldest first."""
+        complete_lines = self._events.read().split("\n")[:-1]
+        return [line.partition("\t")[2] for line in complete_lines if line.startswith(f"{name}\t")]
+
+    def await_event(self, name: str) -> None:
+        until(lambda: self.events(name), f"the event {name!r}")
+
+    def attempts(self, transaction_id: int) -> int:
+        """How often `apply` was called for the transaction."""
+        return self.events("applying").count(str(transaction_id))
+
+    def forget_output(self) -> None:
+        self._events.forget()
+        self.log.forget()
+        self._replies = 0
+
+    def kill(self) -> None:
+        self._process.kill()
+        self._process.communicate()

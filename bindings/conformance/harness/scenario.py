@@ -1,0 +1,135 @@
+"""What a scenario works with: one partition of the log, and its rows and mark in the database."""
+
+import re
+from pathlib import Path
+
+import waltz
+
+from .consumer import Consumer
+from .databases import ServerDatabase
+from .deployment import Deployment
+from .steps import Step, Switch, insert
+from .waiting import until
+
+Row = tuple[int, str]
+"""The id of the transaction that inserted a row, and the row's note."""
+
+ENDED = "the application ended the database transaction"
+"""The reason that is reported for a partition that only an operator can start again."""
+
+_ALL_ROWS = waltz.Lock("rows", 0)
+
+
+class Scenario:
+    """Appends scripts, and remembers the rows that applying each of them exactly once must leave."""
+
+    def __init__(self, deployment: Deployment, folder: Path) -> None:
+        self.deployment, self.driver, self.database = deployment, deployment.driver, deployment.database
+        self.partition = next(deployment.unused_partitions)
+        self._folder = folder
+        self._switches: list[Switch] = []
+        self._expected: list[Row] = []
+        self._length = 0
+
+    @property
+    def server(self) -> ServerDatabase:
+        assert isinstance(self.database, ServerDatabase), "SQLite has no server"
+        return self.database
+
+    def switch(self) -> Switch:
+        self._switches.append(Switch(self._folder / f"switch-{len(self._switches)}"))
+        return self._switches[-1]
+
+    def turn_off_switches(self) -> None:
+        for switch in self._switches:
+            switch.turn_off()
+
+    def append(self, count: int) -> None:
+        """Appends ordinary transactions. Each inserts one row, whose note is the transaction's id."""
+        self._append([([insert(str(id))], [str(id)]) for id in range(self._length, self._length + count)])
+
+    def append_script(self, *steps: Step, notes: list[str]) -> None:
+        """Appends one transaction, which in the end must have inserted rows with these notes."""
+        self._append([(list(steps), notes)])
+
+    def append_between_inserts(self, *steps: Step) -> None:
+        """Appends one transaction that writes before and after the steps, so that a partial apply is visible."""
+        self.append_script(insert("before"), *steps, insert("after"), notes=["before", "after"])
+
+    def expect_decisions(self, count: int) -> None:
+        """A decision notes how many rows it saw. After ordinary transactions only, that must be its own id."""
+        self._expected += [(id, str(id)) for id in range(self._length, self._length + count)]
+        self._length += count
+
+    def mount(self, instance: int = 0) -> Consumer:
+        """Has an instance consume the partition. What was appended before reaches it as one batch."""
+        consumer = self.deployment.instance(instance)
+        consumer.ask("mount", self.partition)
+        return consumer
+
+    def restart(self) -> Consumer:
+        self.deployment.stop_instances()
+        return self.mount()
+
+    def rows(self) -> list[Row]:
+        """The partition's rows, in the order of their insertion."""
+        query = f"SELECT transaction_id, note FROM applied WHERE partition_id = {self.partition} ORDER BY id"
+        return [(id, note) for id, note in self.database.execute(query)]
+
+    def expected_rows(self, before: int) -> list[Row]:
+        return [row for row in self._expected if row[0] < before]
+
+    def stored(self, column: str) -> object:
+        """A column of the partition's row in the marks table, or `None` if there is no such row yet."""
+        found = self.database.execute(f"SELECT {column} FROM waltz_marks WHERE partition_id = {self.partition}")
+        return found[0][0] if found else None
+
+    def store(self, assignment: str) -> None:
+        self.database.execute(f"UPDATE waltz_marks SET {assignment} WHERE partition_id = {self.partition}")
+
+    def set_back(self, next_id: int) -> None:
+        """Atomically restores the state before a transaction, as a failover to a lagging replica does."""
+        self.database.execute("BEGIN")
+        self.store(f"next_id = {next_id}")
+        self.database.execute(
+            f"DELETE FROM applied WHERE partition_id = {self.partition} AND transaction_id >= {next_id}"
+        )
+        self.database.execute("COMMIT")
+
+    def assert_applied_before(self, next_id: int) -> None:
+        assert (self.stored("next_id"), self.rows()) == (next_id, self.expected_rows(before=next_id))
+
+    def await_all_applied_once(self) -> None:
+        until(lambda: self.stored("next_id") == self._length, f"next_id to reach {self._length}")
+        self.assert_applied_before(self._length)
+
+    def await_stall(self, consumer: Consumer, at: int, reason: str) -> None:
+        """The consumer stops before a transaction, and tells both its health check and its log why."""
+
+        def is_reported() -> bool:
+            next_id = self.stored("next_id")
+            assert not isinstance(next_id, int) or next_id <= at, f"the mark has passed transaction {at}"
+            return re.search(reason, consumer.ask("stall", self.partition)) is not None
+
+        until(is_reported, f"a stall that matches {reason!r}")
+        self.await_logged(consumer, reason)
+
+    def await_stop(self, consumer: Consumer) -> None:
+        """The consumer reports that the first batch escaped its transaction, and leaves a negative mark."""
+        self.await_stall(consumer, at=0, reason=ENDED)
+        next_id = self.stored("next_id")
+        assert isinstance(next_id, int) and next_id < 0
+
+    def await_logged(self, consumer: Consumer, pattern: str) -> None:
+        until(lambda: re.search(pattern, consumer.log.read()), f"a log line that matches {pattern!r}")
+
+    def _append(self, scripts: list[tuple[list[Step], list[str]]]) -> None:
+        client = self.deployment.client
+        appends = [
+            client.append_nowait(self.partition, "\n".join(map(str, steps)), append_locks=[_ALL_ROWS])
+            for steps, _ in scripts
+        ]
+        for append, (_, notes) in zip(appends, scripts, strict=True):
+            assert append.result() == self._length
+            self._expected += [(self._length, note) for note in notes]
+            self._length += 1

@@ -1,0 +1,172 @@
+//! The `sqlx` consumer of the conformance suite. `bindings/conformance/README.md` describes its
+//! protocol.
+#![expect(clippy::print_stdout, reason = "the protocol uses standard output")]
+
+use std::fmt::Display;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use waltz_client::{
+    CallbackError, Client, PartitionId, PartitionLocalLock, Partitions, Transaction,
+    TransactionBuilder, Utf8, read_settings,
+};
+use waltz_sql::sqlx::{
+    self, AssertSqlSafe, Executor, FromRow, IntoArguments, MySql, Pool, Postgres, Sqlite,
+};
+use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlDatabase};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+fn emit(name: &str, value: impl Display) {
+    println!("{name}\t{}", value.to_string().replace('\n', " "));
+}
+
+async fn wait_at(gate: &str) {
+    emit("waiting", gate);
+    while Path::new(gate).exists() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Runs the data of each transaction as a script.
+struct Scripts;
+
+impl<DB: SqlDatabase> SqlApply<DB> for Scripts {
+    async fn apply(
+        &self,
+        transaction: &Transaction,
+        rows: &mut Connection<'_, DB>,
+    ) -> Result<(), CallbackError> {
+        emit("applying", transaction.id().0);
+        for line in transaction.data(&Utf8).await?.lines() {
+            let [verb, argument, on_error, switch] = line.split('\t').collect::<Vec<_>>()[..]
+            else {
+                return Err(format!("{line:?} is not a step").into());
+            };
+            if !switch.is_empty() && !Path::new(switch).exists() {
+                continue;
+            }
+            if let Err(error) = perform(verb, argument, transaction, rows).await {
+                emit("raised", &error);
+                if on_error != "swallow" {
+                    return Err(error);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn perform<DB: SqlDatabase>(
+    verb: &str,
+    argument: &str,
+    transaction: &Transaction,
+    rows: &mut Connection<'_, DB>,
+) -> Result<(), CallbackError> {
+    let (partition, id) = (transaction.partition().0, transaction.id().0);
+    let insert = |note: &str| {
+        let columns = "partition_id, transaction_id, note";
+        format!("INSERT INTO applied ({columns}) VALUES ({partition}, {id}, {note})")
+    };
+    let statement = match verb {
+        "insert" => insert(&format!("'{argument}'")),
+        "insert_null" => insert("NULL"),
+        "sql" => argument.to_owned(),
+        "wait" => {
+            wait_at(argument).await;
+            return Ok(());
+        }
+        "fail" => return Err("scripted failure".into()),
+        _ => return Err(format!("unknown verb {verb}").into()),
+    };
+    rows.execute(AssertSqlSafe(statement)).await?;
+    Ok(())
+}
+
+/// Submits a decision that counts the partition's rows in a snapshot, and returns the committed id.
+async fn decide<DB: SqlDatabase>(
+    client: &Client,
+    database: &SqlCallbacks<DB, Scripts>,
+    partition: PartitionId,
+    gate: &str,
+) -> anyhow::Result<u64>
+where
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+    for<'r> (i64,): FromRow<'r, DB::Row>,
+    DB::Arguments: IntoArguments<DB>,
+{
+    let (database, gate) = (database.clone(), gate.to_owned());
+    let count_rows = move |mut builder: TransactionBuilder| {
+        let (database, gate) = (database.clone(), gate.clone());
+        async move {
+            let mut rows = database.snapshot(&mut builder).await?;
+            wait_at(&gate).await;
+            let query =
+                format!("SELECT COUNT(*) FROM applied WHERE partition_id = {}", partition.0);
+            let (count,): (i64,) =
+                sqlx::query_as(AssertSqlSafe(query)).fetch_one(&mut *rows).await?;
+            emit("counted", count);
+            builder.write_lock(PartitionLocalLock::new("rows", 0));
+            builder.data_bytes(format!("insert\t{count}\traise\t"));
+            Ok(builder.commit(()))
+        }
+    };
+    Ok(client.submit_fn(partition, count_rows).await?.id.context("the decision declined")?.0)
+}
+
+/// Serves one application from `start` to `stop`. An error ends the process, which the harness
+/// reports.
+async fn serve<DB: SqlDatabase>(server: &str, url: &str) -> anyhow::Result<()>
+where
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+    for<'r> (i64,): FromRow<'r, DB::Row>,
+    DB::Arguments: IntoArguments<DB>,
+{
+    let database = SqlCallbacks::new(Pool::<DB>::connect(url).await?, Scripts);
+    database.migrate().await?;
+    let settings = [("server".into(), server.into()), ("partitions".into(), "none".into())];
+    let config = read_settings(std::iter::empty(), &settings)?;
+    let client = Client::connect(config, database.clone()).await?;
+    emit("ok", "");
+    for line in std::io::stdin().lines() {
+        let line = line?;
+        let mut reply = String::new();
+        match line.split('\t').collect::<Vec<_>>()[..] {
+            ["mount", partition] => {
+                let only = Partitions::Only([PartitionId(partition.parse()?)].into());
+                client.set_partitions(only).await?;
+            }
+            ["unmount"] => client.set_partitions(Partitions::none()).await?,
+            ["flush"] => client.flush().await?,
+            ["stall", partition] => {
+                let partition = PartitionId(partition.parse()?);
+                reply = client.standstills().remove(&partition).unwrap_or_default();
+            }
+            ["decide", partition, gate] => {
+                let partition = PartitionId(partition.parse()?);
+                reply = decide(&client, &database, partition, gate).await?.to_string();
+            }
+            ["stop"] => break,
+            _ => bail!("unknown command {line:?}"),
+        }
+        emit("ok", reply);
+    }
+    client.close().await;
+    emit("ok", "");
+    Ok(())
+}
+
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    let line = std::io::stdin().lines().next().context("there is no command")??;
+    let ["start", server, url] = line.split('\t').collect::<Vec<_>>()[..] else {
+        bail!("the first command must be `start`, not {line:?}");
+    };
+    match url.split_once(':') {
+        Some(("postgresql", _)) => serve::<Postgres>(server, url).await,
+        Some(("mysql", _)) => serve::<MySql>(server, url).await,
+        _ => serve::<Sqlite>(server, url).await,
+    }
+}
