@@ -1,22 +1,21 @@
 //! `SqlCallbacks`, the client's callbacks on a database.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
-use std::sync::{Arc, PoisonError};
+use std::num::NonZeroUsize;
+use std::sync::Arc;
 
 use sqlx::Pool;
 use tokio::sync::{Mutex, MutexGuard};
 use waltz_client::{
     CallbackError, ClientCallbacks, CreationId, FeedStart, LogFork, Mark, PartitionId, Transaction,
 };
+use waltz_marks::{Applied, Marks, Operation, Options, Position};
 
-use crate::backoff::Backoff;
-use crate::batch::apply_batch;
 use crate::connection::Connection;
 use crate::database::SqlDatabase;
-use crate::error::SqlError;
-use crate::marks::{MarkError, Marks};
+use crate::driver::Driver;
+use crate::error::{Cause, SqlError, callback_error, sql_error};
 use crate::options::SqlOptions;
 
 /// What an application does with its database for each committed transaction.
@@ -86,8 +85,6 @@ pub(crate) struct Shared<DB: SqlDatabase, A> {
     pub(crate) application: A,
     pub(crate) options: SqlOptions,
     pub(crate) marks: Marks,
-    /// The logs that the database follows, where its table says so.
-    followed: std::sync::Mutex<BTreeMap<PartitionId, CreationId>>,
     /// Where writers would poll for their turn, those of this process take it in order instead.
     writer: Option<Mutex<()>>,
 }
@@ -101,18 +98,20 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
 
     /// As [`Self::new`], with options.
     pub fn with_options(pool: Pool<DB>, application: A, options: SqlOptions) -> Self {
-        let marks = Marks::new::<DB>(&options.table);
-        let writer = DB::ONE_WRITER.then(|| Mutex::new(()));
-        Self {
-            shared: Arc::new(Shared {
-                pool,
-                application,
-                options,
-                marks,
-                followed: Default::default(),
-                writer,
-            }),
-        }
+        let marks = Marks::new(Options {
+            table: options.table.clone(),
+            explicit_begin: true,
+            apply_together: true,
+            abort_on_error: true,
+            max_transactions: options.max_transactions,
+            max_bytes: options.max_bytes,
+            timeout: options.patience,
+            // Without randomness, instances merely pause alike.
+            seed: getrandom::u64().unwrap_or_default(),
+            ..Options::new(DB::DIALECT)
+        });
+        let writer = DB::DIALECT.has_one_writer().then(|| Mutex::new(()));
+        Self { shared: Arc::new(Shared { pool, application, options, marks, writer }) }
     }
 
     /// Makes the table of high-water marks, unless it is there; one that a former release has made gets
@@ -122,13 +121,11 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
     /// # Errors
     /// When the database fails for longer than it is given, or may not make tables.
     pub async fn migrate(&self) -> Result<(), SqlError> {
-        let _turn = self.shared.turn().await;
-        let mut backoff = Backoff::new(self.shared.options.patience);
-        while let Err(error) = self.shared.migrate_once().await {
-            let action = "make the table of high-water marks";
-            backoff.failed_with::<DB>(action, error).await?;
-        }
-        Ok(())
+        self.run(self.shared.marks.migrate(Vec::new())).await.map_err(sql_error)
+    }
+
+    async fn run<T: Send>(&self, operation: Operation<T, Cause>) -> T {
+        Driver::new(&self.shared, operation, &[]).run().await
     }
 
     /// The connections that these callbacks use. Contexts read with [`Self::snapshot`]: what they read
@@ -156,123 +153,21 @@ impl<DB: SqlDatabase, A> Shared<DB, A> {
             None => None,
         }
     }
-
-    /// A partition's mark and the log that it is of; its row is made if there is none.
-    pub(crate) async fn position(
-        &self,
-        partition: PartitionId,
-    ) -> Result<(Mark, Option<CreationId>), SqlError> {
-        let mut backoff = Backoff::new(self.options.patience);
-        loop {
-            match self.position_once(partition).await {
-                Ok(position) => return Ok(position),
-                Err(error) => {
-                    let action = "read the high-water mark; is its table made (see migrate)";
-                    backoff.failed_with::<DB>(action, error).await?;
-                }
-            }
-        }
-    }
-
-    async fn position_once(
-        &self,
-        partition: PartitionId,
-    ) -> Result<(Mark, Option<CreationId>), MarkError> {
-        let mut connection = self.pool.acquire().await?;
-        if let Some(position) = self.marks.position::<DB>(&mut connection, partition).await? {
-            return Ok(position);
-        }
-        self.marks.insert::<DB>(&mut connection, partition).await?;
-        let position = self.marks.position::<DB>(&mut connection, partition).await?;
-        position.ok_or(MarkError::Database(sqlx::Error::RowNotFound))
-    }
-
-    /// Stores what the log that a partition's mark is of was recovered as.
-    async fn follow_fork(&self, partition: PartitionId, fork: &LogFork) -> Result<(), SqlError> {
-        let mut backoff = Backoff::new(self.options.patience);
-        loop {
-            match self.follow_fork_once(partition, fork).await {
-                Ok(stored) => {
-                    self.note(partition, stored.then_some(fork.log));
-                    return Ok(());
-                }
-                Err(error) => {
-                    backoff.failed_with::<DB>("store which log is followed", error).await?;
-                }
-            }
-        }
-    }
-
-    async fn follow_fork_once(
-        &self,
-        partition: PartitionId,
-        fork: &LogFork,
-    ) -> Result<bool, MarkError> {
-        let mut connection = self.pool.acquire().await?;
-        self.marks.follow_fork::<DB>(&mut connection, partition, fork).await
-    }
-
-    /// Stores which log a partition's mark is of.
-    async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), SqlError> {
-        let mut backoff = Backoff::new(self.options.patience);
-        loop {
-            match self.follow_once(partition, log).await {
-                Ok(stored) => {
-                    self.note(partition, stored.then_some(log));
-                    return Ok(());
-                }
-                Err(error) => {
-                    backoff.failed_with::<DB>("store which log is followed", error).await?;
-                }
-            }
-        }
-    }
-
-    /// The log that a partition's row names, if it does.
-    pub(crate) fn followed(&self, partition: PartitionId) -> Option<CreationId> {
-        let followed = self.followed.lock().unwrap_or_else(PoisonError::into_inner);
-        followed.get(&partition).copied()
-    }
-
-    fn note(&self, partition: PartitionId, log: Option<CreationId>) {
-        let mut followed = self.followed.lock().unwrap_or_else(PoisonError::into_inner);
-        match log {
-            Some(log) => followed.insert(partition, log),
-            None => followed.remove(&partition),
-        };
-    }
-
-    async fn follow_once(
-        &self,
-        partition: PartitionId,
-        log: CreationId,
-    ) -> Result<bool, MarkError> {
-        let mut connection = self.pool.acquire().await?;
-        self.marks.follow::<DB>(&mut connection, partition, log).await
-    }
-
-    async fn migrate_once(&self) -> Result<(), MarkError> {
-        let mut connection = self.pool.acquire().await?;
-        Ok(self.marks.migrate::<DB>(&mut connection).await?)
-    }
 }
 
 impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
     async fn high_water_mark(&self, partition: PartitionId) -> Result<Mark, CallbackError> {
-        let _turn = self.shared.turn().await;
-        Ok(self.shared.position(partition).await?.0)
+        self.run(self.shared.marks.mark(partition)).await.map_err(callback_error)
     }
 
     async fn feed_start(&self, partition: PartitionId) -> Result<FeedStart, CallbackError> {
-        let _turn = self.shared.turn().await;
-        let (mark, log) = self.shared.position(partition).await?;
-        self.shared.note(partition, log);
+        let position = self.run(self.shared.marks.position(partition)).await;
+        let Position { mark, log } = position.map_err(callback_error)?;
         Ok(FeedStart { start: mark.into(), log })
     }
 
     async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), CallbackError> {
-        let _turn = self.shared.turn().await;
-        Ok(self.shared.follow(partition, log).await?)
+        self.run(self.shared.marks.follow(partition, log)).await.map_err(callback_error)
     }
 
     async fn follow_fork(
@@ -280,8 +175,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
         partition: PartitionId,
         fork: &LogFork,
     ) -> Result<(), CallbackError> {
-        let _turn = self.shared.turn().await;
-        Ok(self.shared.follow_fork(partition, fork).await?)
+        self.run(self.shared.marks.follow_fork(partition, *fork)).await.map_err(callback_error)
     }
 
     async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
@@ -289,7 +183,17 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
     }
 
     async fn apply_batch(&self, batch: &[Transaction]) -> (usize, Result<(), CallbackError>) {
-        apply_batch(&self.shared, batch).await
+        let mut applied = 0;
+        while let Some(left) = NonZeroUsize::new(batch.len() - applied) {
+            let rest = &batch[applied..];
+            let operation = self.shared.marks.apply(rest[0].partition(), rest[0].id(), left);
+            let Applied { count, error } = Driver::new(&self.shared, operation, rest).run().await;
+            applied += count;
+            if let Some(error) = error {
+                return (applied, Err(callback_error(error)));
+            }
+        }
+        (applied, Ok(()))
     }
 
     fn uncaught_exception(&self, transaction: &Transaction, error: &CallbackError) {

@@ -6,8 +6,9 @@ use std::fmt;
 use futures_util::TryStreamExt;
 use sqlx::{Either, Execute};
 use thiserror::Error;
+use waltz_marks::{Failure, FailureKind, Guard};
 
-use crate::database::SqlDatabase;
+use crate::database::{SqlDatabase, describe};
 use crate::statement::Statement;
 
 /// The connection on which an application applies transactions.
@@ -17,20 +18,23 @@ use crate::statement::Statement;
 /// can't commit, roll back or change the isolation: statements that could are
 /// [refused](StatementError::Refused). Session settings belong into the pool's options.
 ///
-/// After a statement has failed the database transaction will be rolled back, whatever the
-/// application does then: databases differ in what is left of it, so no more statements are taken.
-/// Avoid errors that are expected, as with `ON CONFLICT DO NOTHING`.
+/// After a statement has failed, the only statement that is taken is `ROLLBACK TO SAVEPOINT`.
+/// Without it the transaction is not applied, whatever the application does: databases differ in
+/// what is left after an error. A savepoint lasts until [`SqlApply::apply`](crate::SqlApply::apply)
+/// returns.
 pub struct Connection<'t, DB: SqlDatabase> {
     inner: &'t mut DB::Connection,
-    state: State,
+    guard: &'t Guard,
+    /// It stays set if the application drops the future of a statement.
+    is_executing: bool,
 }
 
 /// Why a statement was not executed, or failed.
 #[derive(Debug, Error)]
 pub enum StatementError {
-    /// It is none of those that read and change rows.
+    /// It could end or change the database transaction.
     #[error(
-        "statements that begin with {word:?} are not allowed while applying a transaction; allowed are {}",
+        "this {word:?} statement is not allowed while applying a transaction, because it could end or change the database transaction; allowed are savepoints that the same call has set, and {}",
         allowed.join(", ")
     )]
     Refused {
@@ -50,30 +54,9 @@ pub enum StatementError {
     Database(#[from] sqlx::Error),
 }
 
-/// What became of the statements so far.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum State {
-    /// There was none.
-    Unused,
-    Sound,
-    /// One is being executed; it stays so when the application drops it.
-    Executing,
-    Failed {
-        transient: bool,
-        reason: String,
-    },
-}
-
-/// Why nothing of a database transaction may be committed.
-pub(crate) enum Unsound {
-    /// To be tried again.
-    Transient(String),
-    Failed(String),
-}
-
 impl<'t, DB: SqlDatabase> Connection<'t, DB> {
-    pub(crate) fn new(inner: &'t mut DB::Connection) -> Self {
-        Self { inner, state: State::Unused }
+    pub(crate) fn new(inner: &'t mut DB::Connection, guard: &'t Guard) -> Self {
+        Self { inner, guard, is_executing: false }
     }
 
     /// Executes a statement.
@@ -84,7 +67,7 @@ impl<'t, DB: SqlDatabase> Connection<'t, DB> {
         &mut self,
         query: impl Execute<'q, DB>,
     ) -> Result<DB::QueryResult, StatementError> {
-        let statement = Statement::checked(query)?;
+        let statement = self.checked(query)?;
         Ok(self.run(statement, 0).await?.0)
     }
 
@@ -109,7 +92,7 @@ impl<'t, DB: SqlDatabase> Connection<'t, DB> {
         &mut self,
         query: impl Execute<'q, DB>,
     ) -> Result<Option<DB::Row>, StatementError> {
-        let statement = Statement::checked(query)?;
+        let statement = self.checked(query)?;
         Ok(self.run(statement, 1).await?.1.pop())
     }
 
@@ -121,30 +104,31 @@ impl<'t, DB: SqlDatabase> Connection<'t, DB> {
         &mut self,
         query: impl Execute<'q, DB>,
     ) -> Result<Vec<DB::Row>, StatementError> {
-        let statement = Statement::checked(query)?;
+        let statement = self.checked(query)?;
         Ok(self.run(statement, usize::MAX).await?.1)
     }
 
     /// Executes what no application may.
     #[cfg(all(test, feature = "sqlite"))]
     pub(crate) async fn cheat(&mut self, sql: &'static str) -> Result<(), sqlx::Error> {
-        let statement = Statement::own(sqlx::SqlStr::from_static(sql), DB::Arguments::default());
+        let statement = Statement::own(sqlx::SqlStr::from_static(sql));
         run::<DB>(self.inner, statement, 0).await.map(drop)
     }
 
-    /// Whether the database was given any statement.
-    pub(crate) fn is_used(&self) -> bool {
-        self.state != State::Unused
+    /// Tells the guard if the application has dropped a statement, whose outcome is then unknown.
+    pub(crate) fn report_abandoned_statement(&mut self) {
+        if std::mem::take(&mut self.is_executing) {
+            let reason = "a statement was dropped before it was done";
+            self.guard.statement_failed(&Failure::new(FailureKind::Application, reason));
+        }
     }
 
-    /// Whether what was executed may be committed.
-    pub(crate) fn soundness(&self) -> Result<(), Unsound> {
-        match &self.state {
-            State::Unused | State::Sound => Ok(()),
-            State::Executing => Err(Unsound::Failed(ABANDONED.to_owned())),
-            State::Failed { transient: true, reason } => Err(Unsound::Transient(reason.clone())),
-            State::Failed { transient: false, reason } => Err(Unsound::Failed(reason.clone())),
-        }
+    fn checked<'q>(
+        &mut self,
+        query: impl Execute<'q, DB>,
+    ) -> Result<Statement<DB>, StatementError> {
+        self.report_abandoned_statement();
+        Statement::checked(query, self.guard)
     }
 
     async fn run(
@@ -152,22 +136,12 @@ impl<'t, DB: SqlDatabase> Connection<'t, DB> {
         statement: Statement<DB>,
         max_rows: usize,
     ) -> Result<(DB::QueryResult, Vec<DB::Row>), StatementError> {
-        if let Err(Unsound::Transient(reason) | Unsound::Failed(reason)) = self.soundness() {
-            return Err(StatementError::Ended(reason));
-        }
-        self.state = State::Executing;
+        self.is_executing = true;
         let executed = run::<DB>(self.inner, statement, max_rows).await;
-        self.state = match &executed {
-            Ok(_) => State::Sound,
-            Err(error) => {
-                State::Failed { transient: DB::is_transient(error), reason: error.to_string() }
-            }
-        };
-        Ok(executed?)
+        self.is_executing = false;
+        Ok(executed.inspect_err(|error| self.guard.statement_failed(&describe::<DB>(error)))?)
     }
 }
-
-const ABANDONED: &str = "a statement was dropped before it was done";
 
 /// Executes a statement to its end; of its rows, so many are kept.
 pub(crate) async fn run<DB: SqlDatabase>(
@@ -189,9 +163,6 @@ pub(crate) async fn run<DB: SqlDatabase>(
 
 impl<DB: SqlDatabase> fmt::Debug for Connection<'_, DB> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Connection")
-            .field("database", &DB::NAME)
-            .field("state", &self.state)
-            .finish()
+        f.debug_struct("Connection").field("database", &DB::NAME).finish_non_exhaustive()
     }
 }

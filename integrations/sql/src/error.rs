@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use thiserror::Error;
-use waltz_client::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_client::{CallbackError, CreationId, DatabaseWentBack, Mark, PartitionId, TransactionId};
+use waltz_marks::describe_invalid_mark;
 
 /// Why a database could not be brought up to date. It is given to
 /// [`SqlApply::uncaught_exception`](crate::SqlApply::uncaught_exception) as it is; the
@@ -30,9 +31,11 @@ pub enum SqlError {
     /// A statement failed, and the application went on as if it had not.
     #[error("nothing was applied, as a statement failed: {0}")]
     StatementFailed(String),
-    /// The database transaction was ended by something other than the callbacks.
+    /// The application ended the database transaction. The partition is stopped, for all instances,
+    /// until an operator has repaired its row in the marks table.
     #[error(
-        "the application ended the database transaction that it was given; whether the transactions from {first} to {last} of partition {partition} are applied completely is not known"
+        "{}",
+        waltz_marks::Error::<()>::TransactionEnded { partition: *partition, first: *first, last: *last }
     )]
     TransactionEnded {
         /// The partition.
@@ -54,8 +57,8 @@ pub enum SqlError {
         /// What would have been next.
         id: TransactionId,
     },
-    /// The table holds what is no mark.
-    #[error("partition {partition}: {stored} is stored as its next transaction, which is no id")]
+    /// The table holds a negative id. Below -1, it was left by [`Self::TransactionEnded`].
+    #[error("{}", describe_invalid_mark(*partition, *stored))]
     NotAMark {
         /// The partition.
         partition: PartitionId,
@@ -91,4 +94,50 @@ pub enum SqlError {
         /// The id.
         id: TransactionId,
     },
+}
+
+/// An error of the driver, which the state machine hands back unchanged.
+#[derive(Debug)]
+pub(crate) enum Cause {
+    Database(sqlx::Error),
+    Application(CallbackError),
+}
+
+type MarksError = waltz_marks::Error<Cause>;
+
+/// Converts an error for the client. The application's own errors stay as they are.
+pub(crate) fn callback_error(error: MarksError) -> CallbackError {
+    match error {
+        MarksError::Application { cause: Cause::Application(error), .. } => error,
+        _ if error.went_back() => DatabaseWentBack::new(sql_error(error)).into(),
+        _ => sql_error(error).into(),
+    }
+}
+
+pub(crate) fn sql_error(error: MarksError) -> SqlError {
+    let database = |action, cause| match cause {
+        Cause::Database(source) => SqlError::Database { action, source },
+        Cause::Application(error) => SqlError::StatementFailed(error.to_string()),
+    };
+    match error {
+        MarksError::Application { cause, .. } => database("apply a transaction", cause),
+        MarksError::Database { action, cause, .. } => database(action, cause),
+        MarksError::Unavailable { timeout, reason, .. } => {
+            SqlError::Unavailable { patience: timeout, reason }
+        }
+        MarksError::StatementFailed(reason) => SqlError::StatementFailed(reason),
+        MarksError::TransactionEnded { partition, first, last } => {
+            SqlError::TransactionEnded { partition, first, last }
+        }
+        MarksError::Gap { partition, mark, id } => SqlError::Gap { partition, mark, id },
+        MarksError::OtherLog { partition, stored, log, .. } => {
+            SqlError::OtherLog { partition, stored, log }
+        }
+        MarksError::RowChanged { .. } => {
+            database("store which log is followed", Cause::Database(sqlx::Error::RowNotFound))
+        }
+        MarksError::InvalidMark { partition, stored } => SqlError::NotAMark { partition, stored },
+        MarksError::InvalidLog { partition, stored } => SqlError::NotALog { partition, stored },
+        MarksError::TooLarge { partition, id } => SqlError::TooLarge { partition, id },
+    }
 }

@@ -7,10 +7,10 @@
 //! - A table has a row for each partition: its id, its high-water mark, and the log that the mark
 //!   belongs to (`log_id`). Another log is refused with `FeedError::OtherLog`; a row that names
 //!   none takes the next one that answers.
-//! - Transaction *t* is applied in one serializable database transaction, which first moves the
-//!   mark from *t* - 1 to *t* where it is *t* - 1. If that changes a row, the application
-//!   [applies](SqlApply::apply) *t* and it is committed. If not, another instance did it, and it is
-//!   skipped. A client that is behind applies many transactions in one database transaction.
+//! - A batch of transactions is applied in one serializable database transaction, which locks the
+//!   row if the mark is right before the batch, has the application [apply](SqlApply::apply) each
+//!   transaction, and moves the mark. What another instance has applied is skipped. [`waltz_marks`]
+//!   has these rules, for the Python and Java clients too.
 //! - Lost connections, deadlocks and serialization failures are tried again after a pause. If it
 //!   is not known whether a commit succeeded, the mark tells.
 //! - If the application fails, its changes are rolled back, [`SqlApply::uncaught_exception`] gets
@@ -18,8 +18,8 @@
 //! - The data of transactions is loaded before the database transaction begins: no database lock
 //!   is ever held while the log is waited for.
 //!
-//! The application's [`Connection`] takes statements that read and change rows. It can't commit,
-//! roll back or change the isolation.
+//! The application's [`Connection`] takes statements that read and change rows, and savepoints.
+//! It can't commit, roll back or change the isolation.
 //!
 //! Contexts read with [`SqlCallbacks::snapshot`]: one state of the database together with its mark, by which
 //! the log then judges what they decided. If the database lacks what the client has applied, as after a
@@ -161,25 +161,22 @@
 //! [does not work over a network file system](https://sqlite.org/wal.html): the file has to be on a disk of the
 //! machine on which all its instances run.
 
-mod attempt;
-mod backoff;
-mod batch;
 mod callbacks;
 mod connection;
 mod database;
+mod driver;
 mod error;
-mod marks;
 mod options;
-mod progress;
 mod snapshot;
 mod statement;
-mod table;
+#[cfg(all(test, feature = "sqlite"))]
+mod tests;
 
 pub use callbacks::{SqlApply, SqlCallbacks};
 pub use connection::{Connection, StatementError};
 pub use database::SqlDatabase;
 pub use error::SqlError;
 pub use options::SqlOptions;
-pub use table::{TableName, TableNameError};
+pub use waltz_marks::{TableName, TableNameError};
 
 pub use sqlx;

@@ -3,7 +3,7 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use crate::table::TableName;
+use waltz_marks::{Dialect, Options, TableName};
 
 /// How [`SqlCallbacks`](crate::SqlCallbacks) use their database.
 ///
@@ -19,19 +19,17 @@ use crate::table::TableName;
 #[derive(Debug, Clone)]
 pub struct SqlOptions {
     pub(crate) table: TableName,
-    pub(crate) max_transactions: usize,
+    pub(crate) max_transactions: NonZeroUsize,
     pub(crate) max_bytes: usize,
     pub(crate) patience: Duration,
 }
 
 impl Default for SqlOptions {
     fn default() -> Self {
-        Self {
-            table: TableName::default(),
-            max_transactions: 256,
-            max_bytes: 4 << 20,
-            patience: Duration::from_secs(30),
-        }
+        // No default depends on the dialect.
+        let Options { table, max_transactions, max_bytes, timeout, .. } =
+            Options::new(Dialect::Other);
+        Self { table, max_transactions, max_bytes, patience: timeout }
     }
 }
 
@@ -46,7 +44,7 @@ impl SqlOptions {
     /// How many transactions are applied in one database transaction, at most; 256 by default.
     #[must_use]
     pub fn max_transactions(mut self, count: NonZeroUsize) -> Self {
-        self.max_transactions = count.get();
+        self.max_transactions = count;
         self
     }
 

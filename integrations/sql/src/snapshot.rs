@@ -1,12 +1,12 @@
 //! Snapshots for contexts: one state of the database, read together with its mark.
 
-use sqlx::{SqlSafeStr, Transaction};
-use waltz_client::{CallbackError, DatabaseWentBack, Mark, TransactionBuilder};
+use sqlx::Transaction;
+use waltz_client::{CallbackError, TransactionBuilder};
 
-use crate::callbacks::{Shared, SqlApply, SqlCallbacks};
+use crate::callbacks::{SqlApply, SqlCallbacks};
 use crate::database::SqlDatabase;
-use crate::error::SqlError;
-use crate::marks::MarkError;
+use crate::driver::Driver;
+use crate::error::callback_error;
 
 impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
     /// Begins a transaction for a context to read in, on a connection of the pool. All that is read in it is
@@ -31,54 +31,17 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
     ///
     /// # Errors
     /// When the database fails, or lacks what the client has applied. Contexts pass the error on: in the
-    /// second case it tells the client ([`DatabaseWentBack`]), which goes back, too, and executes the context
+    /// second case it tells the client ([`DatabaseWentBack`](waltz_client::DatabaseWentBack)), which goes back, too, and executes the context
     /// again.
     pub async fn snapshot(
         &self,
         builder: &mut TransactionBuilder,
     ) -> Result<Transaction<'static, DB>, CallbackError> {
-        let shared = self.shared();
-        let failed = |source| SqlError::Database { action: "begin to read", source };
-        let begun = shared.pool.begin_with(DB::BEGIN_READING.into_sql_str()).await;
-        let mut snapshot = begun.map_err(failed)?;
-        let mark = shared.mark_in(&mut snapshot, builder).await?;
-        builder.computed_at(mark);
-        Ok(snapshot)
-    }
-}
-
-impl<DB: SqlDatabase, A> Shared<DB, A> {
-    /// The mark of what a transaction reads, if a context may decide on that.
-    async fn mark_in(
-        &self,
-        snapshot: &mut DB::Connection,
-        builder: &TransactionBuilder,
-    ) -> Result<Mark, CallbackError> {
-        let partition = builder.partition();
-        let followed = self.followed(partition);
-        let read = match followed {
-            Some(_) => self.marks.stored::<DB>(snapshot, partition).await,
-            None => {
-                self.marks.read::<DB>(snapshot, partition).await.map(|mark| Some((mark?, None)))
-            }
-        };
-        let (mark, stored) = match read {
-            Ok(position) => position.unwrap_or((Mark::NONE, None)),
-            Err(MarkError::Certain(error)) => return Err(error.into()),
-            Err(MarkError::Database(source)) => {
-                return Err(
-                    SqlError::Database { action: "read the high-water mark", source }.into()
-                );
-            }
-        };
-        if let (Some(log), Some(stored)) = (followed, stored.filter(|_| stored != followed)) {
-            return Err(DatabaseWentBack::new(SqlError::OtherLog { partition, stored, log }).into());
+        let (shared, at_least) = (self.shared(), (builder.partition(), builder.high_water_mark()));
+        let mut driver = Driver::new(shared, shared.marks.snapshot(Some(at_least)), &[]);
+        if let Some(mark) = driver.run().await.map_err(callback_error)? {
+            builder.computed_at(mark);
         }
-        let applied = builder.high_water_mark();
-        if mark < applied {
-            let id = applied.next();
-            return Err(DatabaseWentBack::new(SqlError::Gap { partition, mark, id }).into());
-        }
-        Ok(mark)
+        Ok(driver.into_snapshot().expect("a snapshot that succeeds stays open"))
     }
 }

@@ -1,4 +1,6 @@
-//! The supported databases, and all differences between them.
+//! The supported databases, and the differences between their `sqlx` drivers.
+
+use waltz_marks::{Failure, FailureKind};
 
 #[cfg(feature = "mysql")]
 mod mysql;
@@ -13,13 +15,31 @@ pub trait SqlDatabase: dialect::Dialect {}
 
 impl<DB: dialect::Dialect> SqlDatabase for DB {}
 
+/// Describes an error for the state machine, which classifies it.
+pub(crate) fn describe<DB: SqlDatabase>(error: &sqlx::Error) -> Failure {
+    let kind = match error {
+        sqlx::Error::Io(_)
+        | sqlx::Error::Protocol(_)
+        | sqlx::Error::Tls(_)
+        | sqlx::Error::PoolTimedOut
+        | sqlx::Error::WorkerCrashed
+        | sqlx::Error::BeginFailed => FailureKind::Connection,
+        _ => FailureKind::Database,
+    };
+    let mut failure = Failure::new(kind, error);
+    if let Some(error) = error.as_database_error() {
+        DB::add_codes(&mut failure, error);
+    }
+    failure
+}
+
 pub(crate) mod dialect {
     use futures_util::stream::BoxStream;
-    use sqlx::error::BoxDynError;
+    use sqlx::error::DatabaseError;
     use sqlx::{Database, Either};
+    use waltz_marks::Failure;
 
     use crate::statement::Statement;
-    use crate::table::TableName;
 
     /// What a statement comes to, step by step.
     pub(crate) type Steps<'c, DB> = BoxStream<
@@ -29,39 +49,17 @@ pub(crate) mod dialect {
 
     /// Not implemented outside of this crate.
     pub trait Dialect: Database {
-        /// Begins a serializable transaction that may write.
-        const BEGIN: &'static str;
-        /// Begins a transaction that reads, all of it from one state of the database.
-        const BEGIN_READING: &'static str;
-        /// What the statement that moves a mark ends with.
-        const ADVANCE_SUFFIX: &'static str = "";
-        /// The words that a statement of the application may begin with.
-        const STATEMENTS: &'static [&'static str];
+        /// The kind of database.
+        const DIALECT: waltz_marks::Dialect;
         /// Whether the database refuses to prepare several statements at once.
         const PREPARES_ONE: bool;
-        /// Whether it has one writer at a time, and those who wait for it poll.
-        const ONE_WRITER: bool;
 
         /// Whether the driver takes it for granted that a statement which it keeps has the same columns
         /// for ever.
         const KEEPS_COLUMNS: bool = false;
 
-        /// The statements that make a database ready, each of them idempotent.
-        fn migration(table: &TableName) -> Vec<String>;
-
-        /// Adds a row with two integers, unless its key is there.
-        fn insert_or_ignore(table: &TableName) -> String;
-
-        /// The name of the nth argument of a statement, from 1 on.
-        fn argument(nth: usize) -> String;
-
-        /// Whether the same database transaction may succeed when it is tried again.
-        fn is_transient(error: &sqlx::Error) -> bool;
-
-        /// Whether a transaction that the database did not begin may be begun later.
-        fn may_begin_later(error: &sqlx::Error) -> bool {
-            Self::is_transient(error)
-        }
+        /// Copies the server's error codes.
+        fn add_codes(failure: &mut Failure, error: &dyn DatabaseError);
 
         /// Executes a statement.
         fn fetch_many(
@@ -71,12 +69,6 @@ pub(crate) mod dialect {
         where
             Self: super::SqlDatabase;
 
-        /// Adds an argument.
-        fn bind(arguments: &mut Self::Arguments, value: i64) -> Result<(), BoxDynError>;
-
-        /// Adds an argument.
-        fn bind_text(arguments: &mut Self::Arguments, value: String) -> Result<(), BoxDynError>;
-
         /// The first column of a row.
         fn first_integer(row: &Self::Row) -> Result<i64, sqlx::Error>;
 
@@ -85,18 +77,5 @@ pub(crate) mod dialect {
 
         /// How many rows a statement changed.
         fn rows_affected(result: &Self::QueryResult) -> u64;
-    }
-
-    /// Whether the connection failed, rather than what was asked of it.
-    pub(super) fn is_connection_lost(error: &sqlx::Error) -> bool {
-        matches!(
-            error,
-            sqlx::Error::Io(_)
-                | sqlx::Error::Protocol(_)
-                | sqlx::Error::Tls(_)
-                | sqlx::Error::PoolTimedOut
-                | sqlx::Error::WorkerCrashed
-                | sqlx::Error::BeginFailed
-        )
     }
 }

@@ -126,6 +126,15 @@ impl<DB: TestDatabase> SqlApply<DB> for Ledger {
                 connection.execute(sql).await?;
                 Ok(())
             }
+            "savepoint" => {
+                connection.execute("SAVEPOINT attempt").await?;
+                connection.execute("DELETE FROM entries").await?;
+                let duplicate = connection.execute("INSERT INTO counters VALUES (3, 0)").await;
+                assert!(duplicate.is_err(), "the key is there already");
+                connection.execute("ROLLBACK TO SAVEPOINT attempt").await?;
+                connection.execute("RELEASE SAVEPOINT attempt").await?;
+                Ok(())
+            }
             swallowed if swallowed.starts_with("ignoring ") => {
                 let sql = swallowed.trim_start_matches("ignoring ").to_owned();
                 let refused = connection.execute(AssertSqlSafe(sql)).await;

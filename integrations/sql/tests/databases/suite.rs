@@ -16,6 +16,7 @@ crate::on_every_database!(
     another_instance_may_apply_what_failed_here,
     statements_that_end_transactions_are_refused,
     a_failed_statement_can_not_be_ignored,
+    a_failed_statement_can_be_rolled_back_to_a_savepoint,
     what_the_database_has_is_not_applied_again,
     a_database_that_went_back_is_reported,
     a_table_that_is_missing_is_reported,
@@ -93,7 +94,8 @@ async fn statements_that_end_transactions_are_refused<DB: TestDatabase>() {
         "COMMIT",
         "ROLLBACK",
         "BEGIN",
-        "SAVEPOINT a",
+        "ROLLBACK TO SAVEPOINT a",
+        "RELEASE SAVEPOINT waltz_batch",
         "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED",
         "/* harmless */ COMMIT",
         "SELECT 1; COMMIT",
@@ -126,6 +128,14 @@ async fn a_failed_statement_can_not_be_ignored<DB: TestDatabase>() {
     let error = error.downcast_ref::<SqlError>();
     assert!(matches!(error, Some(SqlError::StatementFailed(_))), "{error:?}");
     books.assert_applied(P, 1).await;
+}
+
+async fn a_failed_statement_can_be_rolled_back_to_a_savepoint<DB: TestDatabase>() {
+    let books = Books::<DB>::new().await;
+    let mut batch = transactions(P, 0..3);
+    batch[1] = transaction(P, 1, "savepoint");
+    follow(&books.instance(1).await, &batch, 3).await;
+    books.assert_applied(P, 3).await;
 }
 
 async fn what_the_database_has_is_not_applied_again<DB: TestDatabase>() {
