@@ -1,6 +1,7 @@
 """A coroutine or generator that is given as a callback or decision is awaited or refused, never ignored."""
 
 import asyncio
+import gc
 
 import pytest
 
@@ -81,6 +82,9 @@ def test_an_apply_that_hides_such_a_function_applies_nothing(cluster, function):
         client.append(0, "x")
         assert client.applied(0) == waltz.NOTHING
     assert {type(error) for error in recorder.errors} == {TypeError}
+    # The tracebacks keep the coroutine, which would otherwise warn in a later test.
+    recorder.errors.clear()
+    gc.collect()
 
 
 def test_every_callback_may_be_a_coroutine(cluster, client):

@@ -191,7 +191,7 @@ class Worker:
 
     async def _await_in_loop(self, returned: object, name: str) -> Any:
         in_callback.set(True)
-        task = asyncio.current_task()
+        task = self._deadlocks.current()
         self._deadlocks.callbacks[task] = self._blocked_partition
         try:
             return await awaited(returned, name)

@@ -44,7 +44,7 @@ class Connection:
         given = {**settings, "server": None if isinstance(server, TestCluster) else server}
         pairs = [(key, _setting(key, value)) for key, value in given.items() if value is not None]
         self._native: Object = opener.ask("open", pairs, callbacks is not None, bool(lazy))
-        self._deadlocks = Deadlocks(loop is not None, has_one_worker=callbacks is not None and threads == 1)
+        self._deadlocks = Deadlocks(loop, has_one_worker=callbacks is not None and threads == 1)
         self._closer = Closer(self._native, close_timeout, self._deadlocks.before_applied)
         # A client that is forgotten must not keep its threads.
         weakref.finalize(self, self._closer.close_forgotten).atexit = False

@@ -14,15 +14,15 @@ class Deadlocks:
     allowed, because the callback need not wait for it.
     """
 
-    def __init__(self, is_async: bool, has_one_worker: bool) -> None:
-        self._is_async, self._has_one_worker = is_async, has_one_worker
+    def __init__(self, loop: asyncio.AbstractEventLoop | None, has_one_worker: bool) -> None:
+        self._loop, self._has_one_worker = loop, has_one_worker
         self.callbacks: dict[Hashable, int | None] = {}
         """The callers inside a callback, with the partition that waits for it, if one does."""
         self._submit_depths: dict[Hashable, int] = {}
 
     def current(self) -> Hashable:
         """Identifies the caller: its task with asyncio, otherwise its thread or greenlet."""
-        return asyncio.current_task() if self._is_async else thread_or_greenlet()
+        return thread_or_greenlet() if self._loop is None else asyncio.current_task(self._loop)
 
     def enter_submit(self, caller: Hashable) -> None:
         self._submit_depths[caller] = self._submit_depths.get(caller, 0) + 1

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import itertools
+import threading
 from typing import Any
 
 from ._errors import error_of
@@ -16,7 +17,7 @@ class Calls:
     """The calls of one client. Its loop is woken once for all that end together."""
 
     def __init__(self, client: Object, loop: asyncio.AbstractEventLoop) -> None:
-        self._client, self._loop = client, loop
+        self._client, self._loop, self._thread = client, loop, threading.get_ident()
         self._completions = Completions()
         self._numbers = itertools.count()
         self._futures: dict[int, asyncio.Future[Any]] = {}
@@ -27,14 +28,16 @@ class Calls:
 
     def check_loop(self) -> None:
         """Refuses a call from another loop before anything is sent: its result could never be delivered."""
+        # This spares most calls `get_running_loop`, which makes a system call before Python 3.12.
+        if threading.get_ident() == self._thread and asyncio.current_task(self._loop) is not None:
+            return
         if not self.is_in_loop():
             self._client.check_process()
             raise RuntimeError("this client belongs to the event loop that connected it: connect in this loop")
 
     async def ask(self, target: Object, name: str, arguments: tuple[object, ...] = ()) -> Any:
         """Cancelling this withdraws the call."""
-        if asyncio.get_running_loop() is not self._loop:
-            self.check_loop()
+        self.check_loop()
         number = next(self._numbers)
         result = self._completions.add(number, target, name, arguments)
         if result is not ...:
