@@ -26,6 +26,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -34,11 +35,13 @@ use waltz_core::client::{ClientConfig, InDoubt, Partitions, Resolution, Start};
 use waltz_core::id::{ClientId, Mark, PartitionId, TransactionId};
 use waltz_core::wire::ClusterView;
 
+use crate::applied::WaitError;
 use crate::callbacks::ClientCallbacks;
 use crate::closure::{self, Decision};
 use crate::context::{AppendRequest, SubmitOptions, TransactionBuilder, TransactionContext};
 use crate::error::{self, CallbackError, ClientError, FeedError, FetchError};
 use crate::feed::FeedOptions;
+use crate::health::Health;
 use crate::marks::Marks;
 use crate::submission;
 use crate::transaction::Transaction;
@@ -233,6 +236,29 @@ impl Client {
     /// What the application has applied of a partition; `None` while that is not known.
     pub fn high_water_mark(&self, partition: PartitionId) -> Option<Mark> {
         self.client.high_water_mark(partition)
+    }
+
+    /// As [`crate::Client::is_applied`].
+    pub fn is_applied(&self, partition: PartitionId, id: TransactionId) -> bool {
+        self.client.is_applied(partition, id)
+    }
+
+    /// As [`crate::Client::wait_until_applied`].
+    ///
+    /// # Errors
+    /// When the timeout passes, the partition is not mounted, its feed has ended or the client closes.
+    pub fn wait_until_applied(
+        &self,
+        partition: PartitionId,
+        id: TransactionId,
+        timeout: Duration,
+    ) -> Result<(), WaitError> {
+        self.wait(self.client.wait_until_applied(partition, id, timeout))
+    }
+
+    /// As [`crate::Client::health`].
+    pub fn health(&self) -> Health {
+        self.client.health()
     }
 
     /// As [`Client::standstills`](crate::Client::standstills).

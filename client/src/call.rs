@@ -19,9 +19,11 @@ use waltz_core::id::{ClusterKey, LogId, Mark, NodeId, PartitionId, TransactionId
 use waltz_core::query::Search;
 use waltz_core::wire::OperatorRequest;
 
-use crate::context::{TransactionContext, compute};
+use crate::applied::ProgressSignals;
+use crate::context::{SubmitOptions, TransactionContext, compute};
 use crate::error::{AppendError, CallbackError, ClientEnd, FetchError, SubmitError};
 use crate::feed::Begun;
+use crate::health::Monitor;
 use crate::queue::CallSender;
 use crate::room::{Room, Taken};
 use crate::standstill::Standstills;
@@ -33,7 +35,7 @@ use crate::watches::Watches;
 pub(crate) enum Call {
     Submit {
         partition: PartitionId,
-        patience: Patience,
+        options: SubmitOptions,
         submission: Submitted,
     },
     Append {
@@ -232,6 +234,9 @@ pub(crate) struct Shared {
     pub(crate) marks: HighWaterMarks,
     /// What is not applied of them.
     pub(crate) standstills: Standstills,
+    /// Wakes tasks that wait for a transaction to be applied.
+    pub(crate) progress: ProgressSignals,
+    pub(crate) monitor: Monitor,
     /// The locks whose changes somebody waits for.
     pub(crate) watches: Watches,
     /// Why the client has ended, once it has.
@@ -254,6 +259,8 @@ impl Shared {
             spent: AtomicBool::new(false),
             marks: HighWaterMarks::default(),
             standstills: Standstills::default(),
+            progress: ProgressSignals::default(),
+            monitor: Monitor::default(),
             watches: Watches::default(),
             end: watch::Sender::new(None),
             room: Room::new(most, telemetry.pending.clone()),

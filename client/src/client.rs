@@ -161,6 +161,9 @@ impl Client {
 
     /// Executes a context until its transaction is committed, it declines, or it fails. Dropping
     /// the submission withdraws the context; [`Submission::detach`] lets it run on.
+    ///
+    /// A committed transaction is given to the callbacks before the submission ends. If they fail, it ends as
+    /// committed all the same: [`Self::is_applied`] tells the difference.
     pub fn submit<C: TransactionContext>(&self, context: C) -> Submission {
         self.submit_with(context, SubmitOptions::default())
     }
@@ -214,9 +217,9 @@ impl Client {
             }
         };
         let partition = context.partition(self.partitions());
-        let (span, patience) = (submission_span(partition, end.call()), options.patience);
+        let span = submission_span(partition, end.call());
         let submission = Submitted { context: Box::new(context), waiter, span };
-        let sent = self.calls.send(Call::Submit { partition, patience, submission });
+        let sent = self.calls.send(Call::Submit { partition, options, submission });
         if let Err(TooLate(call)) = sent
             && let Call::Submit { mut submission, .. } = *call
         {
@@ -628,11 +631,17 @@ impl Client {
     }
 
     /// Mounts these partitions from now on. What is under way in others ends: in doubt where it
-    /// was sent, failed where not.
+    /// was sent, failed where not. Once this returns, calls for the new partitions are accepted; they wait for
+    /// their mount.
     ///
     /// # Errors
-    /// When the cluster has no such partition, and nothing changes; when the client was closed.
+    /// When the cluster has no such partition or is not formed in time, and nothing changes; when the client was
+    /// closed.
     pub async fn set_partitions(&self, partitions: Partitions) -> Result<(), ClientError> {
+        // A client that mounted nothing may have connected before the cluster had partitions.
+        if self.partitions() == 0 && partitions != Partitions::none() {
+            ask(&self.calls, Question::Describe { formed: true }).await?;
+        }
         ask(&self.calls, Question::Choose(partitions)).await?;
         Ok(())
     }

@@ -104,7 +104,8 @@ impl TransactionBuilder {
 pub struct Decided<T> {
     /// The value of the execution that counts: the last one.
     pub value: T,
-    /// The transaction; `None` where the closure declined to append anything.
+    /// The committed transaction; `None` where the closure declined to append anything. It is applied, too, unless
+    /// applying failed: [`Client::is_applied`] tells.
     pub id: Option<TransactionId>,
 }
 

@@ -4,6 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use bytes::Bytes;
+use thiserror::Error;
 use waltz_core::client::{Conflict, Draft, InDoubt, Patience};
 use waltz_core::id::{Mark, PartitionId};
 use waltz_core::lock::{LockId, LockKind};
@@ -63,13 +64,26 @@ pub trait TransactionContext: Send + 'static {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SubmitOptions {
     pub(crate) patience: Patience,
+    pub(crate) timeout_covers_apply: bool,
+    pub(crate) order_key: Option<u64>,
 }
 
 impl SubmitOptions {
-    /// Gives up after this long.
+    /// Gives up after this long, even while the context executes. The execution is not interrupted, but its result is
+    /// discarded, and [`TransactionContext::on_exception`] is called when it has returned.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.patience.timeout = Some(timeout);
+        self
+    }
+
+    /// Ends the submission at its [timeout](Self::timeout) also if its transaction is committed and still being
+    /// applied. The outcome is then [`Committed`](crate::Outcome::Committed), and
+    /// [`Client::is_applied`](crate::Client::is_applied) is false. Without this, a committed submission waits until
+    /// the callbacks return.
+    #[must_use]
+    pub fn timeout_covers_apply(mut self) -> Self {
+        self.timeout_covers_apply = true;
         self
     }
 
@@ -79,6 +93,35 @@ impl SubmitOptions {
         self.patience.retries = Some(retries);
         self
     }
+
+    /// Appends the context after all contexts that were submitted earlier to its partition with the same key. They
+    /// still execute concurrently, and a finished one that waits counts towards
+    /// [`ClientConfig::max_executing`](crate::ClientConfig::max_executing). Contexts with another key, or none, do not
+    /// wait for them.
+    ///
+    /// A context loses its place when it has to be executed again, or its partition gets another server.
+    #[must_use]
+    pub fn order_key(mut self, key: u64) -> Self {
+        self.order_key = Some(key);
+        self
+    }
+}
+
+/// A query without alternatives was given as a condition. It matches nothing, so it would protect nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+#[error(
+    "the condition `unless` is empty and would protect nothing: name an event or a lock, or leave it out"
+)]
+pub struct EmptyCondition;
+
+impl EmptyCondition {
+    /// Checks that a query can serve as a condition.
+    ///
+    /// # Errors
+    /// When it has no alternatives.
+    pub fn check(query: &Query) -> Result<(), Self> {
+        if query.alternatives().is_empty() { Err(Self) } else { Ok(()) }
+    }
 }
 
 /// Takes what a context computes.
@@ -87,12 +130,14 @@ pub struct TransactionBuilder {
     partition: PartitionId,
     high_water_mark: Mark,
     computed_at: Option<Mark>,
+    has_empty_condition: bool,
     draft: Draft,
 }
 
 impl TransactionBuilder {
     pub(crate) fn new(partition: PartitionId, high_water_mark: Mark) -> Self {
-        Self { partition, high_water_mark, computed_at: None, draft: Draft::default() }
+        let draft = Draft::default();
+        Self { partition, high_water_mark, computed_at: None, has_empty_condition: false, draft }
     }
 
     /// The partition that the transaction is for.
@@ -161,8 +206,9 @@ impl TransactionBuilder {
     }
 
     /// Conflicts with every transaction since the high-water mark that matches a query. A read lock is the
-    /// simplest such condition.
+    /// simplest such condition. A query without alternatives fails the context with [`EmptyCondition`].
     pub fn unless(&mut self, query: &Query) -> &mut Self {
+        self.has_empty_condition |= EmptyCondition::check(query).is_err();
         self.draft.labels.add_condition(query);
         self
     }
@@ -196,6 +242,9 @@ pub(crate) async fn compute<C: TransactionContext>(
 ) -> Result<Option<(Draft, Option<Mark>)>, CallbackError> {
     let mut builder = TransactionBuilder::new(partition, at);
     let wanted = context.execute(&mut builder).await?;
+    if wanted && builder.has_empty_condition {
+        return Err(EmptyCondition.into());
+    }
     Ok(wanted.then_some((builder.draft, builder.computed_at)))
 }
 

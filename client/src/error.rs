@@ -17,7 +17,8 @@ pub type CallbackError = Box<dyn std::error::Error + Send + Sync + 'static>;
 #[derive(Debug)]
 #[must_use = "the context may have failed; match the outcome, or use `into_result`"]
 pub enum Outcome {
-    /// Its transaction is in the log, exactly once.
+    /// Its transaction is in the log, exactly once. It is applied, too, unless applying failed:
+    /// [`Client::is_applied`](crate::Client::is_applied) tells.
     Committed(TransactionId),
     /// It declined to append anything.
     Ignored,

@@ -5,12 +5,12 @@ mod archived;
 use waltz_core::client::{Answer, Found, Unanswered};
 use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_core::query::{Order, Query, Search};
-use waltz_core::wire::FetchRefusal;
+use waltz_core::wire::{AppendRefusal, FetchRefusal};
 
 use crate::call::{Question, ask};
 use crate::client::Client;
-use crate::context::AppendRequest;
-use crate::error::{AppendError, FeedError};
+use crate::context::{AppendRequest, EmptyCondition};
+use crate::error::{AppendError, FeedError, RefusedAppend};
 use crate::queue::CallSender;
 use crate::transaction::Transaction;
 
@@ -193,7 +193,8 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::append`]. [`AppendError::Conflict`] names a transaction that matches; it is a precaution only
-    /// where the log can't be searched, as after a trim.
+    /// where the log can't be searched, as after a trim. A query without alternatives would protect nothing, and is
+    /// refused.
     pub async fn append_unless(
         &self,
         partition: PartitionId,
@@ -201,6 +202,10 @@ impl Client {
         query: &Query,
         mut after: Mark,
     ) -> Result<TransactionId, AppendError> {
+        if let Err(empty) = EmptyCondition::check(query) {
+            let refusal = AppendRefusal::Limit(empty.to_string());
+            return Err(AppendError::Refused(RefusedAppend::Server(refusal)));
+        }
         request.draft.labels.add_condition(query);
         let mut newer_marks = 0..NEWER_MARKS;
         loop {

@@ -41,6 +41,7 @@
 //! | `blocking` | | `blocking::Client`, for programs of threads |
 //! | `testing` | | `testing::TestCluster`: a whole cluster within a test; `testing::execute`: a context without one |
 
+mod applied;
 mod at_once;
 mod batch;
 #[cfg(feature = "blocking")]
@@ -57,6 +58,7 @@ mod driver;
 mod entities;
 mod error;
 mod feed;
+mod health;
 mod history;
 mod lock;
 mod marks;
@@ -72,6 +74,7 @@ mod settings;
 mod standstill;
 mod submission;
 mod telemetry;
+mod trace;
 mod transaction;
 mod waiter;
 mod watches;
@@ -81,6 +84,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
+pub use applied::WaitError;
 pub use at_once::AtOnce;
 pub use batch::{Batch, BatchError, BatchRecord, Batches};
 pub use callbacks::{ClientCallbacks, NoDatabase};
@@ -90,7 +94,9 @@ pub use carrier::{
 };
 pub use client::Client;
 pub use closure::{Decided, Deciding, Decision};
-pub use context::{AppendRequest, SubmitOptions, TransactionBuilder, TransactionContext};
+pub use context::{
+    AppendRequest, EmptyCondition, SubmitOptions, TransactionBuilder, TransactionContext,
+};
 #[cfg(feature = "json")]
 pub use entities::{DecideError, Entities, Entity, EntityError};
 pub use error::{
@@ -98,6 +104,7 @@ pub use error::{
     FetchError, OperateError, Outcome, OutcomeError, RefusedAppend, SubmitError,
 };
 pub use feed::{Feed, FeedAll, FeedOptions};
+pub use health::{Health, PartitionHealth, PartitionState};
 pub use history::{History, HistoryOptions};
 pub use lock::PartitionLocalLock;
 pub use marks::Marks;
@@ -113,6 +120,7 @@ pub use serializer::{RawBytes, Serializer, Utf8};
 pub use settings::{FromSettings, SettingsError, read_settings};
 pub use standstill::{DatabaseWentBack, NotYetKnown};
 pub use submission::{Append, Submission};
+pub use trace::TraceContext;
 pub use transaction::Transaction;
 
 pub use waltz_core::access::{AccessRefusal, Role};

@@ -33,6 +33,24 @@ impl PartitionLocalLock {
         Self { id: LockId::keyed(name, key.as_ref()) }
     }
 
+    /// The lock of something that is named by a UUID, given as by `Uuid::as_u128`. Its key is the UUID's lower-case
+    /// hyphenated text, as in Python and Java. Passing a `Uuid` to [`Self::keyed`] gives another lock, that of its
+    /// 16 bytes.
+    ///
+    /// ```
+    /// use waltz_client::PartitionLocalLock;
+    ///
+    /// assert_eq!(
+    ///     PartitionLocalLock::uuid("order", 0x023e4567_089b_02d3_0456_026614174000),
+    ///     PartitionLocalLock::keyed("order", "023e4567-089b-02d3-0456-026614174000"),
+    /// );
+    /// ```
+    pub fn uuid(name: &str, uuid: u128) -> Self {
+        let digits = format!("{uuid:032x}");
+        let groups = [0..8, 8..12, 12..16, 16..20, 20..32].map(|group| &digits[group]);
+        Self::keyed(name, groups.join("-"))
+    }
+
     /// The lock's id in the log.
     pub fn id(self) -> LockId {
         self.id

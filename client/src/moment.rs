@@ -4,11 +4,11 @@ use std::time::SystemTime;
 
 use waltz_core::id::{Mark, PartitionId};
 use waltz_core::search::TimeSearch;
-use waltz_core::time::WallTime;
 
 use crate::client::Client;
 use crate::error::FetchError;
 use crate::marks::Marks;
+use crate::transaction::wall_time_of;
 
 impl Client {
     /// The last transaction that was committed before a moment, as far as the log says: a feed after this
@@ -25,8 +25,7 @@ impl Client {
         partition: PartitionId,
         moment: SystemTime,
     ) -> Result<Mark, FetchError> {
-        let since_1970 = moment.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let before = WallTime(u64::try_from(since_1970.as_micros()).unwrap_or(u64::MAX));
+        let before = wall_time_of(moment);
         let mut search = TimeSearch::new(before, Mark::NONE, self.end_of(partition).await?);
         while let Some(id) = search.next() {
             match self.fetch(partition, id).await {

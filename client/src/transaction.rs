@@ -3,14 +3,16 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-use bytes::Bytes;
-use waltz_core::id::{Mark, PartitionId, ReqId, TransactionId};
+use bytes::{Bytes, BytesMut};
+use waltz_core::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
+use waltz_core::limits::Limits;
 use waltz_core::lock::{LockId, LockKind};
 use waltz_core::query::Query;
-use waltz_core::record::{RecordHead, RecordView, Run};
+use waltz_core::record::{NewRecord, RecordError, RecordHead, RecordView, Run, append_with_id};
 use waltz_core::time::WallTime;
 
 use crate::call;
+use crate::context::AppendRequest;
 use crate::error::{DataError, FetchError};
 use crate::queue::WeakCallSender;
 use crate::serializer::Serializer;
@@ -39,6 +41,54 @@ impl fmt::Debug for Transaction {
 }
 
 impl Transaction {
+    /// Makes the transaction that a request would become, to test callbacks without a cluster. It has no time. Unless
+    /// the request names a mark, it was computed just before its id.
+    ///
+    /// ```
+    /// use waltz_client::{AppendRequest, PartitionId, Transaction, TransactionId};
+    ///
+    /// let request = AppendRequest::new("25").event("deposited");
+    /// let transaction = Transaction::new(PartitionId(0), TransactionId(7), request)?;
+    /// assert_eq!(transaction.event(), Some("deposited"));
+    /// # Ok::<(), waltz_client::RecordError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// When the request is over the default [`Limits`].
+    pub fn new(
+        partition: PartitionId,
+        id: TransactionId,
+        request: AppendRequest,
+    ) -> Result<Self, RecordError> {
+        let AppendRequest { draft, at, .. } = request;
+        let (client, generation) = (ClientId(0), Generation(0));
+        let record = NewRecord {
+            req_id: ReqId { client, generation, partition, sequence: id.0 },
+            header: draft.header,
+            computed_at: at.unwrap_or(Mark::before(id)),
+            locks: &draft.locks,
+            labels: &draft.labels,
+            data: &draft.data,
+        };
+        let mut encoded = BytesMut::new();
+        record.encode(&Limits::default(), &mut encoded)?;
+        Ok(Self::committed_as(&RecordView::parse(&encoded)?.0, id, None))
+    }
+
+    /// Returns the same transaction with another commit time, for tests. Times before 1970 become 1970.
+    #[must_use]
+    pub fn with_time(self, time: SystemTime) -> Self {
+        let committed = Self::committed_as(&self.view(), self.id(), Some(wall_time_of(time)));
+        Self { loader: self.loader, ..committed }
+    }
+
+    /// Gives a record its id and time, as a server does.
+    fn committed_as(record: &RecordView<'_>, id: TransactionId, time: Option<WallTime>) -> Self {
+        let mut encoded = BytesMut::new();
+        append_with_id(record, id, time, &mut encoded);
+        Self::of_record(encoded.freeze()).expect("a copy of a verified record is valid")
+    }
+
     /// The transactions of a run; with a loader, its records came without their data.
     pub(crate) fn of_run(run: &Run, loader: Option<&Loader>, out: &mut Vec<Self>) {
         out.extend(run.records().map(|record| Self::of_view(&record, &run.bytes, loader.cloned())));
@@ -220,6 +270,12 @@ impl Transaction {
             .deserialize(&bytes)
             .map_err(|error| DataError::Serializer { id: self.id(), error })
     }
+}
+
+/// A time as records store it.
+pub(crate) fn wall_time_of(time: SystemTime) -> WallTime {
+    let since_1970 = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    WallTime(u64::try_from(since_1970.as_micros()).unwrap_or(u64::MAX))
 }
 
 /// How transactions that came without their data load it. A weak sender: they don't keep a client open.

@@ -180,6 +180,10 @@ impl Waiter {
         self.call
     }
 
+    pub(crate) fn has_ended(&self) -> bool {
+        self.sheet.is_none()
+    }
+
     /// Gives the room back, then tells who waits. Only the first end counts.
     #[inline]
     pub(crate) fn end(&mut self, end: End) {

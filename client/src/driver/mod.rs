@@ -8,10 +8,11 @@ pub(crate) mod erased;
 mod execution;
 mod seat;
 mod seeker;
+mod sequencer;
 mod slots;
 mod worker;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,12 +36,14 @@ use waltz_runtime::{Net, NetEvent, Runtime, Timer};
 use crate::call::{AnyContext, Appended, Call, Question, Shared};
 use crate::error::{AppendError, CallbackError, ClientEnd, FeedError};
 use crate::feed::Begun;
+use crate::health::SharedMachine;
 use crate::queue::{CallReceiver, WeakCallSender};
 use crate::telemetry::{Count, Tally, Telemetry};
 use crate::transaction::Loader;
 use erased::AnyCallbacks;
 use execution::{Due, Executed};
 use seat::Seat;
+use sequencer::Sequencer;
 use slots::Slots;
 use worker::{Committed, Owned, Work, Worker};
 
@@ -69,8 +72,8 @@ pub(crate) fn start<R: Runtime>(
         FeedMode::Headers => Some(Loader(handles.weak)),
     };
     let (sender, events) = mpsc::unbounded_channel();
+    let machine = handles.shared.monitor.share(machine);
     let driver = Driver {
-        machine,
         config,
         net: runtime.net(),
         timer: runtime.timer(),
@@ -87,11 +90,14 @@ pub(crate) fn start<R: Runtime>(
         closers: Vec::new(),
         panicked: None,
         due: Vec::new(),
+        sequencer: Sequencer::default(),
+        apply_deadlines: BTreeSet::new(),
+        overdue: 0,
         tally: Tally::default(),
         runtime: runtime.clone(),
     };
     let end = End { shared: driver.shared.clone(), why: ClientEnd::Abandoned };
-    runtime.spawn(driver.run(end));
+    runtime.spawn(driver.run(machine, end));
 }
 
 /// What tasks with application code tell the driver.
@@ -114,7 +120,6 @@ enum Slot {
 struct Driver<R: Runtime> {
     runtime: R,
     callbacks: Arc<dyn AnyCallbacks>,
-    machine: ClientMachine,
     config: ClientConfig,
     net: R::Net,
     timer: R::Timer,
@@ -135,6 +140,11 @@ struct Driver<R: Runtime> {
     panicked: Option<PartitionId>,
     /// Contexts to be executed at the end of the turn.
     due: Vec<Due>,
+    sequencer: Sequencer,
+    /// The deadlines of contexts in `slots` whose timeout covers applying.
+    apply_deadlines: BTreeSet<(Time, CallId)>,
+    /// How many contexts still execute although their callers were told that the deadline has passed.
+    overdue: usize,
     /// What the turn adds to the counters.
     tally: Tally,
 }
@@ -164,12 +174,12 @@ struct Turn {
 }
 
 impl<R: Runtime> Driver<R> {
-    async fn run(mut self, mut end: End) {
+    async fn run(mut self, machine: SharedMachine, mut end: End) {
         let mut turn = Turn::default();
         let mut effects = Vec::new();
         loop {
             poll_fn(|cx| self.poll_turn(cx, &mut turn)).await;
-            self.step(&mut turn, &mut effects);
+            self.step(&mut machine.lock(), &mut turn, &mut effects);
             self.perform(&mut effects);
             self.net.flush();
             self.shared.telemetry.tell(&mut self.tally);
@@ -187,7 +197,7 @@ impl<R: Runtime> Driver<R> {
     }
 
     fn poll_turn(&mut self, cx: &mut Context<'_>, turn: &mut Turn) -> Poll<()> {
-        let mut ready = self.net.poll(cx, &mut turn.net).is_ready();
+        let mut ready = self.net.poll(cx, &mut turn.net).is_ready() || self.sequencer.has_next();
         if let Some(calls) = &mut self.calls
             && let Poll::Ready(has_calls) = calls.poll(cx)
         {
@@ -198,7 +208,8 @@ impl<R: Runtime> Driver<R> {
             turn.ended = count == 0;
             ready = true;
         }
-        if self.timer.poll_until(cx, self.wake).is_ready() {
+        let apply_deadline = self.apply_deadlines.first().map(|(deadline, _)| *deadline);
+        if self.timer.poll_until(cx, self.wake.into_iter().chain(apply_deadline).min()).is_ready() {
             self.wake = None;
             turn.timer = true;
             ready = true;
@@ -206,7 +217,12 @@ impl<R: Runtime> Driver<R> {
         if ready { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    fn step(&mut self, turn: &mut Turn, effects: &mut Vec<ClientEffect>) {
+    fn step(
+        &mut self,
+        machine: &mut ClientMachine,
+        turn: &mut Turn,
+        effects: &mut Vec<ClientEffect>,
+    ) {
         let now = self.timer.now();
         for event in turn.net.drain(..) {
             let input = match event {
@@ -220,25 +236,26 @@ impl<R: Runtime> Driver<R> {
                     ClientInput::Closed { conn, reason }
                 }
             };
-            self.machine.step(now, input, effects);
+            machine.step(now, input, effects);
         }
+        self.step_results(machine, now, effects);
         for event in turn.events.drain(..) {
             match event {
                 Event::Began { attachment, start } => {
-                    self.machine.step(now, ClientInput::Began { attachment, start }, effects);
+                    machine.step(now, ClientInput::Began { attachment, start }, effects);
                 }
                 Event::Followed { attachment, result } => {
-                    self.machine.step(now, ClientInput::Followed { attachment, result }, effects);
+                    machine.step(now, ClientInput::Followed { attachment, result }, effects);
                 }
                 Event::Applied { attachment, mark, failure } => {
                     let input = ClientInput::Applied { attachment, mark, failure };
-                    self.machine.step(now, input, effects);
+                    machine.step(now, input, effects);
+                    self.shared.progress.notify(attachment.partition);
                 }
                 Event::Executed(executed) => {
                     for one in executed {
-                        if let Some(input) = self.executed(one) {
-                            self.machine.step(now, input, effects);
-                        }
+                        self.executed(one);
+                        self.step_results(machine, now, effects);
                     }
                 }
                 Event::Back { call, context } => self.back(call, context),
@@ -252,48 +269,73 @@ impl<R: Runtime> Driver<R> {
         for _ in 0..PER_TURN {
             let Some(call) = self.calls.as_mut().and_then(CallReceiver::next) else { break };
             turn.abandoned |= matches!(call, Call::Close { .. });
-            self.take_call(now, call, effects);
+            self.take_call(machine, now, call, effects);
         }
         if std::mem::take(&mut turn.timer) {
-            self.machine.step(now, ClientInput::Timer, effects);
+            machine.step(now, ClientInput::Timer, effects);
+            self.expire_queued_commits(machine, now);
         }
         if std::mem::take(&mut turn.abandoned) {
-            self.close(now, effects);
+            self.close(machine, now, effects);
         }
-        self.machine.step(now, ClientInput::EndOfTurn, effects);
-        if let Some(cluster) = self.machine.cluster_key() {
+        machine.step(now, ClientInput::EndOfTurn, effects);
+        if let Some(cluster) = machine.cluster_key() {
             // Once it is known, it stays.
             let _ = self.shared.cluster.set(cluster);
         }
-        if let Some(log) = self.machine.log_number() {
+        if let Some(log) = machine.log_number() {
             let _ = self.shared.log.set(log);
         }
-        if self.machine.is_spent() {
+        if machine.is_spent() {
             self.shared.spent.store(true, Ordering::Release);
+        }
+    }
+
+    /// Gives the machine the results of executions whose turn has come.
+    fn step_results(
+        &mut self,
+        machine: &mut ClientMachine,
+        now: Time,
+        effects: &mut Vec<ClientEffect>,
+    ) {
+        while let Some(input) = self.sequencer.next() {
+            machine.step(now, input, effects);
         }
     }
 
     /// Most calls are appends, which take the shortest way to the machine.
     #[inline(always)]
-    fn take_call(&mut self, now: Time, call: Call, effects: &mut Vec<ClientEffect>) {
+    fn take_call(
+        &mut self,
+        machine: &mut ClientMachine,
+        now: Time,
+        call: Call,
+        effects: &mut Vec<ClientEffect>,
+    ) {
         if let Call::Append { partition, draft, at, patience, append } = call {
             let call = append.waiter.call();
             self.tally.add(Count::Appends, 1);
             self.slots.insert(call, Slot::Append { partition, since: now, append });
             let input = ClientInput::Append { call, partition, draft, at, patience };
-            self.machine.step(now, input, effects);
+            machine.step(now, input, effects);
         } else if let Some(input) = self.input_of_call(now, call) {
-            self.machine.step(now, input, effects);
+            machine.step(now, input, effects);
         }
     }
 
     fn input_of_call(&mut self, now: Time, call: Call) -> Option<ClientInput> {
         let (id, slot, input) = match call {
             Call::Append { .. } => unreachable!("taken in before the other calls"),
-            Call::Submit { partition, patience, submission } => {
-                let call = submission.waiter.call();
+            Call::Submit { partition, options, submission } => {
+                let (call, patience) = (submission.waiter.call(), options.patience);
+                if let Some(key) = options.order_key {
+                    self.sequencer.submitted(call, (partition, key));
+                }
                 self.tally.add(Count::Submissions, 1);
-                let slot = Slot::Context(Box::new(Seat::new(partition, now, submission)));
+                let timeout = patience.timeout.filter(|_| options.timeout_covers_apply);
+                let deadline = timeout.map(|timeout| now + timeout);
+                self.apply_deadlines.extend(deadline.map(|deadline| (deadline, call)));
+                let slot = Slot::Context(Box::new(Seat::new(partition, now, deadline, submission)));
                 (call, slot, ClientInput::Submit { call, partition, patience })
             }
             Call::Ask { question: Question::Seek(in_doubt), done } => {
@@ -334,12 +376,12 @@ impl<R: Runtime> Driver<R> {
     }
 
     /// Ends everything: calls made from now on fail, those made before are ended by the machine.
-    fn close(&mut self, now: Time, effects: &mut Vec<ClientEffect>) {
+    fn close(&mut self, machine: &mut ClientMachine, now: Time, effects: &mut Vec<ClientEffect>) {
         let Some(mut calls) = self.calls.take() else { return };
         for call in calls.close() {
-            self.take_call(now, call, effects);
+            self.take_call(machine, now, call, effects);
         }
-        self.machine.step(now, ClientInput::Close, effects);
+        machine.step(now, ClientInput::Close, effects);
     }
 
     fn perform(&mut self, effects: &mut Vec<ClientEffect>) {
@@ -365,6 +407,7 @@ impl<R: Runtime> Driver<R> {
                 ClientEffect::Attached { attachment, mark } => {
                     self.shared.watches.attached(attachment.partition, mark);
                     self.shared.marks.store(attachment.partition, mark);
+                    self.shared.progress.notify(attachment.partition);
                 }
                 ClientEffect::Apply { attachment, runs, owned } => {
                     self.apply(attachment, runs, owned);
@@ -376,9 +419,11 @@ impl<R: Runtime> Driver<R> {
                     }
                     let error = FeedError::from(Unanswered::Broken(partition, failure));
                     self.work(partition, Work::End(error));
+                    self.shared.progress.notify(partition);
                 }
                 ClientEffect::Detach { attachment } => {
                     self.work(attachment.partition, Work::Detach);
+                    self.shared.progress.notify(attachment.partition);
                 }
                 ClientEffect::Execute { call, at, .. } => self.execute(call, at),
                 ClientEffect::LockFailed { call, conflict } => self.lock_failed(call, conflict),
@@ -416,7 +461,10 @@ impl<R: Runtime> Driver<R> {
                 Some(Slot::Append { append, since, .. }) => {
                     committed.push(Committed::new(id, since, Owned::Append(append)));
                 }
-                Some(Slot::Context(seat)) => committed.push(seat.into_committed(id)),
+                Some(Slot::Context(seat)) => {
+                    self.forget_apply_deadline(call, &seat);
+                    committed.push(seat.into_committed(id));
+                }
                 Some(Slot::Ask(_)) | None => {
                     unreachable!("only appends and contexts commit, once")
                 }

@@ -3,7 +3,7 @@
 //! back.
 
 use tracing::{Instrument, Span};
-use waltz_core::client::{self, CallId, ClientInput, Conflict, Ending, Failure};
+use waltz_core::client::{self, CallId, ClientMachine, Conflict, Ending, Failure};
 use waltz_core::id::{Mark, PartitionId, TransactionId};
 use waltz_core::time::Time;
 use waltz_runtime::{Runtime, Timer};
@@ -27,6 +27,8 @@ pub(crate) struct Seat {
     context: Option<Box<dyn AnyContext>>,
     next: Option<Next>,
     error: Option<CallbackError>,
+    /// When its caller stops waiting for a committed transaction to be applied.
+    pub(super) apply_deadline: Option<Time>,
     pub(super) waiter: Waiter,
 }
 
@@ -37,10 +39,15 @@ enum Next {
 }
 
 impl Seat {
-    pub(crate) fn new(partition: PartitionId, since: Time, submitted: Submitted) -> Self {
+    pub(crate) fn new(
+        partition: PartitionId,
+        since: Time,
+        apply_deadline: Option<Time>,
+        submitted: Submitted,
+    ) -> Self {
         let Submitted { context, waiter, span } = submitted;
         let context = Some(context);
-        Self { partition, since, span, context, next: None, error: None, waiter }
+        Self { partition, since, span, context, next: None, error: None, apply_deadline, waiter }
     }
 
     pub(crate) fn partition(&self) -> PartitionId {
@@ -145,13 +152,12 @@ impl<R: Runtime> Driver<R> {
     }
 
     /// A context has executed.
-    pub(super) fn executed(&mut self, executed: Executed) -> Option<ClientInput> {
+    pub(super) fn executed(&mut self, executed: Executed) {
         let Executed { call, context, ran } = executed;
-        let Some(Slot::Context(seat)) = self.slots.get_mut(call) else { return None };
+        let Some(Slot::Context(seat)) = self.slots.get_mut(call) else { return };
         seat.context = context;
         if let Some(Next::End(_)) = seat.next {
-            self.go_on(call);
-            return None;
+            return self.go_on(call);
         }
         let partition = seat.partition;
         let result = match ran {
@@ -165,7 +171,7 @@ impl<R: Runtime> Driver<R> {
                 client::Executed::Failed
             }
         };
-        Some(ClientInput::Executed { call, partition, result })
+        self.sequencer.executed(call, partition, result);
     }
 
     /// A context was told of a conflict.
@@ -182,6 +188,7 @@ impl<R: Runtime> Driver<R> {
             Some(Next::Execute(at)) => self.execute(call, at),
             Some(Next::End(ending)) => {
                 if let Some(Slot::Context(seat)) = self.slots.remove(call) {
+                    self.overdue -= usize::from(seat.waiter.has_ended());
                     self.spawn_end(*seat, ending);
                 }
             }
@@ -189,9 +196,11 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Ends a context, now or when it is back.
+    /// Ends a context, now or when it is back. Its caller is told of a deadline at once, even while it executes.
     pub(super) fn end_context(&mut self, call: CallId, mut seat: Box<Seat>, ending: Ending) {
-        if let Ending::Committed(_) = ending {
+        self.sequencer.remove(call);
+        self.forget_apply_deadline(call, &seat);
+        if matches!(ending, Ending::Committed(_)) && !seat.waiter.has_ended() {
             self.shared.telemetry.submissions.record(self.timer.now() - seat.since);
         }
         if let Ending::Failed(failure) = &ending
@@ -202,10 +211,39 @@ impl<R: Runtime> Driver<R> {
         }
         let away = seat.context.is_none() && seat.error.is_none();
         if away {
+            // Telling the caller frees the context's room, so contexts that never return need their own bound.
+            if matches!(ending, Ending::Failed(Failure::Deadline))
+                && self.overdue < self.config.max_pending
+            {
+                self.overdue += 1;
+                seat.waiter.end(End::Context(Box::new(Outcome::Failed(SubmitError::Deadline))));
+            }
             seat.next = Some(Next::End(ending));
             self.slots.insert(call, Slot::Context(seat));
         } else {
             self.spawn_end(*seat, ending);
+        }
+    }
+
+    /// Tells the callers whose deadline has passed while their committed transaction waits behind another batch. The
+    /// machine ends calls that are not committed, and the worker those that it was given.
+    pub(super) fn expire_queued_commits(&mut self, machine: &ClientMachine, now: Time) {
+        while let Some(&(deadline, call)) = self.apply_deadlines.first()
+            && deadline <= now
+        {
+            self.apply_deadlines.pop_first();
+            if let Some(Slot::Context(seat)) = self.slots.get_mut(call)
+                && let Some(id) = machine.queued_commit(seat.partition, call)
+            {
+                self.shared.telemetry.submissions.record(now - seat.since);
+                seat.waiter.end(End::Committed(id));
+            }
+        }
+    }
+
+    pub(super) fn forget_apply_deadline(&mut self, call: CallId, seat: &Seat) {
+        if let Some(deadline) = seat.apply_deadline {
+            self.apply_deadlines.remove(&(deadline, call));
         }
     }
 

@@ -5,7 +5,10 @@
 //! the high-water mark moves, `on_application`.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use waltz_core::client::{Attachment, FeedStart, LogFork, NotApplied, Start};
@@ -150,7 +153,17 @@ impl<T: Timer> Worker<T> {
         }
         let began = self.timer.now();
         let fed = Fed { partition: self.partition, runs, loader: self.loader.as_ref() };
-        let (applied, result) = self.callbacks.apply(fed, &mut self.batch).await;
+        let (applied, result) = {
+            let mut applying = pin!(self.callbacks.apply(fed, &mut self.batch));
+            poll_fn(|cx| {
+                let applied = applying.as_mut().poll(cx);
+                if applied.is_pending() {
+                    report_overdue(&mut self.committed, &self.shared, &mut self.timer, cx);
+                }
+                applied
+            })
+            .await
+        };
         let ended = self.timer.now();
         let applied = match result {
             Ok(()) => (last.count() - first.0) as usize,
@@ -237,6 +250,22 @@ impl<T: Timer> Worker<T> {
     }
 }
 
+/// Tells the callers whose deadline passes while their batch is applied, and wakes the task at the next deadline.
+fn report_overdue(
+    committed: &mut VecDeque<Committed>,
+    shared: &Shared,
+    timer: &mut impl Timer,
+    cx: &mut Context<'_>,
+) {
+    while let Some(deadline) = committed.iter().filter_map(Committed::deadline).min()
+        && let Poll::Ready(()) = timer.poll_until(cx, Some(deadline))
+    {
+        let now = timer.now().max(deadline);
+        let is_due = |one: &&mut Committed| one.deadline().is_some_and(|deadline| deadline <= now);
+        committed.iter_mut().filter(is_due).for_each(|one| one.report(shared, now));
+    }
+}
+
 /// Callbacks that panic end the worker; what is committed is told all the same.
 impl<T: Timer> Drop for Worker<T> {
     fn drop(&mut self) {
@@ -248,6 +277,14 @@ impl<T: Timer> Drop for Worker<T> {
 impl Committed {
     pub(super) fn new(id: TransactionId, since: Time, call: Owned) -> Self {
         Self { id, since, completed: false, call }
+    }
+
+    /// When its caller stops waiting for the transaction to be applied, unless the caller was told.
+    fn deadline(&self) -> Option<Time> {
+        match &self.call {
+            Owned::Context(seat) => seat.apply_deadline.filter(|_| !seat.waiter.has_ended()),
+            Owned::Append(_) => None,
+        }
     }
 
     pub(super) fn complete(&mut self) {

@@ -154,3 +154,21 @@ async fn contexts_that_are_awaited_one_after_another_are_executed_once() {
     }
     assert_eq!(executions.load(Ordering::Relaxed), 3000);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_condition_without_alternatives_is_refused() {
+    let cluster = TestCluster::start();
+    let client = cluster.client(NoDatabase::newest()).await;
+    let empty = || Query::from_iter([]);
+    let appended = client.append_unless(P, AppendRequest::new(""), &empty(), Mark::NONE).await;
+    let submitted = client.submit_fn(P, move |mut builder| {
+        builder.unless(&empty()).unless(&Query::new().event("sold"));
+        async { Ok(builder.commit(())) }
+    });
+    let errors = [
+        appended.expect_err("the append is refused").to_string(),
+        submitted.await.expect_err("the context fails").to_string(),
+    ];
+    assert!(errors.iter().all(|error| error.contains("`unless` is empty")), "{errors:?}");
+    assert_eq!(client.end_of(P).await, Ok(Mark::NONE));
+}

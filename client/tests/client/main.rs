@@ -1,23 +1,30 @@
 //! Tests the client as services use it, on clusters in their own process.
 
+mod applied;
 mod bad_input;
 mod behind;
 mod blocking;
 mod carrier;
 mod closures;
+mod constructed;
+mod deadlines;
 mod entities;
 mod feed;
 mod feed_all;
 mod forks;
+mod gated;
+mod health;
 mod history;
 mod in_doubt;
 mod logs;
 mod metrics;
 mod newest;
+mod order;
 mod other_log;
 mod purses;
 mod readme;
 mod released;
 mod statements;
 mod test_cluster;
+mod trace_context;
 mod turns;

@@ -7,7 +7,8 @@ use tokio::time::{Instant, timeout};
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
     AppendError, AppendRequest, CallbackError, Client, Mark, NoDatabase, NodeId, Outcome,
-    PartitionId, PartitionLocalLock, TransactionBuilder, TransactionContext, TransactionId,
+    PartitionId, PartitionLocalLock, Partitions, TransactionBuilder, TransactionContext,
+    TransactionId,
 };
 
 const P: PartitionId = PartitionId(2);
@@ -157,4 +158,16 @@ fn a_seed_makes_one_run() {
 fn a_cluster_that_cannot_be_is_refused() {
     let config = TestClusterConfig { partitions: 0, ..TestClusterConfig::default() };
     assert!(TestCluster::start_with(config).is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_append_right_after_set_partitions_is_committed_while_the_cluster_forms() {
+    let config = TestClusterConfig { nodes: 3, replicas: 3, ..TestClusterConfig::default() };
+    let cluster = TestCluster::start_with(config).expect("there can be such a cluster");
+    let config = cluster.client_config().partitions(Partitions::none());
+    let client = cluster.connect(config, NoDatabase::newest()).await.expect("it connects");
+    assert_eq!(client.partitions(), 0, "the cluster is not formed yet");
+    let partition = PartitionId(1);
+    client.set_partitions(Partitions::from_iter([partition])).await.expect("it has the partition");
+    assert_eq!(client.append(partition, AppendRequest::new("")).await, Ok(TransactionId(0)));
 }

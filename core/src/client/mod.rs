@@ -38,6 +38,7 @@ pub use call::{
 pub use config::{ClientConfig, Partitions, Token};
 pub use io::{Attachment, ClientEffect, ClientInput, NodeQuestion, NotApplied};
 pub use machine::ClientMachine;
+pub use partition::{Obstacle, PartitionProgress};
 
 #[cfg(any(test, feature = "planted-bugs"))]
 pub(crate) mod testing;

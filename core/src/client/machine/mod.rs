@@ -7,10 +7,10 @@ mod replies;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId};
+use crate::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId, TransactionId};
 use crate::io::Level;
 use crate::time::Time;
-use crate::wire::{ClusterView, OperatorRequest};
+use crate::wire::{ClusterView, OperatorRequest, Version};
 
 use crate::client::base::Base;
 use crate::client::call::{Answer, CallId, Draft, Ending, Failure, InDoubt, Patience, Unanswered};
@@ -19,7 +19,7 @@ use crate::client::config::{ClientConfig, Partitions};
 use crate::client::flush::Flush;
 use crate::client::io::{Attachment, ClientEffect, ClientInput};
 use crate::client::links::Links;
-use crate::client::partition::{Partition, Past};
+use crate::client::partition::{Partition, PartitionProgress, Past};
 use crate::client::requests::{MarkPurpose, Marked, Requests};
 
 /// While a partition is not ready, another node is asked about the cluster this often.
@@ -103,6 +103,31 @@ impl ClientMachine {
     /// The cluster that it talks to, once a node has answered or if one was configured.
     pub fn cluster_key(&self) -> Option<ClusterKey> {
         self.base.cluster
+    }
+
+    /// Whether it was closed.
+    pub fn is_closed(&self) -> bool {
+        self.closed
+    }
+
+    /// The last connection error, if no connection to a node is open.
+    pub fn connection_problem(&self) -> Option<String> {
+        self.links.any(Version::OLDEST).is_none().then(|| self.links.problem())
+    }
+
+    /// The partitions that it has mounted or is trying to mount, ascending.
+    pub fn attached_partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
+        self.partitions.keys().copied()
+    }
+
+    /// The state of one of [`Self::attached_partitions`].
+    pub fn progress(&self, partition: PartitionId) -> Option<PartitionProgress> {
+        Some(self.partitions.get(&partition)?.progress(&self.base))
+    }
+
+    /// The transaction of a call that is committed and waits for the application to finish an earlier batch.
+    pub fn queued_commit(&self, partition: PartitionId, call: CallId) -> Option<TransactionId> {
+        self.partitions.get(&partition)?.queued_commit(call)
     }
 
     /// A client that asks what became of an earlier one's attempts. It goes by the other's id, and

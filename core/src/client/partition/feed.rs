@@ -46,6 +46,8 @@ pub(super) struct Feed {
     owned: VecDeque<(TransactionId, CallId)>,
     /// Whether the application is applying.
     applying: bool,
+    /// When it was given the last batch.
+    given_at: Time,
     /// When it has applied something last.
     applied_at: Time,
     /// Not to be tried again before this.
@@ -68,6 +70,7 @@ impl Feed {
             credit: 0,
             owned: VecDeque::new(),
             applying: false,
+            given_at: Time::ZERO,
             applied_at: Time::ZERO,
             pause: None,
             failures: 0,
@@ -126,6 +129,11 @@ impl Feed {
         self.owned.push_back((id, call));
     }
 
+    /// The transaction of an own call that is committed and was not given to the application yet.
+    pub(super) fn queued_commit(&self, call: CallId) -> Option<TransactionId> {
+        self.owned.iter().find_map(|(id, owner)| (*owner == call).then_some(*id))
+    }
+
     /// Gives the application what is ready, if it is.
     pub(super) fn pump(&mut self, base: &mut Base) {
         if self.applying || self.runs.is_empty() {
@@ -152,6 +160,7 @@ impl Feed {
             owned.push(one);
         }
         self.applying = true;
+        self.given_at = base.now;
         base.push(ClientEffect::Apply { attachment: self.attachment, runs: batch, owned });
     }
 
@@ -164,6 +173,16 @@ impl Feed {
     pub(super) fn failing(&self) -> Option<(Time, String)> {
         let (since, why) = self.failing.as_ref()?;
         Some((*since, why.said_of(self.applied.next())))
+    }
+
+    /// Why the application makes no progress: the next transaction fails, or a batch takes longer than the
+    /// mount timeout.
+    pub(super) fn stall(&self, base: &Base) -> Option<String> {
+        let (next, timeout) = (self.applied.next(), base.config.mount_timeout);
+        let hangs = self.applying && base.now > self.given_at + timeout;
+        let slow =
+            || format!("applying the batch from transaction {next} on takes over {timeout:?}");
+        self.failing().map(|(_, why)| why).or_else(|| hangs.then(slow))
     }
 
     /// Whether the next transaction is left to a newer version of the application.

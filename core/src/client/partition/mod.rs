@@ -14,6 +14,7 @@ mod feed;
 mod followed;
 mod mount;
 mod origin;
+mod progress;
 mod window;
 
 use std::time::Duration;
@@ -33,6 +34,7 @@ use feed::Feed;
 use followed::Followed;
 use mount::Mount;
 use origin::Origin;
+pub use progress::{Obstacle, PartitionProgress};
 use window::{Gate, Window};
 
 /// After this long without a word a server may be gone, and another one serve.

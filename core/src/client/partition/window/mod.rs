@@ -319,6 +319,10 @@ impl Window {
             }
             (_, None) => self.wait_again(base, [attempt]),
             (Executed::Ignored, Some(_)) => self.end(base, &attempt, Ending::Ignored),
+            // A context that blocks the client's thread returns before the timer can fire.
+            (Executed::Append { .. }, _) if attempt.deadline.is_some_and(|it| it < base.now) => {
+                self.fail(base, &attempt, Failure::Deadline);
+            }
             (Executed::Append { draft, at }, Some(applied)) => {
                 let at = at.map_or(applied, |at| at.min(applied));
                 let attempt = Attempt { is_behind: at < applied, ..attempt };
