@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use metrics::NoopRecorder;
 use tracing::Dispatch;
+use waltz_client::NodeId;
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 
 use crate::call::Call;
@@ -13,6 +15,7 @@ use crate::value::{Arguments, Target};
 
 pub(crate) struct Cluster {
     pub(crate) cluster: TestCluster,
+    nodes: Vec<NodeId>,
     engine: Engine,
 }
 
@@ -21,11 +24,12 @@ impl Cluster {
     pub(crate) fn start(mut arguments: Arguments) -> Result<Call, Fault> {
         let (partitions, nodes) = (arguments.number("partitions")?, arguments.number("nodes")?);
         let config = TestClusterConfig { nodes, replicas: nodes, partitions, ..Default::default() };
-        let engine = Engine::start("waltz-cluster", Dispatch::none())?;
+        let engine = Engine::start("waltz-cluster", Dispatch::none(), NoopRecorder)?;
         let entered = engine.handle().enter();
         let cluster = TestCluster::start_with(config).map_err(Fault::invalid)?;
         drop(entered);
-        Ok(Call::answer(Arc::new(Self { cluster, engine })))
+        let nodes = (1..=nodes).map(NodeId).collect();
+        Ok(Call::answer(Arc::new(Self { cluster, nodes, engine })))
     }
 }
 
@@ -43,6 +47,16 @@ impl Target for Cluster {
                     Ok(())
                 }));
             }
+            "stop_nodes" => {
+                let kept = self.clone();
+                return Ok(self.engine.spawn(async move {
+                    for node in &kept.nodes {
+                        kept.cluster.stop_node(*node).await;
+                    }
+                    Ok(())
+                }));
+            }
+            "start_nodes" => self.nodes.iter().for_each(|node| cluster.start_node(*node)),
             "lose_appends" => cluster.lose_appends(arguments.number("a count")?),
             "fail_locks" => cluster.fail_locks(arguments.number("a count")?),
             "suspend_feeds" => cluster.suspend_feeds(),

@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::{Mutex, mpsc};
 use tracing::Dispatch;
 use waltz_client::{
-    Client, ClientCallbacks, ClientConfig, ConnectError, FeedMode, HistoryOptions, NoDatabase,
-    Partitions, Resolution, TransactionId, read_settings,
+    Client, ClientCallbacks, ClientConfig, ConnectError, FeedMode, Health, HistoryOptions,
+    NoDatabase, Partitions, Resolution, SubmitOptions, TransactionId, read_settings,
 };
 
 use crate::asking::Asking;
@@ -18,6 +18,7 @@ use crate::engine::{Engine, Signal};
 use crate::fault::{Fault, parse_attempt};
 use crate::feed::{Wanted, end_of};
 use crate::logging::Lines;
+use crate::recorder::ClientRecorder;
 use crate::submitted::{Reporter, Submitted};
 use crate::value::{Arguments, Target, Value, list};
 
@@ -30,6 +31,7 @@ pub(crate) struct Connection {
     /// Its thread has the strong end, so tasks end with that.
     telling: mpsc::WeakUnboundedSender<Value>,
     tasks: Mutex<mpsc::UnboundedReceiver<Value>>,
+    recorder: Arc<ClientRecorder>,
     engine: Engine,
 }
 
@@ -49,16 +51,26 @@ impl Connection {
         if let Some(Cluster { cluster, .. }) = cluster.as_deref() {
             config.bootstrap = cluster.client_config().bootstrap;
         }
-        let has_callbacks = arguments.truth();
-        if arguments.truth() {
+        let has_callbacks = arguments.flag("whether there are callbacks")?;
+        if arguments.flag("lazy")? {
             config = config.feed(FeedMode::Headers);
         }
         let (closing, (sender, tasks)) = (Signal::new(), mpsc::unbounded_channel());
         let (telling, tasks, client) = (sender.downgrade(), Mutex::new(tasks), OnceLock::new());
         let lines = Lines(Asking { tasks: sender, closing: closing.listener() });
-        let engine = Engine::start("waltz-client", Dispatch::new(lines))?;
-        let opened =
-            Self { config, cluster, has_callbacks, client, closing, telling, tasks, engine };
+        let recorder = Arc::<ClientRecorder>::default();
+        let engine = Engine::start("waltz-client", Dispatch::new(lines), recorder.clone())?;
+        let opened = Self {
+            config,
+            cluster,
+            has_callbacks,
+            client,
+            closing,
+            telling,
+            tasks,
+            recorder,
+            engine,
+        };
         Ok(Call::answer(Arc::new(opened)))
     }
 
@@ -105,7 +117,7 @@ impl Connection {
             (None, Some(at)) => Call::append(client.append(partition, request.at(at))),
             (Some(query), Some(at)) => {
                 let client = client.clone();
-                self.engine.spawn(async move {
+                self.engine.spawn_in_order(async move {
                     Ok(client.append_unless(partition, request, &query, at).await?)
                 })
             }
@@ -116,9 +128,13 @@ impl Connection {
     }
 
     fn submit(&self, client: &Client, mut arguments: Arguments) -> Result<Call, Fault> {
-        let how = (arguments.partition()?, Patience::take(&mut arguments)?.of_submission());
+        let partition = arguments.partition()?;
+        let options = Patience::take(&mut arguments)?.of_submission();
         let reporter = arguments
             .optional(|it| Ok(Reporter { tasks: self.asking()?, number: it.number("it")? }))?;
+        let order_key =
+            arguments.optional(|it| it.number("an order key").map(i64::cast_unsigned))?;
+        let how = (partition, order_key.into_iter().fold(options, SubmitOptions::order_key));
         Ok(Call::answer(Arc::new(Submitted::new(client, how, self.closing.listener(), reporter))))
     }
 
@@ -127,6 +143,14 @@ impl Connection {
         let patience = self.config.request_timeout;
         Ok(match name {
             "flush" => client.flush().await?.into(),
+            "wait_until_applied" => {
+                let (partition, mark) = (given.partition()?, given.mark()?);
+                let timeout = given.optional(|it| it.duration("a timeout"))?.unwrap_or(patience);
+                if let Some(id) = mark.id() {
+                    client.wait_until_applied(partition, id, timeout).await?;
+                }
+                Value::Nothing
+            }
             "end_of" => end_of(&client, given.partition()?, patience).await?.into(),
             "fetch" => {
                 let (partition, id) = (given.partition()?, TransactionId(given.number("an id")?));
@@ -138,7 +162,7 @@ impl Connection {
                 if let Some(limit) = given.optional(|it| it.number("a limit"))? {
                     options = options.limit(limit);
                 }
-                if given.truth() {
+                if given.flag("newest_first")? {
                     options = options.newest_first();
                 }
                 let history = client.history_with(partition, &query, options).await?;
@@ -184,6 +208,14 @@ impl Target for Connection {
         match name {
             "connect" => return Ok(self.engine.spawn(self.clone().connect())),
             "close" => return Ok(self.close()),
+            "health" => {
+                let health = self.client.get().map_or_else(Health::connecting, Client::health);
+                return Ok(Call::answer(health));
+            }
+            "metrics" => {
+                let snapshot = self.client.get().map(|client| self.recorder.snapshot(client));
+                return Ok(Call::answer(snapshot.unwrap_or_else(|| list![])));
+            }
             "hold" => return Ok(Call::answer(Arc::new(Hold { _holder: self.engine.hold() }))),
             "begin_to_close" => {
                 self.close();

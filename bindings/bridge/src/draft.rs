@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use waltz_client::{
-    Alternative, AppendRequest, LockId, LockKind, Query, SubmitOptions, TransactionBuilder,
+    Alternative, AppendRequest, EmptyCondition, LockId, LockKind, Query, SubmitOptions,
+    TransactionBuilder,
 };
 
 use crate::fault::Fault;
@@ -25,11 +26,17 @@ impl Draft {
         let (data, header) = (arguments.bytes("data")?, arguments.number("a header")?);
         let event = arguments.optional(|it| it.text("the name of an event"))?;
         let labels = arguments.pairs("a label")?;
+        // The event and the condition are stored under such names, and would be replaced.
+        if let Some((name, _)) =
+            labels.iter().find(|(name, _)| name.is_empty() || name.starts_with('\0'))
+        {
+            return Err(Fault::invalid(format!("the label name {name:?} is reserved")));
+        }
         let mut locks = Vec::new();
         for kind in [LockKind::Write, LockKind::Read, LockKind::Append] {
             locks.extend(arguments.each("locks", |it| Ok((kind, take_lock(it)?)))?);
         }
-        Ok(Self { data, header, event, labels, locks, unless: arguments.optional(take_query)? })
+        Ok(Self { data, header, event, labels, locks, unless: arguments.optional(take_condition)? })
     }
 
     /// All but its condition.
@@ -73,14 +80,14 @@ impl Patience {
 
     pub(crate) fn of_submission(&self) -> SubmitOptions {
         let options = self.timeout.into_iter().fold(Default::default(), SubmitOptions::timeout);
-        self.retries.into_iter().fold(options, SubmitOptions::retries)
+        self.retries.into_iter().fold(options, SubmitOptions::retries).timeout_covers_apply()
     }
 }
 
 /// Takes a list of a name and a number or a key.
 pub(crate) fn take_lock(arguments: &mut Arguments) -> Result<LockId, Fault> {
     let wrong = |_| Fault::invalid("locks come in a list, and each has a name and a number or key");
-    let mut lock = arguments.list("a lock").map_err(wrong)?;
+    let mut lock = arguments.pair("a lock").map_err(wrong)?;
     let name = lock.text("the name of a lock")?;
     match lock.value() {
         Value::Number(number) => Ok(LockId::new(&name, number.cast_unsigned())),
@@ -90,10 +97,17 @@ pub(crate) fn take_lock(arguments: &mut Arguments) -> Result<LockId, Fault> {
     }
 }
 
+/// Takes the query of `unless`.
+fn take_condition(arguments: &mut Arguments) -> Result<Query, Fault> {
+    let query = take_query(arguments)?;
+    EmptyCondition::check(&query).map_err(Fault::invalid)?;
+    Ok(query)
+}
+
 /// Takes a list of alternatives, each a list of events and a list of locks.
 pub(crate) fn take_query(arguments: &mut Arguments) -> Result<Query, Fault> {
     let alternatives = arguments.each("a query", |alternatives| {
-        let mut alternative = alternatives.list("an alternative of a query")?;
+        let mut alternative = alternatives.pair("an alternative of a query")?;
         let events = alternative.each("events", |it| it.text("the name of an event"))?;
         Ok(Alternative { events, locks: alternative.each("locks", take_lock)? })
     })?;

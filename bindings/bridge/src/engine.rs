@@ -4,7 +4,9 @@ use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::{Either, select};
+use metrics::Recorder;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::watch;
 use tracing::Dispatch;
@@ -64,15 +66,22 @@ pub(crate) struct Engine {
 }
 
 impl Engine {
-    /// `log` gets what is traced on the thread.
-    pub(crate) fn start(name: &str, log: Dispatch) -> Result<Self, Fault> {
+    /// `log` gets what is traced on the thread, and `recorder` the metrics that are registered there.
+    pub(crate) fn start(
+        name: &str,
+        log: Dispatch,
+        recorder: impl Recorder + Send + 'static,
+    ) -> Result<Self, Fault> {
         let failed = |error| Fault::failed(format!("the thread {name} can't be started: {error}"));
         let runtime = Builder::new_current_thread().enable_all().build().map_err(failed)?;
         let (stop, stopped) = (Signal::new(), Signal::new());
         let (handle, stopping) = (runtime.handle().clone(), stop.listener());
         let engine = Self { handle, stop, stopped: stopped.listener() };
         let run = move || {
-            tracing::dispatcher::with_default(&log, || runtime.block_on(stopping.happened()));
+            let work = || runtime.block_on(stopping.happened());
+            tracing::dispatcher::with_default(&log, || {
+                metrics::with_local_recorder(&recorder, work)
+            });
             // A name that is being looked up holds nobody up.
             runtime.shutdown_background();
             stopped.give();
@@ -91,6 +100,19 @@ impl Engine {
         work: impl Future<Output = Result<T, Fault>> + Send + 'static,
     ) -> Call {
         Call::spawned(self.handle.spawn(async { work.await.map(Into::into) }))
+    }
+
+    /// Runs a call on this thread until it first waits, and then on the engine's. Its first step therefore keeps
+    /// its order among the caller's other calls. That step must not need the runtime.
+    pub(crate) fn spawn_in_order<T: Into<Value>>(
+        &self,
+        work: impl Future<Output = Result<T, Fault>> + Send + 'static,
+    ) -> Call {
+        let mut work = Box::pin(work);
+        match work.as_mut().now_or_never() {
+            Some(ended) => Call::ended(ended.map(Into::into)),
+            None => self.spawn(work),
+        }
     }
 
     /// Has the thread stand still until the sender is dropped, and for [`LONGEST_HOLD`] at most.

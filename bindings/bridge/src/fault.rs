@@ -6,7 +6,7 @@ use tokio::task::JoinError;
 use waltz_client::{
     AppendError, AppendRefusal, ClientError, ClusterKey, Conflict, ConnectError, FeedError,
     FetchError, InDoubt, Mark, OperateError, OperatorRefusal, Refusal, RefusedAppend, ReqId,
-    SubmitError,
+    SubmitError, WaitError,
 };
 use waltz_client::{ClientId, Generation, PartitionId, TransactionId};
 
@@ -250,6 +250,19 @@ impl From<FetchError> for Fault {
             FetchError::Failed(_) => Kind::Unavailable,
             FetchError::TimedOut(_) => Kind::TimedOut,
             FetchError::Closed => Kind::Closed,
+        };
+        Self::new(kind, error)
+    }
+}
+
+impl From<WaitError> for Fault {
+    fn from(error: WaitError) -> Self {
+        let kind = match &error {
+            WaitError::FeedEnded(end) => return end.clone().into(),
+            WaitError::TimedOut { .. } => Kind::TimedOut,
+            WaitError::NotMounted(_) => Kind::NotFound,
+            WaitError::Closed => Kind::Closed,
+            _ => Kind::Failed,
         };
         Self::new(kind, error)
     }

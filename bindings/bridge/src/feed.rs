@@ -57,10 +57,10 @@ impl Wanted {
             }
         };
         let mut options = FeedOptions::new();
-        if arguments.truth() {
+        if arguments.flag("until_now")? {
             options = options.until_now();
         }
-        if arguments.truth() {
+        if arguments.flag("lazy")? {
             options = options.headers_only();
         }
         options = arguments.optional(take_query)?.into_iter().fold(options, FeedOptions::query);

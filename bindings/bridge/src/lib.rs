@@ -19,8 +19,11 @@ mod draft;
 mod engine;
 mod fault;
 mod feed;
+mod health;
 mod library;
 mod logging;
+mod marks;
+mod recorder;
 mod submitted;
 mod value;
 

@@ -1,14 +1,15 @@
 //! The first object of a language: it opens clients, and computes what all languages have to agree on.
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use bytes::Bytes;
-use waltz_client::{Batch, BatchRecord, partition_of};
+use waltz_client::{AppendRequest, Batch, BatchRecord, Transaction, TransactionId, partition_of};
 
 use crate::call::Call;
 use crate::cluster::Cluster;
 use crate::connection::Connection;
-use crate::draft::take_lock;
+use crate::draft::{Draft, take_lock};
 use crate::fault::Fault;
 use crate::value::{Arguments, Object, Target, Value, list};
 
@@ -24,11 +25,16 @@ impl Target for Library {
         Ok(match name {
             "open" => Connection::open(arguments, None)?,
             "test_cluster" => Cluster::start(arguments)?,
+            "marks" => crate::marks::open(arguments)?,
+            "check_marks_table" => {
+                Call::answer(crate::marks::take_table(&mut arguments).map(drop)?)
+            }
             "lock" => Call::answer(take_lock(&mut arguments)?.0),
             "partition_of" => match (arguments.bytes("a key")?, arguments.number("partitions")?) {
                 (_, 0) => return Err(Fault::invalid("a log has at least one partition")),
                 (key, partitions) => Call::answer(partition_of(key, partitions)),
             },
+            "transaction" => Call::answer(vec![make_transaction(arguments)?]),
             "write_batch" => {
                 let mut batch = Batch::new();
                 arguments.each("records", |records| {
@@ -46,4 +52,15 @@ impl Target for Library {
             _ => return Err(Fault::unknown(name)),
         })
     }
+}
+
+/// Makes a transaction for an application's tests. Takes its partition, id, time and mark, and a draft.
+fn make_transaction(mut arguments: Arguments) -> Result<Transaction, Fault> {
+    let (partition, id) = (arguments.partition()?, TransactionId(arguments.number("an id")?));
+    let time = arguments.optional(|it| Ok(SystemTime::UNIX_EPOCH + it.duration("a time")?))?;
+    let computed_at = arguments.optional(Arguments::mark)?;
+    let request = Draft::take(&mut arguments)?.into_request();
+    let request = computed_at.into_iter().fold(request, AppendRequest::at);
+    let transaction = Transaction::new(partition, id, request).map_err(Fault::invalid)?;
+    Ok(time.into_iter().fold(transaction, Transaction::with_time))
 }

@@ -2,8 +2,9 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, Waker};
 
 use tokio::sync::mpsc;
 use waltz_client::{
@@ -17,11 +18,17 @@ use crate::engine::{Listener, locked};
 use crate::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
 
+/// The step that asks the language to execute the decision.
+const EXECUTE: &str = "execute";
+
 /// Dropping it withdraws the decision. `None` once it has ended.
 pub(crate) struct Submitted(Mutex<Option<UnderWay>>);
 
 struct UnderWay {
     submission: Submission,
+    /// Kept until the conflicts before it are told.
+    outcome: Option<Outcome>,
+    is_applied: Arc<AtomicBool>,
     steps: mpsc::UnboundedReceiver<Value>,
     /// Who waits for the next step.
     waker: Option<Waker>,
@@ -42,28 +49,51 @@ impl Submitted {
         reporter: Option<Reporter>,
     ) -> Self {
         let (tasks, steps) = mpsc::unbounded_channel();
-        let decision = Decision { partition, steps: Asking { tasks, closing }, reporter };
+        let (asking, is_applied) = (Asking { tasks, closing }, Arc::<AtomicBool>::default());
+        let decision =
+            Decision { partition, steps: asking, reporter, is_applied: is_applied.clone() };
         let submission = client.submit_with(decision, options);
-        Self(Mutex::new(Some(UnderWay { submission, steps, waker: None })))
+        Self(Mutex::new(Some(UnderWay {
+            submission,
+            outcome: None,
+            is_applied,
+            steps,
+            waker: None,
+        })))
     }
 
     fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Ended> {
         let mut state = locked(&self.0);
         let Some(under_way) = &mut *state else { return Poll::Ready(Err(Fault::closed())) };
-        if let Poll::Ready(Some(step)) = under_way.steps.poll_recv(cx) {
-            return Poll::Ready(Ok(step));
+        if under_way.outcome.is_none()
+            && let Poll::Ready(outcome) = Pin::new(&mut under_way.submission).poll(cx)
+        {
+            under_way.outcome = Some(outcome);
         }
-        under_way.waker = Some(cx.waker().clone());
-        let outcome = ready!(Pin::new(&mut under_way.submission).poll(cx));
+        while let Poll::Ready(Some(step)) = under_way.steps.poll_recv(cx) {
+            // An execution that was not fetched before the deadline is of no use.
+            if under_way.outcome.is_none() || !is_execution(&step) {
+                return Poll::Ready(Ok(step));
+            }
+        }
+        let Some(outcome) = under_way.outcome.take() else {
+            under_way.waker = Some(cx.waker().clone());
+            return Poll::Pending;
+        };
+        let is_applied = under_way.is_applied.load(Ordering::Acquire);
         *state = None;
         Poll::Ready(match outcome {
-            Outcome::Committed(id) => Ok(list!["end", id]),
-            Outcome::Ignored => Ok(list!["end", ()]),
+            Outcome::Committed(id) => Ok(list!["end", id, is_applied]),
+            Outcome::Ignored => Ok(list!["end", (), false]),
             Outcome::Failed(error) => Err(error.into()),
             Outcome::InDoubt(attempt) => Err(attempt.into()),
             Outcome::Abandoned => Err(Fault::abandoned()),
         })
     }
+}
+
+fn is_execution(step: &Value) -> bool {
+    matches!(step, Value::List(items) if matches!(&items[..], [Value::Text(name), ..] if name == EXECUTE))
 }
 
 impl Target for Submitted {
@@ -84,6 +114,7 @@ struct Decision {
     partition: PartitionId,
     steps: Asking,
     reporter: Option<Reporter>,
+    is_applied: Arc<AtomicBool>,
 }
 
 impl Decision {
@@ -101,7 +132,7 @@ impl TransactionContext for Decision {
 
     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
         let mark = builder.high_water_mark();
-        match self.steps.ask(|asker| list!["execute", asker, mark]).await {
+        match self.steps.ask(|asker| list![EXECUTE, asker, mark]).await {
             Answer::Append(draft, at) => {
                 draft.build(builder);
                 builder.computed_at(at.unwrap_or(mark));
@@ -124,6 +155,7 @@ impl TransactionContext for Decision {
     }
 
     fn on_application(&mut self) {
+        self.is_applied.store(true, Ordering::Release);
         self.report("applied");
     }
 }

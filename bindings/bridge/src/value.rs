@@ -151,8 +151,13 @@ impl Arguments {
         T::try_from(number).map_err(|_| Fault::invalid(format!("{what} can't be {number}")))
     }
 
-    pub(crate) fn truth(&mut self) -> bool {
-        !matches!(self.value(), Value::Nothing | Value::Number(0))
+    /// A flag that is left out is false.
+    pub(crate) fn flag(&mut self, what: &str) -> Result<bool, Fault> {
+        match self.value() {
+            Value::Nothing | Value::Number(0) => Ok(false),
+            Value::Number(1) => Ok(true),
+            _ => Err(Fault::invalid(format!("{what} has to be true or false"))),
+        }
     }
 
     pub(crate) fn text(&mut self, what: &str) -> Result<String, Fault> {
@@ -179,6 +184,14 @@ impl Arguments {
         }
     }
 
+    /// Takes a list of exactly two items. A further item would be dropped without notice.
+    pub(crate) fn pair(&mut self, what: &str) -> Result<Self, Fault> {
+        match self.value() {
+            Value::List(items) if items.len() == 2 => Ok(items.into()),
+            _ => Err(Fault::invalid(format!("{what} has to be a pair"))),
+        }
+    }
+
     /// Takes a list, and then all of its items.
     pub(crate) fn each<T>(
         &mut self,
@@ -195,7 +208,7 @@ impl Arguments {
     /// Takes a list of pairs of texts.
     pub(crate) fn pairs(&mut self, what: &str) -> Result<Vec<(String, String)>, Fault> {
         self.each(what, |pairs| {
-            let mut pair = pairs.list(what)?;
+            let mut pair = pairs.pair(what)?;
             Ok((pair.text(what)?, pair.text(what)?))
         })
     }

@@ -1,0 +1,17 @@
+//! A client's health as a value for the languages.
+
+use waltz_client::Health;
+
+use crate::value::{Value, list};
+
+/// Whether it is healthy and connected, the problem, and a list with the state of each partition.
+impl From<Health> for Value {
+    fn from(health: Health) -> Self {
+        let (problem, is_connected) = (health.problem(), health.is_connected());
+        let partitions = health.partitions.into_iter().map(|(id, partition)| {
+            let (state, lag) = (partition.state.to_string(), partition.lag());
+            list![id, state, partition.applied, partition.end, lag, partition.problem]
+        });
+        list![problem.is_none(), is_connected, problem, partitions.collect::<Self>()]
+    }
+}
