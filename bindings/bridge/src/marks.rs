@@ -1,0 +1,228 @@
+//! Exposes the state machine of `waltz-marks`, which applies transactions to a SQL database.
+//!
+//! A language starts an operation, and calls `next` or `fail` on it with the outcome of each step.
+//! The answer is the next step as a list that begins with its name, and at last `["done", result]`
+//! or `["failed", kind, message, number]`. No call waits. The language keeps its exceptions, and
+//! the state machine knows each one by a number.
+
+use std::hash::{BuildHasher, RandomState};
+use std::num::NonZeroUsize;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use waltz_client::{LogFork, TransactionId};
+use waltz_core::time::Time;
+use waltz_marks::{
+    Applied, Cell, Failure, FailureKind, Guard, Marks, Mode, Next, Operation, Options, Position,
+    Refusal, Reply, Rows, Step, TableName,
+};
+
+use crate::call::Call;
+use crate::engine::locked;
+use crate::fault::Fault;
+use crate::value::{Arguments, Target, Value, list};
+
+type Error = waltz_marks::Error<i64>;
+
+/// Takes the dialect, the table's name, `explicit_begin`, `create_table` and the timeout.
+pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
+    let dialect = arguments.text("a dialect")?.parse().map_err(Fault::invalid)?;
+    let options = Options {
+        table: take_table(&mut arguments)?,
+        explicit_begin: arguments.flag("explicit_begin")?,
+        create_table: arguments.flag("create_table")?,
+        timeout: arguments.duration("a timeout")?,
+        seed: RandomState::new().hash_one(std::process::id()),
+        ..Options::new(dialect)
+    };
+    Ok(Call::answer(Arc::new(Table(Marks::new(options)))))
+}
+
+pub(crate) fn take_table(arguments: &mut Arguments) -> Result<TableName, Fault> {
+    arguments.text("the name of a table")?.parse().map_err(Fault::invalid)
+}
+
+struct Table(Marks);
+
+impl Target for Table {
+    fn call(self: Arc<Self>, name: &str, mut given: Arguments) -> Result<Call, Fault> {
+        let marks = &self.0;
+        Ok(match name {
+            "has_one_writer" => Call::answer(marks.options().dialect.has_one_writer()),
+            "migrate" => start(marks.migrate(given.each("tables", |it| it.text("a statement"))?)),
+            "position" => start(
+                marks
+                    .position(given.partition()?)
+                    .map(|read| read.map(|Position { mark, log }| list![mark, log])),
+            ),
+            "follow" => {
+                let (partition, log) = (given.partition()?, take_log(&mut given)?);
+                match given.optional(|it| it.list("the former position"))? {
+                    None => start(marks.follow(partition, log)),
+                    Some(mut position) => {
+                        let (shared, former) = (position.mark()?, take_log(&mut position)?);
+                        start(marks.follow_fork(partition, LogFork { former, log, shared }))
+                    }
+                }
+            }
+            "apply" => {
+                let (partition, first) = (given.partition()?, given.number("an id")?);
+                let count = NonZeroUsize::new(given.number("a count")?);
+                let count = count.ok_or_else(|| Fault::invalid("a batch can't be empty"))?;
+                start(marks.apply(partition, TransactionId(first), count).map(count_of))
+            }
+            "snapshot" => {
+                let partition = given.optional(Arguments::partition)?;
+                let mark = given.optional(Arguments::mark)?.unwrap_or_default();
+                start(marks.snapshot(partition.map(|partition| (partition, mark))))
+            }
+            _ => return Err(Fault::unknown(name)),
+        })
+    }
+}
+
+fn take_log(arguments: &mut Arguments) -> Result<waltz_client::CreationId, Fault> {
+    arguments.log()?.ok_or_else(|| Fault::invalid("the id of a log is missing"))
+}
+
+/// A language's callback returns either a count or an exception. If some transactions were
+/// applied, the next call begins with the one that failed, and reports its error.
+fn count_of(Applied { count, error }: Applied<i64>) -> Result<u64, Error> {
+    error.filter(|_| count == 0).map_or(Ok(count as u64), Err)
+}
+
+fn start<T: Into<Value> + 'static>(operation: Operation<Result<T, Error>, i64>) -> Call {
+    let operation = operation.map(|result| match result {
+        Ok(result) => list!["done", result.into()],
+        Err(error) => failed(&error),
+    });
+    let (guard, began) = (operation.guard().clone(), Instant::now());
+    Call::answer(Arc::new(Running { operation: Mutex::new(Some(operation)), guard, began }))
+}
+
+fn failed(error: &Error) -> Value {
+    let (kind, cause) = match *error {
+        _ if error.went_back() => ("went_back", None),
+        Error::Application { cause, .. } => ("application", Some(cause)),
+        Error::Database { cause, .. } | Error::Unavailable { cause: Some(cause), .. } => {
+            ("database", Some(cause))
+        }
+        Error::OtherLog { .. } => ("other_log", None),
+        _ => ("marks", None),
+    };
+    list!["failed", kind, error.to_string(), cause.map(Value::Number)]
+}
+
+struct Running {
+    /// `None` once it has ended. The guard of a snapshot is used beyond that.
+    operation: Mutex<Option<Operation<Value, i64>>>,
+    guard: Guard,
+    began: Instant,
+}
+
+impl Running {
+    fn resume(&self, reply: Reply<i64>) -> Result<Value, Fault> {
+        let mut slot = locked(&self.operation);
+        let mut operation = slot.take().ok_or_else(|| Fault::invalid("the operation has ended"))?;
+        Ok(match operation.resume(Time::ZERO + self.began.elapsed(), reply) {
+            Next::Step(step) => {
+                *slot = Some(operation);
+                value_of(step)
+            }
+            Next::End(end) => end,
+        })
+    }
+}
+
+impl Target for Running {
+    fn call(self: Arc<Self>, name: &str, mut given: Arguments) -> Result<Call, Fault> {
+        let guard = &self.guard;
+        Ok(Call::answer(match name {
+            "next" => self.resume(take_reply(&mut given)?)?,
+            "fail" => {
+                let number = given.number("the number of an exception")?;
+                self.resume(Reply::Failed(take_failure(&mut given)?, number))?
+            }
+            "check" => guard.check(&given.text("a statement")?).err().map(refusal).into(),
+            "check_prepared" => {
+                guard.check_prepared(&given.text("a statement")?).err().map(refusal).into()
+            }
+            "statement_failed" => {
+                guard.statement_failed(&take_failure(&mut given)?);
+                Value::Nothing
+            }
+            "rolled_back_to_savepoint" => {
+                guard.rolled_back_to_savepoint();
+                Value::Nothing
+            }
+            _ => return Err(Fault::unknown(name)),
+        }))
+    }
+}
+
+fn value_of(step: Step) -> Value {
+    match step {
+        Step::Load(range) => list!["load", range.start as u64, range.end as u64],
+        Step::Begin { mode, statements } => {
+            let mode = match mode {
+                Mode::Autocommit => "autocommit",
+                Mode::Write => "write",
+                Mode::Read => "read",
+            };
+            list!["begin", mode, statements.into_iter().collect::<Value>()]
+        }
+        Step::Execute(statement) => list!["execute", statement.sql],
+        Step::Apply(index) => list!["apply", index as u64],
+        Step::ApplyTogether(_) => unreachable!("`open` leaves `apply_together` off"),
+        Step::Commit => list!["commit"],
+        Step::Release { discard } => list!["release", discard],
+        Step::Sleep(pause) => list!["sleep", pause.as_micros() as u64],
+        Step::Warn(text) => list!["warn", text],
+    }
+}
+
+/// The first word of the refused statement, or an empty text, and the message.
+fn refusal(refusal: Refusal) -> Value {
+    let word = match &refusal {
+        Refusal::Statement { word, .. } | Refusal::Savepoint { word, .. } => word,
+        Refusal::Aborted(_) => "",
+    };
+    list![word, refusal.to_string()]
+}
+
+/// Takes nothing, a list of data sizes, or a row count and the first row.
+fn take_reply(given: &mut Arguments) -> Result<Reply<i64>, Fault> {
+    Ok(match given.value() {
+        Value::Nothing => Reply::Done,
+        Value::Number(count) => Reply::Rows(Rows {
+            count: count.try_into().unwrap_or(0),
+            first: given.each("a row", take_cell)?,
+        }),
+        sizes => {
+            Reply::Loaded(Arguments::from(vec![sizes]).each("sizes", |it| it.number("a size"))?)
+        }
+    })
+}
+
+fn take_cell(row: &mut Arguments) -> Result<Cell, Fault> {
+    Ok(match row.value() {
+        Value::Nothing => Cell::Null,
+        Value::Number(number) => Cell::Number(number),
+        Value::Text(text) => Cell::Text(text),
+        Value::Bytes(bytes) => Cell::Text(String::from_utf8_lossy(&bytes).into_owned()),
+        _ => return Err(Fault::invalid("a row may hold only whole numbers and texts")),
+    })
+}
+
+fn take_failure(given: &mut Arguments) -> Result<Failure, Fault> {
+    let kind = match given.text("the kind of an error")?.as_str() {
+        "application" => FailureKind::Application,
+        "connection" => FailureKind::Connection,
+        "operational" => FailureKind::Operational,
+        "database" => FailureKind::Database,
+        other => return Err(Fault::invalid(format!("{other:?} is not a kind of error"))),
+    };
+    let sqlstate = given.optional(|it| it.text("an SQLSTATE"))?;
+    let code = given.optional(|it| it.number("an error code"))?;
+    Ok(Failure { kind, sqlstate, code, message: given.text("a message")? })
+}
