@@ -43,9 +43,6 @@ impl Site {
             "Java" => (on_path("java")?, &["-XX:TieredStopAtLevel=1", "-cp", ".:*", "Inventory"]),
             _ => (self.folder.join("python/bin/python"), &["inventory.py"]),
         };
-        let (user, place) =
-            self.database["postgres://".len()..].split_once('@').context("no user")?;
-        let (place, _) = place.split_once('?').unwrap_or((place, ""));
         let log = File::options().create(true).append(true).open(self.log(language))?;
         let mut child = Command::new(program)
             .args(arguments)
@@ -53,7 +50,7 @@ impl Site {
             .env_clear()
             .env("WALTZ_SERVER", &self.nodes)
             .env("DATABASE_URL", &self.database)
-            .env("JDBC_URL", format!("jdbc:postgresql://{place}?user={user}"))
+            .env("JDBC_URL", jdbc_url(&self.database)?)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(log)
@@ -67,6 +64,13 @@ impl Site {
     pub(crate) fn log(&self, language: &str) -> PathBuf {
         self.folder.join(format!("{language}.log"))
     }
+}
+
+/// Turns a `postgres://` URL into JDBC's form.
+pub(crate) fn jdbc_url(url: &str) -> anyhow::Result<String> {
+    let (user, place) = url["postgres://".len()..].split_once('@').context("no user")?;
+    let (place, _) = place.split_once('?').unwrap_or((place, ""));
+    Ok(format!("jdbc:postgresql://{place}?user={user}"))
 }
 
 fn on_path(program: impl AsRef<Path>) -> anyhow::Result<PathBuf> {

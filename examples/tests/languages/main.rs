@@ -4,6 +4,7 @@
 
 mod instance;
 mod proxy;
+mod services;
 mod storm;
 
 use std::path::{Path, PathBuf};
@@ -37,6 +38,13 @@ async fn run_suite(mut command: Command) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The command that runs the compiled tests of a Maven project.
+fn surefire(project: &str) -> Command {
+    let mut maven = Command::new("mvn");
+    maven.args(["--batch-mode", "surefire:test"]).current_dir(root().join(project));
+    maven
+}
+
 #[tokio::test]
 #[ignore = "needs a wheel"]
 async fn the_tests_of_python_pass() -> anyhow::Result<()> {
@@ -48,9 +56,23 @@ async fn the_tests_of_python_pass() -> anyhow::Result<()> {
 #[tokio::test]
 #[ignore = "needs Maven"]
 async fn the_tests_of_java_pass() -> anyhow::Result<()> {
-    let mut maven = Command::new("mvn");
-    maven.args(["--batch-mode", "surefire:test"]).current_dir(root().join("bindings/java"));
-    run_suite(maven).await
+    run_suite(surefire("bindings/java")).await
+}
+
+#[tokio::test]
+#[ignore = "needs Maven"]
+async fn the_tests_of_spring_pass() -> anyhow::Result<()> {
+    run_suite(surefire("bindings/spring")).await
+}
+
+#[tokio::test]
+#[ignore = "needs a wheel and the consumer programs"]
+async fn the_conformance_suite_passes() -> anyhow::Result<()> {
+    let inventory = Path::new(env!("CARGO_BIN_EXE_inventory"));
+    let mut pytest = Command::new("pytest");
+    pytest.args(["--quiet", "-rfs"]).current_dir(root().join("bindings/conformance"));
+    pytest.env("WALTZ_TEST_SQLX_CONSUMER", inventory.with_file_name("examples/conformance-sqlx"));
+    run_suite(pytest).await
 }
 
 #[test]

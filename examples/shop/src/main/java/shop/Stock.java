@@ -1,0 +1,33 @@
+package shop;
+
+import jakarta.persistence.Entity;
+import jakarta.persistence.Id;
+
+/** How many pieces of a product can be ordered, and the last transaction that changed this. */
+@Entity
+class Stock {
+    @Id
+    private String product;
+    private long quantity;
+    private long transactionId;
+
+    protected Stock() {
+    }
+
+    Stock(String product) {
+        this.product = product;
+    }
+
+    void add(long pieces, long byTransactionId) {
+        quantity += pieces;
+        transactionId = byTransactionId;
+    }
+
+    long quantity() {
+        return quantity;
+    }
+
+    long transactionId() {
+        return transactionId;
+    }
+}

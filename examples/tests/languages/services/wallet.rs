@@ -1,0 +1,69 @@
+//! How to run and call `examples/wallet`.
+
+use reqwest::Method;
+use serde_json::json;
+use tokio::process::Command;
+use waltz_core::time::Random;
+
+use super::load::Operation;
+use super::{Service, pick};
+use crate::root;
+
+const CURRENCIES: [&str; 3] = ["CHF", "EUR", "USD"];
+/// Few, so that transfers conflict.
+const OWNERS: [&str; 3] = ["ada", "bo", "cy"];
+
+pub(super) struct Wallet;
+
+impl Service for Wallet {
+    const LOG: &str = "wallet";
+    const DATABASES: &[&str] = &["writers", "readers"];
+    const FORKS_WORKERS: bool = true;
+    const HEALTH_PATH: &str = "/health";
+    const AMOUNT_FIELD: &str = "cents";
+    const KEY_FIELD: &str = "key";
+    const BALANCES_TABLE: &str = "accounts";
+    const SELECT_BALANCES: &str =
+        "SELECT '/' || currency || '/accounts/' || owner, cents FROM accounts";
+    const SELECT_JOURNAL: &str = "SELECT transaction_id, \
+        CASE WHEN payer IS NULL THEN 'deposited' ELSE 'transferred' END, key FROM payments";
+
+    fn command(name: &str, port: u16, nodes: &str, database_url: &str) -> anyhow::Result<Command> {
+        let mut gunicorn = Command::new("gunicorn");
+        gunicorn
+            .args(["--preload", "--workers=3", "--worker-class=uvicorn_worker.UvicornWorker"])
+            .args([&format!("--bind=127.0.0.1:{port}"), "wallet.api:app"])
+            // Otherwise all masters would use one socket in the home directory.
+            .arg("--no-control-socket")
+            .current_dir(root().join("examples"))
+            .env("WALTZ_CLIENT_SERVER", nodes)
+            .env("DATABASE_URL", database_url.replacen("postgres:", "postgresql+psycopg:", 1))
+            .env("PGAPPNAME", name);
+        Ok(gunicorn)
+    }
+
+    fn operation(random: &mut Random, key: String, _: Option<&Operation>) -> Operation {
+        let (currency, payee) = (pick(random, &CURRENCIES), pick(random, &OWNERS));
+        // One operation in three is a deposit. Deposits are small, so that accounts run dry.
+        let payer = Some(pick(random, &OWNERS)).filter(|payer| *payer != payee);
+        let cents = pick(random, if payer.is_some() { &[30, 200, 5000] } else { &[1, 20, 50] });
+        let account = |owner| format!("/{currency}/accounts/{owner}");
+        let mut changes = vec![(account(payee), cents)];
+        let mut body = json!({"payee": payee, "cents": cents});
+        if let Some(payer) = payer {
+            changes.push((account(payer), -cents));
+            body["payer"] = payer.into();
+        }
+        let (resource, event) =
+            if payer.is_some() { ("transfers", "transferred") } else { ("deposits", "deposited") };
+        Operation {
+            method: Method::POST,
+            path: format!("/{currency}/{resource}"),
+            body: Some(body),
+            event,
+            data: json!({"currency": currency, "key": key, "payer": payer, "payee": payee, "cents": cents}),
+            key,
+            changes,
+        }
+    }
+}

@@ -1,0 +1,1 @@
+"""A wallet service on Waltz, FastAPI and SQLAlchemy."""
