@@ -15,6 +15,7 @@ final class DatabaseTransaction {
     private Boolean hadAutoCommit;
     /** Null unless the isolation level was changed. */
     private Integer hadIsolation;
+    private boolean mayEndUnnoticed;
     private boolean isReleased;
 
     /** What a statement returned: the number of rows read or changed, and the first row if there is one. */
@@ -38,16 +39,28 @@ final class DatabaseTransaction {
     }
 
     /** Opens a transaction, or leaves the connection in autocommit mode. */
-    void begin(boolean inTransaction, boolean setsSerializable) throws SQLException {
+    void begin(boolean inTransaction, String dialect) throws SQLException {
         hadAutoCommit = connection.getAutoCommit();
         // Ends a transaction that the pool's own statements left open: the isolation level can't change inside it.
         connection.setAutoCommit(true);
         if (inTransaction) {
-            if (setsSerializable) {
+            // For the other dialects, the state machine sets the level through SQL.
+            if (dialect.equals(MarksTable.OTHER)) {
                 hadIsolation = connection.getTransactionIsolation();
                 connection.setTransactionIsolation(Connection.TRANSACTION_SERIALIZABLE);
             }
             connection.setAutoCommit(false);
+            mayEndUnnoticed = dialect.equals(MarksTable.SQLITE);
+        }
+    }
+
+    /**
+     * Makes sure that later statements don't commit by themselves. SQLite rolls back after some errors, and its driver
+     * neither notices that nor opens the next transaction. There, a savepoint opens a transaction unless one is open.
+     */
+    void keepOpen() throws SQLException {
+        if (mayEndUnnoticed) {
+            connection.setSavepoint();
         }
     }
 
@@ -86,7 +99,7 @@ final class DatabaseTransaction {
     private boolean reset() {
         try {
             if (!connection.getAutoCommit()) {
-                connection.rollback();
+                rollBack();
             }
             if (hadAutoCommit != null) {
                 connection.setAutoCommit(hadAutoCommit);
@@ -98,6 +111,19 @@ final class DatabaseTransaction {
         } catch (SQLException | RuntimeException error) {
             Threads.LOG.log(System.Logger.Level.DEBUG, "a database connection can't be reset and is evicted", error);
             return false;
+        }
+    }
+
+    private void rollBack() throws SQLException {
+        try {
+            connection.rollback();
+        } catch (SQLException error) {
+            if (!mayEndUnnoticed) {
+                throw error;
+            }
+            // The driver's state matches the database's again only after a rollback that succeeds.
+            keepOpen();
+            connection.rollback();
         }
     }
 

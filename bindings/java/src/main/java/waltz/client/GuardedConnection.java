@@ -30,6 +30,7 @@ final class GuardedConnection {
     /** Objects of these types give access to their connection, so they are guarded too. */
     private static final List<Class<?>> LEAD_BACK = List.of(Statement.class, DatabaseMetaData.class, ResultSet.class);
 
+    private final DatabaseTransaction transaction;
     private final Handle operation;
     private final Runnable onClose;
     private final Connection lent;
@@ -40,10 +41,11 @@ final class GuardedConnection {
     private volatile SQLException lastFailure;
 
     /** {@code onClose} is what the application's {@code close} does. */
-    GuardedConnection(Connection connection, Handle operation, Runnable onClose) {
+    GuardedConnection(DatabaseTransaction transaction, Handle operation, Runnable onClose) {
+        this.transaction = transaction;
         this.operation = operation;
         this.onClose = onClose;
-        this.lent = new Guarded(connection, null, null).as(Connection.class);
+        this.lent = new Guarded(transaction.connection(), null, null).as(Connection.class);
     }
 
     Connection lent() {
@@ -77,6 +79,12 @@ final class GuardedConnection {
         lastFailure = failure;
         DatabaseError error = DatabaseError.of(failure);
         operation.ask("statement_failed", error.kind(), error.sqlState(), error.code(), error.message());
+        try {
+            transaction.keepOpen();
+        } catch (SQLException unknownState) {
+            failure.addSuppressed(unknownState);
+            end();
+        }
     }
 
     /** The connection, or an object that came from it. */

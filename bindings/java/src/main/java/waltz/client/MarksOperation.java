@@ -86,7 +86,7 @@ final class MarksOperation implements AutoCloseable {
 
     /** Lends out the read transaction that a finished "snapshot" leaves open. Closing it closes this operation. */
     Connection lendSnapshot() {
-        guarded = new GuardedConnection(transaction.connection(), operation, this::close);
+        guarded = new GuardedConnection(transaction, operation, this::close);
         return guarded.lent();
     }
 
@@ -148,7 +148,7 @@ final class MarksOperation implements AutoCloseable {
             table.learnDialect(transaction.connection());
             return;
         }
-        transaction.begin(inTransaction, table.isOtherDialect());
+        transaction.begin(inTransaction, table.dialect());
         for (Object sql : statements) {
             transaction.execute((String) sql);
         }
@@ -156,7 +156,7 @@ final class MarksOperation implements AutoCloseable {
 
     private void apply(Transaction one) throws SQLException {
         if (guarded == null) {
-            guarded = new GuardedConnection(transaction.connection(), operation, () -> { });
+            guarded = new GuardedConnection(transaction, operation, () -> { });
             participant = table.framework == null ? null : table.framework.join(guarded.lent());
         }
         guarded.forgetSavepoints();

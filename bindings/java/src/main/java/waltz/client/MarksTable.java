@@ -13,7 +13,8 @@ import javax.sql.DataSource;
  */
 final class MarksTable {
     /** The dialect of databases that the state machine does not know. */
-    private static final String OTHER = "other";
+    static final String OTHER = "other";
+    static final String SQLITE = "sqlite";
     /** Callbacks are never closed, so the machine is released when they are collected. */
     private static final Cleaner CLEANER = Cleaner.create();
 
@@ -41,16 +42,16 @@ final class MarksTable {
         return machine.get() != null;
     }
 
-    /** Whether the isolation level must be set through JDBC, because the machine has no SQL for it. */
-    boolean isOtherDialect() {
-        return machine.get().dialect().equals(OTHER);
+    /** The dialect must be known. */
+    String dialect() {
+        return machine.get().dialect();
     }
 
     void learnDialect(Connection connection) throws SQLException {
         String dialect = switch (connection.getMetaData().getDatabaseProductName()) {
             case "PostgreSQL" -> "postgresql";
             case "MySQL", "MariaDB" -> "mysql";
-            case "SQLite" -> "sqlite";
+            case "SQLite" -> SQLITE;
             default -> OTHER;
         };
         Handle handle = create(dialect);

@@ -2,6 +2,7 @@ package waltz.client;
 
 import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -219,7 +220,7 @@ class DatabaseTest extends OnCluster {
         assertEquals(List.of("0129", List.of()), List.of(applied(0), errors));
     }
 
-    /** Fails the first attempt with a server's error. The retry must get another connection, and succeed. */
+    /** The first attempt catches a server's error. It must be retried on another connection. */
     private void assertRetriedOnAnotherConnection(String postgresState, int mariadbNumber) throws SQLException {
         assumeTrue(isServer(), "embedded databases have no sessions to lose");
         boolean isPostgres = kind.equals("POSTGRES");
@@ -229,7 +230,9 @@ class DatabaseTest extends OnCluster {
         List<String> sessions = new ArrayList<>();
         Noting noting = new Noting(it -> {
             sessions.addAll(column(it, isPostgres ? "SELECT pg_backend_pid()" : "SELECT CONNECTION_ID()"));
-            column(it, sessions.size() == 1 ? "SELECT fail()" : "SELECT 1");
+            if (sessions.size() == 1) {
+                assertThrows(SQLException.class, () -> column(it, "SELECT fail()"));
+            }
         });
         assertEquals(List.of(3, "012"), List.of(noting.applySome(firstThree(noting)), applied(0)));
         assertEquals(2, sessions.size());
@@ -245,6 +248,23 @@ class DatabaseTest extends OnCluster {
     void aConnectionThatThePoolEvictsDuringApplyDoesNotStopThePartition() throws SQLException {
         // HikariCP evicts a connection after these errors, which say nothing about the connection.
         assertRetriedOnAnotherConnection("0A000", 1105);
+    }
+
+    @Test
+    void nothingCommitsAfterSqliteHasRolledBackByItself() throws SQLException {
+        assumeTrue(kind.equals("SQLITE"), "only SQLite's driver falls back to autocommit");
+        execute("CREATE TABLE strict (value INTEGER NOT NULL)");
+        Noting noting = new Noting(it -> {
+            assertThrows(SQLException.class, () -> column(it, "INSERT OR ROLLBACK INTO strict VALUES (NULL)"));
+            column(it, "INSERT INTO applied VALUES (0, 9)");
+        });
+        List<Transaction> batch = firstThree(noting);
+        assertThrows(WaltzClientRuntimeException.class,
+            () -> noting.applySome(batch.subList(noting.applySome(batch), 3)));
+        assertFalse(applied(0).contains("9"), applied(0));
+        // The pool's connections still have working transactions.
+        assertEquals(-1, noting.getClientHighWaterMark(1));
+        assertEquals(1, noting.applySome(List.of(Transaction.of(1, 0, new Draft("0")))));
     }
 
     @Test
