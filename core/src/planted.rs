@@ -151,11 +151,21 @@ pub enum PlantedBug {
     TrimBeforeArchive,
     /// A server adds copied records after whatever record its log ends with.
     CopyAfterAnything,
+    /// A consumer applies a batch to its database wherever the stored mark is.
+    ClaimAnyMark,
+    /// A consumer stores the final mark before it applies a batch, so an early commit skips transactions.
+    MarkBeforeApply,
+    /// A consumer does not check that its database transaction lasted through the whole batch.
+    SkipSavepointCheck,
+    /// A consumer assumes that a commit succeeded when the connection was lost during it.
+    TrustLostCommit,
+    /// A consumer goes on with a batch after the application caught a deadlock error.
+    IgnoreCaughtDeadlock,
 }
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 66] = [
+    pub const ALL: [Self; 71] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -222,6 +232,11 @@ impl PlantedBug {
         Self::TrimUnarchived,
         Self::TrimBeforeArchive,
         Self::CopyAfterAnything,
+        Self::ClaimAnyMark,
+        Self::MarkBeforeApply,
+        Self::SkipSavepointCheck,
+        Self::TrustLostCommit,
+        Self::IgnoreCaughtDeadlock,
     ];
 }
 

@@ -28,6 +28,7 @@ mod cluster;
 mod coordinator;
 mod copies;
 mod copying;
+mod databases;
 mod disk_log;
 mod history;
 mod opening;

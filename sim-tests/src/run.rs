@@ -254,8 +254,11 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
             unsettled
         }
     });
-    if plan.copying {
-        let (committed, mut violations) = copying::perform(&stage).await;
+    if plan.copying || plan.databases {
+        let (committed, mut violations) = match plan.copying {
+            true => copying::perform(&stage).await,
+            false => crate::databases::perform(&stage).await,
+        };
         violations.extend(chaos.await.expect("the storm ends"));
         violations.extend(cluster.violations());
         violations.extend(history.violations());

@@ -36,6 +36,15 @@ const FOUND_SINCE: [(u64, &str); 5] = [
     (121_089, "an operator took one of the two disks away that the record was on for a moment"),
 ];
 
+/// The rules of the marks table.
+const OF_DATABASES: [PlantedBug; 5] = [
+    PlantedBug::ClaimAnyMark,
+    PlantedBug::MarkBeforeApply,
+    PlantedBug::SkipSavepointCheck,
+    PlantedBug::TrustLostCommit,
+    PlantedBug::IgnoreCaughtDeadlock,
+];
+
 /// The request for each seed, with the overrides that `--set` would give.
 fn with(overrides: &str) -> impl Fn(u64) -> Request + Sync {
     let overrides: Overrides = overrides.parse().expect("the overrides are known");
@@ -112,7 +121,9 @@ fn rules_without_a_smaller_simulation_show_in_clusters() {
         PlantedBug::TrimBeforeArchive,
         PlantedBug::CopyAfterAnything,
     ];
-    let shown = |bug: &PlantedBug| Simulation::of(*bug).is_none() && !elsewhere.contains(bug);
+    let shown = |bug: &PlantedBug| {
+        Simulation::of(*bug).is_none() && !elsewhere.contains(bug) && !OF_DATABASES.contains(bug)
+    };
     for bug in PlantedBug::ALL.into_iter().filter(shown) {
         assert_caught(bug, 200, Request::new);
     }
@@ -146,6 +157,16 @@ fn servers_archive_each_record_once_before_they_trim_it() {
 fn a_copy_is_one_original_record_for_record() {
     assert_all_hold(0..100, with("copying=1"));
     assert_caught(PlantedBug::CopyAfterAnything, 20, with("copying=1"));
+}
+
+#[test]
+fn instances_that_share_a_database_apply_each_transaction_once() {
+    let outcomes = assert_all_hold(0..200, with("databases=1"));
+    let applied: u64 = outcomes.values().map(|outcome| outcome.summary.committed).sum();
+    assert!(applied > 10_000, "only {applied} transactions were applied");
+    for bug in OF_DATABASES {
+        assert_caught(bug, 200, with("databases=1"));
+    }
 }
 
 #[test]

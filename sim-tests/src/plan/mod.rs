@@ -137,6 +137,8 @@ pub struct Plan {
     pub archiving: bool,
     /// Whether logs are copied into the cluster, in place of the workload.
     pub copying: bool,
+    /// Instances that share a SQL database take the place of the workload.
+    pub databases: bool,
     /// What servers keep of the logs, where no operator trims them. All who follow the logs are
     /// registered then.
     pub retention: RetentionConfig,
@@ -202,6 +204,7 @@ impl Plan {
             archive,
             archiving: false,
             copying: false,
+            databases: false,
             retention: retention::draw(seed, is_trimmed),
             logs: false,
             upheaval: None,

@@ -59,6 +59,8 @@ pub struct Overrides {
     pub archiving: Option<u32>,
     /// Two commands copy rival logs into the cluster, in place of the workload: 1 or 0.
     pub copying: Option<u32>,
+    /// Instances that share a SQL database take the place of the workload: 1 or 0.
+    pub databases: Option<u32>,
     /// Whether servers trim the logs, in seeds in which they do: 1 or 0.
     pub retention: Option<u32>,
     /// Whether nothing fails: 0 for a storm, 1 for clients that do as in a storm, 2 for some that never
@@ -142,6 +144,9 @@ impl Overrides {
         if self.copying.is_some_and(|copying| copying != 0) {
             crate::copying::prepare(plan);
         }
+        if self.databases.is_some_and(|databases| databases != 0) {
+            crate::databases::prepare(plan);
+        }
         if self.histories.is_some_and(|histories| histories != 0) {
             plan.workload = WorkloadKind::Histories;
         }
@@ -156,7 +161,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 23] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 24] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -172,6 +177,7 @@ impl Overrides {
             ("archive", self.archive),
             ("archiving", self.archiving),
             ("copying", self.copying),
+            ("databases", self.databases),
             ("retention", self.retention),
             ("calm", self.calm),
             ("logs", self.logs),
@@ -200,6 +206,7 @@ impl Overrides {
             "archive" => Some(&mut self.archive),
             "archiving" => Some(&mut self.archiving),
             "copying" => Some(&mut self.copying),
+            "databases" => Some(&mut self.databases),
             "retention" => Some(&mut self.retention),
             "calm" => Some(&mut self.calm),
             "logs" => Some(&mut self.logs),

@@ -42,7 +42,7 @@ use drive::drive;
 use followers::Followers;
 
 /// How long, after the faults have stopped, everything begun may take to end.
-const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 /// Longer than any run: in the simulation nobody gives up.
 const FOR_EVER: Duration = Duration::from_secs(3_600);
 

@@ -17,12 +17,18 @@ use crate::many::run_all;
 const RUNS: u64 = 5_000;
 
 /// The test that shows a rule which plain simulations have no use for: something else is always quicker there,
-/// or it is about named logs, shards or recoveries by force.
+/// or it is about named logs, shards, SQL databases or recoveries by force.
 fn shown_by(bug: PlantedBug) -> Option<&'static str> {
     match bug {
         PlantedBug::LeaseForEver => Some("integrations/coordinators/src/conformance/leases.rs"),
         PlantedBug::KeepLogName => Some("core/tests/cluster/forks.rs"),
-        PlantedBug::ReuseLogName | PlantedBug::ShareProcess => Some("sim-tests/tests/seeds.rs"),
+        PlantedBug::ReuseLogName
+        | PlantedBug::ShareProcess
+        | PlantedBug::ClaimAnyMark
+        | PlantedBug::MarkBeforeApply
+        | PlantedBug::SkipSavepointCheck
+        | PlantedBug::TrustLostCommit
+        | PlantedBug::IgnoreCaughtDeadlock => Some("sim-tests/tests/seeds.rs"),
         _ => None,
     }
 }

@@ -1,0 +1,115 @@
+//! Runs in which several instances of a service share one SQL database, through the state machine
+//! of `waltz-marks`.
+//!
+//! Besides the cluster's faults, instances are killed, connections are lost before and after a
+//! commit, statements deadlock, the application fails or catches errors, and the database fails over
+//! to an older copy. In some runs the application also commits or rolls back behind the guard.
+//!
+//! Every commit is checked: the rows are exactly the transactions before the mark, or the partition
+//! is stopped because of the application's own commit or rollback. At the end, every other partition
+//! has to take one more decision and apply it.
+
+mod database;
+mod service;
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use madsim::time::{sleep, timeout};
+use waltz_client::{AppendRequest, Client, LockId, LockKind, Outcome, PartitionId, SubmitOptions};
+use waltz_core::partition::retention::RetentionConfig;
+use waltz_core::time::Random;
+use waltz_runtime_sim::SimHost;
+
+use crate::plan::{FaultKind, Plan};
+use crate::workloads::{PATIENCE, Stage, service_host};
+use database::Database;
+use service::Service;
+
+const PARTITIONS: u32 = 3;
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Makes a plan one of these runs.
+pub(crate) fn prepare(plan: &mut Plan) {
+    use FaultKind::{ArchiveOutage, Grow, Trim};
+    (plan.databases, plan.archive, plan.services) = (true, false, plan.services.max(2));
+    (plan.shape.partitions, plan.retention) = (PARTITIONS, RetentionConfig::default());
+    plan.faults.retain(|fault, _| ![ArchiveOutage, Grow, Trim].contains(fault));
+}
+
+/// Runs the service through the storm. Returns how many transactions it applied, and the violations.
+pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
+    let mut random = stage.world.random();
+    let database = Database::new(Random::new(random.bits()));
+    for instance in 0..stage.plan.services {
+        drop(start(stage, &database, instance, work));
+    }
+    let end = stage.world.now() + stage.plan.storm;
+    while stage.world.now() < end {
+        sleep(random.between(Duration::ZERO, 4 * PAUSE)).await;
+        match random.bits() % 4 {
+            0 => database.replicate(),
+            1 => database.fail_over(),
+            _ => {
+                let instance = (random.bits() % u64::from(stage.plan.services)) as u32;
+                drop(start(stage, &database, instance, work));
+            }
+        }
+    }
+    database.calm();
+    let last = (0..stage.plan.services).map(|instance| start(stage, &database, instance, finish));
+    let finished = timeout(2 * PATIENCE, join_all(last.collect::<Vec<_>>())).await;
+    let mut violations = database.violations();
+    if !finished.is_ok_and(|ended| ended.iter().all(Result::is_ok)) {
+        violations.push("promise 9: an instance does not get its last decision applied".to_owned());
+    }
+    (database.applied(), violations)
+}
+
+/// Starts an instance, and kills the one that ran on its host.
+fn start<F: Future<Output = ()> + Send + 'static>(
+    stage: &Stage,
+    database: &Database,
+    instance: u32,
+    job: fn(Client, Service, Random) -> F,
+) -> madsim::task::JoinHandle<()> {
+    let (config, database, planted) = (stage.client_config(), database.clone(), stage.plan.planted);
+    database.disconnect(instance);
+    stage.world.start(&service_host(instance), move |host: SimHost| async move {
+        let mut random = host.random();
+        let service = Service::new(database, instance, random.bits(), planted);
+        let client = Client::connect_on(host.runtime(), config, service.clone()).await;
+        job(client.expect("nobody gives up"), service, random).await;
+    })
+}
+
+/// Makes decisions, and appends bursts that the instances apply as batches.
+async fn work(client: Client, service: Service, mut random: Random) {
+    loop {
+        sleep(random.between(Duration::ZERO, PAUSE)).await;
+        let partition = PartitionId((random.bits() % u64::from(PARTITIONS)) as u32);
+        for _ in 0..random.bits() % 6 {
+            let append = AppendRequest::new("").lock(LockKind::Append, rows_lock());
+            client.append(partition, append.timeout(PAUSE)).detach();
+        }
+        let options = SubmitOptions::default().timeout(PAUSE);
+        drop(client.submit_with(service.count_rows(partition), options).await);
+    }
+}
+
+/// Has one more decision applied in each partition that the application has not stopped.
+async fn finish(client: Client, service: Service, _: Random) {
+    for partition in (0..PARTITIONS).map(PartitionId) {
+        while !service.database().was_tampered_with(partition) {
+            match client.submit(service.count_rows(partition)).await {
+                Outcome::Committed(id) if service.database().has_applied(partition, id) => break,
+                _ => sleep(PAUSE).await,
+            }
+        }
+    }
+}
+
+/// The lock of a partition's rows, which every transaction changes.
+fn rows_lock() -> LockId {
+    LockId::new("rows", 0)
+}
