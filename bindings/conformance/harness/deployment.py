@@ -13,7 +13,7 @@ from .consumer import Consumer
 from .databases import Database
 from .drivers import Driver
 
-_PARTITIONS = 48
+_PARTITIONS = 64
 """Each scenario takes one."""
 
 
@@ -55,11 +55,10 @@ class Deployment:
         self.unused_partitions = iter(range(1, _PARTITIONS))
         database.reset()
         assert "WALTZ_TEST_PROGRAM" in os.environ, "WALTZ_TEST_PROGRAM must name the program `waltz`"
-        serve = ["serve", "--listen=0", f"--data={folder / 'data'}", f"--partitions={_PARTITIONS}"]
+        command = [os.environ["WALTZ_TEST_PROGRAM"], "serve", "--while-stdin-open", "--listen=0"]
+        command += [f"--data={folder / 'data'}", f"--partitions={_PARTITIONS}"]
         with (folder / "node.log").open("w") as log:
-            self._node = subprocess.Popen(
-                [os.environ["WALTZ_TEST_PROGRAM"], *serve], stdout=subprocess.PIPE, stderr=log
-            )
+            self._node = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
         announced = self._node.stdout and re.search(rb"127\.0\.0\.1:\d+", self._node.stdout.readline())
         assert announced, f"the node did not start: see {log.name}"
         self._address = announced[0].decode()

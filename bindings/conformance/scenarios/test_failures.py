@@ -209,3 +209,5 @@ def test_a_database_becomes_read_only_and_comes_back(scenario: Scenario) -> None
         scenario.assert_applied_before(3)
 
     scenario.await_all_applied_once()
+    # A connection to the standby that is still in a pool would give the next scenario stale snapshots.
+    scenario.server.proxy.drop_connections()
