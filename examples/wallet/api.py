@@ -8,6 +8,8 @@ from pydantic import BaseModel, ConfigDict, Field
 from sqlalchemy.exc import OperationalError
 from sqlalchemy.ext.asyncio import AsyncSession
 
+import waltz
+
 from . import ledger
 from .models import Account, create_tables, engine
 
@@ -53,7 +55,7 @@ async def balance(
     after: Annotated[int, Query(ge=-1, lt=2**63)] = -1,
 ) -> dict[str, int]:
     """Reads the balance once this instance's database contains the transaction `after`."""
-    await ledger.wait_applied(currency, after)
+    await ledger.client.wait_applied(ledger.partition_of(currency), after)
     async with AsyncSession(engine) as session:
         account = await session.get(Account, (currency, owner))
     if account is None:
@@ -62,14 +64,17 @@ async def balance(
 
 
 @app.get("/health")
-async def health() -> JSONResponse:
-    status = ledger.client.health
-    return JSONResponse({"problem": status.problem}, 200 if status.healthy else 503)
+async def health() -> dict[str, str]:
+    if problem := ledger.client.health.problem:
+        raise HTTPException(503, problem)
+    return {"status": "up"}
+
+
+# Plumbing
 
 
 async def unavailable(_request: Request, error: Exception) -> JSONResponse:
     return JSONResponse({"detail": str(error)}, 503)
 
 
-for transient in (*ledger.TRANSIENT_ERRORS, OperationalError):
-    app.add_exception_handler(transient, unavailable)
+app.exception_handlers |= dict.fromkeys([waltz.Unavailable, waltz.InDoubt, OperationalError], unavailable)

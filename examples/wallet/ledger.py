@@ -69,32 +69,25 @@ async def apply(transaction: waltz.Transaction, session: AsyncSession) -> None:
 
 # Plumbing
 
-# A constant, so that a currency stays in its partition when the log gets more partitions.
-PARTITIONS = 4
-# After these errors the caller repeats its request, with the same idempotency key.
-TRANSIENT_ERRORS = (waltz.Unavailable, waltz.InDoubt)
 database = AsyncDatabase(engine, apply)
 client: waltz.AsyncClient
+# The count is a constant, so that a currency stays in its partition when the log gets more partitions.
+partition_of = partial(waltz.partition_of, partitions=4)
 
 
 @asynccontextmanager
 async def lifespan(_app: object) -> AsyncIterator[None]:
-    """Runs in each worker, after the fork. It outwaits an outage, because gunicorn exits if a worker fails to boot."""
+    """Runs in each worker, after the fork. The timeout is long because gunicorn exits if a worker fails to boot."""
     global client
     async with await waltz.connect_async(log="wallet", callbacks=database, connect_timeout="1h") as client:
         yield
     await database.close()
 
 
-async def submit(instruction: Instruction) -> int:
+async def submit(payment: Instruction) -> int:
     """Returns the id of the new transaction, or of the one that an earlier attempt has committed."""
-    partition = waltz.partition_of(instruction.currency, PARTITIONS)
-    decided = await client.submit(partition, partial(decide, instruction=instruction), timeout=10)
+    decided = await client.submit(partition_of(payment.currency), partial(decide, instruction=payment), timeout=10)
     transaction_id = decided.value if decided.id is None else decided.id
     # A deposit can be committed while the database is down, and the caller's next transfer has to find the funds.
-    await client.wait_applied(partition, transaction_id)
+    await client.wait_applied(partition_of(payment.currency), transaction_id)
     return transaction_id
-
-
-async def wait_applied(currency: str, transaction_id: int) -> None:
-    await client.wait_applied(waltz.partition_of(currency, PARTITIONS), transaction_id)

@@ -96,10 +96,12 @@ impl<S: Service> Deployment<S> {
     }
 
     pub(super) fn endpoints(&self) -> Endpoints {
-        let urls: Vec<_> = self.instances.iter().map(Instance::url).collect();
-        let writers = S::DATABASES.iter().filter(|name| **name == S::DATABASES[0]).count();
-        let (writers, reader) = (urls[..writers].to_vec(), urls[urls.len() - 1].clone());
-        Endpoints { http: self.http.clone(), writers, reader }
+        let urls_on = |database| {
+            let instances = self.instances.iter().zip(S::DATABASES);
+            instances.filter(|(_, its)| Some(*its) == database).map(|(it, _)| it.url()).collect()
+        };
+        let (writers, readers) = (urls_on(S::DATABASES.first()), urls_on(S::DATABASES.last()));
+        Endpoints { http: self.http.clone(), writers, readers }
     }
 
     pub(super) fn client_config(&self) -> ClientConfig {

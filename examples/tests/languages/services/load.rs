@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use anyhow::{Context, bail, ensure};
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde_json::{Value, json};
-use tokio::sync::watch;
+use tokio::sync::{RwLock, RwLockWriteGuard, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use waltz_core::time::Random;
@@ -50,7 +50,7 @@ pub(super) struct Responses {
 pub(super) struct Endpoints {
     pub(super) http: reqwest::Client,
     pub(super) writers: Vec<String>,
-    pub(super) reader: String,
+    pub(super) readers: Vec<String>,
 }
 
 pub(super) fn http_client() -> anyhow::Result<reqwest::Client> {
@@ -68,7 +68,10 @@ pub(super) struct Load {
 struct Shared {
     endpoints: Endpoints,
     commits: watch::Sender<usize>,
-    next_writer: AtomicUsize,
+    /// Callers begin no operation while this is locked for writing.
+    gate: RwLock<()>,
+    /// Counts the requests, to send them to the instances in turn.
+    requests: AtomicUsize,
     retries: AtomicUsize,
     stopping: AtomicBool,
 }
@@ -78,7 +81,8 @@ impl Load {
         let shared = Arc::new(Shared {
             endpoints,
             commits: watch::Sender::new(0),
-            next_writer: AtomicUsize::new(0),
+            gate: RwLock::new(()),
+            requests: AtomicUsize::new(0),
             retries: AtomicUsize::new(0),
             stopping: AtomicBool::new(false),
         });
@@ -102,6 +106,11 @@ impl Load {
         }
     }
 
+    /// Keeps the callers from beginning further operations until the guard is dropped.
+    pub(super) async fn pause(&self) -> RwLockWriteGuard<'_, ()> {
+        self.shared.gate.write().await
+    }
+
     /// Lets each caller complete its operation, and collects all responses.
     pub(super) async fn finish(mut self) -> anyhow::Result<Responses> {
         self.shared.stopping.store(true, Ordering::Relaxed);
@@ -122,6 +131,7 @@ impl Shared {
         let (mut random, mut responses) = (Random::new(caller), Responses::default());
         let mut previous = None;
         for number in (0..).take_while(|_| !self.stopping.load(Ordering::Relaxed)) {
+            drop(self.gate.read().await);
             let key = format!("{caller}-{number}");
             let operation = S::operation(&mut random, key, previous.take().as_ref());
             let Some(id) = self.commit(&operation).await? else {
@@ -172,21 +182,21 @@ impl Shared {
     }
 
     async fn read_after<S: Service>(&self, path: &str, id: u64) -> anyhow::Result<Reading> {
-        let url = format!("{}{path}?after={id}", self.endpoints.reader);
-        let (status, body) = self.send(&url, || self.endpoints.http.get(&url)).await?;
+        let Endpoints { http, readers, .. } = &self.endpoints;
+        let target = format!("{path}?after={id}");
+        let (status, body) = self.send(readers, &target, |url| http.get(url)).await?;
         match (body[S::AMOUNT_FIELD].as_i64(), body["transaction"].as_u64()) {
             (Some(amount), Some(transaction)) if transaction >= id => {
                 Ok(Reading { path: path.to_owned(), amount, transaction })
             }
-            _ => bail!("{url} does not reflect the transaction {id}: {status} {body}"),
+            _ => bail!("{target} does not reflect the transaction {id}: {status} {body}"),
         }
     }
 
     async fn write(&self, operation: &Operation) -> anyhow::Result<(StatusCode, Value)> {
         let Endpoints { http, writers, .. } = &self.endpoints;
-        self.send(&operation.path, || {
-            let writer = &writers[self.next_writer.fetch_add(1, Ordering::Relaxed) % writers.len()];
-            http.request(operation.method.clone(), format!("{writer}{}", operation.path))
+        self.send(writers, &operation.path, |url| {
+            http.request(operation.method.clone(), url)
                 .header("Idempotency-Key", &operation.key)
                 .header("Content-Type", "application/json")
                 .body(operation.body.as_ref().map(Value::to_string).unwrap_or_default())
@@ -198,11 +208,13 @@ impl Shared {
     /// worker is still handling, so a refusal is final.
     async fn send(
         &self,
-        what: &str,
-        request: impl Fn() -> RequestBuilder,
+        instances: &[String],
+        target: &str,
+        request: impl Fn(String) -> RequestBuilder,
     ) -> anyhow::Result<(StatusCode, Value)> {
-        wait_for(&format!("a final response to {what}"), || async {
-            if let Ok(response) = request().send().await
+        wait_for(&format!("a final response to {target}"), || async {
+            let turn = self.requests.fetch_add(1, Ordering::Relaxed) % instances.len();
+            if let Ok(response) = request(format!("{}{target}", instances[turn])).send().await
                 && let status = response.status()
                 && status != StatusCode::SERVICE_UNAVAILABLE
                 && let Ok(body) = response.text().await

@@ -21,8 +21,8 @@ use self::load::{Load, Operation, Responses};
 
 /// An upper bound for every wait, generous enough for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(240);
-/// How many operations have to commit before the next fault.
-const COMMITS_BETWEEN_FAULTS: usize = 40;
+/// How many operations have to commit before each fault, and again after it.
+const COMMITS: usize = 16;
 const FAULTS: [Fault; 9] = [
     Fault::Node(0),
     Fault::WorkersDuringApply,
@@ -40,8 +40,8 @@ const FAULTS: [Fault; 9] = [
 trait Service: 'static {
     /// The name of its log.
     const LOG: &str;
-    /// The database of each instance. The instances on the first database take the writes, and the
-    /// last instance takes the reads.
+    /// The database of each instance. The instances on the first database take the writes, and those
+    /// on the last database take the reads.
     const DATABASES: &[&str];
     /// Whether the process is a master that forks its workers and replaces those that die.
     const FORKS_WORKERS: bool;
@@ -86,13 +86,15 @@ async fn run<S: Service>() -> anyhow::Result<()> {
 async fn kill_under_load<S: Service>(deployment: &mut Deployment<S>) -> anyhow::Result<()> {
     deployment.wait_until_healthy().await?;
     let mut load = Load::start::<S>(deployment.endpoints());
-    load.wait_for_commits(COMMITS_BETWEEN_FAULTS).await?;
     for fault in FAULTS {
+        load.wait_for_commits(COMMITS).await?;
         let injected = Instant::now();
         let recovery = async {
             deployment.inject(fault).await?;
-            deployment.wait_until_healthy().await?;
-            load.wait_for_commits(COMMITS_BETWEEN_FAULTS).await
+            load.wait_for_commits(COMMITS).await?;
+            // A JVM starts much faster without competition for the processor.
+            let _pause = load.pause().await;
+            deployment.wait_until_healthy().await
         };
         recovery.await.with_context(|| format!("after the fault {fault:?}"))?;
         println!("{}: recovered from {fault:?} in {:.1?}", S::LOG, injected.elapsed());

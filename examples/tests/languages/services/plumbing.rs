@@ -23,7 +23,7 @@ fn plumbing(folder: &str, other_files: &[&str]) -> Vec<String> {
 fn plumbing_of(source: &str) -> Vec<String> {
     let imports_of_waltz = source.lines().filter(|line| is_import(line) && line.contains(" waltz"));
     let mut names: Vec<_> = imports_of_waltz.filter_map(|line| words(line).last()).collect();
-    names.extend(["waltz", "client", "database"]);
+    names.extend(["waltz", "client", "database", "lifespan"]);
 
     let (mut counted, mut in_plumbing) = (Vec::new(), false);
     // The indentation of the enclosing business rule, and of the enclosing YAML section `waltz`.

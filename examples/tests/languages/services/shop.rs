@@ -39,7 +39,9 @@ impl Service for Shop {
     }
 
     fn operation(random: &mut Random, key: String, previous: Option<&Operation>) -> Operation {
-        if let Some(order) = previous.filter(|it| it.event == "ordered" && random.bits() % 3 == 0) {
+        if let Some(order) = previous.filter(|it| it.event == "ordered")
+            && random.bits().is_multiple_of(3)
+        {
             let changes = order.changes.iter().map(|(path, change)| (path.clone(), -change));
             let (method, event, changes) = (Method::DELETE, "cancelled", changes.collect());
             return Operation { method, body: None, event, changes, ..order.clone() };
