@@ -19,8 +19,8 @@ class Driver:
     """A JVM starts slowly, so a restart builds a new pool, application context and client in the same process."""
     has_raw_connection: bool = True
     """Whether an application can reach the connection behind the guard."""
-    allows_only_row_statements: bool = False
-    """Whether the guard is stricter than it must be: it refuses savepoints, `SET`, and all that follows an error."""
+    aborts_on_error: bool = False
+    """Whether a failed statement fails the transaction even where the database would go on."""
 
 
 def _python(name: str, dialects: tuple[str, ...], program: str, *arguments: str) -> Driver:
@@ -40,7 +40,7 @@ DRIVERS = [
         (os.environ.get("WALTZ_TEST_SQLX_CONSUMER", "conformance-sqlx"),),
         _ALL,
         has_raw_connection=False,
-        allows_only_row_statements=True,
+        aborts_on_error=True,
     ),
     _python("sqlite3", ("sqlite",), "dbapi_consumer.py", "sqlite3"),
     _python("psycopg", ("postgresql",), "dbapi_consumer.py", "psycopg"),

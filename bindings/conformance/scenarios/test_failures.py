@@ -141,7 +141,7 @@ def test_a_swallowed_error_that_undoes_only_its_statement_loses_nothing(scenario
     scenario.append(3)
     consumer = scenario.mount()
 
-    if scenario.driver.allows_only_row_statements:
+    if scenario.driver.aborts_on_error:
         scenario.await_stall(consumer, at=3, reason=DUPLICATE_KEY_ERROR)
         scenario.assert_applied_before(3)
         bug.turn_off()
@@ -157,7 +157,7 @@ def test_a_swallowed_error_that_rolls_back_the_transaction_leaves_nothing(scenar
     scenario.append(3)
     consumer = scenario.mount()
 
-    if scenario.driver.allows_only_row_statements:
+    if scenario.driver.aborts_on_error:
         scenario.await_stall(consumer, at=3, reason=DUPLICATE_KEY_ERROR)
         scenario.assert_applied_before(3)
         bug.turn_off()

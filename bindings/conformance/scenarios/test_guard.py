@@ -71,8 +71,6 @@ def test_a_swallowed_refusal_leaves_the_transaction_open(scenario: Scenario) -> 
     ],
 )
 def test_a_harmless_statement_is_executed(scenario: Scenario, statement: str) -> None:
-    if statement.startswith("SET") and scenario.driver.allows_only_row_statements:
-        pytest.skip("this driver documents that session settings belong in the options of the pool")
     scenario.append_between_inserts(sql(statement))
     scenario.append(1)
     consumer = scenario.mount()
@@ -81,9 +79,17 @@ def test_a_harmless_statement_is_executed(scenario: Scenario, statement: str) ->
     assert not consumer.events("raised")
 
 
+@only_on("postgresql")
+@pytest.mark.parametrize("setting", ["search_path TO pg_catalog", "ROLE pg_monitor"])
+def test_a_local_setting_that_hides_the_marks_table_does_no_harm(scenario: Scenario, setting: str) -> None:
+    scenario.append_script(insert("only"), sql(f"SET LOCAL {setting}"), notes=["only"])
+    consumer = scenario.mount()
+
+    scenario.await_all_applied_once()
+    assert not consumer.events("raised")
+
+
 def test_nested_savepoints_work(scenario: Scenario) -> None:
-    if scenario.driver.allows_only_row_statements:
-        pytest.skip("this driver documents that it takes no savepoints")
     for _ in range(2):
         scenario.append_script(
             insert("before"), Step("savepoints"), insert("after"), notes=["before", "outer", "after"]

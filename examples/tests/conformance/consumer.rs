@@ -73,6 +73,18 @@ async fn perform<DB: SqlDatabase>(
         "insert" => insert(&format!("'{argument}'")),
         "insert_null" => insert("NULL"),
         "sql" => argument.to_owned(),
+        "savepoints" => {
+            for statement in [
+                "SAVEPOINT one".to_owned(),
+                insert("'outer'"),
+                "SAVEPOINT two".to_owned(),
+                insert("'inner'"),
+                "ROLLBACK TO SAVEPOINT two".to_owned(),
+            ] {
+                rows.execute(AssertSqlSafe(statement)).await?;
+            }
+            "RELEASE SAVEPOINT one".to_owned()
+        }
         "wait" => {
             wait_at(argument).await;
             return Ok(());
