@@ -7,8 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use metrics::{
-    Counter, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
-    SharedString, Unit,
+    Counter, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };
 use waltz_client::Client;
 
@@ -48,16 +47,17 @@ enum Instrument {
 struct Buckets {
     /// Not cumulative. The last one has no upper bound.
     counts: [AtomicU64; BOUNDS.len() + 1],
-    /// The bits of an `f64`.
     sum_micros: AtomicU64,
 }
 
 impl HistogramFn for Buckets {
     fn record(&self, seconds: f64) {
-        let micros = seconds * 1e6;
-        let bucket = BOUNDS.partition_point(|bound| (*bound as f64) < micros);
-        self.counts[bucket].fetch_add(1, Ordering::Relaxed);
-        GaugeFn::increment(&self.sum_micros, micros);
+        let micros = (seconds * 1e6 + 0.5) as u64;
+        let bucket = BOUNDS.partition_point(|bound| *bound < micros);
+        // Every append comes here. Only the client's thread records, so no locked instruction is needed.
+        for (cell, amount) in [(&self.counts[bucket], 1), (&self.sum_micros, micros)] {
+            cell.store(cell.load(Ordering::Relaxed).wrapping_add(amount), Ordering::Relaxed);
+        }
     }
 }
 
@@ -70,7 +70,7 @@ impl Buckets {
             count
         });
         let buckets = BOUNDS.into_iter().zip(cumulative).map(|(bound, count)| list![bound, count]);
-        list![count, read_float(&self.sum_micros), buckets.collect::<Value>()]
+        list![count, self.sum_micros.load(Ordering::Relaxed), buckets.collect::<Value>()]
     }
 }
 

@@ -166,11 +166,13 @@ class AsyncClient(Connection):
         retries: int | None = None,
     ) -> int:
         """Appends one transaction, once, and returns its id."""
-        self._deadlocks.before_applied(partition)
+        # This is the hot path, so absent arguments skip their function calls.
+        if self._deadlocks.callbacks:
+            self._deadlocks.before_applied(partition)
         arguments = (
-            partition, checked_mark(at), micros(timeout), retries,
+            partition, None if at is None else checked_mark(at), None if timeout is None else micros(timeout), retries,
             data, header, event, label_pairs(labels),
-            write_locks, read_locks, append_locks, alternatives(unless),
+            write_locks, read_locks, append_locks, None if unless is None else alternatives(unless),
         )  # fmt: skip
         id: int = await self._calls.ask(self._native, "append", arguments)
         return id

@@ -176,8 +176,9 @@ class Client(Connection):
         Closing the client waits for it. If it fails and nobody calls `result`, that is logged; and if its `Pending`
         was dropped, the end of the `with` block raises `AppendsFailed`.
         """
+        # This is the hot path, so absent arguments skip their function calls.
         return self._closer.appends.begin(
-            partition, checked_mark(at), micros(timeout), retries,
+            partition, None if at is None else checked_mark(at), None if timeout is None else micros(timeout), retries,
             data, header, event, label_pairs(labels),
             write_locks, read_locks, append_locks,
         )  # fmt: skip

@@ -28,16 +28,15 @@ class Calls:
 
     def check_loop(self) -> None:
         """Refuses a call from another loop before anything is sent: its result could never be delivered."""
-        # This spares most calls `get_running_loop`, which makes a system call before Python 3.12.
-        if threading.get_ident() == self._thread and asyncio.current_task(self._loop) is not None:
-            return
         if not self.is_in_loop():
             self._client.check_process()
             raise RuntimeError("this client belongs to the event loop that connected it: connect in this loop")
 
     async def ask(self, target: Object, name: str, arguments: tuple[object, ...] = ()) -> Any:
         """Cancelling this withdraws the call."""
-        self.check_loop()
+        # This spares most calls `get_running_loop`, which makes a system call before Python 3.12.
+        if threading.get_ident() != self._thread or asyncio.current_task(self._loop) is None:
+            self.check_loop()
         number = next(self._numbers)
         result = self._completions.add(number, target, name, arguments)
         if result is not ...:

@@ -6,9 +6,9 @@
 
 pub(crate) mod erased;
 mod execution;
+mod order;
 mod seat;
 mod seeker;
-mod sequencer;
 mod slots;
 mod worker;
 
@@ -42,8 +42,8 @@ use crate::telemetry::{Count, Tally, Telemetry};
 use crate::transaction::Loader;
 use erased::AnyCallbacks;
 use execution::{Due, Executed};
+use order::SubmitOrder;
 use seat::Seat;
-use sequencer::Sequencer;
 use slots::Slots;
 use worker::{Committed, Owned, Work, Worker};
 
@@ -90,7 +90,7 @@ pub(crate) fn start<R: Runtime>(
         closers: Vec::new(),
         panicked: None,
         due: Vec::new(),
-        sequencer: Sequencer::default(),
+        order: SubmitOrder::default(),
         apply_deadlines: BTreeSet::new(),
         overdue: 0,
         tally: Tally::default(),
@@ -140,7 +140,7 @@ struct Driver<R: Runtime> {
     panicked: Option<PartitionId>,
     /// Contexts to be executed at the end of the turn.
     due: Vec<Due>,
-    sequencer: Sequencer,
+    order: SubmitOrder,
     /// The deadlines of contexts in `slots` whose timeout covers applying.
     apply_deadlines: BTreeSet<(Time, CallId)>,
     /// How many contexts still execute although their callers were told that the deadline has passed.
@@ -197,7 +197,7 @@ impl<R: Runtime> Driver<R> {
     }
 
     fn poll_turn(&mut self, cx: &mut Context<'_>, turn: &mut Turn) -> Poll<()> {
-        let mut ready = self.net.poll(cx, &mut turn.net).is_ready() || self.sequencer.has_next();
+        let mut ready = self.net.poll(cx, &mut turn.net).is_ready() || self.order.has_next();
         if let Some(calls) = &mut self.calls
             && let Poll::Ready(has_calls) = calls.poll(cx)
         {
@@ -298,7 +298,7 @@ impl<R: Runtime> Driver<R> {
         now: Time,
         effects: &mut Vec<ClientEffect>,
     ) {
-        while let Some(input) = self.sequencer.next() {
+        while let Some(input) = self.order.next() {
             machine.step(now, input, effects);
         }
     }
@@ -329,7 +329,7 @@ impl<R: Runtime> Driver<R> {
             Call::Submit { partition, options, submission } => {
                 let (call, patience) = (submission.waiter.call(), options.patience);
                 if let Some(key) = options.order_key {
-                    self.sequencer.submitted(call, (partition, key));
+                    self.order.submitted(call, (partition, key));
                 }
                 self.tally.add(Count::Submissions, 1);
                 let timeout = patience.timeout.filter(|_| options.timeout_covers_apply);

@@ -171,7 +171,7 @@ impl<R: Runtime> Driver<R> {
                 client::Executed::Failed
             }
         };
-        self.sequencer.executed(call, partition, result);
+        self.order.executed(call, partition, result);
     }
 
     /// A context was told of a conflict.
@@ -198,7 +198,7 @@ impl<R: Runtime> Driver<R> {
 
     /// Ends a context, now or when it is back. Its caller is told of a deadline at once, even while it executes.
     pub(super) fn end_context(&mut self, call: CallId, mut seat: Box<Seat>, ending: Ending) {
-        self.sequencer.remove(call);
+        self.order.remove(call);
         self.forget_apply_deadline(call, &seat);
         if matches!(ending, Ending::Committed(_)) && !seat.waiter.has_ended() {
             self.shared.telemetry.submissions.record(self.timer.now() - seat.since);

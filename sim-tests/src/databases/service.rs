@@ -57,7 +57,10 @@ impl Service {
             let done = |()| Reply::Done;
             let performed = match (step, &connection) {
                 (Step::Load(range), None) => Ok(Reply::Loaded(vec![1; range.len()])),
-                (Step::Sleep(pause), None) => Ok(done(sleep(pause).await)),
+                (Step::Sleep(pause), None) => {
+                    sleep(pause).await;
+                    Ok(Reply::Done)
+                }
                 (Step::Warn(_), _) => Ok(Reply::Done),
                 (Step::Begin { mode, .. }, None) => {
                     connection = Some(self.database.connect(self.instance, mode).await);

@@ -13,7 +13,7 @@ use waltz_core::id::PartitionId;
 type Key = (PartitionId, u64);
 
 #[derive(Default)]
-pub(super) struct Sequencer {
+pub(super) struct SubmitOrder {
     /// The ordered contexts whose first result is not released yet, with that result once it is there.
     contexts: HashMap<CallId, (Key, Option<ClientInput>)>,
     /// The same contexts by key. The calls of one thread have ascending numbers.
@@ -21,7 +21,7 @@ pub(super) struct Sequencer {
     released: VecDeque<ClientInput>,
 }
 
-impl Sequencer {
+impl SubmitOrder {
     pub(super) fn submitted(&mut self, call: CallId, key: Key) {
         self.contexts.insert(call, (key, None));
         self.queues.insert((key, call));
