@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from pathlib import Path
 
 SCRIPT = """
 import threading
@@ -18,6 +19,6 @@ for _ in range(10):
 """
 
 
-def test_the_library_outlives_the_thread_that_loaded_it() -> None:
-    ended = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, timeout=120, check=False)
+def test_the_library_outlives_the_thread_that_loaded_it(tmp_path: Path) -> None:
+    ended = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, timeout=120, cwd=tmp_path)
     assert (ended.returncode, ended.stdout.split()) == (0, ["0"] * 10), ended.stderr

@@ -252,7 +252,7 @@ def async_store(request, new_store, new_engine):
     elif driver == "aiomysql":
         url = f"mysql+aiomysql://{store.url.netloc}/{store.name}"
     else:
-        url = store.url._replace(scheme=f"postgresql+{driver}").geturl()
+        url = store.url._replace(scheme=f"postgresql+{driver}", query="").geturl()
         arguments = {"options": f"-c search_path={store.name}"}
         if driver == "asyncpg":
             arguments = {"server_settings": {"search_path": store.name}}
@@ -316,7 +316,7 @@ def test_a_timeout_that_interrupts_a_statement_of_apply_is_retried(new_engine, p
             await asyncio.wait_for(session.execute(select(func.pg_sleep(delays.pop()))), 0.05)
 
     async def main():
-        url = postgres.url._replace(scheme="postgresql+asyncpg").geturl()
+        url = postgres.url._replace(scheme="postgresql+asyncpg", query="").geturl()
         engine = create_async_engine(url, connect_args={"server_settings": {"search_path": postgres.name}})
         database = AsyncDatabase(engine, apply, patience=60)
         await database.position(0)

@@ -27,6 +27,7 @@ final class MarksOperation implements AutoCloseable {
     private GuardedConnection guarded;
     private TransactionFramework.Participant participant;
     private boolean isCommitted;
+    private boolean isFirstUse;
 
     /** The application's part. */
     interface Applier {
@@ -53,6 +54,19 @@ final class MarksOperation implements AutoCloseable {
 
     /** Runs the operation to its end, and returns its result. */
     Object run() throws SQLException {
+        boolean succeeded = false;
+        try {
+            Object result = performSteps();
+            succeeded = true;
+            return result;
+        } finally {
+            if (isFirstUse) {
+                table.endFirstUse(succeeded);
+            }
+        }
+    }
+
+    private Object performSteps() throws SQLException {
         List<?> step = start();
         while (true) {
             switch ((String) step.get(0)) {
@@ -102,6 +116,7 @@ final class MarksOperation implements AutoCloseable {
     private List<?> start() {
         close();
         isProvisional = !table.knowsDialect();
+        isFirstUse = !isProvisional && table.beginFirstUse();
         operation = isProvisional ? table.startWithoutDialect(request) : table.start(request);
         return (List<?>) operation.ask("next");
     }

@@ -5,6 +5,8 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.ReentrantLock;
 import javax.sql.DataSource;
 
 /**
@@ -25,6 +27,12 @@ final class MarksTable {
     private final boolean createTable;
     private final Duration retryTimeout;
     private final AtomicReference<Machine> machine = new AtomicReference<>();
+    /**
+     * Taken by operations on a database without a dialect, until one has succeeded. The first operation may create or
+     * alter the table, which such a database need not do atomically: H2 can lose the rows to a concurrent change.
+     */
+    private final Lock firstUse = new ReentrantLock();
+    private volatile boolean isPrepared;
 
     private record Machine(Handle handle, String dialect) {
     }
@@ -60,6 +68,20 @@ final class MarksTable {
         } else {
             handle.release();
         }
+    }
+
+    /** Waits while another operation may be changing the table. If it returns true, call {@link #endFirstUse}. */
+    boolean beginFirstUse() {
+        if (isPrepared || !createTable || !dialect().equals(OTHER)) {
+            return false;
+        }
+        firstUse.lock();
+        return true;
+    }
+
+    void endFirstUse(boolean succeeded) {
+        isPrepared |= succeeded;
+        firstUse.unlock();
     }
 
     /** Starts an operation of the machine. The dialect must be known. */
