@@ -38,10 +38,11 @@ async fn run_suite(mut command: Command) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The command that runs the compiled tests of a Maven project.
-fn surefire(project: &str) -> Command {
+/// The command that runs these executions of a Maven project's compiled tests.
+fn surefire(project: &str, executions: &[&str]) -> Command {
     let mut maven = Command::new("mvn");
-    maven.args(["--batch-mode", "surefire:test"]).current_dir(root().join(project));
+    maven.arg("--batch-mode").current_dir(root().join(project));
+    maven.args(executions.iter().map(|execution| format!("surefire:test@{execution}")));
     maven
 }
 
@@ -56,13 +57,14 @@ async fn the_tests_of_python_pass() -> anyhow::Result<()> {
 #[tokio::test]
 #[ignore = "needs Maven"]
 async fn the_tests_of_java_pass() -> anyhow::Result<()> {
-    run_suite(surefire("bindings/java")).await
+    run_suite(surefire("bindings/java", &["default-test"])).await
 }
 
 #[tokio::test]
 #[ignore = "needs Maven"]
 async fn the_tests_of_spring_pass() -> anyhow::Result<()> {
-    run_suite(surefire("bindings/spring")).await
+    let executions = ["default-test", "without-optional-dependencies"];
+    run_suite(surefire("bindings/spring", &executions)).await
 }
 
 #[tokio::test]
