@@ -309,7 +309,7 @@ def test_async_apply_cannot_leave_the_transaction_of_an_autocommit_engine(async_
     assert state(store) == ([], 0)
 
 
-def test_a_timeout_that_interrupts_a_statement_of_apply_is_retried(new_engine, postgres, transactions):
+def test_a_timeout_that_interrupts_a_statement_fails_apply_and_leaves_nothing(new_engine, postgres, transactions):
     async def apply(transaction, session):
         await add_async(transaction, session)
         if delays:
@@ -320,6 +320,9 @@ def test_a_timeout_that_interrupts_a_statement_of_apply_is_retried(new_engine, p
         engine = create_async_engine(url, connect_args={"server_settings": {"search_path": postgres.name}})
         database = AsyncDatabase(engine, apply, patience=60)
         await database.position(0)
+        with pytest.raises(asyncio.TimeoutError):
+            await database.apply_some(transactions)
+        assert state(postgres) == ([], 0)
         assert await database.apply_some(transactions) == 3
         await database.close()
 
