@@ -171,7 +171,7 @@ class Client(Connection):
         timeout: float | None = None,
         retries: int | None = None,
     ) -> Pending:
-        """Begins an `append`. Those of a partition are sent in the order of the calls.
+        """Begins an `append`. The appends to a partition are sent in the order of the calls.
 
         Closing the client waits for it. If it fails and nobody calls `result`, that is logged; and if its `Pending`
         was dropped, the end of the `with` block raises `AppendsFailed`.

@@ -58,7 +58,7 @@ class Pool(Generic[C]):
         self._connect, self._limits, self._is_usable_here = connect, limits, is_usable_here
         self._users = threading.Semaphore(limits.size)
         self._readers = threading.Semaphore(limits.size - 1)
-        # SQLite's writers poll for their turn. Those of one process queue here instead.
+        # SQLite's writers poll for their turn. The writers of one process queue here instead.
         self._writers = threading.Semaphore(1 if has_one_writer else limits.size)
         self._lock = threading.Lock()
         self._idle: list[Pooled[C]] = []
