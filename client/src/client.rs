@@ -233,6 +233,9 @@ impl Client {
     /// many can be called before the first is awaited. Dropping the append withdraws it;
     /// [`Append::detach`] lets it go on.
     pub fn append(&self, partition: PartitionId, request: AppendRequest) -> Append {
+        if let Some(reserved) = request.reserved_label {
+            return Append::ended(AppendError::invalid(reserved));
+        }
         let admitted = self.shared.room.admit(request.draft.data.len(), &self.calls);
         self.append_within(admitted, partition, request)
     }
@@ -245,6 +248,9 @@ impl Client {
         partition: PartitionId,
         mut request: AppendRequest,
     ) -> Append {
+        if let Some(reserved) = request.reserved_label {
+            return Append::ended(AppendError::invalid(reserved));
+        }
         // What the caller has seen counts, not what is applied while it waits.
         request.at = request.at.or_else(|| self.high_water_mark(partition));
         let admitted = self.shared.room.admit_when_ready(request.draft.data.len(), &self.calls);

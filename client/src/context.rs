@@ -9,6 +9,7 @@ use waltz_core::client::{Conflict, Draft, InDoubt, Patience};
 use waltz_core::id::{Mark, PartitionId};
 use waltz_core::lock::{LockId, LockKind};
 use waltz_core::query::Query;
+use waltz_core::record::ReservedLabel;
 
 use crate::error::{CallbackError, SubmitError};
 use crate::serializer::Serializer;
@@ -131,13 +132,21 @@ pub struct TransactionBuilder {
     high_water_mark: Mark,
     computed_at: Option<Mark>,
     has_empty_condition: bool,
+    reserved_label: Option<ReservedLabel>,
     draft: Draft,
 }
 
 impl TransactionBuilder {
     pub(crate) fn new(partition: PartitionId, high_water_mark: Mark) -> Self {
         let draft = Draft::default();
-        Self { partition, high_water_mark, computed_at: None, has_empty_condition: false, draft }
+        Self {
+            partition,
+            high_water_mark,
+            computed_at: None,
+            has_empty_condition: false,
+            reserved_label: None,
+            draft,
+        }
     }
 
     /// The partition that the transaction is for.
@@ -178,9 +187,9 @@ impl TransactionBuilder {
     }
 
     /// Sets a text beside the data, such as the `traceparent` of a trace. Readers see it before they load
-    /// the data, too.
+    /// the data, too. A reserved name, such as the empty one, fails the context with [`ReservedLabel`].
     pub fn label(&mut self, name: impl Into<String>, text: impl Into<String>) -> &mut Self {
-        self.draft.labels.set(name, text);
+        self.reserved_label = self.reserved_label.or(self.draft.labels.set(name, text).err());
         self
     }
 
@@ -245,6 +254,9 @@ pub(crate) async fn compute<C: TransactionContext>(
     if wanted && builder.has_empty_condition {
         return Err(EmptyCondition.into());
     }
+    if wanted && let Some(reserved) = builder.reserved_label {
+        return Err(reserved.into());
+    }
     Ok(wanted.then_some((builder.draft, builder.computed_at)))
 }
 
@@ -254,6 +266,8 @@ pub struct AppendRequest {
     pub(crate) draft: Draft,
     pub(crate) at: Option<Mark>,
     pub(crate) patience: Patience,
+    /// The first label that could not be set. A request with one is refused.
+    pub(crate) reserved_label: Option<ReservedLabel>,
 }
 
 impl AppendRequest {
@@ -277,10 +291,11 @@ impl AppendRequest {
         self
     }
 
-    /// Sets a text beside the data, as [`TransactionBuilder::label`] does.
+    /// Sets a text beside the data, as [`TransactionBuilder::label`] does. A request with a
+    /// [reserved name](ReservedLabel) is refused when it is appended.
     #[must_use]
     pub fn label(mut self, name: impl Into<String>, text: impl Into<String>) -> Self {
-        self.draft.labels.set(name, text);
+        self.reserved_label = self.reserved_label.or(self.draft.labels.set(name, text).err());
         self
     }
 

@@ -1,7 +1,7 @@
 //! The outcomes and errors of submissions, appends and questions, in the words of an application.
 
 use thiserror::Error;
-use waltz_core::access::AccessRefusal;
+use waltz_core::access::{AccessRefusal, Role};
 use waltz_core::client::{Conflict, Failure, InDoubt, LogFork, Unanswered};
 use waltz_core::id::{ClusterKey, CreationId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_core::io::Address;
@@ -262,6 +262,12 @@ pub enum RefusedAppend {
 }
 
 impl AppendError {
+    /// The error for a request that this client refuses as malformed. [`RefusedAppend`] has no variant for that,
+    /// and a new one would break applications that match on it.
+    pub(crate) fn invalid(reason: impl ToString) -> Self {
+        Self::Refused(RefusedAppend::Server(AppendRefusal::Limit(reason.to_string())))
+    }
+
     pub(crate) fn new(partition: PartitionId, failure: Failure) -> Self {
         match failure {
             Failure::Conflict(Conflict { id, lock, exact }) => Self::Conflict { id, lock, exact },
@@ -379,6 +385,18 @@ pub enum ClientError {
     /// The client was closed.
     #[error("the client was closed")]
     Closed,
+}
+
+impl ClientError {
+    /// The access rule that refused the question, if that is why it has no answer. Asking again won't help then.
+    pub fn access_refusal(&self) -> Option<AccessRefusal> {
+        let Self::Refused(text) = self else { return None };
+        // `Refused` carries only a text, and neither a field nor a variant can be added compatibly.
+        let roles =
+            [Role::Reader, Role::Writer, Role::Admin].map(|needed| AccessRefusal::Role { needed });
+        let mut all = roles.into_iter().chain([AccessRefusal::Unknown, AccessRefusal::Token]);
+        all.find(|refusal| text.ends_with(&refusal.to_string()))
+    }
 }
 
 impl From<Unanswered> for ClientError {

@@ -5,12 +5,12 @@ mod archived;
 use waltz_core::client::{Answer, Found, Unanswered};
 use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_core::query::{Order, Query, Search};
-use waltz_core::wire::{AppendRefusal, FetchRefusal};
+use waltz_core::wire::FetchRefusal;
 
 use crate::call::{Question, ask};
 use crate::client::Client;
 use crate::context::{AppendRequest, EmptyCondition};
-use crate::error::{AppendError, FeedError, RefusedAppend};
+use crate::error::{AppendError, FeedError};
 use crate::queue::CallSender;
 use crate::transaction::Transaction;
 
@@ -203,8 +203,7 @@ impl Client {
         mut after: Mark,
     ) -> Result<TransactionId, AppendError> {
         if let Err(empty) = EmptyCondition::check(query) {
-            let refusal = AppendRefusal::Limit(empty.to_string());
-            return Err(AppendError::Refused(RefusedAppend::Server(refusal)));
+            return Err(AppendError::invalid(empty));
         }
         request.draft.labels.add_condition(query);
         let mut newer_marks = 0..NEWER_MARKS;

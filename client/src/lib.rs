@@ -143,7 +143,7 @@ pub use waltz_core::membership::{
 };
 pub use waltz_core::planted::Planted;
 pub use waltz_core::query::{Alternative, Query, QueryError};
-pub use waltz_core::record::RecordError;
+pub use waltz_core::record::{RecordError, ReservedLabel};
 pub use waltz_core::tls::{CertificateFiles, TlsFiles};
 pub use waltz_core::wire::{
     AppendRefusal, ClusterView, ConsumerLag, ConsumerStatus, FeedMode, KnownPartition, Lineages,

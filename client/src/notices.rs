@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::{Mutex, PoisonError};
 
+use waltz_core::escape::Escaped;
+
 /// Most notices of a process.
 const MOST: usize = 100;
 
@@ -16,7 +18,7 @@ static SAID: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 pub(crate) fn say(text: &str) {
     if !tracing::dispatcher::has_been_set() && is_new(&SAID, text) {
         // Where there is no standard error, nobody is left to be told.
-        let _ = writeln!(std::io::stderr(), "waltz: {text}");
+        let _ = writeln!(std::io::stderr(), "waltz: {}", Escaped(text));
     }
 }
 

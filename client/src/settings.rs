@@ -9,6 +9,7 @@ use waltz_core::client::{ClientConfig, Partitions};
 use waltz_core::duration::parse_duration;
 use waltz_core::id::{ClusterKey, PartitionId};
 use waltz_core::io::Address;
+use waltz_core::secret::redact;
 use waltz_core::text;
 use waltz_core::tls::TlsFiles;
 
@@ -107,7 +108,7 @@ const KEYS: [(&str, Set); 13] = [
         Ok(())
     }),
     ("token_file", |settings, text| {
-        let token = read(Path::new(text)).map_err(|error| format!("{text}: {error}"))?;
+        let token = read(Path::new(text)).map_err(|error| format!("{}: {error}", redact(text)))?;
         match token.trim() {
             "" => return Err(format!("{text} is empty; `waltz token` makes a token")),
             token if token.contains('\n') => {

@@ -54,13 +54,14 @@ impl Transaction {
     /// ```
     ///
     /// # Errors
-    /// When the request is over the default [`Limits`].
+    /// When the request is over the default [`Limits`], or has a label with a
+    /// [reserved name](crate::ReservedLabel).
     pub fn new(
         partition: PartitionId,
         id: TransactionId,
         request: AppendRequest,
     ) -> Result<Self, RecordError> {
-        let AppendRequest { draft, at, .. } = request;
+        let AppendRequest { draft, at, reserved_label, .. } = request;
         let (client, generation) = (ClientId(0), Generation(0));
         let record = NewRecord {
             req_id: ReqId { client, generation, partition, sequence: id.0 },
@@ -70,6 +71,9 @@ impl Transaction {
             labels: &draft.labels,
             data: &draft.data,
         };
+        if reserved_label.is_some() {
+            return Err(RecordError::Labels { length: record.encoded_bytes() });
+        }
         let mut encoded = BytesMut::new();
         record.encode(&Limits::default(), &mut encoded)?;
         Ok(Self::committed_as(&RecordView::parse(&encoded)?.0, id, None))

@@ -59,20 +59,20 @@ impl Simulation {
     pub fn of(bug: PlantedBug) -> Option<Self> {
         use PlantedBug::{
             AcceptStaleMount, AcknowledgeBeforeSync, AnswerUnrecorded, ChangeBeforeCommitted,
-            ChooseByLength, ClaimAnyMark, ConditionSeesNewest, CopyAfterAnything, CopyAsOwn,
-            CountBeforeJoin, CountLearner, CutToLowWater, DropDonor, DuplicateRequest,
-            FailedIsLacking, FeedGap, FeedUncommitted, ForgetLocks, ForgetUnarchived, FoundAgain,
-            GiveUpBusy, GiveUpHeld, GiveWayForEver, HistoryOutlivesSession, IgnoreCaughtDeadlock,
-            IgnoreInFlightLocks, IgnoreLockFloor, IndexSurvivesCut, IndexSurvivesReset,
-            JoinAnywhere, JoinBeforeSync, JoinStrangers, KeepDoubles, KeepLogName, KeepLongerTail,
-            KeepTakeover, LeaseForEver, MarkBeforeApply, NeverHeal, OldBytesRevive,
-            OpenBeforeInFlight, PromiseBeforeSync, QuorumMinusOne, ReadyWithoutDrain,
-            ReadyWithoutRound, RepairUnchecked, ReplaceInOneStep, ResolveUndecided, ResumeAtLogEnd,
-            ResumeBlindly, ReturnAlone, ReuseLogName, ReuseSession, SearchSkipsDamage,
-            SearchSkipsTrimmed, SearchWithoutRound, ShareProcess, SkipPromiseCheck,
-            SkipSavepointCheck, SkipUnarchived, StaleCompletion, SuspectVotes, TrimBeforeArchive,
-            TrimUnarchived, TrimUncommitted, TrimUnconsumed, TrustLostCommit, TrustSetBack,
-            TrustShedIndex, TrustStaleSet, WithdrawSent,
+            ChooseByLength, ClaimAnyMark, ConditionSeesNewest, ConsumerMovesHold,
+            CopyAfterAnything, CopyAsOwn, CountBeforeJoin, CountLearner, CutToLowWater, DropDonor,
+            DuplicateRequest, FailedIsLacking, FeedGap, FeedUncommitted, ForgetLocks,
+            ForgetUnarchived, FoundAgain, GiveUpBusy, GiveUpHeld, GiveWayForEver,
+            HistoryOutlivesSession, IgnoreCaughtDeadlock, IgnoreInFlightLocks, IgnoreLockFloor,
+            IndexSurvivesCut, IndexSurvivesReset, JoinAnywhere, JoinBeforeSync, JoinStrangers,
+            KeepDoubles, KeepLogName, KeepLongerTail, KeepTakeover, LeaseForEver, MarkBeforeApply,
+            NeverHeal, OldBytesRevive, OpenBeforeInFlight, PromiseBeforeSync, QuorumMinusOne,
+            ReadyWithoutDrain, ReadyWithoutRound, RepairUnchecked, ReplaceInOneStep,
+            ResolveUndecided, ResumeAtLogEnd, ResumeBlindly, ReturnAlone, ReuseLogName,
+            ReuseSession, SearchSkipsDamage, SearchSkipsTrimmed, SearchWithoutRound, ShareProcess,
+            SkipPromiseCheck, SkipSavepointCheck, SkipUnarchived, StaleCompletion, SuspectVotes,
+            TrimBeforeArchive, TrimUnarchived, TrimUncommitted, TrimUnconsumed, TrustLostCommit,
+            TrustSetBack, TrustShedIndex, TrustStaleSet, WithdrawSent,
         };
         match bug {
             AcknowledgeBeforeSync
@@ -115,8 +115,8 @@ impl Simulation {
             | TrustSetBack | JoinStrangers | ReturnAlone | ReuseLogName | ShareProcess
             | KeepLogName | ConditionSeesNewest | SearchSkipsTrimmed | SearchWithoutRound
             | ResumeAtLogEnd | KeepDoubles | TrimUnarchived | TrimBeforeArchive
-            | CopyAfterAnything | ClaimAnyMark | MarkBeforeApply | SkipSavepointCheck
-            | TrustLostCommit | IgnoreCaughtDeadlock => None,
+            | ConsumerMovesHold | CopyAfterAnything | ClaimAnyMark | MarkBeforeApply
+            | SkipSavepointCheck | TrustLostCommit | IgnoreCaughtDeadlock => None,
         }
     }
 

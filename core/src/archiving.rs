@@ -19,7 +19,10 @@ use std::cmp::Reverse;
 use crate::id::{IdRange, Mark};
 use crate::planted::{Planted, PlantedBug};
 
-/// The consumer whose mark says how far the archive of the servers has a partition's log.
+/// The system consumer whose mark says how much of a partition's log the nodes have archived.
+pub const ARCHIVE_HOLD: &str = "__waltz.archive";
+
+/// The name that [`ARCHIVE_HOLD`] had up to protocol 13. Listings still use it, unless an application does.
 pub const ARCHIVE_CONSUMER: &str = "archive";
 
 /// The size of pieces.

@@ -4,13 +4,32 @@
 /// Lea and Flood). The same on all machines and in all versions. Not for input that an adversary picks:
 /// collisions are easy to make.
 pub fn stable_hash(bytes: impl IntoIterator<Item = u8>) -> u64 {
-    let mut hash = 0xcbf2_9ce4_8422_2325_u64;
-    for byte in bytes {
-        hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
+    StableHasher::START.add(bytes).finish()
+}
+
+/// The state of a [`stable_hash`] after some bytes, for hashing many inputs that share a prefix.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StableHasher(u64);
+
+impl StableHasher {
+    pub(crate) const START: Self = Self(0xcbf2_9ce4_8422_2325);
+
+    #[inline]
+    pub(crate) fn add(self, bytes: impl IntoIterator<Item = u8>) -> Self {
+        let mut hash = self.0;
+        for byte in bytes {
+            hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
+        }
+        Self(hash)
     }
-    hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    hash ^ (hash >> 31)
+
+    #[inline]
+    pub(crate) fn finish(self) -> u64 {
+        let mut hash = self.0;
+        hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        hash ^ (hash >> 31)
+    }
 }
 
 #[cfg(test)]

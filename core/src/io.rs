@@ -9,7 +9,7 @@ use core::net::IpAddr;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::access::{AccessConfig, Identity};
+use crate::access::{AccessConfig, Identity, TokenHash};
 pub use crate::address::Address;
 use crate::id::{CreationId, Mark, NodeId, PartitionId, SessionId, TransactionId};
 use crate::journal::{Entry, Place};
@@ -144,6 +144,16 @@ pub enum Input {
     Clock {
         /// What it shows.
         time: WallTime,
+    },
+    /// The flight recorder's replacement for a `Received` whose frame has a client's token. It has the same
+    /// effects, because a node uses only the hash of a token.
+    ReceivedToken {
+        /// The connection.
+        conn: ConnectionId,
+        /// The frame, with an empty token.
+        frame: Frame,
+        /// The hash of the token that the client sent.
+        hash: TokenHash,
     },
 }
 

@@ -16,6 +16,7 @@ pub mod council;
 pub mod crc;
 pub mod duration;
 mod encoding;
+pub mod escape;
 #[cfg(any(test, feature = "planted-bugs"))]
 #[path = "../explorer/mod.rs"]
 pub mod explorer;
@@ -40,6 +41,7 @@ pub mod record;
 pub mod recorder;
 pub mod repeats;
 pub mod search;
+pub mod secret;
 pub mod sequencer;
 pub mod storage;
 pub mod text;

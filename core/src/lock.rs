@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::hash::stable_hash;
+use crate::hash::{StableHasher, stable_hash};
 
 /// A lock within a partition: a name and a number, hashed to 64 bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -22,7 +22,13 @@ impl LockId {
     /// assert_eq!(LockId::new("account", 1), LockId::new("account", 1));
     /// ```
     pub fn new(name: &str, number: u64) -> Self {
-        Self(stable_hash(name.bytes().chain([0]).chain(number.to_le_bytes())))
+        Self::numbered(name)(number)
+    }
+
+    /// Returns [`Self::new`] for one name as a function of the number. The name is hashed only once.
+    pub fn numbered(name: &str) -> impl Fn(u64) -> Self + use<> {
+        let prefix = StableHasher::START.add(name.bytes().chain([0]));
+        move |number| Self(prefix.add(number.to_le_bytes()).finish())
     }
 
     /// The id of a lock that has a key instead of a number: the [`stable_hash`] of the name, a byte

@@ -149,6 +149,8 @@ pub enum PlantedBug {
     TrimUnarchived,
     /// A server that archives trims a log before the archive is registered there.
     TrimBeforeArchive,
+    /// An application's consumer named `archive` moves the retention hold of the nodes' archive.
+    ConsumerMovesHold,
     /// A server adds copied records after whatever record its log ends with.
     CopyAfterAnything,
     /// A consumer applies a batch to its database wherever the stored mark is.
@@ -165,7 +167,7 @@ pub enum PlantedBug {
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 71] = [
+    pub const ALL: [Self; 72] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -231,6 +233,7 @@ impl PlantedBug {
         Self::KeepDoubles,
         Self::TrimUnarchived,
         Self::TrimBeforeArchive,
+        Self::ConsumerMovesHold,
         Self::CopyAfterAnything,
         Self::ClaimAnyMark,
         Self::MarkBeforeApply,

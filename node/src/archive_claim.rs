@@ -4,9 +4,10 @@
 use anyhow::{Context, anyhow, bail};
 use waltz_archive::Archive;
 use waltz_client::{
-    ArchiveId, ArchiveTerms, Client, ClientError, LogId, OperateError, OperatorRequest, TermsChange,
+    ArchiveId, ArchiveTerms, Client, ClientError, LogId, OperateError, OperatorRefusal,
+    OperatorRequest, TermsChange,
 };
-use waltz_core::archiving::ARCHIVE_CONSUMER;
+use waltz_core::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG};
 
 use crate::survey::terms;
@@ -36,7 +37,8 @@ impl Claim<'_> {
         let Self { client, archive, consumer, log, is_whole } = *self;
         let mut logs = logs_of(client, log).await?;
         let terms = terms(client).await?;
-        logs.retain(|(log, _)| consumer != ARCHIVE_CONSUMER || !terms.is_exempt(*log));
+        let obeys_exclusions = [ARCHIVE_CONSUMER, ARCHIVE_HOLD].contains(&consumer);
+        logs.retain(|(log, _)| !obeys_exclusions || !terms.is_exempt(*log));
         let found = archive.identity().await?;
         for (log, name) in &logs {
             let known = terms.archives(*log).get(consumer).map(|terms| terms.archive);
@@ -44,9 +46,13 @@ impl Claim<'_> {
                 return Err(other_archive(archive, found, name, (consumer, known)));
             }
         }
-        let identity = archive.identify().await?;
+        let identity = archive.propose_identity().await?;
         let wanted = ArchiveTerms { archive: identity, is_whole };
         let mut changes = Vec::new();
+        if log == Some(ALL_LOGS) && is_whole && !terms.new_logs().contains_key(consumer) {
+            let consumer = consumer.to_owned();
+            changes.push(TermsChange::ArchiveNewLogs { consumer, archive: identity });
+        }
         for (log, _) in &logs {
             let known = terms.of(*log).and_then(|terms| terms.archives.get(consumer));
             if known.is_none_or(|known| !known.is_whole && is_whole) {
@@ -54,16 +60,17 @@ impl Claim<'_> {
                 changes.push(TermsChange::Archive { log, consumer, terms: wanted });
             }
         }
-        if log == Some(ALL_LOGS) && is_whole && !terms.new_logs().contains_key(consumer) {
-            let consumer = consumer.to_owned();
-            changes.push(TermsChange::ArchiveNewLogs { consumer, archive: identity });
-        }
         for change in changes {
             match client.operate(OperatorRequest::ChangeTerms { change }).await {
-                Err(OperateError::TooOld { .. }) => break,
+                // Either the node is too old for such claims, or the log was deleted meanwhile.
+                Err(
+                    OperateError::TooOld { .. }
+                    | OperateError::Refused(OperatorRefusal::UnknownLog { .. }),
+                ) => {}
                 result => result.with_context(|| format!("{} is not followed", archive.url()))?,
             }
         }
+        archive.settle_identity(identity).await?;
         Ok(identity)
     }
 }
@@ -94,7 +101,10 @@ fn other_archive(
 ) -> anyhow::Error {
     let is = match found {
         Some(found) => format!("is archive {found}: is another one mounted there?"),
-        None => "has no identity: probably the archive is not mounted there".to_owned(),
+        None => format!(
+            "has no identity: probably the archive is not mounted there. If it is, and only its object \
+             `archive-id` is lost, write {known} into that object"
+        ),
     };
     anyhow!(
         "log {log} is kept for archive {known}, which is registered as {consumer:?}, and {} {is}",

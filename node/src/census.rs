@@ -6,8 +6,7 @@ use std::time::SystemTime;
 use anyhow::{Context, ensure};
 use waltz_archive::{Catalog, CatalogLog, CatalogPartition};
 use waltz_client::{Client, ConsumerStatus, LogId, LogSettings, Mark, PartitionId};
-use waltz_core::archiving::ARCHIVE_CONSUMER;
-use waltz_core::membership::DEFAULT_LOG;
+use waltz_core::membership::{DEFAULT_LOG, is_system_consumer, listed_archive_hold};
 
 use crate::survey::{Survey, ask_all};
 use crate::values::wall_time;
@@ -45,14 +44,17 @@ impl Census {
             let [before, after] = served.each_ref().map(|all| all.get(&id).filter(|it| it.open));
             let (before, after, lineage) = (before?, after?, lineages.get(&id)?.clone());
             let mut applied = BTreeMap::new();
+            let claims = terms.archives(id.log());
+            let hold = listed_archive_hold(&before.consumers).map(|(name, _)| name);
             for (name, _) in &before.consumers {
                 // One that its server has not told of counts as having applied nothing.
                 let mark = consumers.get(&(id, name.clone())).map_or(Mark::NONE, |one| {
                     lineage.translated(one.other_log.unwrap_or(lineage.log()), one.applied)
                 });
-                if name == ARCHIVE_CONSUMER {
+                let is_hold = Some(name) == hold && claims.contains_key(terms.archive_hold());
+                if is_hold {
                     archived.insert(id, mark);
-                } else if !terms.archives(id.log()).contains_key(name.as_str()) {
+                } else if !is_system_consumer(name) && !claims.contains_key(name.as_str()) {
                     applied.insert(name.clone(), mark);
                 }
             }

@@ -1,6 +1,5 @@
 //! Connects commands, the demo and the benchmarks to a cluster, as the command line asks for it.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,6 +12,7 @@ use waltz_client::{
 use waltz_core::address::Address;
 use waltz_core::duration::parse_duration;
 use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG};
+use waltz_core::secret::Secret;
 use waltz_core::text;
 use waltz_core::words::LogNames;
 
@@ -41,6 +41,7 @@ pub struct ServerArgs {
         long,
         value_name = "ADDR",
         env = "WALTZ_SERVER",
+        hide_env_values = true,
         value_delimiter = ',',
         value_parser = parse_node_address,
         default_value = "127.0.0.1:7400"
@@ -151,13 +152,19 @@ pub struct CredentialArgs {
     tls_cert: Option<PathBuf>,
 
     /// The certificate's private key
-    #[arg(long, value_name = "FILE", env = "WALTZ_TLS_KEY", requires = "tls_cert")]
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "WALTZ_TLS_KEY",
+        hide_env_values = true,
+        requires = "tls_cert"
+    )]
     tls_key: Option<PathBuf>,
 
     /// A file with the token to present to nodes
     #[arg(long = "token-file", value_name = "FILE", env = "WALTZ_TOKEN_FILE",
-        value_parser = read_token)]
-    token: Option<Token>,
+        hide_env_values = true, value_parser = read_token)]
+    token: Option<Secret>,
 }
 
 impl CredentialArgs {
@@ -171,24 +178,14 @@ impl CredentialArgs {
             _ => config,
         };
         match &self.token {
-            Some(Token(token)) => config.token(token),
+            Some(token) => config.token(token.expose()),
             None => config,
         }
     }
 }
 
-/// What is in a file with a token.
-#[derive(Clone, PartialEq, Eq)]
-struct Token(String);
-
-impl fmt::Debug for Token {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Token(not shown)")
-    }
-}
-
 /// Reads the token in a file.
-fn read_token(path: &str) -> Result<Token, String> {
+fn read_token(path: &str) -> Result<Secret, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
     let text = text::decode(&bytes).map_err(|error| error.to_string())?;
     match text.trim() {
@@ -196,7 +193,7 @@ fn read_token(path: &str) -> Result<Token, String> {
         token if token.contains('\n') => {
             Err("the file has more than one line; it is to have the token alone".to_owned())
         }
-        token => Ok(Token(token.to_owned())),
+        token => Ok(token.into()),
     }
 }
 
@@ -239,7 +236,7 @@ mod tests {
         let path = directory.path().join("token");
         let read = |bytes: &[u8]| {
             std::fs::write(&path, bytes).unwrap();
-            read_token(path.to_str().unwrap()).map(|Token(token)| token)
+            read_token(path.to_str().unwrap()).map(|token| token.expose().clone())
         };
         let utf16: Vec<u8> = "\u{feff}0af3\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [&b"0af3"[..], b"\xef\xbb\xbf0af3\r\n", b"\n 0af3 \n\n", &utf16] {

@@ -3,10 +3,11 @@
 use std::process::ExitCode;
 
 use waltz_client::{
-    AppendError, AppendRefusal, ConnectError, OperateError, Refusal, RefusedAppend,
+    AppendError, AppendRefusal, ClientError, ConnectError, OperateError, Refusal, RefusedAppend,
 };
 
-use crate::output::ReaderGone;
+use crate::config::Problems;
+use crate::output::{ReaderGone, complain, complain_in_lines};
 
 /// What a command that ran to its end has to say to the shell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +52,7 @@ fn is_denied(cause: &(dyn std::error::Error + 'static)) -> bool {
     let as_operator = cause.downcast_ref::<OperateError>();
     matches!(at_hello, Some(ConnectError::Refused(Refusal::Access(_))))
         || matches!(as_operator, Some(OperateError::Denied(_)))
+        || cause.downcast_ref::<ClientError>().and_then(ClientError::access_refusal).is_some()
         || cause.downcast_ref::<AppendError>().is_some_and(is_denied_append)
 }
 
@@ -65,6 +67,19 @@ pub fn is_reader_gone(error: &anyhow::Error) -> bool {
         let cause = cause.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
         cause.is_some_and(|cause| cause.is::<ReaderGone>())
     })
+}
+
+/// An error message of several lines, such as one that quotes the log of a child process.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Multiline(pub String);
+
+/// Prints an error and its causes on standard error. Only [`Multiline`] and [`Problems`] keep their line feeds.
+pub fn report(error: &anyhow::Error) {
+    match error.is::<Multiline>() || error.is::<Problems>() {
+        true => complain_in_lines(&explain(error)),
+        false => complain(explain(error)),
+    }
 }
 
 /// An error and its causes in one line. A cause that an error already tells of is not repeated.

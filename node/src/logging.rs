@@ -1,5 +1,6 @@
 //! The operator's log, on standard error.
 
+mod escaping;
 mod once;
 
 use std::io::IsTerminal;
@@ -10,6 +11,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, registry, reload};
 
+use escaping::{EscapedFields, EscapedJson};
 use once::Once;
 
 /// A store's client tells of each attempt; what came of all of them is told by who asked.
@@ -29,13 +31,13 @@ static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 pub fn start_with(filter: &str, json: bool) {
     let (filter, handle) = reload::Layer::new(quieted(filter));
     let log = registry().with(filter).with(Once::new());
-    let lines = fmt::layer()
-        .with_target(false)
-        .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(std::io::stderr);
+    let lines = fmt::layer().with_target(false).with_ansi(std::io::stderr().is_terminal());
     let started = match json {
-        true => log.with(lines.json().flatten_event(true).with_span_list(false)).try_init(),
-        false => log.with(lines).try_init(),
+        true => {
+            let lines = lines.json().flatten_event(true).with_span_list(false);
+            log.with(lines.with_writer(|| EscapedJson)).try_init()
+        }
+        false => log.with(lines.fmt_fields(EscapedFields).with_writer(std::io::stderr)).try_init(),
     };
     // Only a second start could fail, and the first one's settings stay then.
     if started.is_ok() {

@@ -1,7 +1,10 @@
 //! Writes what commands say: lines for programs, tables for people. It goes to standard output, or is kept for
 //! who has asked otherwise.
+//!
+//! Everything that is written here is [escaped](waltz_core::escape), so commands pass names and data as they are.
 
 use std::borrow::Cow;
+use std::fmt::Display;
 use std::io::{self, BufWriter, Stdout, Write};
 use std::os::fd::AsFd;
 
@@ -9,6 +12,7 @@ use serde::Serialize;
 use thiserror::Error;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
+use waltz_core::escape::{Escaped, escape_json};
 
 /// What a command says.
 #[derive(Debug)]
@@ -20,6 +24,21 @@ pub struct Output {
 enum Writer {
     Pipe(BufWriter<Pipe>),
     Kept(Vec<u8>),
+}
+
+/// What [`Output::line`] prints: any value as one line, or a [`Table`] as a line for each row.
+pub trait Printable {
+    /// Writes the escaped lines, each with its line feed.
+    ///
+    /// # Errors
+    /// When they can't be written.
+    fn print(&self, out: &mut dyn Write) -> io::Result<()>;
+}
+
+impl<T: Display> Printable for T {
+    fn print(&self, out: &mut dyn Write) -> io::Result<()> {
+        writeln!(out, "{}", Escaped(self))
+    }
 }
 
 /// Whoever read standard output has gone, as `waltz feed | head` does. For a command that only
@@ -64,12 +83,29 @@ impl Output {
         }
     }
 
-    /// Writes a line of text.
+    /// Writes a line of text, or a table. A line feed in the text is escaped like any other control character.
     ///
     /// # Errors
     /// When it can't be written.
-    pub fn line(&mut self, text: impl std::fmt::Display) -> io::Result<()> {
-        writeln!(self.writer(), "{text}")
+    pub fn line(&mut self, text: impl Printable) -> io::Result<()> {
+        text.print(self.writer())
+    }
+
+    /// Writes an empty line, and then a line of text or a table.
+    ///
+    /// # Errors
+    /// When it can't be written.
+    pub fn paragraph(&mut self, text: impl Printable) -> io::Result<()> {
+        self.line("")?;
+        self.line(text)
+    }
+
+    /// Writes a document that is built into the program, such as the manual page, without escaping it.
+    ///
+    /// # Errors
+    /// When it can't be written.
+    pub fn document(&mut self, text: &str) -> io::Result<()> {
+        writeln!(self.writer(), "{}", text.trim_end())
     }
 
     /// Writes a value as one line of JSON.
@@ -77,8 +113,9 @@ impl Output {
     /// # Errors
     /// When it can't be written.
     pub fn json(&mut self, value: &impl Serialize) -> io::Result<()> {
-        serde_json::to_writer(self.writer(), value)?;
-        self.writer().write_all(b"\n")
+        let mut line = Vec::new();
+        push_json_line(&mut line, value)?;
+        self.writer().write_all(&line)
     }
 
     /// Hands everything to the reader.
@@ -138,10 +175,29 @@ pub async fn reader_gone() {
     std::future::pending().await
 }
 
-/// Says on standard error what went wrong.
-pub fn complain(text: impl std::fmt::Display) {
+/// Appends a value as one line of JSON, with all control characters escaped.
+///
+/// # Errors
+/// When the value has no form as JSON.
+pub fn push_json_line(out: &mut Vec<u8>, value: &impl Serialize) -> serde_json::Result<()> {
+    let start = out.len();
+    serde_json::to_writer(&mut *out, value)?;
+    escape_json(out, start);
+    out.push(b'\n');
+    Ok(())
+}
+
+/// Says on standard error what went wrong, in one line.
+pub fn complain(text: impl Display) {
+    complain_in_lines(&Escaped(text).to_string());
+}
+
+/// Says on standard error what went wrong, and keeps the line feeds of the text. The caller has to escape the
+/// untrusted parts, so that they add no lines.
+pub fn complain_in_lines(text: &str) {
+    let lines: Vec<_> = text.lines().map(|line| Escaped(line).to_string()).collect();
     // Nothing is left to be done when standard error is gone, too.
-    let _ = writeln!(io::stderr(), "waltz: {text}");
+    let _ = writeln!(io::stderr(), "waltz: {}", lines.join("\n"));
 }
 
 /// One thing that must hold, and what speaks against it.
@@ -187,7 +243,7 @@ impl Table {
 
     /// Adds a row.
     pub fn row<const N: usize>(&mut self, cells: [String; N]) {
-        self.rows.push(cells.to_vec());
+        self.rows.push(cells.iter().map(|cell| Escaped(cell).to_string()).collect());
     }
 
     /// Whether there is no row under the header.
@@ -207,12 +263,12 @@ impl Table {
     }
 }
 
-impl std::fmt::Display for Table {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl Printable for Table {
+    fn print(&self, out: &mut dyn Write) -> io::Result<()> {
         let columns = 0..self.rows[0].len();
         let shapes: Vec<_> =
             columns.map(|column| (self.width(column), self.is_number(column))).collect();
-        for (index, row) in self.rows.iter().enumerate() {
+        for row in &self.rows {
             let mut line = String::new();
             for (column, (cell, &(width, is_number))) in row.iter().zip(&shapes).enumerate() {
                 let gap = if column == 0 { "" } else { "  " };
@@ -222,8 +278,7 @@ impl std::fmt::Display for Table {
                     line += &format!("{gap}{cell:<width$}");
                 }
             }
-            let end = if index + 1 == self.rows.len() { "" } else { "\n" };
-            write!(f, "{}{end}", line.trim_end())?;
+            writeln!(out, "{}", line.trim_end())?;
         }
         Ok(())
     }
@@ -238,9 +293,15 @@ mod tests {
         let mut table = Table::new("partition, hwm, state");
         table.row(["p0".into(), "9".into(), "open".into()]);
         table.row(["p10".into(), "120".into(), "opening".into()]);
+        table.row(["p\r\n\x1b".into(), "1".into(), "open".into()]);
+        let mut output = Output::kept();
+        output.line(table).unwrap();
         assert_eq!(
-            table.to_string(),
-            "partition  hwm  state\np0           9  open\np10        120  opening"
+            output.text().unwrap(),
+            "partition    hwm  state\n\
+             p0             9  open\n\
+             p10          120  opening\n\
+             p\\r\\n\\u{1b}    1  open\n"
         );
     }
 }

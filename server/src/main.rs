@@ -3,19 +3,23 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use waltz_node::exit::{Exit, explain, is_reader_gone};
-use waltz_node::output::complain;
-use waltz_server::cli::{self, args::Cli};
+use waltz_node::exit::{self, Exit, is_reader_gone};
+use waltz_server::cli::args::{Cli, without_secrets};
+use waltz_server::cli::{self, usage};
 
 fn main() -> ExitCode {
-    match cli::run(Cli::parse().command) {
+    let command = match Cli::try_parse() {
+        Ok(parsed) => parsed.command,
+        Err(error) => return usage::report(&without_secrets(error)),
+    };
+    match cli::run(command) {
         Ok(exit) => exit.into(),
         Err(error) if is_reader_gone(&error) => Exit::Success.into(),
         Err(error) => {
-            if let Some(usage) = error.downcast_ref::<clap::Error>() {
-                usage.exit();
+            if let Some(error) = error.downcast_ref::<clap::Error>() {
+                return usage::report(error);
             }
-            complain(explain(&error));
+            exit::report(&error);
             Exit::of(&error).into()
         }
     }

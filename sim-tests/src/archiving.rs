@@ -1,16 +1,18 @@
 //! Runs in which the servers write the archive by themselves and trim their logs, over a store that fails, carries
 //! out requests late, and lists late.
 //!
-//! Readers go through the archive as in other runs with one. At the end it has each committed record once.
+//! Readers go through the archive as in other runs with one. At the end it has each committed record once, although
+//! an application keeps advancing and removing its own consumer named `archive`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use madsim::time::{Instant, sleep};
 use waltz_archive::{Archiver, ArchiverConfig, LogName, Packer, Piece, PieceStore};
-use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
-use waltz_core::archiving::PieceSizes;
+use waltz_client::{Client, ClientConfig, NoDatabase, PartitionStatus, Partitions};
+use waltz_core::archiving::{ARCHIVE_CONSUMER, PieceSizes};
 use waltz_core::id::{NodeId, TransactionId};
 use waltz_core::io::{Address, Report};
 use waltz_core::membership::ALL_LOGS;
@@ -26,6 +28,7 @@ use crate::witness::Witness;
 /// How long the archive may take to come to order once nothing fails.
 const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+const BETWEEN_CONSUMER_CHANGES: Duration = Duration::from_millis(700);
 /// The store is away about this often, in milliseconds.
 const OUTAGES: Strength = Strength(4_000);
 
@@ -61,6 +64,7 @@ pub(crate) async fn work(
             Err(_) => sleep(LOOK_EVERY).await,
         }
     };
+    let application = use_legacy_name(client.clone(), config.node);
     let archiver = Archiver {
         config,
         runtime,
@@ -69,7 +73,23 @@ pub(crate) async fn work(
         packer: Packer::default(),
         statistics: Arc::default(),
     };
-    archiver.run(report).await;
+    join(archiver.run(report), application).await;
+}
+
+/// An application whose consumer has the name that the archive's hold is listed under. It reports all committed
+/// records as applied, and unregisters later.
+async fn use_legacy_name(client: Client, node: NodeId) {
+    for is_registered in [false, true].into_iter().cycle() {
+        sleep(BETWEEN_CONSUMER_CHANGES).await;
+        let Ok(status) = client.status(Some(node)).await else { continue };
+        for PartitionStatus { partition, committed, .. } in status.partitions {
+            // No check depends on whether these succeed.
+            let _ = match is_registered {
+                true => client.remove_consumer(partition, ARCHIVE_CONSUMER).await,
+                false => client.advance_consumer(partition, ARCHIVE_CONSUMER, committed).await,
+            };
+        }
+    }
 }
 
 /// Waits until the archive has each record once that anybody was shown. What is wrong if it never has.

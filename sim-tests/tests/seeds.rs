@@ -119,6 +119,7 @@ fn rules_without_a_smaller_simulation_show_in_clusters() {
         PlantedBug::KeepDoubles,
         PlantedBug::TrimUnarchived,
         PlantedBug::TrimBeforeArchive,
+        PlantedBug::ConsumerMovesHold,
         PlantedBug::CopyAfterAnything,
     ];
     let shown = |bug: &PlantedBug| {
@@ -142,13 +143,15 @@ fn histories_are_complete_and_conditions_are_exact() {
 
 #[test]
 fn servers_archive_each_record_once_before_they_trim_it() {
-    use PlantedBug::{KeepDoubles, ResumeAtLogEnd, TrimBeforeArchive, TrimUnarchived};
+    use PlantedBug::{
+        ConsumerMovesHold, KeepDoubles, ResumeAtLogEnd, TrimBeforeArchive, TrimUnarchived,
+    };
 
     assert_all_hold(0..200, with("archiving=1"));
     // A server of the first release feeds records without their times and labels.
     assert_all_hold(356..357, with("archiving=1"));
     assert_all_hold(60..100, with("archiving=1,histories=1"));
-    for bug in [ResumeAtLogEnd, KeepDoubles, TrimUnarchived, TrimBeforeArchive] {
+    for bug in [ResumeAtLogEnd, KeepDoubles, TrimUnarchived, TrimBeforeArchive, ConsumerMovesHold] {
         assert_caught(bug, 200, with("archiving=1"));
     }
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use waltz_client::{
-    Alternative, AppendRequest, EmptyCondition, LockId, LockKind, Query, SubmitOptions,
-    TransactionBuilder,
+    Alternative, AppendRequest, EmptyCondition, LockId, LockKind, Query, ReservedLabel,
+    SubmitOptions, TransactionBuilder,
 };
 
 use crate::fault::Fault;
@@ -26,11 +26,8 @@ impl Draft {
         let (data, header) = (arguments.bytes("data")?, arguments.number("a header")?);
         let event = arguments.optional(|it| it.text("the name of an event"))?;
         let labels = arguments.pairs("a label")?;
-        // The event and the condition are stored under such names, and would be replaced.
-        if let Some((name, _)) =
-            labels.iter().find(|(name, _)| name.is_empty() || name.starts_with('\0'))
-        {
-            return Err(Fault::invalid(format!("the label name {name:?} is reserved")));
+        for (name, _) in &labels {
+            ReservedLabel::check(name).map_err(Fault::invalid)?;
         }
         let mut locks = Vec::new();
         for kind in [LockKind::Write, LockKind::Read, LockKind::Append] {

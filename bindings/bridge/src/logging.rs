@@ -6,6 +6,7 @@ use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
+use waltz_core::escape::Escaped;
 
 use crate::asking::Asking;
 use crate::value::list;
@@ -35,7 +36,7 @@ impl Subscriber for Lines {
                 name => write!(line, " {name}={value:?}"),
             };
         });
-        self.0.tell(list!["log", event.metadata().level().as_str(), line]);
+        self.0.tell(list!["log", event.metadata().level().as_str(), Escaped(line).to_string()]);
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {

@@ -557,7 +557,11 @@ impl<R: Runtime> Driver<R> {
     /// Names a partition of a named log as people write it.
     fn log(&self, report: &Report) {
         let Report { level, partition, peer, text } = report;
-        let log = self.config.log.as_deref().filter(|log| ![DEFAULT_LOG, ALL_LOGS].contains(log));
+        let log = self
+            .config
+            .log
+            .as_deref()
+            .filter(|log| *log != DEFAULT_LOG && !log.starts_with(ALL_LOGS));
         let named = partition.map(|partition| match log {
             Some(log) => format!("{log}/{}", partition.0),
             None => partition.to_string(),

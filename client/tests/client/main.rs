@@ -16,6 +16,7 @@ mod gated;
 mod health;
 mod history;
 mod in_doubt;
+mod labels;
 mod logs;
 mod metrics;
 mod newest;

@@ -5,6 +5,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::escape::Quoted;
+
 /// The names in a peer's certificate: its subject's common name and its alternative names, as DNS
 /// names and URIs. The runtime has verified the certificate before anybody sees this.
 ///
@@ -40,7 +42,7 @@ impl fmt::Display for Identity {
         }
         for (at, name) in self.names.iter().enumerate() {
             let separator = if at == 0 { "" } else { ", " };
-            write!(f, "{separator}{name}")?;
+            write!(f, "{separator}{}", Quoted(name))?;
         }
         Ok(())
     }

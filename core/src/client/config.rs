@@ -1,13 +1,13 @@
 //! The client's configuration: whom to ask, what to mount, and every bound.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::time::Duration;
 
 use crate::id::{ClusterKey, PartitionId};
 use crate::io::Address;
 use crate::limits::Limits;
 use crate::planted::Planted;
+use crate::secret::Secret;
 use crate::tls::TlsFiles;
 use crate::wire::FeedMode;
 
@@ -43,14 +43,8 @@ impl FromIterator<PartitionId> for Partitions {
 }
 
 /// What a client is known by. It is not shown when the configuration is.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Token(pub(super) String);
-
-impl fmt::Debug for Token {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Token(not shown)")
-    }
-}
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Token(pub(super) Secret);
 
 /// How a client behaves. Every field has a default that suits most services.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -169,7 +163,7 @@ impl ClientConfig {
     /// Presents a token to every node. Without TLS whoever is on the way can read it.
     #[must_use]
     pub fn token(self, token: impl Into<String>) -> Self {
-        Self { token: Some(Token(token.into())), ..self }
+        Self { token: Some(Token(Secret::new(token.into()))), ..self }
     }
 
     /// Uses this log of the cluster, whose partitions are numbered from 0 on as those of every other one.

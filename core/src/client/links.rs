@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::access::AccessRefusal;
 use crate::id::NodeId;
 use crate::io::{Address, ConnectionId, Level};
-use crate::membership::{ALL_LOGS, DEFAULT_LOG, WHILE_NAMED};
+use crate::membership::{ALL_LOGS, ALL_LOGS_OF_COPY, DEFAULT_LOG, WHILE_NAMED};
 use crate::time::Time;
 use crate::wire::{
     ClientRequest, Frame, Hello, Message, Refusal, ServerReply, Version, Welcome, Who,
@@ -33,6 +33,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 const MANY_FAILURES: u32 = 8;
 /// While no home is open, another address is dialled beside those that have not answered for this long.
 const BESIDE: Duration = Duration::from_millis(250);
+/// The lower bound of [`dial_interval`].
+const SHORTEST_DIAL_INTERVAL: Duration = Duration::from_millis(10);
 /// It is reported when no node was reached for this long.
 const ALONE: Duration = Duration::from_secs(3);
 
@@ -201,7 +203,7 @@ impl Links {
     /// becomes the home.
     fn seek_home(&mut self, base: &mut Base, cluster: &Cluster) {
         let asked = self.links.values().filter(|link| link.seeks_home()).map(|link| link.heard);
-        match asked.max().map(|asked| asked + BESIDE).filter(|due| *due > base.now) {
+        match asked.max().map(|asked| asked + dial_interval(base)).filter(|due| *due > base.now) {
             Some(due) => base.wake_by(due),
             None => self.dial_home(base, cluster),
         }
@@ -221,6 +223,10 @@ impl Links {
                     self.candidate = index + 1;
                     let conn = self.dial(base, address.clone(), None);
                     self.home = Some(conn);
+                    // A dial to a machine that is switched off produces no input, so only the timer starts the next.
+                    if candidates.len() > 1 {
+                        base.wake_by(base.now + dial_interval(base));
+                    }
                     return;
                 }
                 Some(until) => soonest = Some(soonest.map_or(until, |soonest| soonest.min(until))),
@@ -367,7 +373,10 @@ impl Links {
         if let Some(Token(token)) = base.config.token.clone() {
             base.ask(conn, ClientRequest::Authenticate { token });
         }
-        if let Some(name) = base.config.log.clone() {
+        if let Some(mut name) = base.config.log.clone() {
+            if name == ALL_LOGS_OF_COPY && welcome.version < Version::HOLDS {
+                ALL_LOGS.clone_into(&mut name);
+            }
             if welcome.version >= Version::LOGS {
                 // Servers of former releases go on with the log, whatever it is called.
                 let insists = base.config.log_while_named && welcome.version >= Version::IDENTITIES;
@@ -456,6 +465,13 @@ impl Link {
             (_, None) => false,
         }
     }
+}
+
+/// How long a dial may stay unanswered before the next candidate is dialled as well, as in Happy Eyeballs
+/// (RFC 8305). All configured addresses are dialled within the first half of the connect timeout.
+fn dial_interval(base: &Base) -> Duration {
+    let addresses = u32::try_from(base.config.bootstrap.len()).unwrap_or(u32::MAX).max(1);
+    (base.config.connect_timeout / 2 / addresses).clamp(SHORTEST_DIAL_INTERVAL, BESIDE)
 }
 
 /// Where a home may be: the addresses configured, then those the cluster tells.

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{CreationId, Mark};
-use crate::membership::OperatorRefusal;
+use crate::membership::{OperatorRefusal, is_system_consumer};
 
-/// The most consumers registered in a partition.
+/// The most consumers that applications can register in a partition. System consumers are counted separately.
 pub const MAX_CONSUMERS: usize = 64;
 /// The longest name of a consumer, in bytes.
 pub const MAX_CONSUMER_NAME: usize = 64;
@@ -67,11 +67,18 @@ impl Consumers {
         if name.is_empty() || name.len() > MAX_CONSUMER_NAME {
             return Err(OperatorRefusal::ConsumerName { most: MAX_CONSUMER_NAME as u32 });
         }
-        if self.0.len() >= MAX_CONSUMERS {
+        if is_full(self.0.keys(), name) {
             return Err(OperatorRefusal::TooManyConsumers { most: MAX_CONSUMERS as u32 });
         }
         self.0.insert(name.to_owned(), mark);
         Ok(())
+    }
+
+    /// Gives a consumer another name. If that name is registered already, its own mark stays.
+    pub(super) fn rename(&mut self, from: &str, to: &str) {
+        if let Some(mark) = self.0.remove(from) {
+            self.0.entry(to.to_owned()).or_insert(mark);
+        }
     }
 
     /// Nobody waits for this consumer any more.
@@ -84,6 +91,12 @@ impl Consumers {
             None => Err(OperatorRefusal::UnknownConsumer { name: name.to_owned() }),
         }
     }
+}
+
+/// Whether the namespace of a new name, that of applications or that of the system, has no place left.
+pub(super) fn is_full<'a>(known: impl Iterator<Item = &'a String>, new: &str) -> bool {
+    known.filter(|name| is_system_consumer(name) == is_system_consumer(new)).count()
+        >= MAX_CONSUMERS
 }
 
 /// Which log each registered consumer's mark is of, by its name; one that is not there follows the log

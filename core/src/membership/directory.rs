@@ -13,9 +13,9 @@ use crate::lineage::{Descent, Lineage};
 use crate::membership::heirs::{Claim, Lost};
 use crate::membership::schema::{Facts, Loads};
 use crate::membership::{
-    ALL_LOGS, Cluster, ClusterView, Consumers, DEFAULT_LOG, Locality, LogRefusal, Logs, NodeRecord,
-    NodeView, Operations, PartitionMeta, PartitionView, PlacementStorage, Processes, Scope, Seats,
-    StorageRecord, Target, Terms,
+    ALL_LOGS, ALL_LOGS_OF_COPY, Cluster, ClusterView, Consumers, DEFAULT_LOG, Locality, LogRefusal,
+    Logs, NodeRecord, NodeView, Operations, PartitionMeta, PartitionView, PlacementStorage,
+    Processes, Scope, Seats, StorageRecord, Target, Terms,
 };
 
 /// Where the record says nothing of logs.
@@ -69,7 +69,7 @@ impl Directory {
     pub fn scope(&self, name: &str, id: Option<LogId>) -> Result<Scope, LogRefusal> {
         match (name, id) {
             (DEFAULT_LOG, _) => return Ok(Scope::default()),
-            (ALL_LOGS, _) => return Ok(Scope::All),
+            (ALL_LOGS | ALL_LOGS_OF_COPY, _) => return Ok(Scope::All),
             (_, Some(id)) if self.logs().is_deleted(id) => return Err(LogRefusal::Deleted),
             (_, Some(id)) if self.logs().get(id).is_some() => return Ok(Scope::Log(id)),
             (_, Some(_)) => return Err(LogRefusal::Unknown),

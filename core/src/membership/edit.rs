@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use crate::id::{ArchiveId, CreationId, LogId, Mark, NodeId, PartitionId, ReplicaSet, SetVersion};
 use crate::lineage::{Descent, ForkPoint, Lineage};
 use crate::membership::OperatorRefusal;
@@ -115,6 +116,16 @@ pub enum Edit {
     Descend { partition: PartitionId, original: Lineage, start: Mark },
     /// The copy of a partition ends here.
     Copied { partition: PartitionId, end: Mark },
+    /// An edit of a restore. Each attempt to write it is refused once the copy has begun to end.
+    WhileCopying(Box<Edit>),
+    /// Writes a key again with the value that it has, so that every compare-and-set still in flight fails.
+    Fence(Name),
+    /// The mark of the archive's hold moves from its legacy name to the system name.
+    MoveHold { partition: PartitionId },
+    /// The log that this mark refers to moves in the same way.
+    MoveHoldLog { partition: PartitionId },
+    /// The claims of the archive move in the same way.
+    MoveHoldClaims,
 }
 
 /// An operator's setting of a node.
@@ -138,8 +149,11 @@ impl Edit {
             Self::Target { partition, .. } => Name::Target(*partition),
             Self::AdvanceConsumer { partition, .. }
             | Self::RemoveConsumer { partition, .. }
+            | Self::MoveHold { partition }
             | Self::SetConsumer { partition, .. } => Name::Consumers(*partition),
-            Self::ConsumerLog { partition, .. } => Name::ConsumerLogs(*partition),
+            Self::ConsumerLog { partition, .. } | Self::MoveHoldLog { partition } => {
+                Name::ConsumerLogs(*partition)
+            }
             Self::CreateCluster(_) | Self::AddPartitions { .. } => Name::Cluster,
             Self::Operate { node, .. } => Name::Operations(*node),
             Self::Region { partition, .. } => Name::Region(*partition),
@@ -154,8 +168,9 @@ impl Edit {
             | Self::DeleteLog { .. }
             | Self::RestoreLogs(_)
             | Self::RecallLogs(_) => Name::Logs,
-            Self::Terms(_) | Self::Fork { .. } => Name::Terms,
-            Self::Delete(name) => *name,
+            Self::Terms(_) | Self::Fork { .. } | Self::MoveHoldClaims => Name::Terms,
+            Self::Delete(name) | Self::Fence(name) => *name,
+            Self::WhileCopying(edit) => edit.name(),
             Self::Restore(fact) => fact.name(),
         }
     }
@@ -195,6 +210,17 @@ impl Edit {
                     None => logs.remove(consumer),
                 };
             }
+            Self::MoveHold { partition } => {
+                let consumers = facts.consumers.entry(*partition);
+                consumers.and_modify(|all| all.rename(ARCHIVE_CONSUMER, ARCHIVE_HOLD));
+            }
+            Self::MoveHoldLog { partition } => {
+                let logs = facts.consumer_logs.entry(*partition).or_default();
+                if let Some(log) = logs.remove(ARCHIVE_CONSUMER) {
+                    logs.entry(ARCHIVE_HOLD.to_owned()).or_insert(log);
+                }
+            }
+            Self::MoveHoldClaims => facts.terms.entry(()).or_default().move_archive_claims(),
             Self::CreateCluster(cluster) => {
                 if let Some(Cluster { partitions, .. }) = facts.cluster.insert((), *cluster) {
                     return Err(OperatorRefusal::ClusterExists { partitions });
@@ -255,6 +281,8 @@ impl Edit {
             Self::Copied { partition, end } => {
                 facts.descents.entry(*partition).and_modify(|descent| descent.end = Some(*end));
             }
+            Self::WhileCopying(edit) => edit.apply(facts)?,
+            Self::Fence(_) => {}
             Self::Delete(name) => facts.remove(*name),
             Self::Restore(fact) if facts.is_newer_than(fact) => {}
             Self::Restore(fact) => facts.put(fact.clone()),
@@ -283,6 +311,17 @@ impl Operation {
 }
 
 impl Facts {
+    /// Whether a copy of an archive has ended or is ending. The end of the first partition is recorded before the
+    /// cluster takes appends, and stays.
+    pub(super) fn has_copy_end(&self) -> bool {
+        self.descents.get(&PartitionId(0)).is_some_and(|descent| descent.end.is_some())
+    }
+
+    /// Whether a restore may change the cluster.
+    pub(super) fn is_copying(&self) -> bool {
+        self.source.contains_key(&()) && !self.has_copy_end()
+    }
+
     /// Whether what is recorded is newer than a fact that is to be restored.
     fn is_newer_than(&self, fact: &Fact) -> bool {
         match fact {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::id::LogId;
 use crate::membership::OperatorRefusal;
 use crate::membership::schema::Facts;
 use crate::membership::{Edit, Fact, Name};
@@ -15,6 +16,8 @@ use crate::time::Time;
 
 /// The most edits that may wait at once.
 const MOST: usize = 4096;
+/// How many of these places the consumers of applications can't take.
+const RESERVED: usize = 1024;
 
 /// Numbers the edits of one agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -61,10 +64,13 @@ pub(super) struct Folded {
 pub(super) struct Edits {
     last: u64,
     waiting: BTreeMap<EditId, Waiting>,
+    /// How many of the waiting edits each log has, as [`Edit::tenant`] counts them.
+    by_log: BTreeMap<LogId, usize>,
 }
 
 impl Edits {
-    /// Takes an edit in.
+    /// Queues an edit. A log's consumers get a place only while they hold fewer than are still free, so each
+    /// busy log leaves at least half of the remaining places to the others.
     ///
     /// # Errors
     /// When too many wait already.
@@ -75,6 +81,13 @@ impl Edits {
     ) -> Result<EditId, OperatorRefusal> {
         if self.waiting.len() >= MOST {
             return Err(OperatorRefusal::Busy);
+        }
+        if let Some(log) = edit.tenant() {
+            let free = (MOST - RESERVED).saturating_sub(self.waiting.len());
+            if self.by_log.get(&log).copied().unwrap_or(0) >= free {
+                return Err(OperatorRefusal::Busy);
+            }
+            *self.by_log.entry(log).or_default() += 1;
         }
         self.last += 1;
         let id = EditId(self.last);
@@ -92,10 +105,18 @@ impl Edits {
         let current = facts.get(name);
         let mut changed = Facts::default();
         current.clone().into_iter().for_each(|fact| changed.put(fact));
-        let (mut made, mut refused) = (Vec::new(), Vec::new());
+        if let Name::ConsumerLogs(partition) = name {
+            changed.drop_orphaned_logs(partition, facts);
+        }
+        let (mut made, mut refused, mut is_fenced) = (Vec::new(), Vec::new(), false);
         for (&id, waiting) in self.waiting.iter().filter(|(_, one)| one.edit.name() == name) {
-            let mut next = changed.clone();
-            match waiting.edit.apply(&mut next) {
+            if matches!(waiting.edit, Edit::WhileCopying(_)) && !facts.is_copying() {
+                refused.push((id, OperatorRefusal::NoCopy));
+                continue;
+            }
+            is_fenced |= matches!(waiting.edit, Edit::Fence(_));
+            let (mut next, edit) = (changed.clone(), waiting.edit.with_stored_name(facts));
+            match edit.apply(&mut next).and_then(|()| waiting.edit.check_share(&changed, facts)) {
                 Ok(()) => {
                     changed = next;
                     made.push(id);
@@ -104,13 +125,20 @@ impl Edits {
             }
         }
         let fact = changed.get(name);
-        let write = (fact != current).then(|| fact.map_or(Write::Delete(name), Write::Set));
+        let write = (fact != current || is_fenced && fact.is_some())
+            .then(|| fact.map_or(Write::Delete(name), Write::Set));
         Folded { write, made, refused }
     }
 
     /// An edit has ended; false if it had before.
     pub(super) fn end(&mut self, id: EditId) -> bool {
-        self.waiting.remove(&id).is_some()
+        let Some(ended) = self.waiting.remove(&id) else { return false };
+        if let Some(log) = ended.edit.tenant()
+            && let Some(count) = self.by_log.remove(&log).filter(|count| *count > 1)
+        {
+            self.by_log.insert(log, count - 1);
+        }
+        true
     }
 
     /// When the next one is given up.
@@ -124,7 +152,7 @@ impl Edits {
         let expired: Vec<_> =
             self.waiting.iter().filter(|(_, one)| due(one)).map(|(id, _)| *id).collect();
         for id in &expired {
-            self.waiting.remove(id);
+            self.end(*id);
         }
         expired
     }
@@ -133,10 +161,15 @@ impl Edits {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
     use crate::id::{
-        CreationId, Member, NodeId, PartitionId, ReplicaSet, SetVersion, StorageId, TransactionId,
+        ArchiveId, CreationId, Member, NodeId, PartitionId, ReplicaSet, SetVersion, StorageId,
+        TransactionId,
     };
-    use crate::membership::{Directory, PartitionMeta, Target};
+    use crate::membership::{
+        ArchiveTerms, Directory, Log, LogSettings, MAX_PARTITIONS, PartitionMeta, Target,
+        TermsChange,
+    };
 
     const PARTITION: PartitionId = PartitionId(3);
     const CREATION: CreationId = CreationId(5);
@@ -224,9 +257,89 @@ mod tests {
         assert_eq!(edits.deadline(), Some(Time(5)));
         assert_eq!((edits.expire(Time(4)), edits.expire(Time(5))), (vec![], vec![first]));
         assert!(!edits.end(first) && edits.end(second));
-        for number in 0..MOST as u64 {
-            edits.add(advance("a", number), None).expect("there is room");
+        assert_eq!(edits, Edits { last: 2, ..Edits::default() });
+        assert_eq!(fill(&mut edits, &advance(ARCHIVE_HOLD, 0)), MOST);
+    }
+
+    /// Queues an edit until it is refused, and returns how often it was accepted.
+    fn fill(edits: &mut Edits, edit: &Edit) -> usize {
+        (0..).take_while(|_| edits.add(edit.clone(), None) != Err(OperatorRefusal::Busy)).count()
+    }
+
+    #[test]
+    fn busy_logs_leave_places_for_other_logs_and_for_the_system() {
+        let mut edits = Edits::default();
+        let of_log = |log| {
+            let (partition, consumer) = (PartitionId::of(LogId(log), 0), "a".to_owned());
+            Edit::RemoveConsumer { partition, consumer }
+        };
+        let accepted: Vec<_> = (1..=3).map(|log| fill(&mut edits, &of_log(log))).collect();
+        assert_eq!(accepted, [1536, 768, 384]);
+        for log in 4..100 {
+            fill(&mut edits, &of_log(log));
         }
-        assert_eq!(edits.add(advance("a", 0), None), Err(OperatorRefusal::Busy));
+        assert_eq!(fill(&mut edits, &advance(ARCHIVE_HOLD, 0)), RESERVED);
+    }
+
+    #[test]
+    fn consumers_of_applications_stay_within_their_share_of_the_metadata() {
+        let mut directory = directory();
+        let meta = directory.facts.partitions[&PARTITION].clone();
+        let all = (0..MAX_PARTITIONS).map(|number| (PartitionId(number), meta.clone()));
+        directory.facts.partitions.extend(all);
+        let mut edits = Edits::default();
+        for number in 0..64 {
+            edits.add(advance(&format!("{number:064}"), 1), None).expect("there is room");
+        }
+        let again = edits.add(advance(&format!("{:064}", 0), 2), None).expect("there is room");
+        let hold = edits.add(advance(ARCHIVE_HOLD, 1), None).expect("there is room");
+        let folded = edits.fold(Name::Consumers(PARTITION), &directory.facts);
+        assert_eq!(folded.made, [EditId(1), EditId(2), again, hold]);
+        assert!(folded.refused[0].1.to_string().contains("their share is 153"), "{folded:?}");
+    }
+
+    #[test]
+    fn archives_of_one_log_stay_within_their_share_of_the_metadata() {
+        let mut directory = directory();
+        let logs = directory.facts.logs.entry(()).or_default();
+        for number in 0..99 {
+            let (name, settings) = (format!("team-{number}"), LogSettings::default());
+            logs.create(Log { name, partitions: 1, replicas: 1, settings }).expect("it is new");
+        }
+        let mut edits = Edits::default();
+        for number in 0..64 {
+            let terms = ArchiveTerms { archive: ArchiveId(7), is_whole: false };
+            let (log, consumer) = (LogId(1), format!("{number:064}"));
+            let edit = Edit::Terms(TermsChange::Archive { log, consumer, terms });
+            edits.add(edit, None).expect("there is room");
+        }
+        assert_eq!(edits.fold(Name::Terms, &directory.facts).made.len(), 4);
+    }
+
+    #[test]
+    fn interrupted_removals_do_not_pile_up() {
+        let mut directory = directory();
+        advance("a", 1).apply(&mut directory.facts).expect("there is room");
+        let logs = ["a", "b", "c", "d"].map(|name| (name.to_owned(), CREATION));
+        directory.facts.consumer_logs.insert(PARTITION, logs.clone().into());
+        let folded = Edits::default().fold(Name::ConsumerLogs(PARTITION), &directory.facts);
+        let left = Fact::ConsumerLogs(PARTITION, [logs[0].clone()].into());
+        assert_eq!(folded.write, Some(Write::Set(left)));
+    }
+
+    #[test]
+    fn an_advance_that_waits_through_the_migration_uses_the_new_name() {
+        let (mut directory, mut edits) = (directory(), Edits::default());
+        edits.add(advance(ARCHIVE_HOLD, 4), None).expect("there is room");
+        for name in [ARCHIVE_CONSUMER, ARCHIVE_HOLD] {
+            let (consumer, archive) = (name.to_owned(), ArchiveId(7));
+            let claim = Edit::Terms(TermsChange::ArchiveNewLogs { consumer, archive });
+            claim.apply(&mut directory.facts).expect("the name is free");
+            let folded = edits.fold(Name::Consumers(PARTITION), &directory.facts);
+            let Some(Write::Set(Fact::Consumers(_, consumers))) = folded.write else {
+                panic!("consumers change")
+            };
+            assert!(consumers.iter().eq([(name, TransactionId(4).mark())]));
+        }
     }
 }

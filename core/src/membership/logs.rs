@@ -25,6 +25,8 @@ pub const MAX_LOG_NAME: usize = 64;
 pub const DEFAULT_LOG: &str = "default";
 /// The name that stands for all logs: an operator's tools see the partitions of all of them.
 pub const ALL_LOGS: &str = "*";
+/// The same for a restore: nodes refuse its admin requests once the cluster has stopped being a copy of an archive.
+pub const ALL_LOGS_OF_COPY: &str = "*copy";
 /// What a client puts before the name of a log that it wants only while the log is called so.
 pub const WHILE_NAMED: char = '=';
 
@@ -237,6 +239,18 @@ impl Logs {
         let deleted = std::mem::take(&mut self.deleted);
         self.logs.retain(|id, _| !deleted.iter().any(|(first, last)| (first..=last).contains(&id)));
         self.deleted = deleted;
+    }
+
+    /// Adds the logs of `other` that are neither here nor deleted. One whose name is taken gets a placeholder.
+    pub(super) fn add_missing(&mut self, other: &Self) {
+        for (id, log) in &other.logs {
+            if !self.logs.contains_key(id) && !self.is_deleted(*id) {
+                let is_free = self.find(&log.name).is_none();
+                let name = if is_free { log.name.clone() } else { placeholder(*id) };
+                self.logs.insert(*id, Log { name, ..log.clone() });
+                self.last = self.last.max(*id);
+            }
+        }
     }
 
     /// Those logs alone of which this holds, and all that were deleted.

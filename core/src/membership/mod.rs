@@ -24,6 +24,7 @@ mod edits;
 mod growth;
 mod healing;
 mod heirs;
+mod holds;
 mod leap;
 mod leveling;
 mod logs;
@@ -38,6 +39,7 @@ mod requests;
 mod restoration;
 mod schema;
 mod seats;
+mod shares;
 mod terms;
 mod view;
 
@@ -53,12 +55,14 @@ pub use edit::{Edit, Operation};
 pub use edits::EditId;
 pub use growth::replicas_beside;
 pub use healing::{HEAL_AFTER, MissingReplicas};
+pub use holds::{SYSTEM_PREFIX, is_system_consumer, listed_archive_hold};
 pub(crate) use leap::leap;
 pub use logs::{
-    ALL_LOGS, DEFAULT_LOG, Log, LogChange, LogRefusal, LogSettings, Logs, MAX_LOG_NAME, MAX_LOGS,
-    WHILE_NAMED, is_log_name,
+    ALL_LOGS, ALL_LOGS_OF_COPY, DEFAULT_LOG, Log, LogChange, LogRefusal, LogSettings, Logs,
+    MAX_LOG_NAME, MAX_LOGS, WHILE_NAMED, is_log_name,
 };
 pub use operations::{Locality, LocalityError, MAX_LOCALITY_NAME, Operations, is_locality_name};
+pub(crate) use orders::edits_of_restore;
 pub use orders::{CopyStep, edits_of};
 pub use placement::{Placed, PlacementError, PlacementStorage, PlacementWish, place, relieve};
 pub use processes::Processes;

@@ -8,6 +8,7 @@ mod nodes;
 
 pub(super) use cluster::RESTORED;
 pub use copying::CopyStep;
+pub(crate) use copying::edits_of_restore;
 use std::collections::BTreeSet;
 
 use crate::id::{Member, NodeId, PartitionId, ReplicaSet};
@@ -98,7 +99,9 @@ pub fn edits_of(
         OperatorRequest::Recall { recollection, partitions } => {
             return cluster::recall(directory, recollection, partitions);
         }
-        OperatorRequest::ChangeTerms { change } => Edit::Terms(change),
+        OperatorRequest::ChangeTerms { change } => {
+            return consumers::change_terms(directory, change);
+        }
         OperatorRequest::Copy { step } => return copying::steps(directory, step),
         // That was done already, or is under way.
         OperatorRequest::RecoverCluster { .. } => return Ok(Vec::new()),

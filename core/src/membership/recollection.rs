@@ -44,6 +44,14 @@ impl Recollection {
         self
     }
 
+    /// Adds the logs that `earlier` has and that this one neither has nor knows as deleted. The record lost them,
+    /// and may change in other ways before an operator gives them back.
+    #[must_use]
+    pub(super) fn with_lost_logs_of(mut self, earlier: &Self) -> Self {
+        self.logs.add_missing(&earlier.logs);
+        self
+    }
+
     /// Whether a record with these logs and terms has all that is remembered. The terms tell of deleted logs,
     /// too: these gave up their names.
     pub fn is_in(&self, known: &[(LogId, Log)], terms: &Terms) -> bool {

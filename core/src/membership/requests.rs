@@ -239,6 +239,22 @@ impl OperatorRequest {
         }
     }
 
+    /// The consumer that it changes, if it changes one.
+    pub(crate) fn consumer(&self) -> Option<&str> {
+        match self {
+            Self::AdvanceConsumer { consumer, .. }
+            | Self::RemoveConsumer { consumer, .. }
+            | Self::SetConsumer { consumer, .. }
+            | Self::ChangeTerms {
+                change:
+                    TermsChange::Archive { consumer, .. }
+                    | TermsChange::ArchiveNewLogs { consumer, .. }
+                    | TermsChange::NoArchive { consumer, .. },
+            } => Some(consumer),
+            _ => None,
+        }
+    }
+
     /// How many partitions the cluster would have, if that would be another number.
     pub fn partitions(&self) -> Option<u32> {
         match self {

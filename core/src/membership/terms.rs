@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::consumers::is_full;
 use super::orders::RESTORED;
 use super::{DEFAULT_LOG, MAX_CONSUMER_NAME, MAX_CONSUMERS, OperatorRefusal};
-use crate::archiving::ARCHIVE_CONSUMER;
+use crate::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use crate::id::{ArchiveId, Fork, Generation, LogId, PartitionId};
 use crate::lineage::{ForkPoint, Forks};
 use crate::lock::LockId;
@@ -19,6 +20,10 @@ const MOST_NAMES: usize = 4_000;
 
 /// How many forks are remembered, of all partitions together.
 const MOST_FORKS: usize = 1_500;
+
+/// A log that never exists. When the nodes' claim of all logs is removed while a command has one under the legacy name,
+/// it is kept under this log, so that the command's claim is not mistaken for one of older nodes.
+const RELEASED_HOLD: LogId = LogId::LAST;
 
 /// The terms of all logs that have any.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -59,7 +64,7 @@ pub struct ArchiveTerms {
 }
 
 impl ArchiveTerms {
-    /// Under the name of the nodes' archive: the log need not be in it. No archive has this identity.
+    /// Stored under [`ARCHIVE_CONSUMER`], it excludes the log from the nodes' archive. No archive has this identity.
     const NONE: Self = Self { archive: ArchiveId(0), is_whole: false };
 }
 
@@ -141,8 +146,50 @@ impl Terms {
         let own = self.of(log).into_iter().flat_map(|terms| &terms.archives);
         let mut all: BTreeMap<_, _> =
             new.chain(own.map(|(name, it)| (name.as_str(), *it))).collect();
-        all.retain(|_, terms| *terms != ArchiveTerms::NONE);
+        if self.is_exempt(log) {
+            all.retain(|name, _| ![ARCHIVE_CONSUMER, ARCHIVE_HOLD].contains(name));
+        }
         all
+    }
+
+    /// As [`Self::archives`], by the names that listings of consumers use.
+    pub fn listed_archives(&self, log: LogId) -> BTreeMap<&str, ArchiveTerms> {
+        let mut all = self.archives(log);
+        if !all.contains_key(ARCHIVE_CONSUMER)
+            && let Some(claim) = all.remove(ARCHIVE_HOLD)
+        {
+            all.insert(ARCHIVE_CONSUMER, claim);
+        }
+        all
+    }
+
+    /// Returns the name that the hold of the nodes' archive is stored under. That is [`ARCHIVE_CONSUMER`] in a cluster
+    /// that claimed an archive for all logs with protocol 13 or older, until it is migrated.
+    pub fn archive_hold(&self) -> &'static str {
+        let has = |name| self.new_logs.contains_key(name);
+        let is_migrated = has(ARCHIVE_HOLD) || self.logs.contains_key(&RELEASED_HOLD);
+        if has(ARCHIVE_CONSUMER) && !is_migrated { ARCHIVE_CONSUMER } else { ARCHIVE_HOLD }
+    }
+
+    /// Whether the migration to [`ARCHIVE_HOLD`] has begun and not ended: one archive is claimed under both names.
+    pub fn is_moving_archive_hold(&self) -> bool {
+        let legacy = self.new_logs.get(ARCHIVE_CONSUMER);
+        legacy.is_some() && legacy == self.new_logs.get(ARCHIVE_HOLD)
+    }
+
+    /// Ends that migration: the claims of single logs get the new name, too.
+    pub(super) fn move_archive_claims(&mut self) {
+        if !self.is_moving_archive_hold() {
+            return;
+        }
+        let archive = self.new_logs.remove(ARCHIVE_CONSUMER);
+        for LogTerms { archives, .. } in self.logs.values_mut() {
+            let claim = archives.get(ARCHIVE_CONSUMER).copied();
+            if let Some(claim) = claim.filter(|claim| Some(claim.archive) == archive) {
+                archives.remove(ARCHIVE_CONSUMER);
+                archives.entry(ARCHIVE_HOLD.to_owned()).or_insert(claim);
+            }
+        }
     }
 
     /// Whether nodes leave a log out of the archive that they write.
@@ -229,7 +276,13 @@ impl Terms {
             }
             TermsChange::NoArchive { log, consumer, is_registered } => {
                 let known = self.archives(*log).get(consumer.as_str()).copied();
-                self.new_logs.remove(consumer);
+                let removed = self.new_logs.remove(consumer).filter(|_| consumer == ARCHIVE_HOLD);
+                if !self.new_logs.contains_key(ARCHIVE_CONSUMER) {
+                    self.logs.remove(&RELEASED_HOLD);
+                } else if let Some(archive) = removed {
+                    let kept = &mut self.logs.entry(RELEASED_HOLD).or_default().archives;
+                    kept.insert(consumer.clone(), ArchiveTerms { archive, is_whole: false });
+                }
                 let archives = &mut self.logs.entry(*log).or_default().archives;
                 archives.remove(consumer);
                 if let Some(known) = known.filter(|_| *is_registered) {
@@ -302,12 +355,15 @@ fn check_name<T>(
     archive_of: impl Fn(&T) -> ArchiveId,
 ) -> Result<(), OperatorRefusal> {
     match known.get(consumer).map(archive_of) {
+        _ if archive == ArchiveTerms::NONE.archive => {
+            Err(OperatorRefusal::Refused { reason: format!("{archive} is not a valid archive id") })
+        }
         Some(known) if known == archive => Ok(()),
         Some(known) => Err(OperatorRefusal::OtherArchive { consumer: consumer.to_owned(), known }),
         None if consumer.is_empty() || consumer.len() > MAX_CONSUMER_NAME => {
             Err(OperatorRefusal::ConsumerName { most: MAX_CONSUMER_NAME as u32 })
         }
-        None if known.len() >= MAX_CONSUMERS => {
+        None if is_full(known.keys(), consumer) => {
             Err(OperatorRefusal::TooManyConsumers { most: MAX_CONSUMERS as u32 })
         }
         None => Ok(()),
@@ -396,6 +452,23 @@ mod tests {
         restored.change(&TermsChange::Recall { terms: terms.clone() }).expect("it can be");
         assert_eq!(restored, terms);
         terms.change(&no_archive(made, false)).expect("it can be");
+        assert_eq!(terms, Terms::default());
+    }
+
+    #[test]
+    fn the_claim_of_a_command_never_becomes_that_of_the_nodes() {
+        let mut terms = Terms::default();
+        for (name, id) in [(ARCHIVE_HOLD, 7), (ARCHIVE_CONSUMER, 8)] {
+            let (consumer, archive) = (name.to_owned(), ArchiveId(id));
+            terms.change(&TermsChange::ArchiveNewLogs { consumer, archive }).expect("it is new");
+        }
+        for name in [ARCHIVE_HOLD, ARCHIVE_CONSUMER] {
+            let (log, consumer, is_registered) = (LOG, name.to_owned(), false);
+            terms
+                .change(&TermsChange::NoArchive { log, consumer, is_registered })
+                .expect("it can be");
+            assert_eq!(terms.archive_hold(), ARCHIVE_HOLD);
+        }
         assert_eq!(terms, Terms::default());
     }
 

@@ -7,7 +7,7 @@ use super::Body;
 use crate::access::{AccessConfig, AccessRefusal, Role};
 use crate::id::ClientId;
 use crate::io::{ConnectionId, Context, Level};
-use crate::membership::CopyStep;
+use crate::membership::{CopyStep, Scope};
 use crate::partition::refuse::refuse_appends;
 use crate::wire::{AppendRefusal, ClientRequest, Message, OperatorRequest, ServerReply};
 
@@ -19,18 +19,20 @@ impl Body {
         cx: &mut Context<'_>,
         conn: ConnectionId,
         client: ClientId,
-        request: ClientRequest,
+        mut request: ClientRequest,
         payload: &Bytes,
     ) -> Option<ClientRequest> {
-        if let ClientRequest::Authenticate { token } = &request {
-            self.with_links(|links, events| links.authenticate(cx, conn, token, events));
-            return None;
-        }
         let rights = self.links.rights(conn);
-        let needed = Role::needed_for(&request)?;
+        let mut needed = Role::needed_for(&request)?;
+        if let ClientRequest::Operate { request, .. } = &mut request {
+            self.resolve_hold_alias(request);
+            if self.changes_shared_hold(request, rights) {
+                needed = Role::Admin;
+            }
+        }
         if rights.may(needed) || self.may_in_its_log(conn, needed, &request) {
             if let (Role::Admin, ClientRequest::Operate { request, .. }) = (needed, &request)
-                && !matches!(request, OperatorRequest::Copy { step: CopyStep::Records { .. } })
+                && !self.is_routine(conn, request)
             {
                 let (who, wish) = (self.links.shown(conn), request.told(&self.names));
                 let text = format!("audit: {who} asks for {wish}");
@@ -73,6 +75,18 @@ impl Body {
             self.links.send(cx, conn, &reply);
         }
         None
+    }
+
+    /// Whether an admin's request is too frequent for the audit log: the records of a restore, or the progress
+    /// that an archiver reports.
+    fn is_routine(&self, conn: ConnectionId, request: &OperatorRequest) -> bool {
+        match request {
+            OperatorRequest::Copy { step: CopyStep::Records { .. } } => true,
+            OperatorRequest::SetConsumer { log: Some(_), back_from: None, .. } => {
+                self.links.rights(conn).may(Role::Node) && self.links.scope(conn) == Scope::All
+            }
+            _ => false,
+        }
     }
 
     /// Goes by other rules from now on. Clients that may not read their log any more are turned away: what

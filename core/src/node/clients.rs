@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 
 use super::Body;
-use crate::id::{ClientId, Mark, Member, PartitionId};
+use crate::id::{ClientId, Member, PartitionId};
 use crate::io::{ConnectionId, Context};
 use crate::locks::HotLock;
 use crate::membership::{CopyStep, Scope};
@@ -40,7 +40,7 @@ impl Body {
         }
         let Some(request) = self.admit(cx, conn, client, request, payload) else { return };
         let partition = match &request {
-            // It was taken in when it was admitted.
+            // `Links` handles this request.
             ClientRequest::Authenticate { .. } => return,
             ClientRequest::Describe => {
                 self.watchers.insert(conn);
@@ -125,7 +125,8 @@ impl Body {
             } => *partition,
             ClientRequest::Operate { call, request } => {
                 let (call, request) = (*call, request.clone());
-                return match self.check_consumer(&request) {
+                return match self.check_hold(&request).and_then(|()| self.check_consumer(&request))
+                {
                     Ok(()) => self.on_operator(cx, conn, call, request),
                     Err(refusal) => self.tell_operator(cx, (conn, call), Err(refusal)),
                 };
@@ -188,21 +189,17 @@ impl Body {
     /// How far the registered consumers of all partitions are that are served here.
     fn consumers(&self, time: Option<WallTime>) -> Vec<ConsumerStatus> {
         let directory = self.agent.directory();
-        let of_partition = |partition: PartitionId, server: &PartitionServer| {
-            let consumers =
-                directory.consumers(partition)?.iter().zip(directory.consumed(partition));
-            let status = |((name, applied), (_, consumed)): ((&str, Mark), (&str, Mark))| {
-                let other_log = directory.other_log(partition, name);
-                let (name, lag) = (name.to_owned(), server.lag(consumed, time));
-                ConsumerStatus { partition, name, applied, other_log, lag }
-            };
-            Some(consumers.map(status).collect::<Vec<_>>())
-        };
-        let served = self.partitions.iter();
-        served
-            .filter_map(|(partition, server)| of_partition(*partition, server))
-            .flatten()
-            .collect()
+        let served = self.partitions.iter().flat_map(|(&partition, server)| {
+            let listed = directory.listed_consumers(partition, self.config.archives);
+            listed.into_iter().map(move |one| ConsumerStatus {
+                partition,
+                name: one.name.to_owned(),
+                applied: one.applied,
+                other_log: one.other_log,
+                lag: server.lag(one.consumed, time),
+            })
+        });
+        served.collect()
     }
 
     /// The locks that refused most transactions, of the partitions that are served here and seen by who asks.
@@ -224,10 +221,8 @@ impl Body {
                 |member: &Member| member.node == replica.node && directory.is_replaced(*member);
             replica.wiped = status.members.0.iter().any(wiped);
         }
-        if let Some(consumers) = directory.consumers(status.partition) {
-            let consumers = consumers.iter().map(|(name, mark)| (name.to_owned(), mark));
-            status.consumers = consumers.collect();
-        }
+        let listed = directory.listed_consumers(status.partition, self.config.archives);
+        status.consumers = listed.iter().map(|one| (one.name.to_owned(), one.applied)).collect();
         status
     }
 }

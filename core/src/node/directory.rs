@@ -7,7 +7,6 @@ use std::sync::Arc;
 use super::links::Peer;
 use super::timers::Alarm;
 use super::{Body, Context};
-use crate::archiving::ARCHIVE_CONSUMER;
 use crate::id::{NodeId, PartitionId};
 use crate::io::{Address, Level};
 use crate::lineage::ForkPoint;
@@ -121,7 +120,8 @@ impl Body {
             descent: directory.descent(partition).cloned(),
             is_copy: directory.source().is_some(),
             target: directory.target(partition).cloned(),
-            kept_for: directory.kept_for(partition, archives.then_some(ARCHIVE_CONSUMER)),
+            kept_for: directory
+                .kept_for(partition, archives.then(|| directory.terms().archive_hold())),
             settings,
         };
         self.with_partition(cx, partition, |server, cx, out| {

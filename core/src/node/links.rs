@@ -23,7 +23,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::clock::Clocks;
-use crate::access::{AccessConfig, Rights, Role};
+use crate::access::{AccessConfig, Rights, Role, TokenHash};
 use crate::id::{ClientId, ClusterKey, NodeId, PartitionId};
 use crate::io::{Address, ConnectionId, Context, Effect, Level};
 use crate::measure::Connections;
@@ -31,8 +31,8 @@ use crate::membership::Scope;
 use crate::repeats::Repeats;
 use crate::time::Time;
 use crate::wire::{
-    Frame, Hello, Message, MessageError, Refusal, ReplicaRequest, ServerReply, Version, Who,
-    records_for,
+    ClientRequest, Frame, Hello, Message, MessageError, Refusal, ReplicaRequest, ServerReply,
+    Version, Who, records_for,
 };
 
 pub(super) use access::Shown;
@@ -292,9 +292,19 @@ impl Links {
         self.links.values().filter(is_node).map(|link| link.version).min()
     }
 
+    /// The version that is spoken with a node, if this one has a connection to it.
+    pub(super) fn version_of(&self, node: NodeId) -> Option<Version> {
+        self.wanted.get(&Peer::Node(node))?.up
+    }
+
     /// Whether there is a connection over which this message can be sent.
     pub(super) fn takes(&self, conn: ConnectionId, message: &Message) -> bool {
         self.links.get(&conn).is_some_and(|link| message.since() <= link.version)
+    }
+
+    /// The version of the protocol that a connection has agreed on.
+    pub(super) fn agreed(&self, conn: ConnectionId) -> Option<Version> {
+        self.links.get(&conn).map(|link| link.version)
     }
 
     /// The client at the other end, if it is one.
@@ -403,6 +413,18 @@ impl Links {
         frame: Frame,
         events: &mut Vec<LinkEvent>,
     ) {
+        self.on_frame(cx, conn, frame, None, events);
+    }
+
+    /// Handles a frame. `removed_token` is the hash of the frame's token, if the flight recorder has removed it.
+    pub(super) fn on_frame(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnectionId,
+        frame: Frame,
+        removed_token: Option<TokenHash>,
+        events: &mut Vec<LinkEvent>,
+    ) {
         let Some(link) = self.links.get_mut(&conn) else {
             return;
         };
@@ -450,6 +472,11 @@ impl Links {
                 State::Ours(Peer::Coordinator | Peer::Namesake | Peer::Seed(_)),
                 Message::Clock { .. } | Message::Leaving,
             ) => {}
+            // A token goes no further, so it never enters a queue that is part of the node's recorded state.
+            (State::Client(_), Message::Client(ClientRequest::Authenticate { token })) => {
+                let hash = removed_token.unwrap_or_else(|| TokenHash::of(token.expose()));
+                self.authenticate(cx, conn, hash, events);
+            }
             (State::Client(client), Message::Client(request)) => {
                 let request = Message::Client(request.within(link.scope));
                 let origin = Origin::Client(conn, client);

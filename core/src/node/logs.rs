@@ -6,7 +6,7 @@ use super::Body;
 use super::directory::hint;
 use crate::id::LogId;
 use crate::io::{ConnectionId, Context};
-use crate::membership::{LogRefusal, Scope, WHILE_NAMED};
+use crate::membership::{ALL_LOGS_OF_COPY, LogRefusal, Scope, WHILE_NAMED};
 use crate::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply, Version};
 
 impl Body {
@@ -29,6 +29,7 @@ impl Body {
             let reason = "this node does not know the cluster's logs yet; another one may";
             return self.with_links(|links, events| links.close(cx, conn, reason, events));
         }
+        self.operators.set_restore(conn, name == ALL_LOGS_OF_COPY);
         self.links.insist(conn, insisted.filter(|_| scope.is_ok()));
         self.links.set_scope(conn, scope.unwrap_or(Scope::Nothing));
         let result = scope.map(|scope| match scope {
@@ -105,6 +106,9 @@ impl Body {
             self.storage.discard(cx, |partition| logs.is_deleted(partition.log()));
         }
         let quotas = logs.iter().filter_map(|(id, log)| Some((id, log.settings.quota_bytes?)));
+        // A copy has to take whatever its original has committed. Quotas apply once it takes appends.
+        let is_copy = self.agent.directory().source().is_some();
+        let quotas = quotas.filter(|_| !is_copy);
         let mut replies = Vec::new();
         self.storage.set_quotas(cx, quotas.collect(), &mut replies);
         self.answer(cx, replies);
@@ -114,7 +118,7 @@ impl Body {
     /// Tells the storage which partitions the record has on other disks.
     fn compare_sets(&mut self, cx: &Context<'_>) {
         let Some(member) = self.storage.identity() else { return };
-        if self.config.newest < Version::NEWEST {
+        if self.config.newest < Version::QUERIES {
             // A former release, to which the node may go back, takes no replica anew that it has.
             return;
         }

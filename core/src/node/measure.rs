@@ -51,8 +51,10 @@ impl Body {
     fn measure(&self, now: Time) -> Measurements {
         let (directory, time) = (self.agent.directory(), self.links.time(now));
         let served = self.partitions.iter();
-        let served =
-            served.map(|(partition, server)| server.measure(directory.consumed(*partition), time));
+        let served = served.map(|(partition, server)| {
+            let listed = directory.listed_consumers(*partition, self.config.archives);
+            server.measure(listed.iter().map(|one| (one.name, one.consumed)), time)
+        });
         Measurements {
             is_registered: self.agent.is_registered(),
             is_synced: self.agent.is_synced(),

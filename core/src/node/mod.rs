@@ -17,6 +17,7 @@ mod clock;
 mod config;
 mod council;
 mod directory;
+mod holds;
 mod inspecting;
 mod links;
 mod log_rates;
@@ -260,6 +261,11 @@ impl Body {
             Input::Received { conn, frame } => {
                 self.with_links(|links, events| links.on_received(cx, conn, frame, events));
             }
+            Input::ReceivedToken { conn, frame, hash } => {
+                self.with_links(|links, events| {
+                    links.on_frame(cx, conn, frame, Some(hash), events);
+                });
+            }
             Input::Closed { conn, reason } => {
                 self.with_links(|links, events| links.on_closed(cx, conn, &reason, events));
             }
@@ -349,7 +355,7 @@ impl Body {
                 }
                 Alarm::Storage => {
                     let (is_current, mut replies) = (self.agent.is_current(cx.now), Vec::new());
-                    self.storage.on_timer(cx);
+                    self.storage.on_timer(cx, &mut replies);
                     self.storage.empty_departed(cx, is_current, &mut replies);
                     self.answer(cx, replies);
                     self.storage.checkpoint(cx, self.council.journalled());

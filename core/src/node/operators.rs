@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Body;
 use crate::io::{ConnectionId, Context};
-use crate::membership::{Edit, EditId, edits_of};
-use crate::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply};
+use crate::membership::{CopyStep, Edit, EditId, edits_of, edits_of_restore};
+use crate::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply, Version};
 
 /// How long the coordinator may take to record what an operator wants, or the next part of it.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,6 +28,18 @@ pub(super) struct Operators {
     wishes: BTreeMap<Asked, Wish>,
     /// Whose part an edit is.
     edits: BTreeMap<EditId, Asked>,
+    /// The connections of restores, whose requests are refused after a takeover.
+    restores: BTreeSet<ConnectionId>,
+}
+
+impl Operators {
+    /// Notes whether the client on this connection is a restore.
+    pub(super) fn set_restore(&mut self, conn: ConnectionId, is_restore: bool) {
+        match is_restore {
+            true => self.restores.insert(conn),
+            false => self.restores.remove(&conn),
+        };
+    }
 }
 
 /// One request: steps, the parts of each of which are recorded in any order.
@@ -67,6 +79,16 @@ impl Body {
         call: u64,
         request: OperatorRequest,
     ) {
+        // Before this version a restore does not say what it is. Its first step tells, on that connection only.
+        if let OperatorRequest::Copy { step } = &request
+            && self.links.agreed(conn).is_some_and(|agreed| agreed < Version::HOLDS)
+        {
+            self.operators.set_restore(conn, !matches!(step, CopyStep::End { .. }));
+        }
+        let edits_of = match self.operators.restores.contains(&conn) {
+            true => edits_of_restore,
+            false => edits_of,
+        };
         let allowed = self.check_version(&request);
         let recovered = allowed.and_then(|()| self.recover_record(cx, &request));
         match recovered.and_then(|()| edits_of(self.agent.directory(), request)) {
@@ -106,6 +128,7 @@ impl Body {
 
     /// Who asked is gone: what is on its way ends by itself, and nobody is told.
     pub(super) fn forget_operator(&mut self, conn: ConnectionId) {
+        self.operators.set_restore(conn, false);
         self.operators.wishes.retain(|(asker, _), _| *asker != conn);
         self.operators.edits.retain(|_, (asker, _)| *asker != conn);
     }

@@ -355,7 +355,7 @@ fn over_limit(record: &RecordView<'_>, limits: &Limits) -> Option<String> {
         return Some(format!("{bytes} bytes; the server takes {most}"));
     }
     if record.labels().condition().is_some_and(|text| Condition::parse(text).is_none()) {
-        return Some("its condition has too many alternatives, events and locks".to_owned());
+        return Some(AppendRefusal::LONG_CONDITION.to_owned());
     }
     (locks > limits.locks as usize)
         .then(|| format!("{locks} locks; the server takes {}", limits.locks))

@@ -58,9 +58,30 @@ pub enum QueryError {
 }
 
 impl Query {
+    /// The most alternatives, events and locks that a query may have, all together.
+    pub const MAX_PARTS: usize = PARTS;
+
     /// All transactions. Events and locks narrow that down.
     pub fn new() -> Self {
         Self(vec![Alternative::default()])
+    }
+
+    /// Matches transactions that have any of `events` and changed any of `locks`. An empty list matches every
+    /// transaction.
+    ///
+    /// # Errors
+    /// When the query would be over a limit. Each lock needs its own copy of all events, so the size is checked
+    /// before the query is built.
+    pub fn any_of(events: &[String], locks: &[LockId]) -> Result<Self, QueryError> {
+        let copies = locks.len().max(1);
+        let names: usize = events.iter().map(String::len).sum();
+        let parts = copies.saturating_mul(1 + events.len()).saturating_add(locks.len());
+        check_size(parts, copies.saturating_mul(names))?;
+        let with = |locks| Alternative { events: events.to_vec(), locks };
+        Ok(match locks {
+            [] => Self(vec![with(Vec::new())]),
+            locks => locks.iter().map(|lock| with(vec![*lock])).collect(),
+        })
     }
 
     /// Those with this event, or with another one that is named like this.
@@ -96,12 +117,7 @@ impl Query {
     /// # Errors
     /// The limit that it is over.
     pub fn check(&self) -> Result<(), QueryError> {
-        let (parts, names) = (self.parts(), self.name_bytes());
-        match (parts > PARTS, names > NAME_BYTES) {
-            (true, _) => Err(QueryError::Parts(parts)),
-            (_, true) => Err(QueryError::Names(names)),
-            _ => Ok(()),
-        }
+        check_size(self.parts(), self.name_bytes())
     }
 
     /// How many alternatives, events and locks it has.
@@ -125,6 +141,14 @@ impl Query {
         let matched = self.0.iter().find(|alternative| alternative.matches(record, false))?;
         let event = record.labels().event_id().filter(|_| !matched.events.is_empty());
         Some(matched.locks.first().copied().or(event).unwrap_or(LockId(0)))
+    }
+}
+
+fn check_size(parts: usize, names: usize) -> Result<(), QueryError> {
+    match (parts > PARTS, names > NAME_BYTES) {
+        (true, _) => Err(QueryError::Parts(parts)),
+        (_, true) => Err(QueryError::Names(names)),
+        _ => Ok(()),
     }
 }
 

@@ -7,12 +7,14 @@
 //! ```
 //!
 //! The label without a name is the name of the record's event. The one called `\0unless` is its
-//! [condition](crate::query::Condition). Applications see neither among their labels.
+//! [condition](crate::query::Condition). Applications see neither among their labels, and
+//! [cannot set](ReservedLabel) a label of either name.
 
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
+use thiserror::Error;
 
 use crate::lock::LockId;
 use crate::query::{Condition, Query};
@@ -24,6 +26,32 @@ const EVENT: &str = "";
 /// The name of the label that is the condition.
 const CONDITION: &str = "\0unless";
 
+/// A label has a name under which the log stores a field of its own: the empty name is the event, and `\0unless`
+/// is the condition. The label would replace that field, so the transaction is refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+#[error(
+    "the label name {:?} is reserved for the transaction's {}; choose another name",
+    if *.is_event { EVENT } else { CONDITION },
+    if *.is_event { "event" } else { "condition" }
+)]
+pub struct ReservedLabel {
+    is_event: bool,
+}
+
+impl ReservedLabel {
+    /// Checks that an application may give a label this name.
+    ///
+    /// # Errors
+    /// When the name is reserved.
+    #[inline]
+    pub fn check(name: &str) -> Result<(), Self> {
+        match name {
+            EVENT | CONDITION => Err(Self { is_event: name == EVENT }),
+            _ => Ok(()),
+        }
+    }
+}
+
 /// The labels that a record gets.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Labels(BTreeMap<String, String>);
@@ -34,7 +62,7 @@ impl Labels {
 
     /// Names the event; an empty name is none.
     pub fn set_event(&mut self, name: impl Into<String>) {
-        self.set(EVENT, name);
+        self.0.insert(EVENT.to_owned(), name.into());
         self.0.retain(|label, text| label != EVENT || !text.is_empty());
     }
 
@@ -51,8 +79,18 @@ impl Labels {
     }
 
     /// Sets a label, in place of a former one of this name.
-    pub fn set(&mut self, name: impl Into<String>, text: impl Into<String>) {
-        self.0.insert(name.into(), text.into());
+    ///
+    /// # Errors
+    /// When the name is reserved. Nothing changes then.
+    pub fn set(
+        &mut self,
+        name: impl Into<String>,
+        text: impl Into<String>,
+    ) -> Result<(), ReservedLabel> {
+        let name = name.into();
+        ReservedLabel::check(&name)?;
+        self.0.insert(name, text.into());
+        Ok(())
     }
 
     /// Whether there are none.
@@ -140,7 +178,7 @@ impl<'a> LabelsView<'a> {
 
     /// The labels with their names, ascending; without the event's and the condition.
     pub fn iter(self) -> impl Iterator<Item = (&'a str, &'a str)> {
-        self.pairs().filter(|(name, _)| ![EVENT, CONDITION].contains(name))
+        self.pairs().filter(|(name, _)| ReservedLabel::check(name).is_ok())
     }
 
     fn pairs(self) -> impl Iterator<Item = (&'a str, &'a str)> {
@@ -189,10 +227,10 @@ mod tests {
     fn they_are_read_as_they_were_set() {
         let mut labels = Labels::default();
         assert!(labels.is_empty() && encoded(&labels).is_empty());
-        labels.set("traceparent", "00-1-2-01");
-        labels.set("currency", "EUR");
+        labels.set("traceparent", "00-1-2-01").unwrap();
+        labels.set("currency", "EUR").unwrap();
         labels.set_event("deposited");
-        labels.set("currency", "CHF");
+        labels.set("currency", "CHF").unwrap();
         let bytes = encoded(&labels);
         let view = LabelsView::parse(&bytes).unwrap();
         assert_eq!(view.event(), Some("deposited"));
@@ -210,8 +248,8 @@ mod tests {
     #[test]
     fn unsound_bytes_are_none() {
         let mut labels = Labels::default();
-        labels.set("a", "é");
-        labels.set("b", "");
+        labels.set("a", "é").unwrap();
+        labels.set("b", "").unwrap();
         let sound = encoded(&labels);
         assert!(LabelsView::parse(&sound).is_some());
         for length in 0..sound.len() {

@@ -29,7 +29,7 @@ use crate::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
 use crate::lock::{LockId, LockKind};
 use crate::time::WallTime;
 use crate::version::Version;
-pub use labels::{Labels, LabelsView};
+pub use labels::{Labels, LabelsView, ReservedLabel};
 pub use plain::{HEADER_BYTES, NewRecord, TIME_BYTES, append_with_id};
 pub(crate) use run::said_count;
 pub use run::{Records, Run, parse, said_extent};
@@ -72,8 +72,8 @@ pub enum RecordError {
         /// Its length.
         length: usize,
     },
-    /// Its labels are no texts by name, or longer than the record.
-    #[error("the labels of a record of {length} bytes can't be read")]
+    /// Its labels are malformed or longer than the record, or an application has given one a reserved name.
+    #[error("the labels of a record of {length} bytes are malformed, or one has a reserved name")]
     Labels {
         /// Its length.
         length: usize,

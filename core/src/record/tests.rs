@@ -14,7 +14,7 @@ const LOCKS: [(LockKind, LockId); 2] = [(LockKind::Read, LockId(7)), (LockKind::
 fn labels() -> Labels {
     let mut labels = Labels::default();
     labels.set_event("deposited");
-    labels.set("currency", "EUR");
+    labels.set("currency", "EUR").unwrap();
     labels
 }
 

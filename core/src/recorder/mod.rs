@@ -8,6 +8,9 @@
 //!
 //! Everything in a node's state is encoded for that. Where a field is left out, the effects of a
 //! replay differ from the recorded ones.
+//!
+//! A recording has no tokens. The recorder replaces each one with its hash before the node sees it, so the
+//! node and a later replay get the same input. Inputs are whole frames, however the bytes arrived.
 
 mod error;
 mod file;
@@ -67,6 +70,7 @@ impl Recorder {
             let next = self.older.take().unwrap_or_default().restart(self.newer.end(), node);
             self.older = Some(std::mem::replace(&mut self.newer, next));
         }
+        let input = without_token(input);
         self.newer.push(now, &input);
         let before = effects.len();
         node.step(now, input, effects);
@@ -76,4 +80,14 @@ impl Recorder {
     fn generations(&self) -> impl Iterator<Item = &Generation> {
         self.older.iter().chain([&self.newer])
     }
+}
+
+/// Replaces a client's token with its hash.
+fn without_token(input: Input) -> Input {
+    if let Input::Received { conn, frame } = &input
+        && let Some((frame, hash)) = frame.without_token()
+    {
+        return Input::ReceivedToken { conn: *conn, frame, hash };
+    }
+    input
 }

@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use super::replay::Part;
 use super::*;
-use crate::id::{ClusterKey, NodeId, StorageId};
+use crate::access::{Bearer, Role, TokenHash};
+use crate::id::{ClientId, ClusterKey, NodeId, StorageId};
 use crate::io::{Address, ConnectionId};
 use crate::journal::Place;
 use crate::limits::Limits;
 use crate::membership::ControllerConfig;
 use crate::node::{CoordinatorAt, NodeConfig, Recovered};
 use crate::planted::Planted;
+use crate::wire::{ClientRequest, Hello, Message, Version, Who};
 
 struct Host {
     node: Node,
@@ -219,4 +221,45 @@ fn other_formats_and_builds_are_named() {
     let other = file::with_build(&bytes, "9.9.9");
     let error = Recording::decode(&other).unwrap_err();
     assert!(matches!(error, RecordingError::OtherBuild { found, .. } if found == "9.9.9"));
+}
+
+#[test]
+fn tokens_are_not_recorded_and_the_node_behaves_as_without_a_recorder() {
+    // With the smallest generations, snapshots are taken while the clients are connected.
+    for generation_bytes in [1, DEFAULT_GENERATION_BYTES] {
+        let mut host = Host::new(generation_bytes);
+        let mut rules = crate::access::AccessConfig::default();
+        rules.allow(Bearer::Token(TokenHash::of("sesame-valid")), Role::Admin);
+        let (oldest, newest, who) = (Version::OLDEST, Version::NEWEST, Who::Client(ClientId(5)));
+        let hello = Message::Hello(Hello { oldest, newest, cluster: None, who });
+        let token =
+            |token: &str| Message::Client(ClientRequest::Authenticate { token: token.into() });
+        let describe = Message::Client(ClientRequest::Describe);
+        let long = token(&"sesame".repeat(1000));
+        let connections = [
+            vec![hello.clone(), token("sesame-valid"), describe.clone()],
+            vec![hello.clone(), token("sesame-wrong"), describe],
+            vec![token("sesame-before-the-hello")],
+            vec![hello, token("sesame-valid"), long],
+        ];
+        let mut inputs = vec![Input::Access { rules }];
+        for (number, messages) in (0..).zip(connections) {
+            let conn = ConnectionId::accepted(number);
+            inputs.push(Input::Opened { conn, identity: None, from: None });
+            let frames = messages.iter().map(|message| message.framed(Default::default()).unwrap());
+            inputs.extend(frames.map(|frame| Input::Received { conn, frame }));
+        }
+        let mut unrecorded = host.node.clone();
+        for input in inputs {
+            let (mut effects, mut expected) = (Vec::new(), Vec::new());
+            unrecorded.step(host.now, input.clone(), &mut expected);
+            host.recorder.step(&mut host.node, host.now, input, &mut effects);
+            assert_eq!(effects, expected);
+            let bytes = host.recorder.encode(Some(&host.node));
+            assert!(!bytes.windows(6).any(|window| window == b"sesame"));
+            assert!(!host.recording().replay().any(|played| played.differs()));
+        }
+        assert_eq!(host.node, unrecorded);
+        assert_eq!(host.node.measure(host.now).connections.clients, 1, "one token was valid");
+    }
 }

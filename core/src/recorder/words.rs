@@ -17,7 +17,7 @@ pub fn input_text(input: &Input) -> String {
         Input::Opened { conn, identity: Some(identity), .. } => {
             format!("{} opened by {identity}", connection(*conn))
         }
-        Input::Received { conn, frame } => {
+        Input::Received { conn, frame } | Input::ReceivedToken { conn, frame, .. } => {
             format!("{} brought {}", connection(*conn), frame_text(frame))
         }
         Input::Closed { conn, reason } => format!("{} closed: {reason}", connection(*conn)),

@@ -36,11 +36,12 @@ impl Storage {
     /// When the timer is due.
     pub fn deadline(&self) -> Option<Time> {
         let deadlines = [self.scrub.deadline(), self.moves.deadline(), self.departures.deadline()];
-        deadlines.into_iter().flatten().min()
+        deadlines.into_iter().flatten().chain(self.searches.deadline()).min()
     }
 
-    /// Goes on looking for rot, and moving records.
-    pub fn on_timer(&mut self, cx: &mut Context<'_>) {
+    /// Goes on looking for rot, moving records, and searching.
+    pub fn on_timer(&mut self, cx: &mut Context<'_>, replies: &mut Vec<StorageReply>) {
+        self.resume_searches(cx, replies);
         self.go_on_moving(cx);
         self.scrub.advance(cx, &self.hosted);
     }

@@ -245,6 +245,7 @@ impl Storage {
             ReplicaRequest::Search { request, search } => {
                 return self.search(cx, (asker, request), *search, replies);
             }
+            ReplicaRequest::Append { .. } => self.searches.note_append(partition, cx.now),
             _ => {}
         }
         if let ReplicaRequest::Read { request, first, to, max_bytes } = request {

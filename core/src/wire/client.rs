@@ -43,6 +43,7 @@ use crate::lock::LockId;
 use crate::locks::HotLock;
 use crate::membership::{Log, LogRefusal, Recollection, Terms};
 use crate::query::Search;
+use crate::secret::Secret;
 use crate::wire::{
     ClusterView, ConsumerStatus, Lineages, NodeInspection, NodeStanding, NodeStatus, NodeTrend,
     OperatorRefusal, OperatorRequest,
@@ -135,7 +136,8 @@ pub enum ClientRequest {
     /// token has none: then the connection is closed with a refusal.
     Authenticate {
         /// The token.
-        token: String,
+        #[serde(with = "super::token")]
+        token: Secret,
     },
     /// Attach to a partition as with `Mount`, and say which log the mark is of.
     MountLog {
@@ -166,6 +168,8 @@ pub enum ClientRequest {
         /// Its name; [`ALL_LOGS`](crate::membership::ALL_LOGS): all partitions, by their ids. After
         /// [`WHILE_NAMED`](crate::membership::WHILE_NAMED), which nodes know since
         /// [`Version::IDENTITIES`](crate::version::Version::IDENTITIES), the log is used only while it has this name.
+        /// Nodes know [`ALL_LOGS_OF_COPY`](crate::membership::ALL_LOGS_OF_COPY) since
+        /// [`Version::HOLDS`](crate::version::Version::HOLDS).
         name: String,
         /// Its number, if the client was told it before.
         id: Option<LogId>,
@@ -505,8 +509,9 @@ pub enum AppendRefusal {
     /// The mount or the session it names is not the one that counts.
     #[error("the mount or session is not the current one")]
     Stale,
-    /// Over the server's limit.
-    #[error("record over the limit: {0}")]
+    /// The server does not take this record, and sending it again won't help: it is
+    /// [over a limit](Self::is_over_limit), the cluster is a read-only copy, or a node has to be upgraded first.
+    #[error("{}{}", if self.is_over_limit() { "record over the limit: " } else { "" }, .0)]
     Limit(String),
     /// Too much is under way, or the log is appended to faster than it may be; send it again later.
     #[error("too many appends are under way in this partition, or its log is at its rate")]
@@ -529,6 +534,21 @@ pub enum AppendRefusal {
          allow it more space"
     )]
     Full,
+}
+
+impl AppendRefusal {
+    /// The reason given for a record whose condition is over the limit of queries.
+    pub(crate) const LONG_CONDITION: &str =
+        "its condition has too many alternatives, events and locks";
+
+    /// Whether the record was refused for its size, its number of locks or the size of its condition.
+    ///
+    /// The protocol has only [`Self::Limit`] for all permanent refusals, so the text has to tell them apart. In
+    /// every version, the reason for too many bytes or locks begins with their number.
+    pub fn is_over_limit(&self) -> bool {
+        let Self::Limit(reason) = self else { return false };
+        reason.starts_with(|first: char| first.is_ascii_digit()) || reason == Self::LONG_CONDITION
+    }
 }
 
 /// Why a record or a mark could not be had.

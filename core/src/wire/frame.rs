@@ -13,6 +13,8 @@
 //! them when it puts in the ids, and every receiver verifies them. A frame that breaks a rule ends its own
 //! connection and no other.
 
+use std::fmt;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -24,12 +26,21 @@ use crate::limits::Limits;
 pub const FRAME_HEADER_BYTES: usize = 12;
 
 /// One message on a connection; written vectored, so that the payload is never copied.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Frame {
     /// The encoded message.
     pub head: Bytes,
     /// Records, or nothing.
     pub payload: Bytes,
+}
+
+/// Shows the bytes, except for a client's token.
+impl fmt::Debug for Frame {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let redacted = self.without_token();
+        let Self { head, payload } = redacted.as_ref().map_or(self, |(frame, _)| frame);
+        f.debug_struct("Frame").field("head", head).field("payload", payload).finish()
+    }
 }
 
 impl Frame {

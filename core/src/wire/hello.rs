@@ -138,7 +138,8 @@ mod tests {
         assert_eq!(Version::try_from(11), Ok(Version::IDENTITIES));
         assert_eq!(Version::try_from(12), Ok(Version::STANDING));
         assert_eq!(Version::try_from(13), Ok(Version::QUERIES));
-        for number in [0, 4, 14] {
+        assert_eq!(Version::try_from(14), Ok(Version::HOLDS));
+        for number in [0, 4, 15] {
             assert!(Version::try_from(number).is_err(), "{number}");
         }
     }

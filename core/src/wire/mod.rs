@@ -25,6 +25,7 @@ mod replica;
 mod rights;
 mod scope;
 mod status;
+mod token;
 mod versions;
 
 use bytes::Bytes;

@@ -2,7 +2,7 @@
 
 use super::{ClientRequest, OperatorRequest};
 use crate::access::Role;
-use crate::membership::TermsChange;
+use crate::membership::{TermsChange, is_system_consumer};
 
 impl Role {
     /// What a client's request takes; nothing where everyone may ask.
@@ -11,6 +11,7 @@ impl Role {
             ClientRequest::Authenticate { .. } => return None,
             ClientRequest::Append { .. } => Self::Writer,
             ClientRequest::Operate { request, .. } => match request {
+                _ if request.consumer().is_some_and(is_system_consumer) => Self::Admin,
                 OperatorRequest::AdvanceConsumer { .. }
                 | OperatorRequest::RemoveConsumer { .. }
                 | OperatorRequest::SetConsumer { .. }
@@ -19,34 +20,26 @@ impl Role {
                 }
                 _ => Self::Admin,
             },
-            _ => Self::Reader,
+            // No wildcard: a new request must not be open to readers by default.
+            ClientRequest::Describe
+            | ClientRequest::Mount { .. }
+            | ClientRequest::MountLog { .. }
+            | ClientRequest::Credit { .. }
+            | ClientRequest::Unmount { .. }
+            | ClientRequest::Fetch { .. }
+            | ClientRequest::Current { .. }
+            | ClientRequest::Status { .. }
+            | ClientRequest::Inspect { .. }
+            | ClientRequest::Consumers { .. }
+            | ClientRequest::UseLog { .. }
+            | ClientRequest::Logs { .. }
+            | ClientRequest::HotLocks { .. }
+            | ClientRequest::Terms { .. }
+            | ClientRequest::Recollect { .. }
+            | ClientRequest::Standing { .. }
+            | ClientRequest::Search { .. }
+            | ClientRequest::Trend { .. }
+            | ClientRequest::Lineages { .. } => Self::Reader,
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::id::{Mark, PartitionId, TransactionId};
-
-    #[test]
-    fn requests_take_the_role_of_what_they_do() {
-        let partition = PartitionId(0);
-        let operate = |request| ClientRequest::Operate { call: 1, request };
-        let start = Mark::at(TransactionId(1));
-        let consumer = || "a".to_owned();
-        for (request, role) in [
-            (ClientRequest::Authenticate { token: "t".to_owned() }, None),
-            (ClientRequest::Describe, Some(Role::Reader)),
-            (ClientRequest::Status { call: 1 }, Some(Role::Reader)),
-            (ClientRequest::Current { partition, call: 1 }, Some(Role::Reader)),
-            (operate(OperatorRequest::Trim { partition, start }), Some(Role::Admin)),
-            (
-                operate(OperatorRequest::RemoveConsumer { partition, consumer: consumer() }),
-                Some(Role::Writer),
-            ),
-        ] {
-            assert_eq!(Role::needed_for(&request), role, "{request:?}");
-        }
     }
 }

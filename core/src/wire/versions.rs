@@ -14,7 +14,7 @@ use super::{
     OperatorRefusal, OperatorRequest, ReplicaAnswer, ReplicaRequest, ServerReply, ToReplica,
     Version,
 };
-use crate::membership::{LogRefusal, TermsChange};
+use crate::membership::{LogRefusal, TermsChange, is_system_consumer};
 use crate::record::known_to;
 
 impl Message {
@@ -140,6 +140,11 @@ impl OperatorRequest {
             }
             Self::Copy { .. } | Self::ChangeTerms { change: TermsChange::Exempt { .. } } => {
                 Version::QUERIES
+            }
+            Self::ChangeTerms { change: TermsChange::ArchiveNewLogs { consumer, .. } }
+                if is_system_consumer(consumer) =>
+            {
+                Version::HOLDS
             }
             Self::Recall { .. } | Self::ChangeTerms { .. } => Version::IDENTITIES,
             _ => Version::RELEASED,

@@ -57,6 +57,10 @@ pub(crate) struct Rig {
     pub(crate) now: Time,
     /// What the client was told.
     pub(crate) heard: Vec<(ServerReply, Bytes)>,
+    /// Why nodes have closed the client's connections.
+    pub(crate) turned_away: Vec<Refusal>,
+    /// Whether the test expects that. Otherwise it panics.
+    pub(crate) expects_refusals: bool,
     /// What nodes told their operators.
     pub(crate) reports: Vec<String>,
     /// What nodes asked the archive for, which never answers.
@@ -107,6 +111,8 @@ impl Rig {
             ends: BTreeMap::new(),
             now: Time(1),
             heard: Vec::new(),
+            turned_away: Vec::new(),
+            expects_refusals: false,
             reports: Vec::new(),
             archive_reads: Vec::new(),
             calls: 0,
@@ -169,6 +175,11 @@ impl Rig {
     /// A node speaks no newer version of the protocol than this when it is booted next.
     pub(crate) fn hold_back(&mut self, index: usize, newest: Version) {
         self.hosts[index].config.newest = newest;
+    }
+
+    /// Changes a node's settings for its next start.
+    pub(crate) fn tune(&mut self, index: usize, tune: impl FnOnce(&mut NodeConfig)) {
+        tune(&mut self.hosts[index].config);
     }
 
     /// The client speaks no newer version of the protocol than this when it dials next.
@@ -372,6 +383,9 @@ impl Rig {
                 match message {
                     Message::Server(reply) => self.heard.push((reply, payload)),
                     Message::Welcome(_) => {}
+                    Message::Refused(refusal) if self.expects_refusals => {
+                        self.turned_away.push(refusal)
+                    }
                     Message::Ping => {
                         let frame = Message::Pong.frame();
                         self.hosts[index].inputs.push_back(Input::Received { conn, frame });
@@ -414,7 +428,11 @@ impl Rig {
         request: ClientRequest,
         payload: Bytes,
     ) {
-        let frame = Message::Client(request).with(payload);
+        self.say(index, conn, Message::Client(request).with(payload));
+    }
+
+    /// Sends any frame over a connection of the client.
+    pub(crate) fn say(&mut self, index: usize, conn: ConnectionId, frame: Frame) {
         self.hosts[index].inputs.push_back(Input::Received { conn, frame });
         self.run(Duration::from_millis(20));
     }

@@ -24,6 +24,7 @@ fn program() -> PathBuf {
 
 /// A server with an empty database, and its URL on a port: not every driver takes a socket.
 async fn database(kind: Kind) -> anyhow::Result<(Server, String)> {
+    waltz_databases::install(kind.programs())?;
     let server = Server::start(kind)?;
     server.create_database("test")?;
     let url = server.url_at(proxy::start(server.socket()).await?, "test");

@@ -1,7 +1,7 @@
 //! Catalogs: the logs of a cluster at one moment, with their settings, consumers and ends.
 //!
 //! ```text
-//! PREFIX/cluster/00001798270000000000.catalog   written when a log, its settings or its consumers have changed
+//! PREFIX/cluster/00001798270000000000.catalog   written when logs, settings or consumers change (`publishing.rs`)
 //! PREFIX/cluster/newest.catalog                 the last moment of which the archive has every transaction
 //! PREFIX/cluster/pruned-7                       the pieces of the deleted log 7 were removed
 //! ```

@@ -1,9 +1,10 @@
 //! The pieces that hold one partition's log, under all names that it has had.
 
-use waltz_core::id::{Mark, PartitionId, TransactionId};
+use waltz_core::id::{IdRange, Mark, PartitionId, TransactionId};
 use waltz_core::lineage::Lineage;
 use waltz_core::time::WallTime;
 
+use crate::audit::uncovered;
 use crate::blocks::{HEAD_BYTES, Index};
 use crate::error::ArchiveError;
 use crate::piece::{LogName, Piece};
@@ -22,6 +23,15 @@ struct Link {
     last: TransactionId,
 }
 
+impl Link {
+    fn ids(&self) -> IdRange {
+        IdRange { first: self.piece.first, last: self.last }
+    }
+}
+
+/// An object that could not be read, and why.
+type Unreadable = (Link, ArchiveError);
+
 /// The pieces of a log as they were listed.
 #[derive(Debug, Clone)]
 pub struct Chain {
@@ -30,13 +40,15 @@ pub struct Chain {
     lineage: Lineage,
     /// Each begins and ends after the one before. They may overlap, or leave holes.
     links: Vec<Link>,
+    /// All listed objects, including those that lie within another one and can stand in for it.
+    listed: Vec<Link>,
 }
 
 impl Chain {
     /// A chain that has listed nothing yet.
     pub(crate) fn new(archive: &Archive, partition: PartitionId, lineage: &Lineage) -> Self {
         let (partition, lineage) = (partition.within_log(), lineage.clone());
-        Self { archive: archive.clone(), partition, lineage, links: Vec::new() }
+        Self { archive: archive.clone(), partition, lineage, links: Vec::new(), listed: Vec::new() }
     }
 
     /// The names that the log has had.
@@ -62,14 +74,32 @@ impl Chain {
             }
             let log = LogName { partition: self.partition, creation };
             for piece in self.archive.list(log, from).await? {
-                let last = shared.map_or(piece.last.mark(), |shared| shared.min(piece.last.mark()));
-                let last = last.id().filter(|last| *last >= piece.first);
-                links.extend(last.map(|last| Link { log, piece, last }));
+                links.extend(piece.last_within(shared).map(|last| Link { log, piece, last }));
             }
         }
         links.sort_by_key(|link| (link.piece.first, std::cmp::Reverse(link.last)));
-        links.dedup_by(|next, kept| next.last <= kept.last);
-        self.links = links;
+        self.set_listed(links);
+        Ok(())
+    }
+
+    fn set_listed(&mut self, listed: Vec<Link>) {
+        self.links.clone_from(&listed);
+        self.links.dedup_by(|next, kept| next.last <= kept.last);
+        self.listed = listed;
+    }
+
+    /// Stops using an unreadable object, if other objects hold the `needed` transactions. Otherwise returns its
+    /// error. A missing object needs a new listing instead.
+    fn bypass(&mut self, (link, error): Unreadable, needed: IdRange) -> Result<(), ArchiveError> {
+        let others: Vec<_> = self.listed.iter().copied().filter(|other| *other != link).collect();
+        let held: Vec<_> = others.iter().map(Link::ids).collect();
+        let has_copies =
+            uncovered(Mark::before(needed.first), needed.last.mark(), &held).is_empty();
+        if !has_copies || !error.is_of_object() || matches!(error, ArchiveError::Missing { .. }) {
+            return Err(error);
+        }
+        tracing::warn!("{error}; its transactions are read from other objects");
+        self.set_listed(others);
         Ok(())
     }
 
@@ -85,6 +115,20 @@ impl Chain {
     /// Its last record.
     pub(crate) fn end(&self) -> Mark {
         self.links.last().map_or(Mark::NONE, |link| link.last.mark())
+    }
+
+    /// Its last record that is not after a mark.
+    pub(crate) fn last_up_to(&self, mark: Mark) -> Mark {
+        let last = self.links.iter().rfind(|link| mark.includes(link.piece.first));
+        last.map_or(Mark::NONE, |link| link.last.mark().min(mark))
+    }
+
+    /// The mark up to which it has every record after this one.
+    pub(crate) fn whole_up_to(&self, mut start: Mark) -> Mark {
+        while let Some(link) = self.link(start.next()) {
+            start = link.last.mark();
+        }
+        start
     }
 
     /// The mark after which it has every record up to this one.
@@ -114,11 +158,16 @@ impl Chain {
     }
 
     async fn read_listed(
-        &self,
+        &mut self,
         id: TransactionId,
     ) -> Result<Option<(SoundPiece, Mark)>, ArchiveError> {
-        let Some(Link { log, piece, last }) = self.link(id) else { return Ok(None) };
-        Ok(Some((self.archive.read(log, piece).await?, last.mark())))
+        while let Some(link) = self.link(id) {
+            match self.archive.read(link.log, link.piece).await {
+                Ok(piece) => return Ok(Some((piece, link.last.mark()))),
+                Err(error) => self.bypass((link, error), IdRange { first: id, last: id })?,
+            }
+        }
+        Ok(None)
     }
 
     /// Its last record that is not after a moment, and when that was committed. Records without a time are before
@@ -136,17 +185,28 @@ impl Chain {
         }
     }
 
-    async fn search(&self, moment: WallTime) -> Result<(Mark, Option<WallTime>), ArchiveError> {
+    async fn search(&mut self, time: WallTime) -> Result<(Mark, Option<WallTime>), ArchiveError> {
+        loop {
+            match self.bisect(time).await {
+                Ok(found) => return Ok(found),
+                Err((link, error)) => self.bypass((link, error), link.ids())?,
+            }
+        }
+    }
+
+    async fn bisect(&self, moment: WallTime) -> Result<(Mark, Option<WallTime>), Unreadable> {
         let (mut early, mut late) = (0, self.links.len());
         while early < late {
             let middle = early.midpoint(late);
-            match self.first_time(self.links[middle]).await? <= Some(moment) {
+            let link = self.links[middle];
+            match self.first_time(link).await.map_err(|error| (link, error))? <= Some(moment) {
                 true => early = middle + 1,
                 false => late = middle,
             }
         }
         let Some(link) = self.links[..early].last() else { return Ok((Mark::NONE, None)) };
-        let sound = self.archive.read(link.log, link.piece).await?;
+        let sound =
+            self.archive.read(link.log, link.piece).await.map_err(|error| (*link, error))?;
         let (mut early, mut late) = (link.piece.first.0, link.last.0 + 1);
         while early + 1 < late {
             let middle = early.midpoint(late);

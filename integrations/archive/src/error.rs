@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use thiserror::Error;
 use waltz_core::id::ArchiveId;
 
+use crate::credentials::without_request_details;
 use crate::stream::StreamError;
 
 /// What S3 answers to those whom it does not let in.
@@ -107,6 +108,32 @@ pub enum ArchiveError {
         /// What went wrong.
         source: object_store::Error,
     },
+    /// A store over the network left every attempt of a request unanswered.
+    #[error(
+        "can't {action} {object}: the store did not answer any of {attempts} attempts in time; check \
+         the store and the network, then try again"
+    )]
+    Stalled {
+        /// What was tried.
+        action: &'static str,
+        /// With what.
+        object: String,
+        /// How often.
+        attempts: u32,
+    },
+    /// An object is in a storage class that can't be read directly.
+    #[error(
+        "can't {action} {object}: it is in cold storage, such as S3 Glacier: {source}; have the store \
+         restore it (aws s3api restore-object), and exempt the archive from such lifecycle rules"
+    )]
+    Cold {
+        /// What was tried.
+        action: &'static str,
+        /// The object.
+        object: String,
+        /// What the store says.
+        source: object_store::Error,
+    },
     /// An object is not there.
     #[error("can't {action} {object}: it is not there: {source}; put it back, or archive it again")]
     Missing {
@@ -151,13 +178,15 @@ impl ArchiveError {
         let code = code(&text);
         match &source {
             _ if code == Some("NoSuchBucket") => Self::NoBucket { action, object, source },
+            // S3 answers this with 403, like a wrong key.
+            _ if code == Some("InvalidObjectState") => Self::Cold { action, object, source },
             NotFound { .. } => Self::Missing { action, object, source },
             _ if is_local => Self::Disk { action, object, source },
             PermissionDenied { .. } | Unauthenticated { .. } => {
-                Self::Refused { action, object, source }
+                Self::Refused { action, object, source: without_request_details(source) }
             }
             _ if code.is_some_and(|code| REFUSALS.contains(&code)) => {
-                Self::Refused { action, object, source }
+                Self::Refused { action, object, source: without_request_details(source) }
             }
             _ if code == Some("InvalidRequest") && text.contains("Object Lock") => {
                 Self::NoChecksum { action, object, source }
@@ -168,7 +197,10 @@ impl ArchiveError {
 
     /// Whether it tells of one object, so that another one may still be read: not of the store.
     pub fn is_of_object(&self) -> bool {
-        matches!(self, Self::Missing { .. } | Self::Disk { .. } | Self::Damaged { .. })
+        matches!(
+            self,
+            Self::Missing { .. } | Self::Cold { .. } | Self::Disk { .. } | Self::Damaged { .. }
+        )
     }
 }
 

@@ -1,15 +1,30 @@
-//! The inventory of an archive: its pieces, log by log.
+//! The inventory of an archive: it lists the objects, reads the manifests, and has `audit.rs` compare the two.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::{StreamExt, stream};
 use serde::Serialize;
+use waltz_core::id::{IdRange, Mark, TransactionId};
 
-use crate::{Archive, ArchiveError, LogName, Piece, PieceStore};
+use crate::audit::{Manifests, ManifestsBuilder, Objects, RestoreWindow, uncovered};
+use crate::blocks::{HEAD_BYTES, Index};
+use crate::{Archive, ArchiveError, Finding, Gap, GapCause, LogName, Piece, PieceStore};
+
+/// How many manifests are read at a time.
+const CONCURRENT_READS: usize = 8;
+/// How often the objects are listed again while their gaps change.
+const MAX_RELISTINGS: usize = 8;
 
 /// All pieces of an archive, log by log.
 #[derive(Debug)]
 pub struct Inventory {
-    logs: BTreeMap<LogName, BTreeMap<Piece, u64>>,
+    logs: Objects,
+    manifests: Manifests,
+    /// The errors of the manifests that could not be read.
+    unreadable: Vec<ArchiveError>,
+    /// Whether nodes write the archive.
+    has_owner: bool,
+    gaps: Vec<Gap>,
     /// Those that are not sound, once all were read.
     unsound: Option<BTreeSet<(LogName, Piece)>>,
 }
@@ -17,6 +32,11 @@ pub struct Inventory {
 /// One log of an archive.
 #[derive(Debug, Serialize)]
 pub struct LogLine {
+    /// Its last name, if a manifest has it.
+    pub log: Option<String>,
+    /// The times at which a restore has it, if there are any.
+    #[serde(skip)]
+    pub window: Option<RestoreWindow>,
     /// Its partition.
     pub partition: u32,
     /// Its identity.
@@ -43,7 +63,68 @@ impl Inventory {
     /// # Errors
     /// When the store can't be asked.
     pub async fn take(archive: &Archive) -> Result<Self, ArchiveError> {
-        Ok(Self { logs: archive.logs().await?, unsound: None })
+        archive.check_listable().await?;
+        // Nodes write objects before the manifest that counts them, so the manifests are read first.
+        let has_owner = archive.owner().await?.is_some();
+        let (manifests, unreadable) = read_manifests(archive).await?;
+        let (logs, gaps) = list_objects(archive, &manifests).await?;
+        Ok(Self { logs, manifests, unreadable, has_owner, gaps, unsound: None })
+    }
+
+    /// The times to which the archive can be restored, if it has a restore point.
+    pub fn window(&self) -> Option<RestoreWindow> {
+        self.manifests.window()
+    }
+
+    /// The errors of the manifests that could not be read.
+    pub fn unreadable_manifests(&self) -> &[ArchiveError] {
+        &self.unreadable
+    }
+
+    /// Reads every object, and returns all that is damaged or missing. Calls `checked` after each object.
+    ///
+    /// # Errors
+    /// When the store does not answer, which says nothing about its objects.
+    pub async fn audit(
+        &mut self,
+        archive: &Archive,
+        checked: impl Fn(),
+    ) -> Result<Vec<Finding>, ArchiveError> {
+        let damaged = self.verify(archive, checked).await?;
+        let errors = self.unreadable.iter().chain(&damaged);
+        let mut findings: Vec<_> = errors.map(|it| Finding::Unreadable(it.to_string())).collect();
+        if self.unreadable.is_empty() {
+            findings.extend(self.manifests.missing(self.has_owner, &self.logs));
+        }
+        findings.extend(self.check_identity(archive).await?);
+        findings.extend(self.gaps.iter().cloned().map(Finding::Gap));
+        Ok(findings)
+    }
+
+    /// The first release wrote no `archive-id`, but also no owner, no manifests and no compressed objects.
+    async fn check_identity(&self, archive: &Archive) -> Result<Option<Finding>, ArchiveError> {
+        match archive.identity().await {
+            Ok(Some(_)) => return Ok(None),
+            Ok(None) => {}
+            Err(error) if error.is_of_object() => {
+                return Ok(Some(Finding::Unreadable(error.to_string())));
+            }
+            Err(error) => return Err(error),
+        }
+        if self.has_owner || !self.manifests.is_empty() {
+            return Ok(Some(Finding::NoIdentity));
+        }
+        for (log, pieces) in &self.logs {
+            let Some(last) = pieces.keys().next_back() else { continue };
+            match archive.get(*log, *last, Some(0..HEAD_BYTES)).await {
+                Ok(head) if matches!(Index::parse(*log, *last, &head), Ok(Some(_))) => {
+                    return Ok(Some(Finding::NoIdentity));
+                }
+                Err(error) if !error.is_of_object() => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(self.logs.is_empty().then_some(Finding::NoArchive))
     }
 
     /// How many objects there are.
@@ -89,10 +170,12 @@ impl Inventory {
         };
         let (first, last) = (pieces.keys().next()?.first.0, pieces.keys().map(|p| p.last.0).max()?);
         let sound = pieces.keys().filter(|piece| !is_unsound(piece));
-        let absent = missing(first, last, pieces.keys().map(|piece| (piece.first.0, piece.last.0)));
+        let absent = missing(first, last, pieces.keys());
         let absent: u64 = absent.iter().map(|(first, last)| last - first + 1).sum();
         let stored = pieces.keys().map(Piece::count).fold(0, u64::saturating_add);
         Some(LogLine {
+            log: self.manifests.log_name(log).map(str::to_owned),
+            window: self.manifests.window_of(log),
             doubles: stored - (last - first + 1 - absent),
             partition: log.partition.0,
             creation: log.creation.to_string(),
@@ -104,7 +187,7 @@ impl Inventory {
                 .unsound
                 .is_some()
                 .then(|| pieces.keys().filter(|p| is_unsound(p)).count()),
-            missing: missing(first, last, sound.map(|piece| (piece.first.0, piece.last.0))),
+            missing: missing(first, last, sound),
         })
     }
 }
@@ -126,19 +209,54 @@ async fn read_or_joined(
     }
 }
 
-/// What of `first` to `last` is in none of the ranges, which ascend by their beginnings.
-fn missing(first: u64, last: u64, ranges: impl Iterator<Item = (u64, u64)>) -> Vec<(u64, u64)> {
-    let (mut next, mut missing) = (first, Vec::new());
-    for (begin, end) in ranges {
-        if begin > next {
-            missing.push((next, begin - 1));
+/// The ids from `first` to `last` that none of the objects holds.
+fn missing<'a>(first: u64, last: u64, pieces: impl Iterator<Item = &'a Piece>) -> Vec<(u64, u64)> {
+    let held: Vec<IdRange> = pieces.map(|piece| (*piece).into()).collect();
+    let gaps = uncovered(Mark::before(TransactionId(first)), TransactionId(last).mark(), &held);
+    gaps.into_iter().map(|ids| (ids.first.0, ids.last.0)).collect()
+}
+
+/// Reads all manifests. Also returns the errors of those that are damaged.
+async fn read_manifests(archive: &Archive) -> Result<(Manifests, Vec<ArchiveError>), ArchiveError> {
+    let mut unreadable = Vec::new();
+    let mut skip_damaged = |read| match read {
+        Err(error) if ArchiveError::is_of_object(&error) => {
+            unreadable.push(error);
+            Ok(None)
         }
-        next = next.max(end + 1);
+        read => read,
+    };
+    let mut builder = ManifestsBuilder::new(skip_damaged(archive.newest_catalog().await)?);
+    let times = stream::iter(archive.catalogs().await?.times);
+    let mut catalogs = times.map(|time| archive.catalog(time)).buffered(CONCURRENT_READS);
+    while let Some(read) = catalogs.next().await {
+        if let Some(catalog) = skip_damaged(read.map(Some))? {
+            builder.add(catalog);
+        }
     }
-    if next <= last {
-        missing.push((next, last));
+    Ok((builder.finish(), unreadable))
+}
+
+/// Lists the objects and finds their gaps. A listing is not a snapshot: during a compaction it can miss both the
+/// new object and the ones that it replaces. So a gap counts only if the next listing has it too.
+async fn list_objects(
+    archive: &Archive,
+    manifests: &Manifests,
+) -> Result<(Objects, Vec<Gap>), ArchiveError> {
+    let list = async || {
+        let objects = archive.logs().await?;
+        // A log is marked as pruned before its objects are removed, so the markers are read last.
+        let gaps = manifests.gaps(&objects, &archive.catalogs().await?.pruned);
+        Ok::<_, ArchiveError>((objects, gaps))
+    };
+    let (mut listed, mut previous) = (list().await?, Vec::new());
+    for _ in 0..MAX_RELISTINGS {
+        if listed.1.iter().all(|gap| gap.cause != GapCause::Lost || previous.contains(gap)) {
+            break;
+        }
+        (_, previous) = std::mem::replace(&mut listed, list().await?);
     }
-    missing
+    Ok(listed)
 }
 
 #[cfg(all(test, feature = "s3"))]
@@ -150,7 +268,10 @@ mod tests {
 
     #[test]
     fn what_no_object_has_is_told() {
-        let of = |ranges: &[(u64, u64)]| missing(5, 20, ranges.iter().copied());
+        let of = |ranges: &[(u64, u64)]| {
+            let name = |(first, last): &(u64, u64)| piece(*first..last + 1).0;
+            missing(5, 20, ranges.iter().map(name).collect::<Vec<_>>().iter())
+        };
         assert_eq!(of(&[(5, 20)]), []);
         assert_eq!(of(&[(5, 9), (7, 12), (8, 8), (13, 20)]), []);
         assert_eq!(of(&[(5, 9), (12, 18)]), [(10, 11), (19, 20)]);

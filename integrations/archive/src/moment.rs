@@ -4,7 +4,7 @@
 //! was committed earlier, in whichever partition. So a state has the cause of everything in it, as far as the clocks
 //! of servers agree.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use thiserror::Error;
@@ -19,7 +19,10 @@ use crate::error::ArchiveError;
 use crate::store::Archive;
 
 /// So many partitions are looked up at a time.
-const AT_ONCE: usize = 8;
+pub(crate) const AT_ONCE: usize = 8;
+
+/// The consumer that keeps partitions from being trimmed while a backup reads them. It is never restored.
+pub const BACKUP_CONSUMER: &str = "backup-create";
 
 /// Which state is wanted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,6 +53,18 @@ pub enum MomentError {
         /// The newest one.
         newest: WallTime,
     },
+    /// The time is before the first restore point, and the archive has no transaction that old.
+    #[error("that time is before the archive began")]
+    TooEarly {
+        /// The first restore point.
+        first: WallTime,
+    },
+    /// The archive's cluster was itself restored after that time. Only its original's archive knows the logs of then.
+    #[error("that time is before the archive's cluster was restored")]
+    BeforeRestore {
+        /// The first restore point of the restored cluster.
+        first: WallTime,
+    },
 }
 
 /// A cluster at a moment.
@@ -61,6 +76,10 @@ pub struct State {
     pub logs: Vec<StateLog>,
     /// The names of those that were deleted later, and removed from the archive.
     pub pruned: Vec<String>,
+    /// The first restore point, if the time is before it. The state then has only logs that still existed at that point.
+    pub before_first: Option<WallTime>,
+    /// When the consumer marks were recorded, if they may have moved between then and the state's time.
+    pub marks_time: Option<WallTime>,
 }
 
 /// A log at a moment.
@@ -105,6 +124,8 @@ struct Around<'a> {
     next: Option<Catalog>,
     /// The archive has every transaction of this one, which is not before the moment.
     complete: Option<Catalog>,
+    /// The times of the catalogs beside the newest one. They are not listed for the newest state.
+    times: BTreeSet<WallTime>,
     copied: &'a BTreeMap<PartitionId, Mark>,
 }
 
@@ -120,16 +141,34 @@ impl State {
     ) -> Result<Self, MomentError> {
         let (around, pruned) = Around::read(archive, moment, copied).await?;
         let time = (moment != Moment::Everything).then_some(around.time);
-        let mut state = Self { time, logs: Vec::new(), pruned: Vec::new() };
+        around.check_not_before_restore().await?;
+        let (before_first, marks_time) = match (&around.then, &around.next) {
+            (None, next) => (next.as_ref().map(|next| next.time), None),
+            (Some(then), Some(next)) if then.time < around.time => {
+                (None, next.has_moved_consumers(then).then_some(then.time))
+            }
+            (Some(_), _) => (None, None),
+        };
+        let mut state =
+            Self { time, logs: Vec::new(), pruned: Vec::new(), before_first, marks_time };
         let catalogs = around.next.iter().chain(&around.then);
         let logs: BTreeMap<_, _> = catalogs.flat_map(|it| &it.logs).map(|it| (it.id, it)).collect();
         for log in logs.into_values() {
-            match pruned.contains(&log.id) {
+            let found = around.log(log).await?;
+            match pruned.contains(&log.id) && around.is_pruned(log, found.as_ref()).await? {
                 true => state.pruned.push(log.name.clone()),
-                false => state.logs.extend(around.log(log).await?),
+                false => state.logs.extend(found),
             }
         }
+        if let Some(first) = before_first
+            && state.partitions().all(|one| one.end == Mark::NONE)
+        {
+            return Err(MomentError::TooEarly { first });
+        }
         state.excuse_old_trims(archive).await?;
+        for one in state.logs.iter_mut().flat_map(|log| &mut log.partitions) {
+            one.end_before_lost_tail(copied.get(&one.id).copied().unwrap_or(Mark::NONE));
+        }
         Ok(state)
     }
 
@@ -148,7 +187,6 @@ impl State {
         if open.is_empty() {
             return Ok(());
         }
-        let has_past = |lineage: &Lineage| lineage.names().count() > 1;
         for (index, time) in archive.catalogs().await?.times.into_iter().enumerate() {
             let catalog = archive.catalog(time).await?;
             open.retain_mut(|(one, name)| {
@@ -179,9 +217,19 @@ impl<'a> Around<'a> {
         moment: Moment,
         copied: &'a BTreeMap<PartitionId, Mark>,
     ) -> Result<(Self, Vec<LogId>), MomentError> {
-        let newest = archive.newest_catalog().await?;
+        let (newest, is_damaged) = match archive.newest_catalog().await {
+            Err(error @ ArchiveError::Damaged { .. }) if moment != Moment::Newest => {
+                tracing::warn!(
+                    "{error}; the other manifests are used. They don't say how far the archive is \
+                     complete, so the latest transactions may be missing without notice"
+                );
+                (None, true)
+            }
+            read => (read?, false),
+        };
         let time = match (moment, &newest) {
             (Moment::Everything, _) => WallTime(u64::MAX),
+            (Moment::At(time), None) if is_damaged => time,
             (_, None) => return Err(MomentError::NoCatalog),
             (Moment::Newest, Some(newest)) => newest.time,
             (Moment::At(time), Some(newest)) if time <= newest.time => time,
@@ -190,11 +238,13 @@ impl<'a> Around<'a> {
             }
         };
         let complete = newest.clone().filter(|newest| newest.time >= time);
-        let mut around = Self { archive, time, then: None, next: None, complete, copied };
+        let times = BTreeSet::new();
+        let mut around = Self { archive, time, then: None, next: None, complete, times, copied };
         if moment == Moment::Newest {
             return Ok((Self { then: newest, ..around }, Vec::new()));
         }
         let mut catalogs = archive.catalogs().await?;
+        around.times.clone_from(&catalogs.times);
         catalogs.times.extend(newest.as_ref().map(|newest| newest.time));
         let read = async |time: Option<&WallTime>| match (time, &newest) {
             (Some(time), Some(newest)) if *time == newest.time => Ok(Some(newest.clone())),
@@ -207,6 +257,55 @@ impl<'a> Around<'a> {
             return Err(MomentError::NoCatalog);
         }
         Ok((around, catalogs.pruned.into_iter().collect()))
+    }
+
+    /// Nodes write catalogs of the empty cluster that a restore begins with, and none during the restore. These say
+    /// nothing about the logs of their time, although the restored transactions are that old.
+    async fn check_not_before_restore(&self) -> Result<(), MomentError> {
+        let Some(empty) = self.then.as_ref().or(self.next.as_ref()).filter(|it| is_empty(it))
+        else {
+            return Ok(());
+        };
+        let own = &empty.logs[0].partitions[0].lineage;
+        for time in self.times.iter().filter(|time| **time > empty.time) {
+            let later = self.archive.catalog(*time).await?;
+            if !is_empty(&later) {
+                // A restore gives a log former names. A fork gives it a new one, too.
+                let lineage = &later.logs[0].partitions[0].lineage;
+                return match has_past(lineage) && lineage.log() == own.log() {
+                    true => Err(MomentError::BeforeRestore { first: later.time }),
+                    false => Ok(()),
+                };
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the marker `pruned-N` of a log's number means this log. A cluster that goes on in the folder of another
+    /// one gives the same numbers to other logs.
+    async fn is_pruned(
+        &self,
+        log: &CatalogLog,
+        found: Option<&StateLog>,
+    ) -> Result<bool, ArchiveError> {
+        let latest = self.complete.as_ref().or(self.then.as_ref());
+        if latest.and_then(|it| it.log(log.id)).is_some_and(|latest| is_same_log(latest, log)) {
+            return Ok(false);
+        }
+        let partitions = found.map_or(&[][..], |found| &found.partitions);
+        if partitions.iter().all(|one| one.chain.end() == Mark::NONE)
+            || partitions.iter().any(|one| one.lacks.is_some())
+        {
+            return Ok(true);
+        }
+        // It has objects. An interrupted prune has left them, unless another log has had the number.
+        for time in &self.times {
+            let catalog = self.archive.catalog(*time).await?;
+            if catalog.log(log.id).is_some_and(|other| !is_same_log(other, log)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// What was made between two catalogs is there if it has a record by then.
@@ -254,8 +353,12 @@ impl<'a> Around<'a> {
         let lineage = &named.lineage;
         let known = |then: &CatalogPartition, mark| lineage.translated(then.lineage.log(), mark);
         let least = then.map_or(Mark::NONE, |then| known(then, then.before));
-        let complete = self.complete.as_ref().and_then(|complete| complete.partition(id));
         // A log that was left out of the archive later has no end there.
+        let is_exempt = |catalog: &Catalog| catalog.log(id.log()).is_some_and(|log| log.is_exempt);
+        let was_exempt = self.then.iter().chain(&self.next).find(|it| it.log(id.log()).is_some());
+        let was_exempt = was_exempt.is_some_and(is_exempt);
+        let complete = self.complete.as_ref().filter(|it| was_exempt || !is_exempt(it));
+        let complete = complete.and_then(|complete| complete.partition(id));
         let is_same =
             |it: &&CatalogPartition| it.lineage.log() == lineage.log() && it.after >= least;
         let most = complete.filter(is_same).map(|it| it.after);
@@ -275,8 +378,26 @@ impl<'a> Around<'a> {
         let consumers = then.into_iter().flat_map(|then| {
             then.consumers
                 .iter()
+                .filter(|(name, _)| *name != BACKUP_CONSUMER)
                 .map(move |(name, mark)| (name.clone(), known(then, *mark).min(end)))
         });
         Ok((StatePartition { id, chain, start, end, lacks, consumers: consumers.collect() }, time))
     }
+}
+
+/// Whether a log has forked, or was restored.
+fn has_past(lineage: &Lineage) -> bool {
+    lineage.names().count() > 1
+}
+
+/// Whether a cluster is as a restore needs it: new, and without logs or transactions.
+fn is_empty(catalog: &Catalog) -> bool {
+    catalog.logs.len() == 1
+        && catalog.partitions().all(|(_, one)| one.after == Mark::NONE && !has_past(&one.lineage))
+}
+
+/// Whether two logs of one number are the same log, or one has forked or was restored from the other.
+fn is_same_log(one: &CatalogLog, other: &CatalogLog) -> bool {
+    let [one, other] = [one, other].map(|log| &log.partitions[0].lineage);
+    one.names().any(|(name, _)| other.names().any(|(known, _)| known == name))
 }

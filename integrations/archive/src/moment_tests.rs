@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
 use waltz_core::id::{CreationId, LogId, Mark, PartitionId, TransactionId};
 use waltz_core::lineage::Lineage;
@@ -99,7 +100,9 @@ async fn a_partition_ends_with_its_last_record_by_then_however_pieces_overlap() 
     }
     let newest = CatalogPartition { after: mark(22), ..partition(1, 18) };
     site.list(&[catalog(50, &[(0, partition(1, 5))]), catalog(200, &[(0, newest)])]).await;
-    for time in 0..=200 {
+    assert!(matches!(site.state(at(4)).await, Err(MomentError::TooEarly { first: WallTime(50) })));
+    assert_eq!(site.state(at(5)).await.unwrap().before_first, Some(WallTime(50)));
+    for time in 5..=200 {
         assert_eq!(site.told(at(time)).await, [(1, 0, (time + 5) / 10, None)], "{time}");
     }
     assert_eq!(site.told(Moment::Newest).await, [(1, 0, 20, None)]);
@@ -153,15 +156,15 @@ async fn what_the_archive_lacks_is_told_unless_it_was_trimmed_before_the_archive
     let first = CatalogPartition { start: mark(3), ..partition(1, 4) };
     site.list(&[catalog(40, &[(0, first)]), catalog(300, &[(0, partition(1, 25))])]).await;
     for (time, told) in [
-        (10, (1, 0, 0, Some(0))),
         (80, (1, 3, 8, None)),
         (120, (1, 3, 10, Some(10))),
         (170, (1, 15, 17, Some(14))),
         (250, (1, 15, 20, Some(20))),
-        (300, (1, 25, 25, Some(24))),
+        (300, (1, 15, 20, Some(20))),
     ] {
         assert_eq!(site.told(at(time)).await, [told], "{time}");
     }
+    assert!(matches!(site.state(at(10)).await, Err(MomentError::TooEarly { .. })));
 }
 
 #[tokio::test]
@@ -173,5 +176,80 @@ async fn a_restored_log_lacks_nothing_before_its_start_and_a_forked_one_does() {
         let later = CatalogPartition { lineage, start: mark(3), ..partition(name, 10) };
         site.list(&[catalog(1, &[(0, partition(1, 0))]), catalog(200, &[(0, later)])]).await;
         assert_eq!(site.told(Moment::Newest).await, [(name, 3, 10, lacks)]);
+    }
+}
+
+#[tokio::test]
+async fn a_restored_cluster_has_no_restore_point_before_its_restore() {
+    let site = Site::new();
+    site.write(1, 0..10, 5).await;
+    let mut restored = catalog(200, &[(0, partition(1, 10)), (4, partition(2, 0))]);
+    restored.logs[0].partitions[0].lineage =
+        Lineage::new(CreationId(0), vec![(CreationId(9), mark(0))]);
+    site.list(&[catalog(100, &[(0, partition(1, 0))]), restored]).await;
+    for time in [50, 100, 199] {
+        let state = site.state(at(time)).await;
+        assert!(
+            matches!(state, Err(MomentError::BeforeRestore { first: WallTime(200) })),
+            "{time}"
+        );
+    }
+    assert_eq!(site.told(at(200)).await, [(1, 0, 10, None), (2, 0, 0, None)]);
+}
+
+#[tokio::test]
+async fn a_pruned_log_does_not_hide_a_later_one_with_its_number() {
+    let site = Site::new();
+    site.write(3, 0..3, 105).await;
+    let without = |time| catalog(time, &[(0, partition(1, 0))]);
+    let with = |time, name| {
+        let mut with = catalog(time, &[(0, partition(1, 0)), (4, partition(name, 3))]);
+        with.logs[1].partitions[0] = partition(name, 0);
+        with
+    };
+    site.list(&[with(10, 2), without(20), with(200, 3), with(300, 3)]).await;
+    site.archive().give_up(LogId(4)).await.unwrap();
+    assert_eq!(site.state(at(15)).await.unwrap().pruned, ["log-4"]);
+    for moment in [at(250), Moment::Everything] {
+        assert_eq!(site.told(moment).await[1], (3, 0, 3, None));
+    }
+    site.list(&[without(400)]).await;
+    assert_eq!(site.told(at(250)).await[1], (3, 0, 3, None), "it is deleted, but not pruned");
+}
+
+#[tokio::test]
+async fn a_log_is_restored_to_a_time_before_it_was_excluded_from_archiving() {
+    let site = Site::new();
+    site.write(1, 0..10, 5).await;
+    let mut excluded = catalog(200, &[(0, partition(1, 0))]);
+    excluded.logs[0].is_exempt = true;
+    site.list(&[catalog(1, &[(0, partition(1, 0))]), excluded]).await;
+    assert_eq!(site.told(at(150)).await, [(1, 0, 10, None)]);
+    assert_eq!(site.told(Moment::Newest).await, [(1, 0, 0, None)]);
+}
+
+#[tokio::test]
+async fn a_copy_that_has_begun_ends_before_a_gap() {
+    let site = Site::new();
+    for ids in [0..10, 15..20] {
+        site.write(1, ids, 5).await;
+    }
+    site.list(&[catalog(300, &[(0, partition(1, 20))])]).await;
+    let mut state = site.state(Moment::Newest).await.unwrap();
+    let one = &mut state.logs[0].partitions[3];
+    assert!(one.continue_after(mark(4), false));
+    assert_eq!((one.end, one.consumers["audit"]), (mark(10), mark(10)));
+}
+
+#[tokio::test]
+async fn consumer_marks_that_move_are_recorded_again_and_their_age_is_told() {
+    let of = |time, count| catalog(time, &[(0, partition(1, count))]);
+    let is_due = |time, count| of(time, count).is_due_after(&of(50, 5), Duration::from_micros(10));
+    assert_eq!([is_due(199, 9), is_due(200, 9), is_due(9000, 5)], [false, true, false]);
+    let site = Site::new();
+    site.write(1, 0..10, 5).await;
+    site.list(&[of(50, 5), of(200, 9), of(300, 9)]).await;
+    for (time, recorded) in [(50, None), (100, Some(WallTime(50))), (250, None)] {
+        assert_eq!(site.state(at(time)).await.unwrap().marks_time, recorded, "{time}");
     }
 }

@@ -94,6 +94,13 @@ impl Piece {
         (self.first..=self.last).contains(&id)
     }
 
+    /// Its last record that a fork of the log has too, if the fork shares the records up to `shared`.
+    /// Without `shared`, its last record.
+    pub fn last_within(&self, shared: Option<Mark>) -> Option<TransactionId> {
+        let last = shared.map_or(self.last.mark(), |shared| shared.min(self.last.mark()));
+        last.id().filter(|last| *last >= self.first)
+    }
+
     /// How many records it holds.
     pub fn count(&self) -> u64 {
         self.last.0 - self.first.0 + 1

@@ -38,16 +38,18 @@ pub struct StorePort {
 }
 
 impl StorePort {
-    /// Starts to read an archive.
+    /// Starts to read an archive, with a cache for so many bytes of records.
     ///
     /// # Errors
     /// When the system refuses a thread, or what its runtime needs.
-    pub fn start(archive: Archive) -> std::io::Result<Self> {
+    pub fn start(archive: Archive, cache_bytes: u64) -> std::io::Result<Self> {
         let (asked, to_read) = mpsc::channel(WAITING);
         let (refused, answered) = mpsc::unbounded_channel();
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let (reader, answers) = (Arc::new(ArchiveReader::new(archive)), refused.clone());
-        let statistics = reader.statistics().clone();
+        let statistics = Arc::<ArchiveStatistics>::default();
+        let archive = archive.counting_in(statistics.clone());
+        let reader = Arc::new(ArchiveReader::counting_in(archive, cache_bytes, statistics.clone()));
+        let answers = refused.clone();
         thread::Builder::new().name("archive".to_owned()).spawn(move || {
             runtime.block_on(serve(reader, to_read, answers));
             runtime.shutdown_background();
@@ -135,7 +137,7 @@ mod tests {
         let (name, bytes) = piece(0..3);
         let blocks = bytes.len() as u64 - 64;
         archive.write(LOG, name, bytes).await.unwrap();
-        let mut port = StorePort::start(archive).unwrap();
+        let mut port = StorePort::start(archive, 1 << 20).unwrap();
         let session = SessionId { epoch: Epoch(1), server: NodeId(1), nonce: 0 };
         let ticket = |request| ArchiveTicket { partition: LOG.partition, session, request };
         let read = |first| ArchiveRead {

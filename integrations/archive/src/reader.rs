@@ -15,7 +15,7 @@ use crate::piece_store::PieceStore;
 use crate::sound::SoundPiece;
 use crate::statistics::ArchiveStatistics;
 
-/// So many bytes of records are kept.
+/// So many bytes of records are kept, unless the reader is given another size.
 const KEPT_BYTES: u64 = 4 * PIECE_BYTES as u64;
 /// In no more loads than these. Of as many pieces the index is kept.
 const KEPT: usize = 256;
@@ -33,6 +33,8 @@ const SCAN_BYTES: u64 = 256 << 10;
 pub struct ArchiveReader<A> {
     archive: A,
     memory: Mutex<Memory>,
+    /// How many bytes of records it keeps in memory. It always keeps the last load.
+    cache_bytes: u64,
     statistics: Arc<ArchiveStatistics>,
 }
 
@@ -51,7 +53,16 @@ struct Memory {
 impl<A: PieceStore> ArchiveReader<A> {
     /// Reads of this archive.
     pub fn new(archive: A) -> Self {
-        Self { archive, memory: Mutex::default(), statistics: Arc::default() }
+        Self::counting_in(archive, KEPT_BYTES, Arc::default())
+    }
+
+    /// Reads this archive through a cache of this size, and counts its reads in `statistics`.
+    pub(crate) fn counting_in(
+        archive: A,
+        cache_bytes: u64,
+        statistics: Arc<ArchiveStatistics>,
+    ) -> Self {
+        Self { archive, memory: Mutex::default(), cache_bytes, statistics }
     }
 
     /// What its reads come to.
@@ -111,7 +122,7 @@ impl<A: PieceStore> ArchiveReader<A> {
         let Some(sound) = sound else { return Ok(None) };
         self.statistics.loaded(sound.bytes());
         let records = sound.records(first, to, max_bytes);
-        self.lock().keep(log, sound);
+        self.lock().keep(log, sound, self.cache_bytes);
         Ok(records)
     }
 
@@ -209,10 +220,10 @@ impl Memory {
         records
     }
 
-    fn keep(&mut self, log: LogName, sound: SoundPiece) {
+    fn keep(&mut self, log: LogName, sound: SoundPiece, cache_bytes: u64) {
         self.kept.push_back((log, sound));
         let mut bytes: u64 = self.kept.iter().map(|(_, sound)| sound.unpacked_bytes()).sum();
-        while self.kept.len() > KEPT || bytes > KEPT_BYTES && self.kept.len() > 1 {
+        while self.kept.len() > KEPT || bytes > cache_bytes && self.kept.len() > 1 {
             bytes -= self.kept.pop_front().map_or(0, |(_, sound)| sound.unpacked_bytes());
         }
     }

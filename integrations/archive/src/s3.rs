@@ -1,4 +1,4 @@
-//! Archives in S3: how the store is reached, and how long it may take.
+//! Archives in S3: how the store is reached.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,27 +6,20 @@ use std::time::Duration;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::{ClientConfigKey, ClientOptions, ObjectStore, RetryConfig};
 use url::Url;
+use waltz_core::secret::{has_user_info, redact};
 
-use crate::piece::PIECE_BYTES;
-use crate::store::Stores;
+use crate::credentials::parse_without_credentials;
 
-/// A store that says nothing for so long does not answer. As long as an object's bytes come it may take
-/// any time.
-const SILENCE: Duration = Duration::from_secs(30);
-/// One that does not answer is asked again by the runtime's client for so long.
-const PATIENCE: Duration = Duration::from_secs(100);
-/// And so often.
+/// For how long the client repeats a request that fails, as with a refused connection or a status 503.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(100);
+/// How often it repeats such a request.
 const RETRIES: usize = 4;
-/// How long an object may take on its way to the store, which says nothing meanwhile: at 64 KiB a second
-/// the largest ones take less.
-const UPLOAD: Duration = Duration::from_secs(600);
-const _: () = assert!(UPLOAD.as_secs() * (64 << 10) > PIECE_BYTES as u64);
 
 /// The store of an `s3://` address.
 pub(crate) fn connect(
     url: &Url,
     variables: impl IntoIterator<Item = (String, String)>,
-) -> Result<Stores, String> {
+) -> Result<Arc<dyn ObjectStore>, String> {
     if url.host_str().is_none_or(str::is_empty) {
         return Err("it names no bucket".to_owned());
     }
@@ -36,32 +29,37 @@ pub(crate) fn connect(
         let key = name.starts_with("AWS_").then(|| name.to_ascii_lowercase().parse());
         Some((key?.ok()?, value))
     };
-    let settings: Vec<(AmazonS3ConfigKey, String)> =
-        variables.into_iter().filter_map(setting).collect();
-    let retry =
-        RetryConfig { max_retries: RETRIES, retry_timeout: PATIENCE, ..RetryConfig::default() };
-    let connect = |options: ClientOptions| {
-        let builder = AmazonS3Builder::new().with_retry(retry.clone());
-        let builder =
-            settings.iter().fold(builder.with_client_options(options), |builder, (key, value)| {
-                builder.with_config(*key, value)
-            });
-        require_tls(&builder)?;
-        let built = builder.with_url(url.as_str()).build();
-        built
-            .map(|store| Arc::new(store) as Arc<dyn ObjectStore>)
-            .map_err(|error| with_causes(&error))
+    let retry = RetryConfig {
+        max_retries: RETRIES,
+        retry_timeout: RETRY_TIMEOUT,
+        ..RetryConfig::default()
     };
-    Ok((connect(patient_reads())?, connect(patient_writes())?))
+    let builder = AmazonS3Builder::new()
+        .with_retry(retry)
+        // The client's timeout is the same for all sizes. `retry.rs` sets one for each request.
+        .with_client_options(ClientOptions::new().with_timeout_disabled())
+        // Objects are removed one at a time, and some stores reject the request for several.
+        .with_disable_bulk_delete(true);
+    let settings = variables.into_iter().filter_map(setting).map(without_user_info);
+    let settings: Vec<_> = settings.collect::<Result<_, _>>()?;
+    let builder =
+        settings.into_iter().fold(builder, |builder, (key, value)| builder.with_config(key, value));
+    require_tls(&builder)?;
+    let store = builder.with_url(url.as_str()).build().map_err(|error| with_causes(&error))?;
+    Ok(Arc::new(store))
 }
 
-/// How the store is read. The client's own bound is on whole requests, and slow lines would never meet it.
-fn patient_reads() -> ClientOptions {
-    ClientOptions::new().with_timeout_disabled().with_read_timeout(SILENCE)
-}
-
-fn patient_writes() -> ClientOptions {
-    ClientOptions::new().with_timeout(UPLOAD)
+/// Drops the user info from an endpoint. Requests are signed with the keys and don't use it, but errors quote it.
+fn without_user_info(
+    (key, value): (AmazonS3ConfigKey, String),
+) -> Result<(AmazonS3ConfigKey, String), String> {
+    let is_endpoint = matches!(key, AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint);
+    if !is_endpoint || !has_user_info(&value) {
+        return Ok((key, value));
+    }
+    let endpoint = parse_without_credentials(&value)
+        .map_err(|reason| format!("its endpoint {} is invalid: {reason}", redact(&value)))?;
+    Ok((key, endpoint.as_str().trim_end_matches('/').to_owned()))
 }
 
 /// An error with what caused it: the client's own words may say nothing, as where the machine has no
@@ -93,18 +91,5 @@ fn require_tls(builder: &AmazonS3Builder) -> Result<(), String> {
             "its endpoint {endpoint} has no TLS, which only AWS_ALLOW_HTTP=true allows"
         )),
         _ => Ok(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_object_is_too_long_for_a_slow_line() {
-        let bound = |options: ClientOptions, key| options.get_config_value(&key);
-        assert_eq!(bound(patient_reads(), ClientConfigKey::Timeout), None);
-        assert!(bound(patient_reads(), ClientConfigKey::ReadTimeout).is_some(), "silence ends it");
-        assert_eq!(bound(patient_writes(), ClientConfigKey::ReadTimeout), None);
     }
 }

@@ -1,13 +1,14 @@
 //! The place of S3 in a program that is built without it.
 
-use url::Url;
+use std::sync::Arc;
 
-use crate::store::Stores;
+use object_store::ObjectStore;
+use url::Url;
 
 /// Says that S3 can't be reached.
 pub(crate) fn connect(
     _: &Url,
     _: impl IntoIterator<Item = (String, String)>,
-) -> Result<Stores, String> {
+) -> Result<Arc<dyn ObjectStore>, String> {
     Err("this program was built without S3; build it with the feature `s3`".to_owned())
 }

@@ -1,11 +1,15 @@
 //! Tests an archive in S3: a real server over HTTP, which checks signatures.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use waltz_core::id::{Mark, TransactionId};
-use waltz_s3_server::S3Server;
+use waltz_s3_server::{Quirks, S3Server};
 
 use crate::error::ArchiveError;
 use crate::piece_store::PieceStore;
 use crate::reader::ArchiveReader;
+use crate::statistics::ArchiveStatistics;
 use crate::store::Archive;
 use crate::testing::{LOG, piece, plain, record};
 
@@ -174,4 +178,34 @@ fn an_endpoint_without_tls_has_to_be_wanted() {
         assert_says(&error, &["http://127.0.0.1", "AWS_ALLOW_HTTP=true"]);
     }
     open_as(&server, "s3://backups", "AWS_ENDPOINT", "https://127.0.0.1").unwrap();
+}
+
+#[tokio::test]
+async fn stalled_requests_are_counted_and_retried_a_few_times() {
+    let (server, statistics) = (server(), Arc::<ArchiveStatistics>::default());
+    let archive = open(&server).counting_in(statistics.clone());
+    let stalls = |count| vec![(".waltz", Duration::MAX); count];
+    let (name, bytes) = piece(0..3);
+    server.set_quirks(Quirks { put_delays: stalls(1), get_delays: stalls(1), ..Quirks::default() });
+    let archive = archive.with_latency(Duration::from_millis(500));
+    archive.write(LOG, name, bytes.clone()).await.unwrap();
+    let stalled = statistics.stalled_requests();
+    assert!(stalled >= 2, "{stalled}");
+
+    server.set_quirks(Quirks { put_delays: stalls(4), ..Quirks::default() });
+    let archive = archive.with_latency(Duration::from_millis(5));
+    let error = archive.put(LOG, name, bytes).await.unwrap_err();
+    assert_says(&error, &["can't write", &archive.place(LOG, name), "any of 4 attempts"]);
+    assert_eq!(statistics.stalled_requests(), stalled + 4);
+}
+
+#[tokio::test]
+async fn an_object_in_glacier_is_not_blamed_on_the_keys() {
+    let server = server();
+    let (archive, (name, bytes)) = (open(&server), piece(0..3));
+    archive.write(LOG, name, bytes).await.unwrap();
+    server.set_quirks(Quirks { cold: vec![".waltz"], ..Quirks::default() });
+    let error = archive.read(LOG, name).await.unwrap_err();
+    assert_says(&error, &[&archive.place(LOG, name), "cold storage"]);
+    assert!(error.is_of_object(), "another object may hold the same transactions");
 }

@@ -13,6 +13,7 @@ pub struct ArchiveStatistics {
     written_objects: AtomicU64,
     written_bytes: AtomicU64,
     failed_writes: AtomicU64,
+    stalled_requests: AtomicU64,
 }
 
 impl ArchiveStatistics {
@@ -54,6 +55,16 @@ impl ArchiveStatistics {
     /// Counts one more of those.
     pub fn write_failed(&self) {
         self.failed_writes.fetch_add(1, Relaxed);
+    }
+
+    /// Requests that the store did not answer before their deadline.
+    pub fn stalled_requests(&self) -> u64 {
+        self.stalled_requests.load(Relaxed)
+    }
+
+    #[cfg(feature = "store")]
+    pub(crate) fn stalled(&self) {
+        self.stalled_requests.fetch_add(1, Relaxed);
     }
 
     pub(crate) fn written(&self, bytes: usize) {

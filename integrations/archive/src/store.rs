@@ -1,5 +1,7 @@
 //! An archive in an object store: pieces below one folder.
 
+mod identity;
+
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::File;
@@ -15,14 +17,17 @@ use object_store::path::{Path, PathPart};
 use object_store::{
     GetOptions, GetResult, GetResultPayload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
 };
-use url::Url;
 use waltz_core::id::{ArchiveId, TransactionId};
+use waltz_core::secret::redact;
 
+use crate::credentials::parse_without_credentials;
 use crate::directory::{Directory, Former};
 use crate::error::ArchiveError;
 use crate::piece::{LogName, Piece};
 use crate::piece_store::PieceStore;
+use crate::retry::Requests;
 use crate::s3;
+use crate::statistics::ArchiveStatistics;
 use crate::stream::StreamError;
 
 /// The object that says which archive it is, in 16 hexadecimal digits.
@@ -30,19 +35,17 @@ const IDENTITY: &str = "archive-id";
 /// The object that names the cluster whose nodes write the archive.
 const OWNER: &str = "archive-owner";
 /// The object that says when another cluster has taken over from that one.
-const SUCCESSOR: &str = "archive-successor";
+pub(crate) const SUCCESSOR: &str = "archive-successor";
 /// No object beside the pieces is longer.
 const LONGEST_NOTE: u64 = 64 << 20;
-
-/// One store, with the patience that reading takes, and with that of writing.
-pub(crate) type Stores = (Arc<dyn ObjectStore>, Arc<dyn ObjectStore>);
+/// About the size of one page of a listing.
+const PAGE_BYTES: u64 = 512 << 10;
 
 /// An archive, open. Clones share it.
 #[derive(Debug, Clone)]
 pub struct Archive {
     store: Arc<dyn ObjectStore>,
-    /// The same store, with the patience that writing takes.
-    uploads: Arc<dyn ObjectStore>,
+    requests: Requests,
     /// The folder of it.
     folder: Path,
     /// Where that is, for people.
@@ -74,7 +77,7 @@ impl Archive {
         url: &str,
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, ArchiveError> {
-        let wrong = |reason: String| ArchiveError::Url { url: url.to_owned(), reason };
+        let wrong = |reason: String| ArchiveError::Url { url: redact(url).into_owned(), reason };
         if url.is_empty() {
             return Err(wrong("it is empty".to_owned()));
         }
@@ -88,7 +91,7 @@ impl Archive {
             }
             return Self::local(directory).map_err(wrong);
         }
-        let parsed = Url::parse(url).map_err(|error| wrong(error.to_string()))?;
+        let parsed = parse_without_credentials(url).map_err(wrong)?;
         match parsed.scheme() {
             "file" => {
                 let directory = parsed.to_file_path();
@@ -96,11 +99,13 @@ impl Archive {
                 Self::local(directory).map_err(wrong)
             }
             "s3" => {
-                let (store, uploads) = s3::connect(&parsed, variables).map_err(wrong)?;
+                let store = s3::connect(&parsed, variables).map_err(wrong)?;
                 let folder = Path::from_url_path(parsed.path());
                 let folder = folder.map_err(|error| wrong(error.to_string()))?;
                 let url = parsed.to_string();
-                Ok(Self { store, uploads, folder, url, directory: None, expected: None })
+                let requests =
+                    Requests { deadlines: Some(Arc::default()), statistics: Arc::default() };
+                Ok(Self { store, requests, folder, url, directory: None, expected: None })
             }
             other => Err(wrong(format!("archives of {other:?} are not known"))),
         }
@@ -111,7 +116,22 @@ impl Archive {
         let store = Arc::new(LocalFileSystem::new());
         let url = directory.display().to_string();
         let directory = Some(directory);
-        Ok(Self { uploads: store.clone(), store, folder, url, directory, expected: None })
+        let requests = Requests { deadlines: None, statistics: Arc::default() };
+        Ok(Self { store, requests, folder, url, directory, expected: None })
+    }
+
+    /// The same archive, which counts its stalled requests in `statistics`.
+    #[must_use]
+    pub fn counting_in(mut self, statistics: Arc<ArchiveStatistics>) -> Self {
+        self.requests.statistics = statistics;
+        self
+    }
+
+    /// The same archive, whose small requests time out after `latency` at first.
+    #[cfg(all(test, feature = "s3"))]
+    pub(crate) fn with_latency(mut self, latency: std::time::Duration) -> Self {
+        self.requests.deadlines = Some(Arc::new(crate::deadline::Deadlines::new(latency)));
+        self
     }
 
     /// The same, which [confirms](PieceStore::confirm) that it has this identity, and that nobody has taken over.
@@ -150,28 +170,46 @@ impl Archive {
         after: Option<&Path>,
     ) -> Result<BTreeMap<LogName, BTreeMap<Piece, u64>>, ArchiveError> {
         let mut logs = BTreeMap::<_, BTreeMap<_, _>>::new();
-        let mut objects = match after {
-            Some(after) => self.store.list_with_offset(Some(folder), after),
-            None => self.store.list(Some(folder)),
-        };
-        while let Some(object) = self.found(objects.try_next().await, folder)? {
-            if let Some((log, piece)) = self.named(&object.location) {
-                logs.entry(log).or_default().insert(piece, object.size);
-            }
+        let named = |object: ObjectMeta| Some((self.named(&object.location)?, object.size));
+        for ((log, piece), bytes) in self.select(folder, after, usize::MAX, named).await? {
+            logs.entry(log).or_default().insert(piece, bytes);
         }
         Ok(logs)
     }
 
-    /// The next object of a listing. The listing of a directory counts if that is in place at its end.
-    fn found(
+    /// Lists a folder, and returns the first `limit` values that `pick` makes of its objects.
+    async fn select<T>(
         &self,
-        next: object_store::Result<Option<ObjectMeta>>,
         folder: &Path,
-    ) -> Result<Option<ObjectMeta>, ArchiveError> {
-        if !matches!(next, Ok(Some(_))) {
-            self.in_place()?;
-        }
-        next.map_err(|source| self.failed("list", folder, source))
+        after: Option<&Path>,
+        limit: usize,
+        pick: impl Fn(ObjectMeta) -> Option<T>,
+    ) -> Result<Vec<T>, ArchiveError> {
+        let pick = &pick;
+        let listed = self.requests.send("list", self.shown(folder), |attempt| async move {
+            let mut objects = match after {
+                Some(after) => self.store.list_with_offset(Some(folder), after),
+                None => self.store.list(Some(folder)),
+            };
+            let mut picked = Vec::new();
+            while picked.len() < limit {
+                match attempt.step(PAGE_BYTES, objects.try_next()).await? {
+                    Ok(Some(object)) => picked.extend(pick(object)),
+                    Ok(None) => break,
+                    Err(error) => return Ok(Err(error)),
+                }
+            }
+            Ok(Ok(picked))
+        });
+        let listed = listed.await?;
+        // The listing of a directory counts only if the directory is still mounted at its end.
+        self.in_place()?;
+        listed.map_err(|source| self.failed("list", folder, source))
+    }
+
+    /// Fails if the bucket or directory does not exist or can't be listed.
+    pub(crate) async fn check_listable(&self) -> Result<(), ArchiveError> {
+        self.select(&self.folder, None, 1, |_| Some(())).await.map(drop)
     }
 
     /// The piece that an object is by its name, if it is one.
@@ -194,8 +232,7 @@ impl Archive {
             Ok(identity) => Ok(Some(identity)),
             Err(ArchiveError::Missing { .. }) => {
                 // A bucket that is not there is another matter.
-                let mut objects = self.store.list(Some(&self.folder));
-                self.found(objects.try_next().await, &self.folder)?;
+                self.check_listable().await?;
                 Ok(None)
             }
             Err(error) => Err(error),
@@ -210,8 +247,7 @@ impl Archive {
         if let Some(identity) = self.identity().await? {
             return Ok(identity);
         }
-        let identity = getrandom::u64().expect("the operating system provides random numbers");
-        self.create(IDENTITY, format!("{}\n", ArchiveId(identity))).await?;
+        self.create(IDENTITY, format!("{}\n", identity::random())).await?;
         self.read_identity().await
     }
 
@@ -252,12 +288,8 @@ impl Archive {
 
     /// The names of the objects in a folder beside the logs.
     pub(crate) async fn notes(&self, folder: &str) -> Result<Vec<String>, ArchiveError> {
-        let folder = self.beside(folder);
-        let (mut objects, mut names) = (self.store.list(Some(&folder)), Vec::new());
-        while let Some(object) = self.found(objects.try_next().await, &folder)? {
-            names.extend(object.location.filename().map(str::to_owned));
-        }
-        Ok(names)
+        let name = |object: ObjectMeta| object.location.filename().map(str::to_owned);
+        self.select(&self.beside(folder), None, usize::MAX, name).await
     }
 
     fn beside(&self, name: &str) -> Path {
@@ -275,7 +307,7 @@ impl Archive {
                 let path = self.below(object);
                 on_disk(move || directory.write(&path, &bytes, former)).await
             }
-            None => self.upload(object, bytes, former).await,
+            None => self.upload(object, bytes, former).await?,
         };
         written.map_err(|source| self.failed("write", object, source))
     }
@@ -285,16 +317,36 @@ impl Archive {
         object: &Path,
         bytes: Bytes,
         former: Former,
-    ) -> object_store::Result<()> {
+    ) -> Result<object_store::Result<()>, ArchiveError> {
         if former == Former::Stays {
-            let only_new = PutMode::Create.into();
-            match self.uploads.put_opts(object, bytes.clone().into(), only_new).await {
-                Ok(_) | Err(object_store::Error::AlreadyExists { .. }) => return Ok(()),
-                Err(error) if !can_not_create(&error) => return Err(error),
+            match self.send_put(object, &bytes, PutMode::Create).await? {
+                Ok(()) | Err(object_store::Error::AlreadyExists { .. }) => return Ok(Ok(())),
+                Err(error) if !can_not_create(&error) => return Ok(Err(error)),
                 Err(_) => {}
             }
         }
-        self.uploads.put(object, bytes.into()).await.map(drop)
+        self.send_put(object, &bytes, PutMode::Overwrite).await
+    }
+
+    async fn send_put(
+        &self,
+        object: &Path,
+        bytes: &Bytes,
+        mode: PutMode,
+    ) -> Result<object_store::Result<()>, ArchiveError> {
+        let put = || self.store.put_opts(object, bytes.clone().into(), mode.clone().into());
+        let length = bytes.len() as u64;
+        let sent = self.requests.send("write", self.shown(object), |it| it.upload(length, put()));
+        Ok(sent.await?.map(drop))
+    }
+
+    /// Removes an object, if it exists.
+    async fn delete(&self, object: &Path) -> Result<(), ArchiveError> {
+        let delete = || self.store.delete(object);
+        match self.requests.send("remove", self.shown(object), |it| it.step(0, delete())).await? {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(source) => Err(self.failed("remove", object, source)),
+        }
     }
 
     /// Says that the nodes of this cluster write it, unless it has an owner.
@@ -314,11 +366,18 @@ impl Archive {
         let failed =
             |source| self.in_place().err().unwrap_or_else(|| self.failed("read", object, source));
         let options = GetOptions { range: range.clone().map(Into::into), ..GetOptions::default() };
-        match self.store.get_opts(object, options).await {
-            Ok(GetResult { payload: GetResultPayload::File(file, _), range, .. }) => {
-                on_disk(move || read_part(file, range)).await.map_err(failed)
+        let options = &options;
+        let fetched = self.requests.send("read", self.shown(object), |attempt| async move {
+            match attempt.step(0, self.store.get_opts(object, options.clone())).await? {
+                Ok(GetResult { payload: GetResultPayload::File(file, _), range, .. }) => {
+                    Ok(on_disk(move || read_part(file, range)).await)
+                }
+                Ok(found) => attempt.download(found).await,
+                Err(error) => Ok(Err(error)),
             }
-            Ok(found) => found.bytes().await.map_err(failed),
+        });
+        match fetched.await? {
+            Ok(bytes) => Ok(bytes),
             // Stores refuse a range that begins beyond the object. That is for its reader to judge.
             Err(source @ object_store::Error::Generic { .. }) if is_beyond(&source) => {
                 range.map(|_| Bytes::new()).ok_or_else(|| failed(source))
@@ -452,11 +511,7 @@ impl PieceStore for Archive {
     }
 
     async fn remove(&self, log: LogName, piece: Piece) -> Result<(), ArchiveError> {
-        let object = self.object(log, piece);
-        match self.store.delete(&object).await {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(source) => Err(self.failed("remove", &object, source)),
-        }
+        self.delete(&self.object(log, piece)).await
     }
 
     async fn confirm(&self) -> Result<(), ArchiveError> {

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use thiserror::Error;
+use waltz_core::secret::redact;
 
 /// A kind of coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -45,10 +46,13 @@ pub struct CoordinatorAddress {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum AddressError {
     /// Not of a kind that is known.
-    #[error("{0:?} names no coordinator: write etcd://HOST:PORT[,HOST:PORT...] or zookeeper://...")]
+    #[error(
+        "{:?} names no coordinator: write etcd://HOST:PORT[,HOST:PORT...] or zookeeper://...",
+        redact(.0)
+    )]
     Scheme(String),
     /// No host and port.
-    #[error("{0:?} is no HOST:PORT of a coordinator's member")]
+    #[error("{:?} is no HOST:PORT of a coordinator's member", redact(.0))]
     Member(String),
 }
 

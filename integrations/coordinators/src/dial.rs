@@ -6,8 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
-use waltz_runtime_tokio::Tls;
+use waltz_runtime_tokio::{Names, Tls};
 
 /// Why connections failed last. Clones share it.
 ///
@@ -34,7 +33,7 @@ pub(crate) async fn dial(
     protocols: &[&[u8]],
     failure: Failure,
 ) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + 'static + use<>, String> {
-    let stream = TcpStream::connect(member).await.map_err(|error| error.to_string())?;
+    let stream = Names::default().connect(member).await.map_err(|error| error.to_string())?;
     stream.set_nodelay(true).map_err(|error| error.to_string())?;
     tls.secure(member, stream, protocols).await.map(|stream| Explained {
         stream,

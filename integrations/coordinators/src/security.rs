@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use thiserror::Error;
+use waltz_core::secret::Secret;
 use waltz_core::text::{self, TextError};
 use waltz_runtime_tokio::Tls;
 
@@ -56,7 +57,7 @@ impl Security {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Login {
     user: String,
-    password: String,
+    password: Secret,
 }
 
 /// Why nobody can log in like that.
@@ -100,11 +101,13 @@ impl Login {
     pub fn new(user: impl Into<String>, password: impl Into<String>) -> Result<Self, LoginError> {
         let (user, password) = (user.into(), password.into());
         if user.is_empty() || user.contains(':') {
-            return Err(LoginError::User(user));
+            // After a colon comes a password, as in `etcdctl --user`.
+            let shown = user.split_once(':').map(|(name, _)| format!("{name}:***"));
+            return Err(LoginError::User(shown.unwrap_or(user)));
         }
         match password.lines().count() {
             0 => Err(LoginError::NoPassword),
-            1 => Ok(Self { user, password }),
+            1 => Ok(Self { user, password: password.into() }),
             _ => Err(LoginError::Lines),
         }
     }
@@ -129,7 +132,7 @@ impl Login {
         &self.user
     }
 
-    pub(crate) fn password(&self) -> &str {
+    pub(crate) fn password(&self) -> &Secret {
         &self.password
     }
 }
@@ -155,7 +158,7 @@ mod tests {
     #[test]
     fn a_password_is_the_line_of_its_file() {
         for text in ["a b:c ", "a b:c \n", "a b:c \r\n", "\u{feff}a b:c \r\n\r\n"] {
-            assert_eq!(read(text).unwrap().password(), "a b:c ");
+            assert_eq!(read(text).unwrap().password().expose(), "a b:c ");
         }
         for (text, reason) in [
             ("", "the password is empty"),

@@ -8,6 +8,7 @@ mod explain;
 pub mod failover;
 mod feed;
 mod history;
+mod isolation;
 mod load;
 mod restart;
 mod target;
@@ -32,6 +33,8 @@ pub enum BenchCommand {
     Feed(feed::FeedBench),
     /// Measure reading one entity's events, and deciding about it
     History(history::HistoryBench),
+    /// Measure one log's appends and histories beside heavy searches in another log
+    Isolation(isolation::IsolationBench),
     /// Measure reading a history that is much larger than a node's disk, from the archive
     Archive(archive::ArchiveBench),
     /// Measure how long a lost server holds up appends
@@ -50,6 +53,7 @@ pub fn run(command: BenchCommand) -> Running {
         BenchCommand::Check(args) => Box::pin(check::run(args)),
         BenchCommand::Feed(args) => Box::pin(feed::run(args)),
         BenchCommand::History(args) => Box::pin(history::run(args)),
+        BenchCommand::Isolation(args) => Box::pin(isolation::run(args)),
         BenchCommand::Archive(args) => Box::pin(archive::run(args)),
         BenchCommand::Failover(args) => Box::pin(failover::run(args)),
         BenchCommand::Restart(args) => Box::pin(restart::run(args)),

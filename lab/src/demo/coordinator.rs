@@ -9,9 +9,9 @@ use waltz_databases::{CoordinatorKind, CoordinatorServer};
 pub(super) enum Coordinator {
     /// On the nodes themselves
     Embedded,
-    /// An etcd that the demo starts, and installs if it is missing
+    /// An etcd that the demo starts; needs the Debian package etcd-server
     Etcd,
-    /// A ZooKeeper that the demo starts, and installs if it is missing
+    /// A ZooKeeper that the demo starts; needs Java and the Debian package libzookeeper-java
     Zookeeper,
 }
 

@@ -11,6 +11,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
+use waltz_node::exit::Multiline;
 
 use crate::checked::Progress;
 use crate::trial::PATIENCE;
@@ -102,9 +103,10 @@ impl ClientProcess {
         self.directory.join(format!("client-{}.log", self.number))
     }
 
-    /// All that it has ever said on standard error.
-    fn said(&self) -> String {
-        std::fs::read_to_string(self.log()).unwrap_or_else(|error| error.to_string())
+    /// An error that says what happened to the client, followed by all that it has written to standard error.
+    fn failure(&self, what: std::fmt::Arguments<'_>) -> Multiline {
+        let said = std::fs::read_to_string(self.log()).unwrap_or_else(|error| error.to_string());
+        Multiline(format!("client {} {what}:\n{said}", self.number))
     }
 
     /// This life and those before.
@@ -127,7 +129,7 @@ impl ClientProcess {
         match child.try_wait()? {
             None => Ok(()),
             Some(status) => {
-                bail!("client {} ended by itself, {status}:\n{}", self.number, self.said())
+                bail!(self.failure(format_args!("ended by itself, {status}")))
             }
         }
     }
@@ -146,11 +148,10 @@ impl ClientProcess {
     pub(super) async fn ended(&mut self) -> anyhow::Result<()> {
         let Some((mut child, hearing)) = self.running.take() else { return Ok(()) };
         let ended = timeout(PATIENCE, child.wait()).await;
-        let status = ended.with_context(|| {
-            format!("client {} does not end, at {:?}:\n{}", self.number, self.total(), self.said())
-        })??;
+        let status = ended
+            .with_context(|| self.failure(format_args!("does not end, at {:?}", self.total())))??;
         if !status.success() {
-            bail!("client {} failed, {status}:\n{}", self.number, self.said());
+            bail!(self.failure(format_args!("failed, {status}")));
         }
         Ok(hearing.await?)
     }

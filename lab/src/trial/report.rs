@@ -131,11 +131,12 @@ impl Report {
             sums.row([name.to_owned(), number.to_string()]);
         }
         output.line(sums)?;
-        output.line(format_args!(
-            "\n{:.0} committed/s for {:.1} s (seed {})",
+        output.paragraph(format_args!(
+            "{:.0} committed/s for {:.1} s (seed {})",
             self.committed_per_second, self.seconds, self.seed
         ))?;
-        output.line(format_args!("latency  {}\n", self.latency))?;
+        output.line(format_args!("latency  {}", self.latency))?;
+        output.line("")?;
         if !self.kills.is_empty() {
             let mut kills = Table::new("killed, coordinated, longest pause");
             for Kill { node, coordinated, longest_pause_ms } in &self.kills {
@@ -143,18 +144,20 @@ impl Report {
                 let pause = format!("{longest_pause_ms:.0} ms");
                 kills.row([format!("node {node}"), coordinated.to_owned(), pause]);
             }
-            output.line(format_args!("{kills}\n"))?;
+            output.line(kills)?;
+            output.line("")?;
         }
         let mut logs = Table::new("partition, transactions, hash on every replica");
         for Partition { partition, transactions, hash } in &self.partitions {
             logs.row([partition.to_string(), transactions.to_string(), hash.clone()]);
         }
-        output.line(format_args!("{logs}\n"))?;
+        output.line(logs)?;
+        output.line("")?;
         self.checks.iter().try_for_each(|check| check.print(output))?;
         let verdict = match self.sound {
             true => "every check holds",
             false => "VIOLATED: the nodes' data and logs were kept",
         };
-        output.line(format_args!("\n{verdict}"))
+        output.paragraph(verdict)
     }
 }

@@ -4,11 +4,14 @@
 //! under way, a node that is down and keeps nothing. A survey is no snapshot: a change while nodes
 //! are asked can show as a difference that the next survey does not find.
 
+mod archives;
 mod nodes;
 mod partitions;
 mod records;
 mod replicas;
 
+pub use archives::{archive_is_own, archives_keep_up};
+pub(crate) use archives::{listed_name, progress_of};
 pub use records::Inspections;
 use serde::Serialize;
 

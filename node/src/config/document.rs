@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 use super::key::{Initial, Key};
-use super::{SECTIONS, layers};
+use super::{SECTIONS, layers, memory};
 
 /// What stands before the tables.
 const BEGIN: &str = "<!-- keys: written by the tests of node/src/config -->\n";
@@ -35,6 +35,9 @@ fn row(key: &Key) -> String {
         None => String::new(),
     };
     let default = match key.initial {
+        Initial::Value(text) if memory::follows_limit(key) => {
+            format!("`{}`, [or less](#memory)", layers::literal(text))
+        }
         Initial::Value(text) => format!("`{}`", layers::literal(text)),
         Initial::Unset(text) => format!("none; such as `{}`", layers::literal(text)),
     };

@@ -1,7 +1,7 @@
 //! A complete configuration file, as `waltz config example` prints it.
 
 use super::key::{Initial, Key};
-use super::{SECTIONS, layers};
+use super::{SECTIONS, layers, memory};
 
 /// A file with every key, what it means, and its default; keys without one are comments with an
 /// example. A node that is given this file runs as one that is given none.
@@ -25,6 +25,12 @@ pub fn example() -> String {
 
 fn entry(key: &Key) -> String {
     let line = match key.initial {
+        // A value in the file would count as explicit, and would not follow the limit.
+        Initial::Value(text) if memory::follows_limit(key) => format!(
+            "# The default is lower under a low memory limit.\n# {} = {}\n",
+            key.name,
+            layers::literal(text)
+        ),
         Initial::Value(text) => format!("{} = {}\n", key.name, layers::literal(text)),
         Initial::Unset(text) => format!("# {} = {}\n", key.name, layers::literal(text)),
     };

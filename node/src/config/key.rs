@@ -84,6 +84,11 @@ impl Key {
         self.check_value(layers::value(self, text)?)
     }
 
+    /// Whether its value is a URL, which may contain keys, or a file name, in whose place people paste the contents.
+    pub(super) fn may_hold_secret(&self) -> bool {
+        matches!(self.flag, Some(Flag { value: Some("URL" | "FILE"), .. }))
+    }
+
     /// Whether its value is a list: its default or its example is one.
     pub(super) fn is_list(&self) -> bool {
         let (Initial::Value(text) | Initial::Unset(text)) = self.initial;

@@ -20,6 +20,8 @@ mod file;
 mod flags;
 mod key;
 mod layers;
+mod memory;
+mod memory_limit;
 mod nearest;
 mod problem;
 mod sections;
@@ -31,11 +33,13 @@ use std::path::Path;
 
 use serde::Deserialize;
 use waltz_core::id::ClusterKey;
+use waltz_core::secret::redact;
 
 pub use example::example;
 pub use flags::Flags;
 pub use key::{Flag, Initial, Key, Section};
 use layers::Layer;
+pub use memory_limit::MemoryLimit;
 pub use problem::{Problem, Problems};
 pub use sections::{
     AccessSettings, ArchiveSettings, ClusterSettings, CoordinatorLoginSettings,
@@ -56,6 +60,8 @@ pub struct Loaded {
     /// Whether a file was named that has nothing in it: perhaps it was cut off.
     pub has_empty_file: bool,
     layered: config::Config,
+    /// What [`Self::fit_memory`] has changed.
+    lowered: Option<memory::Lowered>,
 }
 
 /// One key's value as it is in force.
@@ -63,9 +69,9 @@ pub struct Loaded {
 pub struct Effective {
     /// The key, as `section.key`.
     pub key: String,
-    /// Its value as TOML has it, if there is one.
+    /// Its value as TOML has it, if there is one. Credentials in it are masked.
     pub value: Option<String>,
-    /// Where it was set: `FILE:LINE`, a variable, a flag, or `default`.
+    /// Where it was set: `FILE:LINE`, a variable, a flag, `default`, or `default for a memory limit of …`.
     pub origin: String,
 }
 
@@ -73,9 +79,18 @@ impl Loaded {
     /// Every key with its value and where that was set, in the order of [`SECTIONS`].
     pub fn effective(&self) -> Vec<Effective> {
         let effective = |key: &Key| {
+            if let Some((value, origin)) = self.lowered.as_ref().and_then(|all| all.effective(key))
+            {
+                return Effective { key: key.path(), value: Some(value), origin };
+            }
             let value = layers::at(&self.layered.cache, key);
             let origin = value.and_then(config::Value::origin).unwrap_or("default").to_owned();
-            let value = value.map(|value| layers::text(&value.kind));
+            let value = value.map(|value| match &value.kind {
+                config::ValueKind::String(text) if key.may_hold_secret() => {
+                    layers::literal(&redact(text))
+                }
+                kind => layers::text(kind),
+            });
             Effective { key: key.path(), value, origin }
         };
         keys().map(effective).collect()
@@ -128,7 +143,9 @@ fn build(layers: Vec<Layer>, mut problems: Vec<Problem>) -> Result<Loaded, Probl
     let layered = layered.build().expect("layers hold values that were read already");
     if problems.is_empty() {
         match Settings::deserialize(layered.clone()) {
-            Ok(settings) => return Ok(Loaded { settings, has_empty_file: false, layered }),
+            Ok(settings) => {
+                return Ok(Loaded { settings, has_empty_file: false, layered, lowered: None });
+            }
             Err(error) => problems.push(Problem::new("the configuration", error)),
         }
     }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use waltz_core::escape::Escaped;
+
 /// One thing that is wrong: where, what, and what to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
@@ -48,5 +50,5 @@ impl fmt::Display for Problem {
 pub struct Problems(pub Vec<Problem>);
 
 fn lines(problems: &[Problem]) -> String {
-    problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
+    problems.iter().map(|problem| Escaped(problem).to_string()).collect::<Vec<_>>().join("\n")
 }

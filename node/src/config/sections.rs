@@ -245,6 +245,11 @@ section! {
         /// How long a committed transaction may be missing from the archive. Each partition with new
         /// transactions gets an object after half of this time.
         lag: Period = "1m", flag "archive-lag" "TIME";
+        /// How much memory each shard gives to transactions that it has read from the archive. Units: K, M, G.
+        read_memory: Bytes = "128M";
+        /// How much memory each shard gives to the objects that it is filling for the archive. An object holds
+        /// up to an eighth of this, but 1M at least and 32M at most. Units: K, M, G.
+        write_memory: Bytes = "256M";
     }
 }
 

@@ -17,6 +17,7 @@ use waltz_core::duration::parse_duration;
 use waltz_core::limits::Limits;
 use waltz_core::membership::{MAX_LOCALITY_NAME, is_locality_name};
 use waltz_core::node::LogRate;
+use waltz_core::secret::Secret;
 use waltz_core::wire::Version;
 use waltz_runtime_tokio::ClientCertificates;
 
@@ -39,7 +40,7 @@ macro_rules! read_from_text {
 read_from_text! {
     Address: |text| parse_address(text).map(Address);
     ArchiveUrl: |text| match Archive::open(text) {
-        Ok(_) => Ok(ArchiveUrl(text.to_owned())),
+        Ok(_) => Ok(ArchiveUrl(text.into())),
         Err(error) => Err(error.to_string()),
     };
     Bytes: |text| parse_bytes(text).map(Bytes);
@@ -78,9 +79,9 @@ pub struct Address(pub String);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Listen(pub SocketAddr);
 
-/// What names an archive, checked.
+/// An archive's URL or directory, validated. It is a secret because people put keys into URLs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ArchiveUrl(pub String);
+pub struct ArchiveUrl(pub Secret);
 
 /// What nodes keep of a log that the archive has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

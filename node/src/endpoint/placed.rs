@@ -10,9 +10,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, sleep};
 
-/// How long and how much a client may go on sending after the last answer.
-const FAREWELL: Duration = Duration::from_secs(2);
-const FAREWELL_BYTES: usize = 16 << 20;
+/// After the last answer, what the client still sends is read and discarded: up to this many bytes, for at most
+/// [`DRAIN_TIME`], and until it pauses for [`DRAIN_PAUSE`].
+const DRAIN_BYTES: usize = 256 << 20;
+const DRAIN_TIME: Duration = Duration::from_secs(30);
+const DRAIN_PAUSE: Duration = Duration::from_secs(2);
 
 /// A connection that ends when no byte goes either way for too long.
 ///
@@ -20,18 +22,24 @@ const FAREWELL_BYTES: usize = 16 << 20;
 /// client may lose the answer that says why its request was refused before all of it had come.
 pub(crate) struct Placed<S> {
     stream: S,
-    /// What may still come after this end has said its last, once it has.
-    farewell: Option<usize>,
+    /// Set once this end has shut down its writing side.
+    drain: Option<Drain>,
     patience: Duration,
     silence: Pin<Box<Sleep>>,
     _place: OwnedSemaphorePermit,
+}
+
+/// What is left of the budget for discarding input.
+struct Drain {
+    bytes: usize,
+    deadline: Instant,
 }
 
 impl<S> Placed<S> {
     /// Gives a connection its place. It may say and take nothing for so long.
     pub(crate) fn new(stream: S, place: OwnedSemaphorePermit, patience: Duration) -> Self {
         let silence = Box::pin(sleep(patience));
-        Self { stream, farewell: None, patience, silence, _place: place }
+        Self { stream, drain: None, patience, silence, _place: place }
     }
 
     /// What came of reading or writing, or what silence makes of it.
@@ -89,24 +97,27 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Placed<S> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let placed = &mut *self;
-        if placed.farewell.is_none() {
-            ready!(Pin::new(&mut placed.stream).poll_shutdown(cx))?;
-            placed.farewell = Some(FAREWELL_BYTES);
-            placed.silence.as_mut().reset(Instant::now() + FAREWELL);
-        }
-        let mut unread = [0; 4096];
-        while let Some(left @ 1..) = placed.farewell {
-            if placed.silence.as_mut().poll(cx).is_ready() {
-                break;
+        let Self { stream, drain, silence, .. } = &mut *self;
+        let drain = match drain {
+            Some(drain) => drain,
+            None => {
+                ready!(Pin::new(&mut *stream).poll_shutdown(cx))?;
+                let now = Instant::now();
+                silence.as_mut().reset(now + DRAIN_PAUSE);
+                drain.insert(Drain { bytes: DRAIN_BYTES, deadline: now + DRAIN_TIME })
             }
+        };
+        let mut unread = [0; 16 << 10];
+        while drain.bytes > 0 && Instant::now() < drain.deadline {
             let mut buffer = ReadBuf::new(&mut unread);
-            let read = ready!(Pin::new(&mut placed.stream).poll_read(cx, &mut buffer));
-            placed.farewell = match buffer.filled().len() {
-                _ if read.is_err() => Some(0),
-                0 => Some(0),
-                more => Some(left.saturating_sub(more)),
+            let Poll::Ready(read) = Pin::new(&mut *stream).poll_read(cx, &mut buffer) else {
+                return silence.as_mut().poll(cx).map(Ok);
             };
+            drain.bytes = match (read, buffer.filled().len()) {
+                (Err(_), _) | (_, 0) => 0,
+                (Ok(()), count) => drain.bytes.saturating_sub(count),
+            };
+            silence.as_mut().reset(drain.deadline.min(Instant::now() + DRAIN_PAUSE));
         }
         Poll::Ready(Ok(()))
     }

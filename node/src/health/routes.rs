@@ -10,6 +10,8 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
+use tokio::task::JoinSet;
+use waltz_core::escape::Escaped;
 use waltz_core::measure::Measurements;
 
 use super::port::Silent;
@@ -26,22 +28,26 @@ pub(super) async fn serve(listener: Door, told: Told) -> io::Result<()> {
     axum::serve(listener, router).await
 }
 
-/// Asks all shards at the same time.
+/// Asks all shards at the same time. The questions are withdrawn when the caller disconnects.
 async fn measure(told: &Told) -> Vec<(&Watched, Result<Measurements, Silent>)> {
-    let ask = |shard: &Watched| {
-        let watcher = shard.watcher.clone();
-        tokio::spawn(async move { watcher.measure().await })
-    };
-    let asked: Vec<_> = told.shards.iter().map(ask).collect();
+    let mut asked = JoinSet::new();
     let mut measured = Vec::new();
-    for (shard, answer) in told.shards.iter().zip(asked) {
-        measured.push((shard, answer.await.unwrap_or(Err(Silent::Ended))));
+    for (index, shard) in told.shards.iter().enumerate() {
+        let watcher = shard.watcher.clone();
+        asked.spawn(async move { (index, watcher.measure().await) });
+        measured.push((shard, Err(Silent::Ended)));
+    }
+    while let Some(answer) = asked.join_next().await {
+        if let Ok((index, answer)) = answer {
+            measured[index].1 = answer;
+        }
     }
     measured
 }
 
 /// What is wrong with a shard, a line each.
 fn complaint(shard: &Watched, what: impl Display) -> String {
+    let what = Escaped(what);
     match shard.shard {
         0 => what.to_string(),
         number => format!("shard {number}: {what}"),

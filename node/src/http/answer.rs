@@ -8,6 +8,8 @@ use axum::http::{HeaderName, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
+use crate::output::push_json_line;
+
 pub(super) const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// What a browser may do with data that somebody wrote to the log: show it to the pages of this origin, and
@@ -21,8 +23,8 @@ const CAREFUL: [(HeaderName, &str); 4] = [
 
 /// A value as the body of an answer.
 pub(super) fn json(value: &impl Serialize) -> Response {
-    let mut text = serde_json::to_vec(value).expect("answers have text for keys");
-    text.push(b'\n');
+    let mut text = Vec::new();
+    push_json_line(&mut text, value).expect("answers have text for keys");
     bytes(JSON, text.into())
 }
 

@@ -93,13 +93,14 @@ impl<'a> Attempt<'a> {
     /// Does all that has to be done before the transaction is sent.
     ///
     /// # Errors
-    /// When its marks are not of this log, or the log can't be searched.
+    /// When it is over a limit, its marks are not of this log, or the log can't be searched.
     pub(super) async fn prepare(
         caller: &'a Caller,
         partition: PartitionId,
         wanted: &'a Wanted,
         until: Instant,
     ) -> Result<Self, Refusal> {
+        wanted.check_size(caller.record_limit)?;
         let mut attempt =
             Self { caller, partition, wanted, until, at: None, log: None, found: None };
         attempt.time_left()?;
@@ -182,7 +183,7 @@ impl<'a> Attempt<'a> {
     /// Looks for the request, and for changes of the transaction's locks.
     async fn search(&self, name: LockId, after: Mark, upto: Mark) -> Result<Found, Refusal> {
         let checked = self.wanted.locks.iter().filter(|(kind, _)| kind.checks());
-        let checked = checked.map(|(_, lock)| Query::new().lock(lock.id));
+        let checked = checked.map(|(_, lock)| Query::new().lock(*lock));
         let unless = self.wanted.unless.iter().map(|(query, _)| query.clone());
         let (request, against) = (Query::new().lock(name), checked.chain(unless).reduce(Query::or));
         let mut found = Found::default();
@@ -261,8 +262,7 @@ impl<'a> Attempt<'a> {
     }
 
     fn refuse(&self, Standing { id, lock, exact }: &Standing) -> Refusal {
-        let is_checked =
-            self.wanted.locks.iter().any(|(kind, its)| kind.checks() && its.id == *lock);
+        let is_checked = self.wanted.locks.iter().any(|(kind, its)| kind.checks() && its == lock);
         let is_matched = self.wanted.unless.is_some() && !is_checked;
         let (lock, exact) = (self.wanted.name_of(*lock), *exact);
         let what = match (is_matched, exact) {

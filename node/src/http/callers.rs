@@ -15,10 +15,10 @@ use waltz_client::{
     FeedStart, FetchError, Mark, NoDatabase, PartitionId, Partitions, Start, Transaction,
 };
 use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG};
+use waltz_core::secret::Secret;
 
 use super::overview::Newest;
 use super::refusal::Refusal;
-use crate::exit::explain;
 use crate::survey::describe;
 use crate::values::log_mark::{AmbiguousMark, LogMark, had_others};
 
@@ -39,7 +39,7 @@ pub(super) struct Callers {
 /// A token, if one was presented, and the log that its bearer asks about.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Who {
-    token: Option<String>,
+    token: Option<Secret>,
     log: String,
 }
 
@@ -61,7 +61,7 @@ impl Callers {
     /// When the cluster gives it no role, has no such log, or is not reached.
     pub(super) async fn of(
         &self,
-        token: Option<String>,
+        token: Option<Secret>,
         log: &str,
     ) -> Result<Arc<Caller>, Refusal> {
         let who = Who { token, log: log.to_owned() };
@@ -71,14 +71,14 @@ impl Callers {
             Err(refusal) => {
                 // Guesses take no memory.
                 lock(&self.seats).retain(|_, seat| !Arc::ptr_eq(&seat.caller, &caller));
-                Err(self.unknown_log(&who).await.unwrap_or(refusal))
+                Err(self.real_cause(&who, refusal).await)
             }
         }
     }
 
     fn config(&self, who: &Who) -> ClientConfig {
         let config = match &who.token {
-            Some(token) => self.config.clone().token(token),
+            Some(token) => self.config.clone().token(token.expose()),
             None => self.config.clone(),
         };
         match who.log.as_str() {
@@ -88,32 +88,50 @@ impl Callers {
         }
     }
 
-    /// Whether nobody can be asked about a log because the cluster has none of this name.
-    async fn unknown_log(&self, who: &Who) -> Option<Refusal> {
-        if [DEFAULT_LOG, ALL_LOGS].contains(&who.log.as_str()) {
-            return None;
+    /// Checks a failure to connect against the list of logs: a log that does not exist is 404, and one that some
+    /// node has not heard of yet is 503.
+    async fn real_cause(&self, who: &Who, refusal: Refusal) -> Refusal {
+        let is_missing = refusal.status == StatusCode::NOT_FOUND;
+        if [DEFAULT_LOG, ALL_LOGS].contains(&who.log.as_str()) || !(is_missing || refusal.passes) {
+            return refusal;
         }
+        match (self.is_listed(who).await, is_missing) {
+            (Some(false), _) | (None, true) => Refusal::new(
+                StatusCode::NOT_FOUND,
+                format_args!("the cluster has no log {:?}; /v1/logs lists those it has", who.log),
+            ),
+            (Some(true), true) => Refusal::later(format_args!(
+                "the log {:?} is new, and a node does not know it yet; send the request again",
+                who.log
+            )),
+            (_, false) => refusal,
+        }
+    }
+
+    /// Whether the cluster has the log. `None` if the token may not list logs, or no node answers.
+    async fn is_listed(&self, who: &Who) -> Option<bool> {
         let asking = self.config(&Who { log: DEFAULT_LOG.to_owned(), ..who.clone() });
         let client = Client::connect(asking, NoDatabase::newest()).await.ok()?;
         let logs = client.logs().await;
         client.close().await;
-        let is_there = logs.ok()?.iter().any(|(_, log)| log.name == who.log);
-        let error = format!("the cluster has no log {:?}; /v1/logs lists those it has", who.log);
-        (!is_there).then(|| Refusal::new(StatusCode::NOT_FOUND, error))
+        Some(logs.ok()?.iter().any(|(_, log)| log.name == who.log))
     }
 
     /// Has the next request with this token about this log connect anew: the cluster may not talk to its client
-    /// any more, as when the token was taken back.
-    pub(super) fn forget(&self, token: Option<String>, log: String) {
-        lock(&self.seats).remove(&Who { token, log });
+    /// any more, as when the token was taken back. Returns whether that client has lost its role or its log.
+    pub(super) fn forget(&self, token: Option<Secret>, log: String) -> bool {
+        let seat = lock(&self.seats).remove(&Who { token, log });
+        seat.is_some_and(|seat| seat.caller.get().is_some_and(|caller| caller.client.is_spent()))
     }
 
     fn seat(&self, who: &Who) -> Arc<OnceCell<Arc<Caller>>> {
         let (now, mut seats) = (Instant::now(), lock(&self.seats));
         seats.retain(|_, seat| {
             let is_lost = seat.caller.get().is_some_and(|caller| caller.is_lost());
-            let is_idle = now - seat.used > IDLE && Arc::strong_count(&seat.caller) == 1;
-            !is_lost && !is_idle
+            // A seat stays empty when its request was cancelled while the client connected.
+            let is_stale = now - seat.used > IDLE || !seat.caller.initialized();
+            let is_unused = is_stale && Arc::strong_count(&seat.caller) == 1;
+            !is_lost && !is_unused
         });
         let seat =
             seats.entry(who.clone()).or_insert_with(|| Seat { used: now, caller: Arc::default() });
@@ -132,16 +150,18 @@ pub(super) struct Caller {
     name: String,
     /// Whether other logs had it before. It stays so while this client has its log.
     pub(super) had_others: bool,
+    /// The largest record that this node takes, in bytes.
+    pub(super) record_limit: u32,
     logs: Arc<Logs>,
     choosing: tokio::sync::Mutex<()>,
 }
 
 impl Caller {
     async fn connect(config: ClientConfig, name: &str) -> Result<Arc<Self>, Refusal> {
-        let logs = Arc::<Logs>::default();
+        let (logs, record_limit) = (Arc::<Logs>::default(), config.limits.record);
         let client = Client::connect(config, Following(logs.clone())).await?;
         // A node that has just started does not know yet which partitions there are.
-        let known = describe(&client).await.map_err(|error| Refusal::later(explain(&error)))?;
+        let known = describe(&client).await?;
         if known.partitions.is_empty() {
             return Err(Refusal::later(
                 "the cluster has no partitions yet; it waits for its disks",
@@ -153,6 +173,7 @@ impl Caller {
             overview: Newest::default(),
             name: name.to_owned(),
             had_others,
+            record_limit,
             logs,
             choosing: Default::default(),
         }))

@@ -13,6 +13,7 @@ use std::net::IpAddr;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, HOST, ORIGIN};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode};
+use waltz_core::secret::Secret;
 
 use super::refusal::Refusal;
 
@@ -94,13 +95,13 @@ fn is_of_another_site(request: &Parts, host: &str) -> bool {
 ///
 /// # Errors
 /// When it presents something else.
-pub(super) fn token(request: &Parts) -> Result<Option<String>, Refusal> {
+pub(super) fn token(request: &Parts) -> Result<Option<Secret>, Refusal> {
     let headers = &request.headers;
     if headers.contains_key(AUTHORIZATION) {
         let bearer = text(headers, &AUTHORIZATION).and_then(|text| text.split_once(' '));
         return match bearer {
             Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
-                Ok(Some(token.trim().to_owned()))
+                Ok(Some(token.trim().into()))
             }
             // It was for a proxy that asks for a name and a password.
             Some((scheme, _)) if scheme.eq_ignore_ascii_case("basic") => Ok(None),
@@ -117,7 +118,7 @@ pub(super) fn token(request: &Parts) -> Result<Option<String>, Refusal> {
     let mut cookies = cookies.flat_map(|cookies| cookies.split(';')).map(str::trim);
     Ok(cookies.find_map(|cookie| {
         let (name, value) = cookie.split_once('=')?;
-        (name == TOKEN_COOKIE && !value.is_empty()).then(|| value.to_owned())
+        (name == TOKEN_COOKIE && !value.is_empty()).then(|| value.into())
     }))
 }
 

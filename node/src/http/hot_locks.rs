@@ -8,14 +8,14 @@ use anyhow::Context;
 use axum::http::request::Parts;
 use axum::response::Response;
 use serde::Serialize;
-use tokio::task::spawn_blocking;
+use tokio::task::yield_now;
 use waltz_client::{Client, HotLock, LockId, PartitionId};
 
 use super::answer::json;
+use super::bounds::ADDRESS_BYTES;
 use super::callers::Caller;
 use super::query::Query;
 use super::refusal::Refusal;
-use crate::exit::explain;
 use crate::logs::list;
 use crate::survey::ask_all;
 
@@ -24,6 +24,8 @@ const MOST: usize = 200;
 /// How many names are tried, each with the numbers up to the last one.
 const MOST_NAMES: usize = 8;
 const LAST_NUMBER: u64 = (1 << 20) - 1;
+/// How many numbers are tried before other requests get a turn. A request whose caller has left ends there.
+const NUMBERS_PER_TURN: u64 = 1 << 12;
 
 #[derive(Serialize)]
 struct Line<'a> {
@@ -48,11 +50,9 @@ struct Line<'a> {
 /// What is wrong with the request, or that no node tells.
 pub(super) async fn tell(caller: &Caller, request: &Parts) -> Result<Response, Refusal> {
     let mut query = Query::of(&request.uri);
-    let names: Vec<_> = query.all("name").into_iter().map(String::from).collect();
+    let names: Vec<_> =
+        query.all("name", MOST_NAMES, ADDRESS_BYTES)?.into_iter().map(String::from).collect();
     query.end()?;
-    if names.len() > MOST_NAMES {
-        return Err(Refusal::wrong(format_args!("write up to {MOST_NAMES} names")));
-    }
     let told = async {
         let client = &caller.client;
         let view = client.cluster().await?;
@@ -61,15 +61,13 @@ pub(super) async fn tell(caller: &Caller, request: &Parts) -> Result<Response, R
         let cluster = client.inspect(None).await?.cluster.context("there is no cluster yet")?;
         anyhow::Ok((answers, list(client, cluster).await?))
     };
-    let (answers, logs) = told.await.map_err(|error| Refusal::later(explain(&error)))?;
+    let (answers, logs) = told.await?;
     let logs: BTreeMap<_, _> = logs.iter().map(|(id, log)| (*id, log.name.as_str())).collect();
     let mut locks: Vec<_> = answers.into_values().filter_map(Result::ok).flatten().collect();
     locks.sort_by_key(|(_, hot)| Reverse(hot.conflicts));
     locks.truncate(MOST);
     let hashes = locks.iter().map(|(_, hot)| hot.lock).collect();
-    let called = spawn_blocking(move || call(hashes, &names)).await;
-    let called =
-        called.map_err(|error| Refusal::later(format_args!("it was given up: {error}")))?;
+    let called = call(hashes, &names).await;
     let line = |(partition, hot): (PartitionId, HotLock)| {
         let HotLock { lock, conflicts, over, id } = hot;
         let (log, partition) = (*logs.get(&partition.log())?, partition.within_log().0);
@@ -80,14 +78,18 @@ pub(super) async fn tell(caller: &Caller, request: &Parts) -> Result<Response, R
 }
 
 /// How locks are called, of those that have one of these names and a number.
-fn call(mut hashes: BTreeSet<LockId>, names: &[String]) -> BTreeMap<LockId, String> {
+async fn call(mut hashes: BTreeSet<LockId>, names: &[String]) -> BTreeMap<LockId, String> {
     let mut called = BTreeMap::new();
     for name in names {
+        let lock_of = LockId::numbered(name);
         for number in 0..=LAST_NUMBER {
             if hashes.is_empty() {
                 return called;
             }
-            let lock = LockId::new(name, number);
+            if number % NUMBERS_PER_TURN == 0 {
+                yield_now().await;
+            }
+            let lock = lock_of(number);
             if hashes.remove(&lock) {
                 called.insert(lock, format!("{name}:{number}"));
             }
@@ -100,11 +102,12 @@ fn call(mut hashes: BTreeSet<LockId>, names: &[String]) -> BTreeMap<LockId, Stri
 mod tests {
     use super::*;
 
-    #[test]
-    fn locks_are_called_as_the_application_calls_them() {
+    #[tokio::test]
+    async fn locks_are_called_as_the_application_calls_them() {
         let (account, order) = (LockId::new("account", 7), LockId::new("order", LAST_NUMBER));
         let unknown = LockId::new("user", 7);
-        let called = call([account, order, unknown].into(), &["account".into(), "order".into()]);
+        let called =
+            call([account, order, unknown].into(), &["account".into(), "order".into()]).await;
         let expected = [(account, "account:7".to_owned()), (order, format!("order:{LAST_NUMBER}"))];
         assert_eq!(called, expected.into());
     }

@@ -3,26 +3,35 @@
 use axum::http::request::Parts;
 use axum::response::Response;
 use futures_util::future::join_all;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
 use tokio::time::Instant;
 use waltz_client::PartitionId;
 
 use super::answer::json;
 use super::attempt::{Attempt, InLog, PATIENCE, Sent};
+use super::bounds::TRANSACTIONS;
 use super::callers::Caller;
+use super::lists::List;
 use super::query::Query;
 use super::refusal::{Body, Refusal};
-use super::wanted::Wanted;
-use super::words;
-
-/// Most transactions of one request.
-const MOST: usize = 1000;
+use super::wanted::{Posted, Wanted};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Posted {
-    transactions: Vec<Map<String, Value>>,
+struct Envelope<T> {
+    transactions: List<T, TRANSACTIONS>,
+}
+
+/// Whether a transaction is well-formed. Nothing else of it is kept.
+#[derive(Deserialize)]
+#[serde(from = "Posted")]
+struct Checked(Result<(), Refusal>);
+
+impl From<Posted> for Checked {
+    fn from(posted: Posted) -> Self {
+        Self(Wanted::among_many(posted).map(drop))
+    }
 }
 
 #[derive(Serialize)]
@@ -46,26 +55,23 @@ struct Ended {
 /// What is wrong with the request, or with the first one that is wrong.
 pub(super) fn read(request: &Parts, body: &[u8]) -> Result<Vec<(PartitionId, Wanted)>, Refusal> {
     Query::of(&request.uri).end()?;
-    let Posted { transactions } = serde_json::from_slice(body).map_err(|error| {
-        Refusal::wrong(format_args!("the body is no list of `transactions` as JSON: {error}"))
-    })?;
-    if transactions.len() > MOST {
-        let count = transactions.len();
-        return Err(Refusal::wrong(format_args!("{count} transactions: a request takes {MOST}")));
-    }
-    let read = |(index, fields)| {
-        read_one(fields).map_err(|mut refusal| {
+    // The first pass holds one transaction at a time, so refusing a malformed request takes little memory.
+    for (index, Checked(checked)) in parse(body)?.into_iter().enumerate() {
+        checked.map_err(|mut refusal| {
             refusal.body.error = format!("transactions[{index}]: {}", refusal.body.error);
             refusal
-        })
-    };
-    transactions.into_iter().enumerate().map(read).collect()
+        })?;
+    }
+    parse(body)?.into_iter().map(Wanted::among_many).collect()
 }
 
-fn read_one(mut fields: Map<String, Value>) -> Result<(PartitionId, Wanted), Refusal> {
-    let partition =
-        fields.remove("partition").ok_or_else(|| Refusal::wrong("name its `partition`"))?;
-    Ok((words::partition(&partition.to_string())?, Wanted::of_json(fields.into())?))
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Vec<T>, Refusal> {
+    match serde_json::from_slice(body) {
+        Ok(Envelope { transactions: List(transactions) }) => Ok(transactions),
+        Err(error) => Err(Refusal::wrong(format_args!(
+            "the body is no list of `transactions` as JSON: {error}"
+        ))),
+    }
 }
 
 /// Sends them together, in their order. What has to search the log does so one at a time.

@@ -17,6 +17,7 @@
 
 mod answer;
 mod attempt;
+mod bounds;
 mod callers;
 mod console;
 mod consumers;
@@ -25,6 +26,7 @@ mod filter;
 mod guard;
 mod history;
 mod hot_locks;
+mod lists;
 mod log;
 mod many;
 mod operations;
@@ -76,8 +78,7 @@ pub(crate) fn start(
     tls: Option<Tls>,
 ) -> anyhow::Result<()> {
     let record = settings.limits.record.0;
-    // JSON writes some bytes with two letters, and base64 three with four.
-    let longest = 2 * record as usize + (64 << 10);
+    let longest = bounds::append_bytes(record);
     let advertised = settings.node.advertise.as_ref().map(|address| address.0.as_str());
     let hosts =
         advertised.and_then(|address| address.rsplit_once(':')).map(|(host, _)| host.to_owned());

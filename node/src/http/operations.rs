@@ -64,7 +64,7 @@ impl Order {
         let Outcome { done, text } =
             match operation.run(caller.client.clone(), PATIENCE, *dry_run).await {
                 Ok(outcome) => outcome,
-                Err(error) => Outcome { done: false, text: what_hinders(&error)? },
+                Err(error) => Outcome { done: false, text: what_hinders(error)? },
             };
         let lines = text.lines().map(str::to_owned).collect();
         Ok(json(&Answer { command: operation.command(), dry_run: *dry_run, done, lines }))
@@ -75,12 +75,12 @@ impl Order {
 ///
 /// # Errors
 /// When it is who asks that may not do it, or nobody answers.
-fn what_hinders(error: &anyhow::Error) -> Result<String, Refusal> {
+fn what_hinders(error: anyhow::Error) -> Result<String, Refusal> {
     if let Some(error) = error.downcast_ref::<OperateError>() {
         return Err(error.clone().into());
     }
     match error.downcast_ref::<ClientError>() {
-        Some(_) => Err(Refusal::later(explain(error))),
-        None => Ok(explain(error)),
+        Some(_) => Err(error.into()),
+        None => Ok(explain(&error)),
     }
 }

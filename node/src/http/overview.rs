@@ -17,8 +17,8 @@ use super::answer::{JSON, bytes, json};
 use super::callers::Caller;
 use super::refusal::Refusal;
 use crate::checks::{Check, Outcome, check};
-use crate::exit::explain;
 use crate::logs::{LogLine, list};
+use crate::output::push_json_line;
 use crate::status::{ClusterStatus, ConsumerLine, PartitionLine, ReplicaLine, date_consumers};
 use crate::survey::Survey;
 
@@ -124,7 +124,7 @@ pub(super) async fn tell(caller: &Caller) -> Result<Response, Refusal> {
     {
         return Ok(bytes(JSON, told.clone()));
     }
-    let told = gather(caller).await.map_err(|error| Refusal::later(explain(&error)))?;
+    let told = gather(caller).await?;
     *newest = Some((Instant::now(), told.clone()));
     Ok(bytes(JSON, told))
 }
@@ -142,7 +142,9 @@ async fn gather(caller: &Caller) -> anyhow::Result<Bytes> {
         partitions: partitions(&status.partitions, &logs),
         wrong: wrong(&survey, inspection.clone()),
     };
-    Ok(serde_json::to_vec(&overview)?.into())
+    let mut json = Vec::new();
+    push_json_line(&mut json, &overview)?;
+    Ok(json.into())
 }
 
 /// What is not as it should be, the worst first.
@@ -232,6 +234,6 @@ pub(super) async fn logs(caller: &Caller) -> Result<Response, Refusal> {
         let cluster = caller.client.inspect(None).await?.cluster;
         list(&caller.client, cluster.context("there is no cluster yet")?).await
     };
-    let logs = logs.await.map_err(|error| Refusal::later(explain(&error)))?;
+    let logs = logs.await?;
     Ok(json(&logs.iter().map(|(id, log)| LogLine::of(*id, log)).collect::<Vec<_>>()))
 }

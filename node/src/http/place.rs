@@ -1,11 +1,14 @@
 //! The log, the partition and all else that the path of a request names.
 
+use axum::extract::{FromRequestParts, Path};
+use axum::http::request::Parts;
 use serde::Deserialize;
 use waltz_client::{PartitionId, TransactionId};
-use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG};
+use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG, MAX_CONSUMER_NAME, MAX_LOG_NAME};
 
+use super::bounds::WORD_BYTES;
 use super::refusal::Refusal;
-use super::words;
+use super::words::{self, check_length};
 
 /// The parts of a path that differ, as they are written; what a route has not is empty.
 #[derive(Debug, Default, Deserialize)]
@@ -15,6 +18,19 @@ pub(super) struct Place {
     partition: String,
     id: String,
     pub(super) name: String,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Place {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(request: &mut Parts, state: &S) -> Result<Self, Refusal> {
+        let path = Path::<Self>::from_request_parts(request, state).await;
+        let Path(place) = path.map_err(|rejection| Refusal::wrong(rejection.body_text()))?;
+        check_length("the partition", &place.partition, WORD_BYTES)?;
+        check_length("the transaction's id", &place.id, WORD_BYTES)?;
+        check_length("the consumer's name", &place.name, MAX_CONSUMER_NAME)?;
+        Ok(place)
+    }
 }
 
 impl Place {
@@ -46,8 +62,9 @@ impl Place {
 /// The name of a log, and not that of all logs, whose partitions have other numbers.
 ///
 /// # Errors
-/// When it is that.
+/// When it is that, or longer than a log's name can be.
 pub(super) fn named_log(name: &str) -> Result<&str, Refusal> {
+    check_length("the log's name", name, MAX_LOG_NAME)?;
     match name {
         ALL_LOGS => Err(Refusal::wrong("name one log; /v1/logs lists them")),
         name => Ok(name),

@@ -3,19 +3,23 @@
 use serde::Deserialize;
 use waltz_client::{Alternative, LockId, Query};
 
+use super::lists::List;
 use super::refusal::Refusal;
 use crate::values::lock_name::lock_or_hash;
 
+/// No list of a query can be longer than the limit for all of them together.
+type Parts<T> = List<T, { Query::MAX_PARTS }>;
+
 /// A query as its caller wrote it.
 #[derive(Debug, Clone, Deserialize)]
-pub(super) struct PostedQuery(Vec<PostedAlternative>);
+pub(super) struct PostedQuery(Parts<PostedAlternative>);
 
 /// A lock in a field that nobody knows would protect nothing, so there is none.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct PostedAlternative {
-    events: Vec<String>,
-    locks: Vec<String>,
+    events: Parts<String>,
+    locks: Parts<String>,
 }
 
 impl PostedQuery {
@@ -31,22 +35,24 @@ impl PostedQuery {
     /// # Errors
     /// When it is empty or over a limit, or a lock is none.
     pub(super) fn query(&self) -> Result<Query, Refusal> {
-        if self.0.is_empty() {
+        let Self(List(alternatives)) = self;
+        if alternatives.is_empty() {
             return Err(Refusal::wrong("a query needs an alternative; [{}] matches everything"));
         }
         let alternative = |PostedAlternative { events, locks }: &PostedAlternative| {
-            let locks = locks.iter().map(|text| lock_or_hash(text)).collect::<Result<_, _>>();
-            Ok(Alternative { events: events.clone(), locks: locks.map_err(Refusal::wrong)? })
+            let locks = locks.0.iter().map(|text| lock_or_hash(text)).collect::<Result<_, _>>();
+            Ok(Alternative { events: events.0.clone(), locks: locks.map_err(Refusal::wrong)? })
         };
-        let query: Query = self.0.iter().map(alternative).collect::<Result<_, Refusal>>()?;
+        let query: Query = alternatives.iter().map(alternative).collect::<Result<_, Refusal>>()?;
         query.check().map_err(Refusal::wrong)?;
         Ok(query)
     }
 
     /// The lock or the event with this hash, as it was written.
     pub(super) fn name_of(&self, hash: LockId) -> Option<&String> {
-        let mut locks = self.0.iter().flat_map(|alternative| &alternative.locks);
-        let mut events = self.0.iter().flat_map(|alternative| &alternative.events);
+        let Self(List(alternatives)) = self;
+        let mut locks = alternatives.iter().flat_map(|alternative| &alternative.locks.0);
+        let mut events = alternatives.iter().flat_map(|alternative| &alternative.events.0);
         let lock = locks.find(|text| lock_or_hash(text) == Ok(hash));
         lock.or_else(|| events.find(|name| LockId::of_event(name) == hash))
     }

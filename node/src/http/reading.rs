@@ -17,7 +17,7 @@ use waltz_core::duration::parse_duration;
 
 use super::answer::{bytes, json};
 use super::callers::Caller;
-use super::filter::read_query;
+use super::filter::Selection;
 use super::history::{History, read_marks};
 use super::log::stretch;
 use super::query::Query;
@@ -58,7 +58,8 @@ pub(super) async fn page(
     let after = query.one("after", str::parse::<LogMark>)?.unwrap_or(Mark::NONE.into());
     let is_named = query.one("marks", read_marks)?.unwrap_or_default();
     let limit = query.one("limit", read_limit)?;
-    let (wanted, _) = read_query(&mut query)?;
+    let wanted = Selection::read(&mut query)?.as_ref().map(Selection::query);
+    let wanted = wanted.transpose().map_err(Refusal::wrong)?;
     let wait = query.one("wait", read_wait)?.unwrap_or_default();
     let form = query.one("data", Form::read)?.unwrap_or_default();
     query.end()?;
@@ -121,7 +122,6 @@ impl Reading<'_> {
         limit: u64,
         log: Option<CreationId>,
     ) -> Result<Read, Refusal> {
-        query.check().map_err(Refusal::wrong)?;
         let Self { caller, partition, mut head, after, wait } = self;
         let pages = log.into_iter().fold(HistoryOptions::new().partial(), HistoryOptions::log);
         let (began, mut length) = (Instant::now(), 0);

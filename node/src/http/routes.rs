@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::{Body, to_bytes};
-use axum::extract::{Path, Request, State};
+use axum::body::Body;
+use axum::extract::{Request, State};
 use axum::http::header::{CONTENT_LENGTH, LOCATION};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode};
@@ -13,12 +13,14 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post, put};
 use bytes::Bytes;
+use futures_util::StreamExt;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG};
 
 use super::answer::{JSON, bytes, json, with_care};
 use super::attempt;
+use super::bounds::OPERATION_BYTES;
 use super::callers::{Caller, Callers};
 use super::console;
 use super::consumers;
@@ -35,7 +37,6 @@ use super::refusal::Refusal;
 use super::search;
 use super::trend;
 use super::wanted::Wanted;
-use crate::exit::explain;
 use crate::status;
 
 /// The description of this interface for programs; tests compare the two.
@@ -50,8 +51,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub(super) struct Front {
     pub(super) callers: Callers,
     pub(super) guard: Guard,
-    /// The longest request, in bytes.
-    pub(super) longest: usize,
+    /// The longest body that appends, in bytes.
+    longest: usize,
     /// For requests that append, in KiB.
     room: Arc<Semaphore>,
     /// For the partitions of feeds. There are more connections, so that feeds leave some to others.
@@ -72,42 +73,39 @@ impl Front {
         self.callers.of(guard::token(request)?, log).await
     }
 
-    /// Reads the body of a request, once there is room for it.
-    async fn body(&self, request: &Parts, body: Body) -> Result<Bytes, Refusal> {
-        let too_long = || {
-            let error = format!("the request is longer than {} bytes", self.longest);
-            Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, error)
-        };
+    /// Reads a body of up to `longest` bytes, once there is room for it.
+    async fn body(&self, request: &Parts, body: Body, longest: usize) -> Result<Bytes, Refusal> {
+        let too_long =
+            || Refusal::too_large(format_args!("the request is longer than {longest} bytes"));
         let said =
             request.headers.get(CONTENT_LENGTH).and_then(|said| said.to_str().ok()?.parse().ok());
-        let length = said.unwrap_or(self.longest);
-        if length > self.longest {
+        let length = said.unwrap_or(longest);
+        if length > longest {
             return Err(too_long());
         }
         let room = u32::try_from(length >> 10).unwrap_or(ROOM).saturating_add(1).min(ROOM);
         let Ok(Ok(_room)) = timeout(PATIENCE, self.room.acquire_many(room)).await else {
             return Err(Refusal::busy("too many requests are under way; send it again"));
         };
-        match timeout(PATIENCE, to_bytes(body, self.longest)).await {
-            Ok(Ok(body)) => Ok(body),
-            Ok(Err(error)) if is_over_limit(&error) => Err(too_long()),
-            Ok(Err(error)) => Err(Refusal::wrong(format_args!("the request was cut off: {error}"))),
-            Err(_) => {
-                Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "the request did not come in time"))
+        let read = async {
+            // Chunks are copied as they come: a list of many tiny ones would be several times their size.
+            let (mut chunks, mut all) =
+                (body.into_data_stream(), Vec::with_capacity(said.unwrap_or_default()));
+            while let Some(chunk) = chunks.next().await {
+                let chunk = chunk.map_err(|error| {
+                    Refusal::wrong(format_args!("the request was cut off: {error}"))
+                })?;
+                if all.len() + chunk.len() > longest {
+                    return Err(too_long());
+                }
+                all.extend_from_slice(&chunk);
             }
-        }
+            Ok(all.into())
+        };
+        timeout(PATIENCE, read).await.unwrap_or_else(|_| {
+            Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "the request did not come in time"))
+        })
     }
-}
-
-fn is_over_limit(error: &axum::Error) -> bool {
-    let mut cause = std::error::Error::source(error);
-    while let Some(error) = cause {
-        if error.to_string() == "length limit exceeded" {
-            return true;
-        }
-        cause = error.source();
-    }
-    false
 }
 
 /// Where paths of a log begin: those of the log `default`, and those of any.
@@ -166,9 +164,18 @@ async fn pass(State(front): Shared, request: Request, next: Next) -> Answer {
     let (parts, body) = request.into_parts();
     front.guard.check(&parts)?;
     let (token, log) = (guard::token(&parts)?, log_of(parts.uri.path()).to_owned());
+    let is_read = parts.method.is_safe();
     let answer = next.run(Request::from_parts(parts, body)).await;
     if answer.status().is_server_error() {
-        front.callers.forget(token, log);
+        let was_spent = front.callers.forget(token.clone(), log.clone());
+        // The token was revoked or the log deleted during the request, and a new connection tells which. A write
+        // keeps its answer, which may say that its outcome is not known.
+        if was_spent
+            && is_read
+            && let Err(refusal) = front.callers.of(token, &log).await
+        {
+            return Err(refusal);
+        }
     }
     Ok(answer)
 }
@@ -177,7 +184,7 @@ async fn describe() -> Response {
     bytes(JSON, Bytes::from_static(DESCRIPTION.as_bytes()))
 }
 
-async fn tell_status(State(front): Shared, Path(place): Path<Place>, request: Request) -> Answer {
+async fn tell_status(State(front): Shared, place: Place, request: Request) -> Answer {
     let (request, _) = request.into_parts();
     let caller = front.caller(&request, place.log()?).await?;
     let told = async {
@@ -186,7 +193,7 @@ async fn tell_status(State(front): Shared, Path(place): Path<Place>, request: Re
         status::date_consumers(&caller.client, &view, &mut told.partitions).await?;
         anyhow::Ok(told)
     };
-    Ok(json(&told.await.map_err(|error| Refusal::later(explain(&error)))?))
+    Ok(json(&told.await?))
 }
 
 async fn tell_cluster(State(front): Shared, request: Request) -> Answer {
@@ -217,16 +224,16 @@ async fn operate(State(front): Shared, request: Request) -> Answer {
     // Before the body is read, which takes room.
     let token = guard::token(&request)?;
     front.callers.of(token.clone(), DEFAULT_LOG).await?;
-    let body = front.body(&request, body).await?;
+    let body = front.body(&request, body, OPERATION_BYTES).await?;
     let order = Order::read(&request, &body)?;
     order.carry_out(&*front.callers.of(token, order.log()?).await?).await
 }
 
-async fn append(State(front): Shared, Path(place): Path<Place>, request: Request) -> Answer {
+async fn append(State(front): Shared, place: Place, request: Request) -> Answer {
     let (request, body) = request.into_parts();
     let partition = place.partition()?;
     let caller = front.caller(&request, place.log()?).await?;
-    let body = front.body(&request, body).await?;
+    let body = front.body(&request, body, front.longest).await?;
     let wanted = Wanted::read(&request.uri, &request.headers, body)?;
     let appended = attempt::append(&caller, partition, &wanted).await?;
     let (answer, at) = (json(&appended), format!("{}/{}", request.uri.path(), appended.id));
@@ -234,60 +241,56 @@ async fn append(State(front): Shared, Path(place): Path<Place>, request: Request
     Ok((StatusCode::CREATED, [(LOCATION, at)], answer).into_response())
 }
 
-async fn append_many(State(front): Shared, Path(place): Path<Place>, request: Request) -> Answer {
+async fn append_many(State(front): Shared, place: Place, request: Request) -> Answer {
     let (request, body) = request.into_parts();
     let caller = front.caller(&request, place.log()?).await?;
-    let body = front.body(&request, body).await?;
+    let body = front.body(&request, body, front.longest).await?;
     Ok(many::append(&caller, &many::read(&request, &body)?).await)
 }
 
-async fn read_page(State(front): Shared, Path(place): Path<Place>, request: Request) -> Answer {
+async fn read_page(State(front): Shared, place: Place, request: Request) -> Answer {
     let (request, _) = request.into_parts();
     let caller = front.caller(&request, place.log()?).await?;
     reading::page(&caller, place.partition()?, &request).await
 }
 
-async fn search_backwards(
-    State(front): Shared,
-    Path(place): Path<Place>,
-    request: Request,
-) -> Answer {
+async fn search_backwards(State(front): Shared, place: Place, request: Request) -> Answer {
     let (request, _) = request.into_parts();
     let caller = front.caller(&request, place.log()?).await?;
     search::backwards(&caller, place.partition()?, &request).await
 }
 
-async fn read_one(State(front): Shared, Path(place): Path<Place>, request: Request) -> Answer {
+async fn read_one(State(front): Shared, place: Place, request: Request) -> Answer {
     let (request, _) = request.into_parts();
     let (partition, id) = (place.partition()?, place.transaction()?);
     reading::one(&*front.caller(&request, place.log()?).await?, partition, id, &request).await
 }
 
-async fn read_data(State(front): Shared, Path(place): Path<Place>, request: Request) -> Answer {
+async fn read_data(State(front): Shared, place: Place, request: Request) -> Answer {
     let (request, _) = request.into_parts();
     let (partition, id) = (place.partition()?, place.transaction()?);
     reading::data(&*front.caller(&request, place.log()?).await?, partition, id, &request).await
 }
 
-async fn advance(State(front): Shared, Path(place): Path<Place>, request: Request) -> Answer {
+async fn advance(State(front): Shared, place: Place, request: Request) -> Answer {
     let (request, _) = request.into_parts();
     let caller = front.caller(&request, place.log()?).await?;
     consumers::advance(&caller, place.partition()?, place.name, &request).await
 }
 
-async fn remove(State(front): Shared, Path(place): Path<Place>, request: Request) -> Answer {
+async fn remove(State(front): Shared, place: Place, request: Request) -> Answer {
     let (request, _) = request.into_parts();
     let caller = front.caller(&request, place.log()?).await?;
     consumers::remove(&caller, place.partition()?, place.name, &request).await
 }
 
-async fn feed_one(State(front): Shared, Path(place): Path<Place>, request: Request) -> Answer {
+async fn feed_one(State(front): Shared, place: Place, request: Request) -> Answer {
     let (request, _) = request.into_parts();
     let plan = Plan::read(&request, Some(place.partition()?))?;
     feed(&front, &request, place.log()?, plan).await
 }
 
-async fn feed_several(State(front): Shared, Path(place): Path<Place>, request: Request) -> Answer {
+async fn feed_several(State(front): Shared, place: Place, request: Request) -> Answer {
     let (request, _) = request.into_parts();
     let plan = Plan::read(&request, None)?;
     feed(&front, &request, place.log()?, plan).await

@@ -15,6 +15,7 @@ use waltz_client::{
 };
 
 use super::answer::json;
+use super::bounds::{ADDRESS_BYTES, REPEATS};
 use super::callers::Caller;
 use super::filter::Filter;
 use super::history::{History, read_marks};
@@ -24,7 +25,7 @@ use super::refusal::Refusal;
 use super::shown::{Form, Whole, data_of};
 use crate::values::lock_name::lock_or_hash;
 use crate::values::log_mark::LogMark;
-use crate::values::parse_moment;
+use crate::values::{TIME_FORMS, parse_moment};
 
 /// Transactions of one answer, unless fewer are wanted.
 const USUAL: usize = 50;
@@ -72,7 +73,8 @@ pub(super) async fn backwards(
     let mut query = Query::of(&request.uri);
     let upto = query.one("upto", read_upto)?;
     let wanted = Filter::read(&mut query)?;
-    let text = query.one("text", str::parse::<String>)?.filter(|text| !text.is_empty());
+    let text =
+        query.text("text", ADDRESS_BYTES, str::parse::<String>)?.filter(|text| !text.is_empty());
     let limit = query.one("limit", read_limit)?.unwrap_or(USUAL);
     let form = query.one("data", Form::read)?.unwrap_or_default();
     let is_named = query.one("marks", read_marks)?.unwrap_or_default();
@@ -109,7 +111,7 @@ pub(super) async fn backwards(
 }
 
 fn lock_names(request: &Parts) -> BTreeMap<String, String> {
-    let names = Query::of(&request.uri).all("lock").into_iter();
+    let names = Query::of(&request.uri).all("lock", REPEATS, ADDRESS_BYTES).into_iter().flatten();
     names.filter_map(|name| Some((lock_or_hash(&name).ok()?.to_string(), name.into()))).collect()
 }
 
@@ -136,12 +138,12 @@ impl Search<'_> {
     /// Has the log search, as far as it can: not in an archive, nor on nodes of a former release. Whether that is
     /// all.
     async fn look_up(&mut self) -> Result<bool, Refusal> {
-        let Some(query) = self.wanted.query.clone().or(self.text.as_ref().map(|_| LogQuery::new()))
+        let Some(query) = self.wanted.index_query().or(self.text.as_ref().map(|_| LogQuery::new()))
         else {
             return Ok(false);
         };
         let pages = HistoryOptions::new().newest_first().partial().without_archive();
-        let pages = if self.wanted.with_readers { pages.with_readers() } else { pages };
+        let pages = if self.wanted.with_readers() { pages.with_readers() } else { pages };
         while self.goes_on() {
             let page = pages.clone().upto(self.upto);
             let history = match self.caller.client.history_with(self.partition, &query, page).await
@@ -220,11 +222,10 @@ fn mark_of(count: u64) -> Mark {
 
 fn read_upto(text: &str) -> Result<Upto, String> {
     let moment = || parse_moment(text).map(Upto::Moment);
-    text.parse().map(Upto::Mark).or_else(|_| moment()).map_err(|_| {
-        "write a transaction's id, a date and time in UTC (2026-12-31T23:59:59Z), or how long ago it \
-         was (90min)"
-            .to_owned()
-    })
+    text.parse()
+        .map(Upto::Mark)
+        .or_else(|_| moment())
+        .map_err(|_| format!("write a transaction's id, {TIME_FORMS}; in a URL, write + as %2B"))
 }
 
 fn read_limit(text: &str) -> Result<usize, String> {

@@ -9,7 +9,6 @@ use waltz_client::{Client, NodeTrend, TrendStep};
 use super::answer::json;
 use super::callers::Caller;
 use super::refusal::Refusal;
-use crate::exit::explain;
 use crate::survey::ask_all;
 
 #[derive(Serialize)]
@@ -50,7 +49,7 @@ pub(super) async fn tell(caller: &Caller) -> Result<Response, Refusal> {
         let ask = |client: Client, node| async move { client.trend(node).await };
         ask_all(&caller.client, &view, ask).await
     };
-    let told = told.await.map_err(|error| Refusal::later(explain(&error)))?;
+    let told = told.await?;
     let (mut steps, mut consoles) = (Vec::new(), Vec::new());
     for (node, trend) in told {
         // A node that is silent, or of a former release, leaves its share out.

@@ -1,30 +1,36 @@
 //! A transaction that a caller wants to append: as JSON, or as bare data with all else in the address.
 
-use std::collections::BTreeMap;
-
 use axum::http::{HeaderMap, Uri};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use serde::Deserialize;
-use waltz_client::{AppendRequest, Batch, LockId, LockKind, Mark, Query as LogQuery};
+use serde::{Deserialize, Deserializer};
+use waltz_client::{
+    AppendRequest, Batch, Limits, LockId, LockKind, Mark, PartitionId, Query as LogQuery,
+};
 
+use super::bounds::{ADDRESS_BYTES, REPEATS, REQUEST_NAME_BYTES};
 use super::guard::content_type;
+use super::lists::{TextMap, Texts, for_each_item};
 use super::posted_query::PostedQuery;
 use super::query::Query;
 use super::refusal::Refusal;
 use super::words::{self, RequestName, Seen};
-use crate::values::lock_name::LockName;
 use crate::values::log_mark::LogMark;
+
+/// The bytes that a record spends on the lengths of a label's name and text.
+const LABEL_OVERHEAD: usize = 8;
 
 /// What to append, and under which conditions.
 #[derive(Debug, Clone)]
 pub(super) struct Wanted {
     header: u32,
     event: String,
-    labels: BTreeMap<String, String>,
+    labels: TextMap,
     data: Bytes,
-    pub(super) locks: Vec<(LockKind, LockName)>,
+    pub(super) locks: Vec<(LockKind, LockId)>,
+    /// The write, read and append locks as the caller wrote them, in the order of `locks`.
+    lock_names: [Texts; 3],
     /// What the caller had seen when it computed the transaction; where it does not matter, none.
     pub(super) at: Option<LogMark>,
     pub(super) request: Option<RequestName>,
@@ -35,20 +41,26 @@ pub(super) struct Wanted {
 /// The same as JSON has it. A lock in a field that nobody knows would protect nothing, so there is none.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-struct Posted {
+pub(super) struct Posted {
     at: Option<Seen>,
     request: Option<String>,
     header: u32,
     event: String,
-    labels: BTreeMap<String, String>,
-    write: Vec<String>,
-    read: Vec<String>,
-    append: Vec<String>,
+    labels: TextMap,
+    write: Texts,
+    read: Texts,
+    append: Texts,
     unless: Option<PostedQuery>,
     data: Option<String>,
     data_base64: Option<String>,
-    records: Option<Vec<PostedRecord>>,
+    records: Option<PostedRecords>,
+    /// Only a transaction among many has it.
+    partition: Option<u32>,
 }
+
+/// The field `records`. Each record is added to the batch as it is parsed.
+#[derive(Debug)]
+struct PostedRecords(Batch);
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -58,6 +70,18 @@ struct PostedRecord {
     data_base64: Option<String>,
 }
 
+impl<'de> Deserialize<'de> for PostedRecords {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut batch = Batch::new();
+        for_each_item(deserializer, usize::MAX, |record: PostedRecord| {
+            let data = bytes(record.data, record.data_base64);
+            batch.push(record.header, data.map_err(|refusal| refusal.body.error)?);
+            Ok(())
+        })?;
+        Ok(Self(batch))
+    }
+}
+
 impl Wanted {
     /// Reads a request to append.
     ///
@@ -65,57 +89,56 @@ impl Wanted {
     /// What is wrong with it.
     pub(super) fn read(uri: &Uri, headers: &HeaderMap, body: Bytes) -> Result<Self, Refusal> {
         let mut query = Query::of(uri);
-        let posted = match content_type(headers).eq_ignore_ascii_case("application/json") {
-            true => serde_json::from_slice(&body).map_err(|error| {
+        if content_type(headers).eq_ignore_ascii_case("application/json") {
+            query.end()?;
+            let mut posted: Posted = serde_json::from_slice(&body).map_err(|error| {
                 Refusal::wrong(format_args!("the body is no transaction as JSON: {error}"))
-            })?,
-            false => Posted {
-                at: query.one("at", str::parse::<LogMark>)?.map(Seen),
-                request: query.one("request", |text| Ok::<_, String>(text.to_owned()))?,
-                header: query.one("header", str::parse)?.unwrap_or_default(),
-                event: query.one("event", str::parse)?.unwrap_or_default(),
-                labels: labels(&mut query)?,
-                write: texts(&mut query, "write"),
-                read: texts(&mut query, "read"),
-                append: texts(&mut query, "append"),
-                unless: query.one("unless", PostedQuery::parse)?,
-                ..Posted::default()
-            },
+            })?;
+            if posted.partition.is_some() {
+                return Err(Refusal::wrong("leave `partition` out: the path names it"));
+            }
+            let data = take_data(&mut posted)?;
+            return Self::new(posted, data);
+        }
+        let posted = Posted {
+            at: query.one("at", str::parse::<LogMark>)?.map(Seen),
+            request: query.text("request", REQUEST_NAME_BYTES, str::parse)?,
+            header: query.one("header", str::parse)?.unwrap_or_default(),
+            event: query.text("event", ADDRESS_BYTES, str::parse)?.unwrap_or_default(),
+            labels: labels(&mut query)?,
+            write: lock_names(&mut query, "write")?,
+            read: lock_names(&mut query, "read")?,
+            append: lock_names(&mut query, "append")?,
+            unless: query.text("unless", ADDRESS_BYTES, PostedQuery::parse)?,
+            ..Posted::default()
         };
         query.end()?;
-        let data = match content_type(headers).eq_ignore_ascii_case("application/json") {
-            true => data(&posted)?,
-            false => body,
-        };
-        Self::new(posted, data)
+        Self::new(posted, body)
     }
 
     /// Reads one of several transactions of a request.
     ///
     /// # Errors
     /// What is wrong with it.
-    pub(super) fn of_json(json: serde_json::Value) -> Result<Self, Refusal> {
-        let posted = Posted::deserialize(json).map_err(Refusal::wrong)?;
-        let data = data(&posted)?;
-        Self::new(posted, data)
+    pub(super) fn among_many(mut posted: Posted) -> Result<(PartitionId, Self), Refusal> {
+        let partition = posted.partition.ok_or_else(|| Refusal::wrong("name its `partition`"))?;
+        let data = take_data(&mut posted)?;
+        Ok((PartitionId(partition), Self::new(posted, data)?))
     }
 
     fn new(posted: Posted, data: Bytes) -> Result<Self, Refusal> {
-        let kinds = [
-            (LockKind::Write, posted.write),
-            (LockKind::Read, posted.read),
-            (LockKind::Append, posted.append),
-        ];
+        posted.labels.iter().try_for_each(|(name, _)| words::check_label_name(name))?;
+        let lock_names = [posted.write, posted.read, posted.append];
         let mut locks = Vec::new();
-        for (kind, text) in kinds
-            .into_iter()
-            .flat_map(|(kind, texts)| texts.into_iter().map(move |text| (kind, text)))
-        {
-            locks.push((kind, text.parse::<LockName>().map_err(Refusal::wrong)?));
+        for (kind, names) in LockKind::ALL.into_iter().zip(&lock_names) {
+            for name in names.iter() {
+                locks.push((kind, name.parse().map_err(Refusal::wrong)?));
+            }
         }
         let request = posted.request.as_deref().map(RequestName::read).transpose()?;
         let at = posted.at.map(|Seen(mark)| mark).or(request.map(|request| request.made_at));
-        let checked = locks.iter().find(|(kind, _)| kind.checks());
+        let names = lock_names.iter().flat_map(Texts::iter);
+        let checked = locks.iter().zip(names).find(|((kind, _), _)| kind.checks());
         let unless = match posted.unless {
             Some(posted) => Some((posted.query()?, posted)),
             None => None,
@@ -125,9 +148,8 @@ impl Wanted {
                 "`unless` is checked against what you had seen: say it with `at`, the `mark` of what you read",
             )),
             (Some((_, lock)), None, _) => Err(Refusal::wrong(format_args!(
-                "the lock {} is checked against what you had seen: say it with `at`, a transaction's id \
-                 or \"none\"",
-                lock.text
+                "the lock {lock} is checked against what you had seen: say it with `at`, a transaction's id \
+                 or \"none\""
             ))),
             (_, Some(at), Some(request)) if at.mark < request.made_at.mark => {
                 Err(Refusal::wrong(format_args!(
@@ -137,20 +159,44 @@ impl Wanted {
             }
             _ => {
                 let Posted { header, event, labels, .. } = posted;
-                Ok(Self { header, event, labels, data, locks, at, request, unless })
+                Ok(Self { header, event, labels, data, locks, lock_names, at, request, unless })
             }
         }
+    }
+
+    /// Refuses a transaction that is certainly over a limit, before the log is searched or a record is built. The
+    /// exact size is checked when the record is encoded.
+    ///
+    /// # Errors
+    /// The limit that it is over.
+    pub(super) fn check_size(&self, record_limit: u32) -> Result<(), Refusal> {
+        let (locks, most) = (self.locks.len(), Limits::default().locks);
+        if locks > most as usize {
+            return Err(Refusal::too_large(format_args!(
+                "the transaction has {locks} locks; the limit is {most}"
+            )));
+        }
+        let labels =
+            self.labels.iter().map(|(name, text)| LABEL_OVERHEAD + name.len() + text.len());
+        let bytes = self.data.len() + self.event.len() + labels.sum::<usize>();
+        if bytes > record_limit as usize {
+            return Err(Refusal::too_large(format_args!(
+                "the transaction has {bytes} bytes of data and labels, and the limit of a record is \
+                 {record_limit}; raise `limits.record` or send less"
+            )));
+        }
+        Ok(())
     }
 
     /// The request to the cluster, computed at a mark.
     pub(super) fn at(&self, at: Option<Mark>) -> AppendRequest {
         let mut request =
             AppendRequest::new(self.data.clone()).header(self.header).event(&self.event);
-        for (name, text) in &self.labels {
+        for (name, text) in self.labels.iter() {
             request = request.label(name, text);
         }
         for (kind, lock) in &self.locks {
-            request = request.lock(*kind, lock.id);
+            request = request.lock(*kind, *lock);
         }
         if let Some(name) = self.request {
             request = request.write_lock(name.lock);
@@ -163,38 +209,37 @@ impl Wanted {
 
     /// A lock as the caller wrote it.
     pub(super) fn name_of(&self, lock: LockId) -> String {
-        let written = self.locks.iter().find(|(_, written)| written.id == lock);
-        let in_condition = || self.unless.as_ref()?.1.name_of(lock);
-        let name = written.map(|(_, written)| &written.text).or_else(in_condition);
-        name.map_or_else(|| lock.to_string(), String::clone)
+        let mut written = self.locks.iter().zip(self.lock_names.iter().flat_map(Texts::iter));
+        let written = written.find(|((_, id), _)| *id == lock).map(|(_, name)| name);
+        let in_condition = || Some(self.unless.as_ref()?.1.name_of(lock)?.as_str());
+        written.or_else(in_condition).map_or_else(|| lock.to_string(), str::to_owned)
     }
 }
 
-fn labels(query: &mut Query<'_>) -> Result<BTreeMap<String, String>, Refusal> {
-    query.all("label").iter().map(|text| words::label(text)).collect()
-}
-
-fn texts(query: &mut Query<'_>, name: &'static str) -> Vec<String> {
-    query.all(name).into_iter().map(Into::into).collect()
-}
-
-fn data(posted: &Posted) -> Result<Bytes, Refusal> {
-    let Some(records) = &posted.records else {
-        return bytes(posted.data.as_deref(), posted.data_base64.as_deref());
-    };
-    if posted.data.is_some() || posted.data_base64.is_some() {
-        return Err(Refusal::wrong("a transaction has either data or records"));
+fn labels(query: &mut Query<'_>) -> Result<TextMap, Refusal> {
+    let mut labels = TextMap::default();
+    for label in query.all("label", REPEATS, ADDRESS_BYTES)? {
+        let (name, text) = words::label(&label)?;
+        labels.push(name, text);
     }
-    let mut batch = Batch::new();
-    for record in records {
-        batch.push(record.header, bytes(record.data.as_deref(), record.data_base64.as_deref())?);
-    }
-    Ok(batch.into())
+    Ok(labels)
 }
 
-fn bytes(text: Option<&str>, base64: Option<&str>) -> Result<Bytes, Refusal> {
+fn lock_names(query: &mut Query<'_>, kind: &'static str) -> Result<Texts, Refusal> {
+    Ok(query.all(kind, REPEATS, ADDRESS_BYTES)?.into_iter().collect())
+}
+
+fn take_data(posted: &mut Posted) -> Result<Bytes, Refusal> {
+    match (posted.records.take(), posted.data.take(), posted.data_base64.take()) {
+        (None, text, base64) => bytes(text, base64),
+        (Some(PostedRecords(batch)), None, None) => Ok(batch.into()),
+        (Some(_), ..) => Err(Refusal::wrong("a transaction has either data or records")),
+    }
+}
+
+fn bytes(text: Option<String>, base64: Option<String>) -> Result<Bytes, Refusal> {
     match (text, base64) {
-        (Some(text), None) => Ok(Bytes::copy_from_slice(text.as_bytes())),
+        (Some(text), None) => Ok(text.into()),
         (None, Some(base64)) => match BASE64_STANDARD.decode(base64) {
             Ok(bytes) => Ok(bytes.into()),
             Err(error) => Err(Refusal::wrong(format_args!("data_base64 is no base64: {error}"))),

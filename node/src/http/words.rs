@@ -1,13 +1,14 @@
 //! Parses the marks and request names in addresses, headers and JSON.
 
-use serde::{Deserialize, Deserializer};
+use std::fmt;
+
+use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use waltz_client::{LockId, PartitionId, PartitionLocalLock, TransactionId};
 
+use super::bounds::{REQUEST_NAME_BYTES, WORD_BYTES};
 use super::refusal::Refusal;
 use crate::values::log_mark::LogMark;
 
-/// The longest name of a request.
-const LONGEST_REQUEST: usize = 200;
 /// What locks of requests are called, so that they are none of an application's.
 const REQUEST_LOCK: &str = "waltz-request";
 
@@ -17,17 +18,37 @@ pub(super) struct Seen(pub(super) LogMark);
 
 impl<'de> Deserialize<'de> for Seen {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        #[derive(Deserialize)]
-        #[serde(untagged, expecting = "write a transaction id, or \"none\"")]
-        enum Written {
-            Id(u64),
-            Text(String),
+        // An untagged enum would first build a tree of whatever JSON is there.
+        deserializer.deserialize_any(MarkVisitor)
+    }
+}
+
+struct MarkVisitor;
+
+impl Visitor<'_> for MarkVisitor {
+    type Value = Seen;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a transaction id, or \"none\"")
+    }
+
+    fn visit_u64<E: Error>(self, id: u64) -> Result<Seen, E> {
+        self.visit_str(&id.to_string())
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Seen, E> {
+        check_length("at", text, WORD_BYTES).map_err(|refusal| E::custom(refusal.body.error))?;
+        text.parse().map(Seen).map_err(E::custom)
+    }
+}
+
+/// Checks that a value of the request, which the error calls `what`, has at most `longest` bytes.
+pub(super) fn check_length(what: &str, value: &str, longest: usize) -> Result<(), Refusal> {
+    match value.len() {
+        length if length > longest => {
+            Err(Refusal::wrong(format_args!("{what} has {length} bytes; the limit is {longest}")))
         }
-        let text = match Written::deserialize(deserializer)? {
-            Written::Id(id) => id.to_string(),
-            Written::Text(text) => text,
-        };
-        text.parse().map(Self).map_err(serde::de::Error::custom)
+        _ => Ok(()),
     }
 }
 
@@ -51,9 +72,17 @@ pub(super) fn header(text: &str) -> Result<u32, Refusal> {
 }
 
 /// Reads a label, `NAME=TEXT`.
-pub(super) fn label(text: &str) -> Result<(String, String), Refusal> {
-    let label = text.split_once('=').map(|(name, text)| (name.to_owned(), text.to_owned()));
-    label.ok_or_else(|| Refusal::wrong(format_args!("write label=NAME=TEXT, not {text:?}")))
+pub(super) fn label(text: &str) -> Result<(&str, &str), Refusal> {
+    let Some((name, value)) = text.split_once('=') else {
+        return Err(Refusal::wrong(format_args!("write label=NAME=TEXT, not {text:?}")));
+    };
+    check_label_name(name)?;
+    Ok((name, value))
+}
+
+/// Refuses the names under which the log keeps a transaction's event and condition.
+pub(super) fn check_label_name(name: &str) -> Result<(), Refusal> {
+    waltz_client::ReservedLabel::check(name).map_err(Refusal::wrong)
 }
 
 /// The name that a caller gave to a request, for ever: `MARK.NAME`. The mark is what the caller had seen
@@ -67,17 +96,14 @@ pub(super) struct RequestName {
 
 impl RequestName {
     pub(super) fn read(text: &str) -> Result<Self, Refusal> {
+        check_length("request", text, REQUEST_NAME_BYTES)?;
         let parts = text.split_once('.').filter(|(_, name)| !name.is_empty());
         let made_at = parts.and_then(|(mark, _)| mark.parse().ok());
         match made_at {
-            Some(made_at) if text.len() <= LONGEST_REQUEST => {
+            Some(made_at) => {
                 let lock = PartitionLocalLock::keyed(REQUEST_LOCK, text).id();
                 Ok(Self { made_at, lock })
             }
-            Some(_) => Err(Refusal::wrong(format_args!(
-                "a request's name has up to {LONGEST_REQUEST} bytes, and this one {}",
-                text.len()
-            ))),
             None => Err(Refusal::wrong(format_args!(
                 "{text:?} is no name of a request; write the last transaction that you have seen, a dot \
                  and something unique, such as 17.9f3c2ab1 (none.9f3c2ab1 if there was nothing to see), \

@@ -38,5 +38,10 @@ pub(super) fn metrics(snapshot: &Snapshot<'_>) -> Vec<Metric> {
             "Attempts to write the archive that failed. The node's log says why.",
         )
         .value(archive.map(|archive| archive.failed_writes())),
+        Metric::counter(
+            "waltz_archive_stalled_requests",
+            "Requests that the archive's store did not answer before their deadline. They are retried.",
+        )
+        .value(archive.map(|archive| archive.stalled_requests())),
     ]
 }

@@ -1,5 +1,6 @@
 //! One metric with its samples, and its encoding.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fmt;
@@ -7,6 +8,7 @@ use std::fmt;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
+use waltz_core::escape::{Quoted, is_control};
 use waltz_core::id::PartitionId;
 use waltz_core::measure::Histogram;
 use waltz_core::words::{LogNames, number};
@@ -20,6 +22,16 @@ const SHARD: &str = "shard";
 /// The texts of [`PARTITION`].
 pub(super) fn labels_of(partition: PartitionId, names: &LogNames) -> Vec<String> {
     vec![number(partition), names.partition(partition)]
+}
+
+/// A name as the value of a label. OpenMetrics can escape line feeds but no other control character, so a name
+/// with one is quoted. So is a name that looks like the result, or two names could share a series.
+fn label_value(name: &str) -> Cow<'_, str> {
+    let has_control = name.contains(|character| character != '\n' && is_control(character));
+    match has_control || (name.starts_with('"') && name.contains('\\')) {
+        true => Quoted(name).to_string().into(),
+        false => name.into(),
+    }
 }
 
 /// A metric and its samples.
@@ -197,8 +209,8 @@ impl Metric {
         shard: Option<&str>,
         value: &Value,
     ) -> fmt::Result {
-        let labels = self.labels.iter().copied().zip(texts.iter().map(String::as_str));
-        let labels: Vec<(&str, &str)> = labels.chain(shard.map(|shard| (SHARD, shard))).collect();
+        let labels = self.labels.iter().copied().zip(texts.iter().map(|text| label_value(text)));
+        let labels: Vec<_> = labels.chain(shard.map(|shard| (SHARD, shard.into()))).collect();
         match labels.is_empty() {
             true => self.encode_value(encoder, value),
             false => self.encode_value(&mut encoder.encode_family(&labels)?, value),
@@ -245,6 +257,12 @@ mod tests {
         let names = ["0", "1", "orders/1"].into_iter();
         let sample = |(name, value): (&str, u64)| (vec!["a number".into(), name.into()], value);
         metric.by(&PARTITION).samples(names.zip(values).map(sample))
+    }
+
+    #[test]
+    fn different_names_have_different_label_values() {
+        let values = ["a b\n", "a\r", r"a\r", r#""a\r""#].map(label_value);
+        assert_eq!(values, ["a b\n", r#""a\r""#, r"a\r", r#""\"a\\r\"""#]);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use waltz_client::{Client, Mark, NodeId, OperatorRequest, TransactionId};
 use waltz_core::membership::DEFAULT_LOG;
 use waltz_core::words::LogNames;
@@ -61,8 +61,17 @@ pub enum Operation {
         /// Its partitions: all, or numbers and ranges.
         partitions: PartitionRanges,
         /// The last transaction to forget.
+        #[serde(deserialize_with = "transaction_id")]
         to: u64,
     },
+}
+
+/// Reads the id of a transaction. The largest number is none, because no mark could include it.
+fn transaction_id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    match u64::deserialize(deserializer)? {
+        u64::MAX => Err(serde::de::Error::custom("no transaction can have this id")),
+        id => Ok(id),
+    }
 }
 
 /// What came of an operation.

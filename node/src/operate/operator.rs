@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use serde::Serialize;
 use waltz_client::{Client, OperateError, OperatorRefusal, OperatorRequest};
+use waltz_core::escape::Escaped;
 use waltz_core::membership::Cluster;
 use waltz_core::words::{LogNames, listed, number};
 
@@ -63,7 +64,7 @@ impl Operator {
             );
         }
         let mut prompt = std::io::stderr();
-        write!(prompt, "{question} Type yes: ")?;
+        write!(prompt, "{} Type yes: ", Escaped(question))?;
         prompt.flush()?;
         let mut answer = String::new();
         std::io::stdin().read_line(&mut answer).context("could not read the answer")?;

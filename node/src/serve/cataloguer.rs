@@ -1,13 +1,14 @@
 //! Writes the cluster's catalogs to the archive. The server of the first partition does that.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, sleep};
-use waltz_archive::{Archive, ArchiveError, ArchiveStatistics, Catalog, PieceStore};
+use waltz_archive::{Archive, ArchiveError, ArchiveStatistics, Catalog, PieceStore, Stall};
 use waltz_client::{Client, Mark, NodeId, PartitionId};
 
 use crate::census::Census;
 use crate::exit::explain;
+use crate::values::wall_time;
 
 /// So many catalogs are taken within the archive's lag.
 const WITHIN_LAG: u32 = 8;
@@ -43,11 +44,11 @@ pub(super) async fn run(
         let mut pause = (lag / WITHIN_LAG).min(LONGEST_PAUSE);
         if first.is_none_or(|first| first.owner != Some(node)) {
             (written, report_at) = (Written::default(), None);
-        } else if let Err(error) = written.renew(&client, &archive).await {
+        } else if let Err(error) = written.renew(&client, &archive, lag).await {
             // For a moment that is part of every failover.
             if Instant::now() >= *report_at.get_or_insert(Instant::now() + lag.max(LONGEST_PAUSE)) {
                 report_at = Some(Instant::now() + BETWEEN_REPORTS);
-                if error.is::<ArchiveError>() {
+                if error.is::<ArchiveError>() || report_stall(&archive, &error).await.is_err() {
                     statistics.write_failed();
                 }
                 tracing::warn!("the archive gets no newer moment to restore: {}", explain(&error));
@@ -59,9 +60,22 @@ pub(super) async fn run(
     }
 }
 
+/// Leaves the reason why there is no newer restore point in the archive.
+async fn report_stall(archive: &Archive, error: &anyhow::Error) -> Result<(), ArchiveError> {
+    archive.confirm().await?;
+    archive
+        .report_stall(&Stall { time: wall_time(SystemTime::now()), reason: explain(error) })
+        .await
+}
+
 impl Written {
     /// Asks nothing of the store while the cluster stays as it is.
-    async fn renew(&mut self, client: &Client, archive: &Archive) -> anyhow::Result<()> {
+    async fn renew(
+        &mut self,
+        client: &Client,
+        archive: &Archive,
+        lag: Duration,
+    ) -> anyhow::Result<()> {
         let Some(mut census) = Census::take(client).await? else { return Ok(()) };
         for log in census.catalog.logs.iter_mut().filter(|log| log.is_exempt) {
             for one in &mut log.partitions {
@@ -70,7 +84,7 @@ impl Written {
             }
         }
         let now = &census.catalog;
-        if self.added.as_ref().is_none_or(|added| !added.is_like(now)) {
+        if self.added.as_ref().is_none_or(|added| now.is_due_after(added, lag)) {
             archive.confirm().await?;
             archive.add_catalog(now).await?;
             self.added = Some(now.clone());

@@ -1,5 +1,6 @@
 //! The node's HTTP interface, as the settings have it.
 
+#[cfg(not(feature = "http"))]
 use std::net::SocketAddr;
 
 #[cfg(not(feature = "http"))]
@@ -14,15 +15,15 @@ pub(super) use crate::http::start;
 /// Takes the interface's address, if there is to be one.
 ///
 /// # Errors
-/// When it can't be had, or the settings don't go together with it.
+/// When it can't be had.
 pub(super) fn listen(settings: &Settings) -> anyhow::Result<Option<Endpoint>> {
     let Some(Listen(address)) = settings.http.listen else { return Ok(None) };
-    check(settings, address)?;
     Endpoint::bind(address, "HTTP requests").map(Some)
 }
 
 /// Makes sure that callers are who they say, and get no right of this node.
-fn check(settings: &Settings, address: SocketAddr) -> Result<(), Conflict> {
+pub(super) fn check(settings: &Settings) -> Result<(), Conflict> {
+    let Some(Listen(address)) = settings.http.listen else { return Ok(()) };
     if cfg!(not(feature = "http")) {
         return Err(Conflict::new(
             "this program was built without the HTTP interface; build it with the feature `http`",

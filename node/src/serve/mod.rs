@@ -5,6 +5,7 @@
 //!                listener ─▶ dispatcher ───┘   (one shard has the listener itself)
 //! ```
 
+mod archive_identity;
 mod archiver;
 mod cataloguer;
 mod coordinator;
@@ -23,6 +24,7 @@ mod shard;
 mod shards;
 mod stop;
 mod threads;
+mod validation;
 
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -37,7 +39,6 @@ use crate::config::{Flags, Listen, LogFormat, environment, load};
 use crate::endpoint::Endpoint;
 use crate::exit::Exit;
 use crate::health::HealthListener;
-pub use coordinator::{Connect, outside};
 use descriptors::Shares;
 pub use journal::{journal_config, journal_directory};
 pub use node::{Conflict, limits, node_config};
@@ -46,9 +47,11 @@ use ready::{Addresses, announce};
 use recording::refuse_requests;
 use rereading::{NewRules, Rereading, outlive_hangups};
 use shard::{Common, Opened, Prepared, WayIn, connections};
-pub use shards::further_directories;
+pub use shards::{fit_memory, further_directories};
 use stop::{StopSignals, end_with_stdin};
 use threads::Threads;
+pub use validation::check;
+use validation::{Validated, validate};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -80,7 +83,9 @@ pub struct ServeArgs {
 /// # Errors
 /// When the node can't be started, or has to stop.
 pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
-    let loaded = load(args.config.as_deref(), environment(), &args.flags)?;
+    let mut loaded = load(args.config.as_deref(), environment(), &args.flags)?;
+    fit_memory(&mut loaded);
+    let memory = loaded.describe_memory();
     let (settings, has_empty_file) = (loaded.settings, loaded.has_empty_file);
     crate::logging::start_with(&settings.log.filter.0, settings.log.format == LogFormat::Json);
     if has_empty_file {
@@ -98,12 +103,9 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     let shards = shards::of(&settings, listen)?;
     let _named = shards[0].named().entered();
     let shares = Shares::claim(&settings, shards.len() as u32);
-    let access = security::access(&settings)?;
-    let tls = security::tls(&settings.tls)?;
-    let http_tls = security::http_tls(&settings)?;
+    let Validated { shards: mut prepared, tls, http_tls } = validate(&settings, listen, shards)?;
+    prepared.iter_mut().for_each(|shard| shard.limit_clients(shares));
     let certificates: Vec<_> = tls.iter().chain(&http_tls).cloned().collect();
-    let prepare = |shard| Prepared::new(shard, listen, access.clone(), shares);
-    let mut prepared = shards.into_iter().map(prepare).collect::<anyhow::Result<Vec<_>>>()?;
     let health = settings.health.listen.map(|Listen(address)| HealthListener::bind(address));
     let health = health.transpose()?;
     let http = http::listen(&settings)?;
@@ -111,6 +113,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
         prepared[0].has_console_at(endpoint.address());
     }
     let opened = open(prepared)?;
+    tracing::info!("{memory}");
     let addresses = Addresses {
         listen,
         health: health.as_ref().map(HealthListener::address),

@@ -28,22 +28,30 @@ pub(super) fn tls(settings: &TlsSettings) -> anyhow::Result<Option<Tls>> {
 /// # Errors
 /// When only a part of it is named, the node has none itself, or the files can't be used.
 pub(super) fn http_tls(settings: &Settings) -> anyhow::Result<Option<Tls>> {
+    let Some(files) = http_tls_files(settings)? else { return Ok(None) };
+    let tls = Tls::load(files, ClientCertificates::Optional);
+    tls.context("the certificate of the HTTP interface can't be used").map(Some)
+}
+
+/// The files of the HTTP interface's own certificate, if it has one.
+///
+/// # Errors
+/// When only a part of them is named, or TLS is off for the node.
+pub(super) fn http_tls_files(settings: &Settings) -> Result<Option<TlsFiles>, Conflict> {
     let own = match (&settings.http.certificate, &settings.http.key) {
         (None, None) => return Ok(None),
         (Some(certificate), Some(key)) => (certificate, key),
         _ => {
             let reason = "--http-cert and --http-key (http.certificate and http.key) go together";
-            return Err(Conflict::new(reason).into());
+            return Err(Conflict::new(reason));
         }
     };
     let Some(files) = tls_files(&settings.tls)? else {
         let reason = "the HTTP interface has a certificate, and TLS is off: turn it on with --tls-cert, \
                       --tls-key and --tls-ca (section tls)";
-        return Err(Conflict::new(reason).into());
+        return Err(Conflict::new(reason));
     };
-    let files = files.certificate(own.0, own.1);
-    let tls = Tls::load(files, ClientCertificates::Optional);
-    tls.context("the certificate of the HTTP interface can't be used").map(Some)
+    Ok(Some(files.certificate(own.0, own.1)))
 }
 
 /// Makes sure that connections are not open to everyone by accident.
@@ -175,6 +183,10 @@ fn add_tokens(access: &mut AccessConfig, text: &str, path: &Path) -> anyhow::Res
         };
         if role.parse() == Ok(Role::Node) {
             return Err(wrong("nodes are known by their certificates, not by tokens".to_owned()));
+        }
+        // The message does not quote the word, which may be a token that was pasted here.
+        if role.parse::<Role>().is_err() {
+            return Err(wrong("the first word is no role; write reader, writer or admin".into()));
         }
         let hash: TokenHash = hash.parse().map_err(|error| wrong(format!("{error}")))?;
         add_rule(access, role, logs, Bearer::Token(hash)).map_err(wrong)?;

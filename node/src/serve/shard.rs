@@ -42,16 +42,19 @@ impl Prepared {
         shard: Shard,
         listen: SocketAddr,
         access: AccessConfig,
-        shares: Shares,
     ) -> anyhow::Result<Self> {
         let mut config = node_config(&shard.settings, listen)?;
         config.access = access;
-        config.links.clients = shares.clients;
         if shard.is_leaving {
             config.locality.capacity = Some(0);
         }
         let coordinator = outside(&shard.settings)?;
         Ok(Self { shard, config, coordinator })
+    }
+
+    /// Limits the shard's clients to its share of the process's file descriptors.
+    pub(super) fn limit_clients(&mut self, shares: Shares) {
+        self.config.links.clients = shares.clients;
     }
 
     /// Has the node tell where its console is. One that listens on every address is at the node's own host.
@@ -128,7 +131,9 @@ impl Opened {
         is_watched: bool,
     ) -> anyhow::Result<(Ready, Option<Watched>)> {
         let settings = &self.shard.settings;
-        let archive = settings.archive.url.as_ref().map(archive).transpose()?;
+        let cache_bytes = settings.archive.read_memory.0;
+        let archive =
+            settings.archive.url.as_ref().map(|url| archive(url, cache_bytes)).transpose()?;
         if let Some(port) = &archive {
             archiver::start(&self.shard, listen, port.statistics())
                 .context("could not start to write the archive")?;
@@ -214,8 +219,9 @@ impl Shard {
 }
 
 /// How the node reads what was trimmed.
-fn archive(ArchiveUrl(url): &ArchiveUrl) -> anyhow::Result<StorePort> {
-    StorePort::start(Archive::open(url)?).context("could not start to read the archive")
+fn archive(ArchiveUrl(url): &ArchiveUrl, cache_bytes: u64) -> anyhow::Result<StorePort> {
+    StorePort::start(Archive::open(url.expose())?, cache_bytes)
+        .context("could not start to read the archive")
 }
 
 /// What bounds a shard's connections, and secures them.

@@ -16,7 +16,9 @@ use waltz_core::io::Address;
 use waltz_core::limits::MAX_SHARDS;
 
 use super::Conflict;
-use crate::config::{Address as Advertised, Bytes, Keep, Role, Roles, Settings};
+use crate::config::{
+    Address as Advertised, Bytes, Keep, Loaded, MemoryLimit, Role, Roles, Settings,
+};
 use crate::values::Coordinator;
 
 /// Where in a data directory the further shards are, each in a directory with its number.
@@ -74,6 +76,16 @@ pub(super) fn of(settings: &Settings, listen: SocketAddr) -> anyhow::Result<Vec<
             .with_context(|| format!("could not read {}", directory.display()))?,
         false => Vec::new(),
     };
+    Ok(with_leaving(settings, listen, leaving))
+}
+
+/// The configured shards, followed by the shards with the numbers in `leaving`.
+pub(super) fn with_leaving(
+    settings: &Settings,
+    listen: SocketAddr,
+    leaving: Vec<u32>,
+) -> Vec<Shard> {
+    let wanted = settings.node.shards.get();
     let advertised = settings.node.advertise.as_ref().map(|address| address.0.clone());
     let address = Address(advertised.unwrap_or_else(|| listen.to_string()));
     let shared = shared(settings, wanted + leaving.len() as u32);
@@ -87,7 +99,18 @@ pub(super) fn of(settings: &Settings, listen: SocketAddr) -> anyhow::Result<Vec<
     let first = Shard { number: 0, settings: shared.clone(), is_leaving: false };
     let stay = (1..wanted).map(|number| further(number, false));
     let leave = leaving.into_iter().map(|number| further(number, true));
-    Ok([first].into_iter().chain(stay).chain(leave).collect())
+    [first].into_iter().chain(stay).chain(leave).collect()
+}
+
+/// Lowers the default sizes of caches and buffers so that all shards together fit the memory limit of this process.
+/// Shards that are leaving count, too.
+pub fn fit_memory(loaded: &mut Loaded) {
+    let Some(limit) = MemoryLimit::of_this_process() else { return };
+    let node = &loaded.settings.node;
+    let wanted = node.shards.get();
+    // A node reports a data directory that it can't read when it opens the shards.
+    let leaving = left_over(&node.data.join(DIRECTORY), wanted).map_or(0, |shards| shards.len());
+    loaded.fit_memory(limit, u64::from(wanted) + leaving as u64);
 }
 
 /// The settings, with what is for the whole process divided among its shards.

@@ -4,6 +4,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use waltz_core::io::Address;
+use waltz_core::secret::redact;
 
 /// Reads where something is reached: a host name or an IP address, and a port. Blanks at the ends
 /// are taken off.
@@ -13,8 +14,12 @@ use waltz_core::io::Address;
 pub fn parse_address(text: &str) -> Result<String, String> {
     let text = text.trim();
     let wrong = |why: &str| {
+        let text = redact(text);
         Err(format!("{text:?} {why}; write an address as HOST:PORT, such as 127.0.0.1:7400"))
     };
+    if text.contains('@') {
+        return wrong("has a user name or password, which is not supported");
+    }
     if let Some((scheme, _)) = text.split_once("://") {
         return wrong(&format!("begins with {scheme}://"));
     }
@@ -24,7 +29,7 @@ pub fn parse_address(text: &str) -> Result<String, String> {
     }
     match is_host(host) {
         true => Ok(text.to_owned()),
-        false => wrong(&format!("has no host: {host:?} can be none")),
+        false => wrong(&format!("has no host: {:?} can be none", redact(host))),
     }
 }
 
@@ -121,7 +126,7 @@ mod tests {
             ("localhost:7400/", "does not end in a port"),
             (":7400", "has no host"),
             ("a b:7400", "has no host"),
-            ("user@host:7400", "has no host"),
+            ("user@host:7400", "has a user name or password"),
             ("\"localhost\":7400", "has no host"),
             ("10.0.0.300:7400", "has no host"),
             ("[::1:7400", "has no host"),

@@ -4,15 +4,17 @@ pub mod address;
 pub mod lock_name;
 pub mod log_mark;
 pub mod ranges;
+mod timestamp;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use waltz_coordinators::{AddressError, CoordinatorAddress};
-use waltz_core::duration::parse_duration;
+use waltz_core::secret::{has_user_info, redact};
 use waltz_core::time::WallTime;
 use waltz_core::wire::Version;
 
 use address::parse_node_address;
+pub use timestamp::{TIME_FORMS, parse_moment};
 
 /// Reads a version of the protocol; one that is no longer spoken stands for the oldest that is.
 ///
@@ -37,6 +39,14 @@ pub enum Coordinator {
 /// # Errors
 /// When it is neither.
 pub fn parse_coordinator(text: &str) -> Result<Coordinator, String> {
+    // Before the list is split, as a password may contain a comma.
+    if has_user_info(text) {
+        return Err(format!(
+            "{:?} has a user name or password; give these with --coordinator-user and \
+             --coordinator-password-file (section coordinator_login)",
+            redact(text)
+        ));
+    }
     if text.contains("://") {
         // Members may be copied from a list with blanks.
         return text
@@ -49,20 +59,6 @@ pub fn parse_coordinator(text: &str) -> Result<Coordinator, String> {
             .map_err(|error: AddressError| error.to_string());
     }
     text.split(',').map(parse_node_address).collect::<Result<_, _>>().map(Coordinator::Nodes)
-}
-
-/// Reads a moment: a date and time in UTC, or how long ago it was, with a unit: a number alone may be a year.
-///
-/// # Errors
-/// When it is neither.
-pub fn parse_moment(text: &str) -> Result<SystemTime, String> {
-    let has_unit = text.trim_end().ends_with(char::is_alphabetic);
-    let ago = || SystemTime::now().checked_sub(parse_duration(text).ok().filter(|_| has_unit)?);
-    let date = |text: &str| humantime::parse_rfc3339_weak(text).ok();
-    let without_seconds = || date(&format!("{}:00", text.trim().trim_end_matches('Z')));
-    date(text.trim()).or_else(without_seconds).or_else(ago).ok_or_else(|| {
-        "write a date and time in UTC (2026-12-31T23:59:59Z), or how long ago it was (90min)".into()
-    })
 }
 
 /// A moment as records have it.
@@ -102,20 +98,6 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_moment_is_a_date_or_some_time_ago() {
-        let date = parse_moment("2026-12-31T23:59:59Z").unwrap();
-        assert_eq!(date, parse_moment("2026-12-31 23:59:59").unwrap());
-        for text in ["2026-12-31 23:59", " 2026-12-31T23:59Z"] {
-            assert_eq!(parse_moment(text), Ok(date - Duration::from_secs(59)), "{text}");
-        }
-        let ago = parse_moment("1h30m").unwrap().elapsed().unwrap();
-        assert!((5_400..5_460).contains(&ago.as_secs()), "{ago:?}");
-        for text in ["", "2026", "2026-12-31", "soon"] {
-            assert!(parse_moment(text).is_err(), "{text}");
-        }
-    }
 
     #[test]
     fn bytes_are_read_with_their_units() {

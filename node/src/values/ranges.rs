@@ -87,7 +87,7 @@ impl FromStr for PartitionRanges {
         }
         let wrong = || RangesError::Malformed(text.to_owned());
         let number = |text: &str| text.parse::<u32>().map_err(|_| wrong());
-        let mut partitions = BTreeSet::new();
+        let mut ranges = Vec::new();
         for part in text.split(',') {
             let (first, last) = match part.split_once('-') {
                 Some((first, last)) => (number(first)?, number(last)?),
@@ -96,7 +96,14 @@ impl FromStr for PartitionRanges {
             if first > last || last >= MAX_PARTITIONS {
                 return Err(wrong());
             }
-            partitions.extend((first..=last).map(PartitionId));
+            ranges.push((first, last));
+        }
+        // Overlaps are skipped, so that each partition is visited once however often it is named.
+        ranges.sort_unstable();
+        let (mut partitions, mut next) = (BTreeSet::new(), 0);
+        for (first, last) in ranges {
+            partitions.extend((first.max(next)..=last).map(PartitionId));
+            next = next.max(last + 1);
         }
         Ok(Self::Some(partitions))
     }
@@ -129,6 +136,7 @@ mod tests {
     fn partitions_are_numbers_ranges_or_all() {
         assert_eq!(read("3"), Ok(vec![3]));
         assert_eq!(read("4-6,1,5"), Ok(vec![1, 4, 5, 6]));
+        assert_eq!(read("2-3,0-5,5-6,0"), Ok((0..7).collect()));
         assert_eq!(read("all"), Ok((0..8).collect()));
     }
 

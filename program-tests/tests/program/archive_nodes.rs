@@ -275,3 +275,73 @@ fn a_disk_that_comes_and_goes_within_a_turn_gets_every_transaction() {
     fs::remove_dir(&other).expect("nothing was written to the directory in its place");
     site.until_archived(&[10_100]);
 }
+
+/// Returns the names and marks of the consumers of partition 0.
+fn consumers(node: &Node) -> Vec<(String, Option<u64>)> {
+    let lines = json_lines(&node.run(["consumer", "list", "--json"]));
+    let row = |line: &Value| (line["name"].as_str().unwrap().to_owned(), line["applied"].as_u64());
+    lines.iter().map(row).collect()
+}
+
+fn until_consumers(node: &Node, expected: &[(&str, u64)]) {
+    let wanted: Vec<_> =
+        expected.iter().map(|(name, id)| ((*name).to_owned(), Some(*id))).collect();
+    wait_until(|| consumers(node) == wanted, &format!("the consumers are {expected:?}"));
+}
+
+#[test]
+fn an_upgraded_cluster_keeps_its_hold_and_frees_the_name_archive() {
+    let site = Site::new();
+    let mut node = site.start("node", &["--protocol-version=13"]);
+    append(&node, 0, 10);
+    until_consumers(&node, &[("archive", 9)]);
+    let second = site.path("second");
+    fs::create_dir(&second).unwrap();
+    let follow = ["archive", "follow", second.to_str().unwrap(), "--once"];
+    assert_fails(&node.run(follow), 1, "is registered as \"archive\"");
+
+    node.stop();
+    let node = site.start("node", &[]);
+    wait_until(|| node.run(follow).status.success(), "the name is free for the command");
+    until_consumers(&node, &[("__waltz.archive", 9), ("archive", 9)]);
+    append(&node, 0, 5);
+    until_consumers(&node, &[("__waltz.archive", 14), ("archive", 9)]);
+    assert!(node.run(["consumer", "remove", "--partition=all", "--name=archive"]).status.success());
+    until_consumers(&node, &[("archive", 14)]);
+    site.until_archived(&[15]);
+}
+
+#[test]
+fn a_consumer_named_archive_makes_the_archiver_skip_nothing() {
+    let site = Site::new();
+    let node = site.start("node", &[]);
+    append(&node, 0, 10);
+    until_consumers(&node, &[("archive", 9)]);
+    let (archive, empty) = (site.path("archive"), site.path("empty"));
+    fs::create_dir(&empty).unwrap();
+    let swap = || renameat_with(CWD, &archive, CWD, &empty, RenameFlags::EXCHANGE).unwrap();
+    swap();
+    append(&node, 0, 300);
+    let set = node.run(["consumer", "set", "--partition=0", "--name=archive", "--applied=309"]);
+    assert!(set.status.success(), "{set:?}");
+    append(&node, 0, 10);
+    swap();
+    site.until_archived(&[320]);
+}
+
+#[test]
+fn after_a_fork_the_archiver_resumes_where_the_logs_diverge() {
+    let site = Site::new();
+    let first = site.start("first", &[]);
+    let second = site.start("second", &["--node=2", &format!("--coordinator={}", first.address)]);
+    let assign = ["admin", "partition", "assign", "--partition=0", "--set=2"];
+    wait_until(|| first.run(assign).status.success(), "the second node keeps the only replica");
+    append(&first, 0, 10);
+    until_consumers(&first, &[("archive", 9)]);
+    drop(second);
+    let recover = ["admin", "partition", "recover", "--partition=0", "--survivors=1", "--yes"];
+    wait_until(|| first.run(recover).status.success(), "the log begins anew");
+    append(&first, 0, 5);
+    site.until_archived(&[5, 10]);
+    until_consumers(&first, &[("archive", 4)]);
+}

@@ -15,7 +15,7 @@ use waltz_lab::cluster::{LocalCluster, Place};
 use super::load;
 use super::security::Authority;
 use super::services::storm;
-use super::support::{WALTZ, json_lines};
+use super::support::{WALTZ, archiving_prefix, json_lines};
 
 const NODES: u32 = 3;
 const PARTITION: PartitionId = PartitionId(0);
@@ -40,8 +40,7 @@ fn taken(directory: &Path) -> u64 {
 async fn weather(url: &str, variables: &[(String, String)], take_away: impl Fn(bool)) {
     let directory = tempfile::tempdir().unwrap();
     let mut plan = load::plan(directory.path(), NODES, 1);
-    let set = variables.iter().map(|(name, value)| format!("{name}={value}"));
-    let prefix = ["env".to_owned()].into_iter().chain(set).collect();
+    let prefix = archiving_prefix(variables);
     plan.places = vec![Place { prefix, ..Place::default() }; NODES as usize];
     let is_long = storm() >= LONG;
     let keep = format!("--archive-keep={}", if is_long { KEEP } else { 64 << 10 });

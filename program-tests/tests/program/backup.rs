@@ -5,6 +5,7 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
+use super::archive_follow::bounds;
 use super::support::{Node, assert_fails, fed, json_lines, stdout, waltz};
 
 fn text(path: &Path) -> &str {
@@ -73,6 +74,10 @@ fn a_restore_goes_on_where_it_came_to_and_touches_nothing_else() {
     assert!(other.run(elsewhere).status.success());
     let args = ["backup", "restore", "--partition=1", "--from", text(&short)];
     assert_fails(&other.run(args), 1, "is not the backup's");
+    let trim = ["admin", "partition", "trim", "--partition=1", "--to=0", "--yes"];
+    assert!(other.run(trim).status.success());
+    assert_fails(&other.run(args), 1, "was trimmed");
+    assert_eq!(bounds(&other, 1), (1, 1));
 }
 
 #[test]

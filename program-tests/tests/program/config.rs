@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
+use super::security::Authority;
 use super::support::{Node, WALTZ, assert_fails, json_lines, stdout, waltz};
 
 /// A configuration file in a directory of its own.
@@ -122,6 +123,64 @@ fn what_is_wrong_about_a_secured_coordinator_is_found_before_the_node_runs() {
         assert_eq!(refused.status.code(), Some(1));
         assert!(!file.data().exists(), "no data is touched");
     }
+}
+
+#[test]
+fn check_refuses_what_serve_refuses_with_the_same_reason() {
+    let authority = Authority::new("ours");
+    authority.flags("node");
+    let [ca, certificate, key, tokens] =
+        ["ca.pem", "node.pem", "node.key", "tokens"].map(|name| authority.path().join(name));
+    std::fs::write(&tokens, "writer nonsense\n").unwrap();
+    let tls = |key: &Path| {
+        format!("[tls]\nauthorities = {ca:?}\ncertificate = {certificate:?}\nkey = {key:?}\n")
+    };
+    let secured = tls(&key);
+    for (text, expected) in [
+        (format!("[access]\ntokens = {tokens:?}"), "tokens:1: write a token's hash"),
+        (format!("[access]\ntokens = {:?}", authority.path()), "could not read the tokens"),
+        (format!("{secured}[access]\nlogs = [\"reader:orders\"]"), "is no ROLE:LOGS:NAME"),
+        (tls(&ca), "has no usable private key"),
+        (format!("[http]\nkey = {key:?}"), "go together"),
+        (format!("{secured}[http]\ncertificate = {ca:?}\nkey = {key:?}"), "can't be used together"),
+        (format!("{secured}[http]\nlisten = \"0\""), "--tls-clients optional"),
+        ("[http]\nlisten = \"0.0.0.0:0\"".to_owned(), "is not on loopback"),
+        ("[http]\nlisten = \"1\"\n[health]\nlisten = \"1\"".to_owned(), "both use port 1"),
+        (format!("[recorder]\ndirectory = {tokens:?}"), "could not use the directory"),
+    ] {
+        let file = File::new(&text);
+        let checked = waltz(["config", "check", &file.text()]);
+        assert!(stdout(&checked).contains(expected), "{text}: {}", stdout(&checked));
+        assert_eq!(checked.status.code(), Some(1));
+        let data = format!("--data={}", file.data().display());
+        let mut node = Command::new(WALTZ)
+            .args(["serve", "--listen=127.0.0.1:0", "--while-stdin-open", &data])
+            .args(["--config", &file.text()])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("the program starts");
+        // Waits until the node exits or is ready. A node that is ready stops when its input is closed.
+        BufReader::new(node.stdout.take().unwrap()).read_line(&mut String::new()).unwrap();
+        let served = node.wait_with_output().unwrap();
+        let said = String::from_utf8_lossy(&served.stderr);
+        assert!(!served.status.success() && said.contains(expected), "{text}: {said}");
+        assert!(!file.data().exists(), "no data is touched");
+    }
+}
+
+#[test]
+fn check_warns_of_credentials_that_exist_only_on_the_nodes_machine() {
+    let text = "[access]\ntokens = \"/nowhere/tokens\"\n[tls]\nauthorities = \"/nowhere/ca\"\n\
+                certificate = \"/nowhere/node\"\nkey = \"/nowhere/key\"\n";
+    let checked = waltz(["config", "check", &File::new(text).text()]);
+    for name in ["access.tokens", "tls.authorities", "tls.certificate", "tls.key"] {
+        assert_fails(&checked, 0, &format!("{name} names does not exist on this machine"));
+    }
+    let clash = format!("{text}[node]\nlisten = \"1\"\n[health]\nlisten = \"1\"");
+    let checked = waltz(["config", "check", &File::new(&clash).text()]);
+    assert!(stdout(&checked).contains("both use port 1"), "{checked:?}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests the demo and the benchmarks, at a small size.
 
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -22,6 +23,26 @@ fn every_part_is_bounced_and_all_checksums_are_equal() {
     assert_eq!(bounces.len(), 9, "a coordinator, three servers, three storages, two clients");
     assert!(bounces.values().all(|count| count.as_u64().unwrap() > 0), "{report}");
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "nothing is left behind");
+}
+
+#[test]
+fn the_demo_names_a_missing_package_and_installs_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let (apt, called) = (directory.path().join("apt-get"), directory.path().join("called"));
+    std::fs::write(&apt, format!("#!/bin/sh\n: > {called:?}\nexit 1\n")).unwrap();
+    std::fs::set_permissions(&apt, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let data = format!("--data={}", directory.path().join("data").display());
+    // Debian has both programs in /usr/bin, which the demo searches only through PATH.
+    for (coordinator, package) in [("etcd", "etcd-server"), ("zookeeper", "default-jre-headless")] {
+        let mut demo = Command::new(WALTZ);
+        demo.args(["demo", "smoke", "--transactions=1", "--coordinator", coordinator, &data]);
+        let output = demo.env("PATH", directory.path()).output().unwrap();
+        assert!(!called.exists(), "the demo ran apt-get");
+        assert_fails(&output, 1, &format!("install the Debian package {package}"));
+    }
+    // The linker keeps only the code that some command can reach.
+    let found = Command::new("grep").args(["-qF", "apt-get", WALTZ]).status().unwrap();
+    assert_eq!(found.code(), Some(1), "the program contains code that installs packages");
 }
 
 fn partitions(report: &Value) -> Vec<(u64, u64)> {
@@ -116,6 +137,32 @@ fn the_benchmarks_say_what_they_measured() {
     let archived = json_lines(&output)[0]["archive_bytes"].as_u64().unwrap();
     assert!((64 << 10..1 << 20).contains(&archived), "JSON shrinks to a third: {archived}");
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "nothing is left behind");
+}
+
+#[test]
+fn the_isolation_benchmark_compares_idle_turns_with_turns_beside_searches() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = format!("--data={}", directory.path().display());
+    let output = waltz([
+        "bench",
+        "isolation",
+        "--json",
+        "--duration=1ms",
+        "--events=100",
+        "--nodes=1",
+        &data,
+    ]);
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+    let report = &json_lines(&output)[0];
+    for call in ["append", "history"] {
+        let median = |turns: &str| report[call][turns]["p50_ms"].as_f64().unwrap();
+        let ratio = report[call]["p50_ratio"].as_f64().unwrap();
+        assert!(
+            (ratio * median("idle") / median("beside_searches") - 1.0).abs() < 1e-6,
+            "{report}"
+        );
+    }
+    assert!(report["found_per_second_beside"].as_f64().unwrap() > 0.0, "{report}");
 }
 
 #[test]

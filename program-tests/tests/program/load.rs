@@ -125,8 +125,9 @@ pub(crate) async fn grow(addresses: Vec<String>, partition: PartitionId, by: u64
     let watcher = Client::connect(config, NoDatabase::newest()).await.unwrap();
     watcher.flush().await.unwrap();
     let mark = || watcher.high_water_mark(partition).unwrap_or(Mark::NONE).count();
-    let start = mark();
+    let (start, deadline) = (mark(), Instant::now() + Duration::from_secs(300));
     while mark() < start + by {
+        assert!(Instant::now() < deadline, "the log grew by only {} of {by}", mark() - start);
         watcher.flush().await.unwrap();
     }
     watcher.close().await;

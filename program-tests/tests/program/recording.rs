@@ -26,7 +26,7 @@ fn recordings(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// Asks a node for its recording, and waits as long as the node answers.
-fn ask(node: &Node, directory: &Path) -> PathBuf {
+pub(crate) fn ask(node: &Node, directory: &Path) -> PathBuf {
     node.signal(Signal::USR1);
     for _ in 0..10_000 {
         assert!(node.run(["status"]).status.success());

@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::SystemTime;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::archive_follow::{append, bounds, log, wait_until};
+use super::http::asking::post;
 use super::support::{Node, WALTZ, assert_fails, json_lines, stdout, waltz};
 
 /// Directories for nodes, and for archives.
@@ -18,7 +19,7 @@ impl Site {
         Self(tempfile::tempdir().unwrap())
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
@@ -29,12 +30,12 @@ impl Site {
         archive.display().to_string()
     }
 
-    fn plain(&self, name: &str) -> Node {
+    pub(crate) fn plain(&self, name: &str) -> Node {
         Node::start(&self.path(name), &["--partitions=1"])
     }
 
     /// A node that writes its archive, and keeps a kibibyte of each partition.
-    fn archiving(&self, name: &str) -> Node {
+    pub(crate) fn archiving(&self, name: &str) -> Node {
         let archive = format!("--archive={}", self.archive(name));
         let args = [&archive, "--partitions=1", "--archive-keep=1K", "--archive-lag=200ms"];
         let said = File::create(self.path(&format!("{name}.log"))).unwrap();
@@ -56,16 +57,16 @@ impl Site {
 }
 
 #[track_caller]
-fn done(output: Output) -> Output {
+pub(crate) fn done(output: Output) -> Output {
     assert!(output.status.success(), "{output:?}");
     output
 }
 
-fn now() -> String {
+pub(crate) fn now() -> String {
     format!("--at={}", humantime::format_rfc3339_micros(SystemTime::now()))
 }
 
-fn order(node: &Node, log: &str, text: &str) {
+pub(crate) fn order(node: &Node, log: &str, text: &str) {
     let log = format!("--log={log}");
     done(node.run([
         "append",
@@ -78,7 +79,7 @@ fn order(node: &Node, log: &str, text: &str) {
     ]));
 }
 
-fn orders(node: &Node, log: &str) -> Vec<Value> {
+pub(crate) fn orders(node: &Node, log: &str) -> Vec<Value> {
     json_lines(&node.run(["feed", &format!("--log={log}"), "--partition=1", "--data", "--json"]))
 }
 
@@ -129,6 +130,8 @@ fn a_cluster_with_a_past_comes_back_as_it_was_at_a_moment_and_so_does_its_copy()
     site.until_whole("old", 552);
 
     let new = site.archiving("new");
+    let too_early = new.run(["restore", &site.archive("old"), "--at=2001-01-01 00:00"]);
+    assert_fails(&too_early, 1, "has nothing that old");
     // Its first catalog tells of an empty cluster, in which nothing is trimmed.
     site.until_whole("new", 0);
     let restored = done(new.run(["restore", &site.archive("old"), &moment, "--json"]));
@@ -156,6 +159,8 @@ fn a_cluster_with_a_past_comes_back_as_it_was_at_a_moment_and_so_does_its_copy()
 
     site.until_whole("new", 551);
     let third = site.plain("third");
+    let refused = third.run(["restore", &site.archive("new"), &moment]);
+    assert_fails(&refused, 1, "is the archive of a restored cluster");
     let restored = done(third.run(["restore", &site.archive("new")]));
     assert!(stdout(&restored).contains("waltz admin log confirm"), "{restored:?}");
     assert_eq!(log(&third, 0), log(&new, 0));
@@ -163,10 +168,10 @@ fn a_cluster_with_a_past_comes_back_as_it_was_at_a_moment_and_so_does_its_copy()
 }
 
 /// `waltz restore --follow`, until this is dropped.
-struct Follower(Child);
+pub(crate) struct Follower(Child);
 
 impl Follower {
-    fn start(node: &Node, archive: &str) -> Self {
+    pub(crate) fn start(node: &Node, archive: &str) -> Self {
         let mut program = Command::new(WALTZ);
         program.args(["restore", archive, "--follow", "--every=20ms", "--server", &node.address]);
         Self(program.stdin(Stdio::null()).stdout(Stdio::null()).spawn().unwrap())
@@ -183,13 +188,19 @@ impl Drop for Follower {
 #[test]
 fn a_second_cluster_follows_through_restarts_and_takes_over_when_it_is_told() {
     let site = Site::new();
-    let (old, new, archive) = (site.archiving("old"), site.plain("new"), site.archive("old"));
+    let (old, archive) = (site.archiving("old"), site.archive("old"));
+    let new = Node::start(&site.path("new"), &["--partitions=1", "--http=0"]);
     append(&old, 0, 100);
     site.until_whole("old", 100);
     let follower = Follower::start(&new, &archive);
     wait_until(|| log(&new, 0).len() == 100, "it has followed");
     let refused = new.run(["append", "--partition=0", "--data=x"]);
-    assert!(stdout(&refused).contains("a copy of an archive"), "{refused:?}");
+    assert!(stdout(&refused).contains("refused: the cluster is a copy of"), "{refused:?}");
+    let refused = post(new.http.as_deref().unwrap(), 0, &json!({"data": "x"})).of_status(422);
+    assert!(
+        refused["error"].as_str().unwrap().starts_with("the cluster is a copy of"),
+        "{refused}"
+    );
 
     assert_fails(&new.run(["status"]), 0, "the cluster is a copy of archive");
     for name in ["a", "b", "c"] {
@@ -216,6 +227,10 @@ fn a_second_cluster_follows_through_restarts_and_takes_over_when_it_is_told() {
     append(&old, 0, 1);
     let said = || fs::read_to_string(site.path("old.log")).unwrap();
     wait_until(|| said().contains("another cluster has taken over"), "the original notices");
+
+    let late = site.plain("late");
+    assert_fails(&late.run(["restore", &archive, "--take-over"]), 1, "has already taken over");
+    assert_eq!(bounds(&late, 0), (0, 0));
 }
 
 #[test]
@@ -316,4 +331,32 @@ fn a_log_that_needs_no_archive_is_trimmed_without_it_and_comes_back_empty() {
     let listed = || json_lines(&waltz(["archive", "list", &archive, "--json"]));
     append(&old, 0, 1);
     wait_until(|| listed()[0]["last"] == 300, "it is archived from now on");
+}
+
+#[test]
+fn a_log_is_deleted_only_once_the_archive_has_its_transactions() {
+    let site = Site::new();
+    let old = site.archiving("old");
+    done(old.run(["admin", "log", "create", "orders", "--partitions=2"]));
+    order(&old, "orders", "first");
+    site.until_whole("old", 1);
+
+    let (archive, away) = (site.archive("old"), site.path("away"));
+    fs::rename(&archive, &away).unwrap();
+    order(&old, "orders", "second");
+    let (before_deletion, expected) = (now(), orders(&old, "orders"));
+    let refused = old.run(["admin", "log", "delete", "orders", "--yes", "--archive-timeout=200ms"]);
+    assert_fails(&refused, 1, "the archive lacks 1 transactions of partition 1");
+
+    fs::rename(&away, &archive).unwrap();
+    done(old.run(["admin", "log", "delete", "orders", "--yes"]));
+    site.until_whole("old", 0);
+    let new = site.plain("new");
+    done(new.run(["restore", &archive, &before_deletion]));
+    assert_eq!(orders(&new, "orders"), expected);
+
+    done(old.run(["admin", "log", "create", "drafts", "--partitions=2"]));
+    fs::rename(&archive, &away).unwrap();
+    order(&old, "drafts", "unwanted");
+    done(old.run(["admin", "log", "delete", "drafts", "--yes", "--without-archive"]));
 }

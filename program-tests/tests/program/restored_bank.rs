@@ -5,12 +5,12 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::join_all;
 use waltz_client::{Client, ClientConfig, Mark, PartitionId};
 use waltz_core::time::Random;
-use waltz_lab::cluster::{ClusterPlan, LocalCluster};
+use waltz_lab::cluster::{ClusterPlan, LocalCluster, Place};
 
 use super::load;
 use super::purses::{OPENING, Purses};
 use super::restore::Site;
-use super::support::{Node, json_lines};
+use super::support::{Node, archiving_prefix, json_lines};
 
 const BRANCHES: u32 = 4;
 const ROUNDS: u32 = 300;
@@ -68,7 +68,8 @@ async fn no_money_is_lost_or_made_at_any_moment_once_the_carriers_have_run() {
     let archive = site.archive("bank");
     let arguments = [&format!("--archive={archive}"), "--archive-keep=4K", "--archive-lag=400ms"];
     let arguments = arguments.map(str::to_owned).into();
-    let plan = ClusterPlan { arguments, ..load::plan(directory.path(), 3, BRANCHES) };
+    let places = vec![Place { prefix: archiving_prefix(&[]), ..Place::default() }; 3];
+    let plan = ClusterPlan { arguments, places, ..load::plan(directory.path(), 3, BRANCHES) };
     let mut cluster = LocalCluster::start(&plan).await.unwrap();
     let (client, purses) = service(cluster.addresses()).await;
     // Each moment is within a round, however long nodes are away between two.

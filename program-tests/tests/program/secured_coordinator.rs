@@ -29,12 +29,16 @@ fn a_node_serves_on_a_coordinator_that_asks_for_everything(kind: CoordinatorKind
         format!("--coordinator-tls-cert={}", at("node.pem").display()),
         format!("--coordinator-tls-key={}", at("node.key").display()),
         "--coordinator-user=waltz".to_owned(),
+        "--log-filter=trace".to_owned(),
         format!("--coordinator-password-file={}", at("password").display()),
     ];
     let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
-    let node = Node::start(&directory.path().join("data"), &arguments);
+    let log = std::fs::File::create(at("log")).unwrap();
+    let node = Node::start_logging(&directory.path().join("data"), &arguments, log.into());
     let appended = node.run(["append", "--partition=0", "--data=text", "--timeout=60s"]);
     assert!(appended.status.success(), "{}{:?}", stdout(&appended), appended.stderr);
+    let log = std::fs::read_to_string(at("log")).unwrap();
+    assert_eq!(log.lines().find(|line| line.contains("sesame")), None, "the password is logged");
 }
 
 #[test]

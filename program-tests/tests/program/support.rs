@@ -9,10 +9,28 @@ use serde_json::Value;
 
 /// The program under test.
 pub(crate) const WALTZ: &str = env!("CARGO_BIN_EXE_waltz-tested");
+/// A node that archives refuses appends when its file system is nearly full. With this variable, tests don't depend on
+/// how full the machine's disk is.
+const NO_DISK_RESERVE: (&str, &str) = ("WALTZ_STORAGE__KEEP_FREE", "0");
+
+/// A command prefix that starts an archiving node with these variables.
+pub(crate) fn archiving_prefix(variables: &[(String, String)]) -> Vec<String> {
+    let variables = variables.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    let set = variables.chain([NO_DISK_RESERVE]).map(|(name, value)| format!("{name}={value}"));
+    ["env".to_owned()].into_iter().chain(set).collect()
+}
+
+/// The program, stopped after five minutes with exit code 124, so that a hanging command fails its test instead of
+/// blocking the whole run.
+fn bounded_command() -> Command {
+    let mut command = Command::new("timeout");
+    command.args(["--foreground", "--verbose", "--kill-after=10", "300", WALTZ]);
+    command
+}
 
 /// Runs the program to its end.
 pub(crate) fn waltz<const N: usize>(args: [&str; N]) -> Output {
-    Command::new(WALTZ).args(args).stdin(Stdio::null()).output().expect("the program starts")
+    bounded_command().args(args).stdin(Stdio::null()).output().expect("the program starts")
 }
 
 /// Standard output as text.
@@ -84,7 +102,7 @@ impl Node {
         log: Stdio,
     ) -> Self {
         let mut program = Command::new(WALTZ);
-        program.envs(variables.iter().cloned());
+        program.envs([NO_DISK_RESERVE]).envs(variables.iter().cloned());
         Self::start_by(program, data, args, log)
     }
 
@@ -123,6 +141,11 @@ impl Node {
         signal(&self.child, wanted);
     }
 
+    /// The path of one of its files in `/proc`.
+    pub(crate) fn proc_file(&self, name: &str) -> String {
+        format!("/proc/{}/{name}", self.child.id())
+    }
+
     /// Kills it without warning.
     pub(crate) fn kill(&mut self) {
         self.child.kill().expect("it can be killed");
@@ -148,7 +171,7 @@ impl Node {
         args: [&str; N],
         input: impl AsRef<[u8]>,
     ) -> Output {
-        let mut child = Command::new(WALTZ)
+        let mut child = bounded_command()
             .args(args)
             .arg(format!("--server={}", self.address))
             .stdin(Stdio::piped())

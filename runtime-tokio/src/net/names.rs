@@ -37,6 +37,14 @@ impl Names {
         Self { resolve: Arc::new(resolve), left: Arc::default() }
     }
 
+    /// Connects to `HOST:PORT`. An address of the host that does not answer does not hold up the others.
+    ///
+    /// # Errors
+    /// When the name has no address, or none of its addresses accepts the connection.
+    pub async fn connect(&self, name: &str) -> io::Result<TcpStream> {
+        connect_to_first(self.look_up(name).await?).await
+    }
+
     /// Looks up `HOST:PORT`, for as long as that takes.
     ///
     /// # Errors

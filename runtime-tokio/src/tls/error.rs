@@ -5,12 +5,13 @@ use std::path::PathBuf;
 
 use rustls::InvalidMessage;
 use thiserror::Error;
+use waltz_core::secret::redact;
 
 /// Why keys and certificates can't be used.
 #[derive(Debug, Error)]
 pub enum TlsError {
     /// A file can't be read.
-    #[error("could not read {}", path.display())]
+    #[error("could not read {}", redact(&path.to_string_lossy()))]
     Read {
         /// The file.
         path: PathBuf,

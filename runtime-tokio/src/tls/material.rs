@@ -4,10 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::crypto::ring;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use waltz_core::secret::Secret;
 use waltz_core::text;
 use waltz_core::tls::{CertificateFiles, TlsFiles};
 
@@ -17,7 +18,7 @@ use super::{ClientCertificates, TlsError, Validity};
 #[derive(PartialEq, Eq)]
 pub(super) struct Material {
     authorities: Vec<u8>,
-    certificate: Option<(Vec<u8>, Vec<u8>)>,
+    certificate: Option<(Vec<u8>, Secret<Vec<u8>>)>,
 }
 
 /// What handshakes go by.
@@ -37,7 +38,9 @@ impl Material {
     pub(super) fn read(files: &TlsFiles) -> Result<Self, TlsError> {
         let authorities = read(&files.authorities)?;
         let certificate = match &files.certificate {
-            Some(certificate) => Some((read(&certificate.chain)?, read(&certificate.key)?)),
+            Some(certificate) => {
+                Some((read(&certificate.chain)?, Secret::new(read(&certificate.key)?)))
+            }
             None => None,
         };
         Ok(Self { authorities, certificate })
@@ -50,7 +53,9 @@ impl Material {
     ) -> Result<Loaded, TlsError> {
         let roots = Arc::new(self.roots(&files.authorities)?);
         let pair = match (&self.certificate, &files.certificate) {
-            (Some((chain, key)), Some(names)) => Some((decode_pair(chain, key, names)?, names)),
+            (Some((chain, key)), Some(names)) => {
+                Some((decode_pair(chain, key.expose(), names)?, names))
+            }
             _ => None,
         };
         let client = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -114,7 +119,7 @@ impl Material {
 fn decode_pair(chain: &[u8], key: &[u8], names: &CertificateFiles) -> Result<Pair, TlsError> {
     let chain = certificates(chain, &names.chain)?;
     let wrong = |reason| TlsError::Content { path: names.key.clone(), what: "private key", reason };
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| wrong(error.to_string()))?;
+    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| wrong(pem_problem(&error)))?;
     ring::sign::any_supported_type(&key).map_err(|_| {
         wrong("it has to be RSA, Ed25519, or ECDSA on P-256 or P-384, and not on P-521".to_owned())
     })?;
@@ -130,7 +135,18 @@ fn certificates(pem: &[u8], path: &Path) -> Result<Vec<CertificateDer<'static>>,
             Err(wrong("it holds none in the PEM format".into()))
         }
         Ok(certificates) => Ok(certificates),
-        Err(error) => Err(wrong(error.to_string())),
+        Err(error) => Err(wrong(pem_problem(&error))),
+    }
+}
+
+/// Describes a PEM error without quoting the file. If a key has lost its line breaks, the line that the library
+/// quotes is the whole key.
+fn pem_problem(error: &pem::Error) -> String {
+    match error {
+        pem::Error::MissingSectionEnd { .. } | pem::Error::IllegalSectionStart { .. } => {
+            "its BEGIN or END line is missing or malformed; each needs a line of its own".to_owned()
+        }
+        other => other.to_string(),
     }
 }
 

@@ -134,7 +134,7 @@ impl Node {
         let is_due = |node: &Self| node.storage.deadline().is_some_and(|due| due <= node.now);
         while !self.batch.is_empty() || !self.reads.is_empty() || is_due(self) {
             if is_due(self) {
-                self.step(|storage, cx, _| storage.on_timer(cx));
+                self.step(|storage, cx, replies| storage.on_timer(cx, replies));
             }
             self.journal.write(std::mem::take(&mut self.batch)).unwrap();
             let synced = self.journal.sync().unwrap();

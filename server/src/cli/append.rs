@@ -24,13 +24,13 @@ use tokio::io::BufReader;
 use tokio::time::{Instant, sleep, timeout};
 use waltz_client::{
     Append, AppendError, AppendRequest, Client, LockId, NoDatabase, PartitionId, Partitions,
-    RefusedAppend, TransactionId,
+    RefusedAppend, ReservedLabel, TransactionId,
 };
 use waltz_core::limits::Limits;
 use waltz_core::record::{HEADER_BYTES, RecordError};
 use waltz_node::connect::{ServerArgs, connect, require_partition};
 use waltz_node::exit::{Exit, is_denied_append};
-use waltz_node::output::{Output, complain};
+use waltz_node::output::{Output, complain, complain_in_lines};
 use waltz_node::silence::unanswered;
 use waltz_node::values::lock_name::LockName;
 use waltz_node::values::log_mark::{LogMark, reach};
@@ -122,8 +122,9 @@ pub struct AppendArgs {
 }
 
 fn parse_label(text: &str) -> Result<(String, String), String> {
-    let label = text.split_once('=').filter(|(name, _)| !name.is_empty());
+    let label = text.split_once('=');
     let (name, text) = label.ok_or("write a label as NAME=TEXT, such as `currency=EUR`")?;
+    ReservedLabel::check(name).map_err(|reserved| reserved.to_string())?;
     Ok((name.to_owned(), text.to_owned()))
 }
 
@@ -287,7 +288,7 @@ impl Appender {
             }
         }
         if let Some(summary) = tally.summary(self.unanswered.is_some(), self.output.is_some()) {
-            complain(summary);
+            complain_in_lines(&summary);
         }
     }
 

@@ -1,6 +1,8 @@
 //! The command line: every command.
 
+use clap::error::ContextValue;
 use clap::{Parser, Subcommand};
+use waltz_core::secret::redact;
 use waltz_lab::{bench, demo};
 use waltz_node::serve;
 
@@ -19,6 +21,17 @@ pub struct Cli {
     /// What to do.
     #[command(subcommand)]
     pub command: Command,
+}
+
+/// Masks credentials in the arguments that a usage error quotes.
+pub fn without_secrets(mut error: clap::Error) -> clap::Error {
+    let context: Vec<_> = error.context().map(|(kind, value)| (kind, value.clone())).collect();
+    for (kind, value) in context {
+        if let ContextValue::String(text) = value {
+            error.insert(kind, ContextValue::String(redact(&text).into_owned()));
+        }
+    }
+    error
 }
 
 /// The program's commands.

@@ -18,7 +18,7 @@ pub(super) fn run(args: &CompletionsArgs) -> anyhow::Result<Exit> {
     let mut script = Vec::new();
     generate(args.shell, &mut Cli::command(), "waltz", &mut script);
     let mut output = Output::new();
-    output.line(String::from_utf8(script)?.trim_end())?;
+    output.document(&String::from_utf8(script)?)?;
     output.flush()?;
     Ok(Exit::Success)
 }

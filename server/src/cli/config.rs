@@ -4,18 +4,16 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
-use waltz_node::config::{
-    Effective, Flags, Loaded, Problems, Settings, environment, example, load,
-};
+use waltz_node::config::{Effective, Flags, Loaded, Problems, environment, example, load};
 use waltz_node::exit::Exit;
 use waltz_node::output::{Output, Table, complain};
-use waltz_node::serve::{node_config, outside};
+use waltz_node::{logging, serve};
 
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
     /// Print a complete file: every key, what it means, and its default
     Example,
-    /// Check a configuration file, and say everything that is wrong with it
+    /// Check a configuration file and the files that it names, as `waltz serve` does
     Check(CheckArgs),
     /// Show the value of every key, and where it was set
     Show(ShowArgs),
@@ -50,7 +48,7 @@ pub fn run(command: ConfigCommand) -> anyhow::Result<Exit> {
     let mut output = Output::new();
     let exit = match command {
         ConfigCommand::Example => {
-            output.line(example().trim_end())?;
+            output.document(&example())?;
             Exit::Success
         }
         ConfigCommand::Check(args) => check(&args, &mut output)?,
@@ -61,6 +59,7 @@ pub fn run(command: ConfigCommand) -> anyhow::Result<Exit> {
 }
 
 fn check(args: &CheckArgs, output: &mut Output) -> anyhow::Result<Exit> {
+    logging::start("warn");
     let file = args.file.display();
     match load(Some(&args.file), std::iter::empty(), &Flags::default()) {
         Ok(Loaded { has_empty_file: true, .. }) => {
@@ -69,8 +68,14 @@ fn check(args: &CheckArgs, output: &mut Output) -> anyhow::Result<Exit> {
             ))?;
             Ok(Exit::Failure)
         }
-        Ok(Loaded { settings, .. }) => match try_out(&settings) {
-            Ok(()) => {
+        Ok(Loaded { settings, .. }) => match serve::check(&settings) {
+            Ok(missing) => {
+                for setting in missing {
+                    tracing::warn!(
+                        "the file that {setting} names does not exist on this machine and was not \
+                         checked; `waltz serve` needs it"
+                    );
+                }
                 output.line(format_args!("{file}: ok"))?;
                 Ok(Exit::Success)
             }
@@ -88,16 +93,10 @@ fn check(args: &CheckArgs, output: &mut Output) -> anyhow::Result<Exit> {
     }
 }
 
-/// Whether a node could go by these settings, as far as files of this machine tell.
-fn try_out(settings: &Settings) -> anyhow::Result<()> {
-    node_config(settings, settings.node.listen.0)?;
-    outside(settings)?;
-    Ok(())
-}
-
 fn show(args: &ShowArgs, output: &mut Output) -> anyhow::Result<Exit> {
-    let loaded = load(args.config.as_deref(), environment(), &args.flags)
+    let mut loaded = load(args.config.as_deref(), environment(), &args.flags)
         .context("the configuration can't be used")?;
+    serve::fit_memory(&mut loaded);
     if loaded.has_empty_file {
         complain("the configuration file is empty, so that it says nothing");
     }

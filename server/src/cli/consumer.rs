@@ -67,6 +67,7 @@ pub struct NameArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Transactions that a registered consumer has not applied are not trimmed by age or size.
+Names that begin with __waltz. belong to the nodes, and only an admin can change them.
 
 Example:
   waltz consumer set --partition 0 --name audit --applied 1000")]

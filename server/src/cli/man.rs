@@ -28,7 +28,7 @@ pub(super) fn run(args: &ManArgs) -> anyhow::Result<Exit> {
         None => {
             let mut page = Vec::new();
             Man::new(Cli::command()).render(&mut page)?;
-            output.line(String::from_utf8(page)?.trim_end())?;
+            output.document(&String::from_utf8(page)?)?;
         }
     }
     output.flush()?;

@@ -20,6 +20,7 @@ pub mod restore;
 mod row;
 pub mod status;
 pub mod token;
+pub mod usage;
 
 use std::pin::Pin;
 
@@ -47,7 +48,7 @@ pub fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Status(args) => beside_its_client(status::run(args)),
         Command::Admin(command) => beside_its_client(admin::run(command)),
         Command::Consumer(command) => beside_its_client(consumer::run(command)),
-        Command::Backup(command) => on_this_thread(interruptible(backup::run(command))),
+        Command::Backup(command) => on_this_thread(backup::run(command)),
         Command::Restore(args) if args.follow => {
             beside_its_client(until_stopped(restore::run(args)))
         }
@@ -81,9 +82,7 @@ fn say_usage(error: anyhow::Error) -> anyhow::Error {
 
 /// Ends a command that has started processes and made files when a person or a supervisor wants it
 /// to end: dropping it stops the processes and removes the files.
-async fn interruptible(
-    command: impl Future<Output = anyhow::Result<Exit>>,
-) -> anyhow::Result<Exit> {
+async fn interruptible<T>(command: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     tokio::select! {
         biased;
         how = told_to_end() => bail!(how?),

@@ -8,6 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use humantime::format_rfc3339_micros;
 use serde::Serialize;
 use waltz_client::Transaction;
+use waltz_core::escape::Quoted;
 
 /// One transaction.
 #[derive(Debug, Serialize)]
@@ -63,10 +64,12 @@ impl fmt::Display for Row {
             write!(f, "{partition:>9}  ")?;
         }
         write!(f, "{:>12}  {:>10}", self.id, self.header)?;
-        let labels = self.labels.iter().map(|(name, text)| format!("{name}={text}"));
-        let words: Vec<_> = self.event.iter().cloned().chain(labels).collect();
+        let labels =
+            self.labels.iter().map(|(name, text)| format!("{}={}", Quoted(name), Quoted(text)));
+        let event = self.event.iter().map(|event| Quoted(event).to_string());
+        let words: Vec<_> = event.chain(labels).collect();
         if !words.is_empty() {
-            write!(f, "  [{}]", words.join(" ").escape_debug())?;
+            write!(f, "  [{}]", words.join(" "))?;
         }
         match (&self.data, &self.data_base64) {
             (Some(text), _) => write!(f, "  {}", text.escape_debug()),

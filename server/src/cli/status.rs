@@ -57,7 +57,8 @@ fn warn_of_silence(status: &ClusterStatus, names: &LogNames) {
 
 fn print_tables(status: &ClusterStatus, output: &mut Output) -> std::io::Result<()> {
     if let Some(cluster) = &status.cluster {
-        output.line(format_args!("cluster {cluster}\n"))?;
+        output.line(format_args!("cluster {cluster}"))?;
+        output.line("")?;
     }
     let mut nodes = Table::new("node, address, live, coordinator, protocol, release, record");
     for node in &status.nodes {
@@ -80,12 +81,12 @@ fn print_tables(status: &ClusterStatus, output: &mut Output) -> std::io::Result<
         ]);
     }
     output.line(nodes)?;
-    output.line(format_args!("\n{}", partition_table(&status.partitions)))?;
-    output.line(format_args!("\n{}", replica_table(&status.partitions)))?;
+    output.paragraph(partition_table(&status.partitions))?;
+    output.paragraph(replica_table(&status.partitions))?;
     let consumers = consumer_table(&status.partitions);
     match consumers.is_empty() {
         true => Ok(()),
-        false => output.line(format_args!("\n{consumers}")),
+        false => output.paragraph(consumers),
     }
 }
 

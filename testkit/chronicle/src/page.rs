@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use serde::Serialize;
+use waltz_core::escape::escape_json;
 use waltz_core::id::PartitionId;
 
 use crate::chronicle::Chronicle;
@@ -65,7 +66,9 @@ fn write_run(out: &mut impl Write, told: &Told<'_>) -> io::Result<()> {
     let json = serde_json::to_string(&Run::new(told))?;
     out.write_all(b"<script type=\"application/json\" class=\"run\">")?;
     // Within JSON this sign is in texts only; as it is, it could end the element.
-    out.write_all(json.replace('<', "\\u003c").as_bytes())?;
+    let mut json = json.replace('<', "\\u003c").into_bytes();
+    escape_json(&mut json, 0);
+    out.write_all(&json)?;
     out.write_all(b"</script>\n")
 }
 

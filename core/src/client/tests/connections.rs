@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::rig::{Rig, conn, seconds, view};
 use crate::access::AccessRefusal;
-use crate::client::{ClientConfig, ClientInput};
+use crate::client::{ClientConfig, ClientEffect, ClientInput};
 use crate::id::{ClusterKey, LogId};
 use crate::io::Address;
 use crate::membership::LogRefusal;
@@ -40,6 +40,31 @@ fn an_address_that_hangs_does_not_hold_up_those_that_answer() {
     assert_eq!(rig.after(Duration::from_millis(150)), ["dial #3 n3"]);
     let told = rig.welcome(2, 2);
     assert_eq!(told, ["#2 describe", "close #1: no longer needed", "close #3: no longer needed"]);
+}
+
+/// The only inputs are the timers that the machine asks for, as when all machines are switched off.
+#[test]
+fn every_address_is_dialled_in_time_when_no_dial_completes() {
+    for (count, timeout) in [(2, seconds(3)), (20, seconds(3)), (3, Duration::from_millis(200))] {
+        let addresses = (0..count).map(|number| format!("n{number}"));
+        let mut rig = Rig::with(ClientConfig::new(addresses).connect_timeout(timeout));
+        let (deadline, mut dialled) = (rig.now + timeout / 2, 0);
+        while rig.now <= deadline {
+            let (now, mut effects) = (rig.now, Vec::new());
+            for input in [ClientInput::Timer, ClientInput::EndOfTurn] {
+                rig.machine.step(now, input, &mut effects);
+            }
+            for effect in effects {
+                match effect {
+                    ClientEffect::Connect { .. } => dialled += 1,
+                    ClientEffect::WakeAt(time) => rig.now = time,
+                    _ => {}
+                }
+            }
+            assert!(rig.now > now, "the machine sets its timer");
+        }
+        assert_eq!(dialled, count, "within half of {timeout:?}");
+    }
 }
 
 #[test]

@@ -219,9 +219,12 @@ impl Agent {
         }
         let (logs, terms) = (directory.logs().clone(), directory.terms().clone());
         let recorded = Recollection { age: now, logs, terms };
-        // What the record has lost is remembered until it is told.
-        let older = known.filter(|known| known.age.0 < now.0);
-        Some(older.into_iter().fold(recorded, Recollection::with))
+        // The node remembers what the record has lost until an operator gives it back.
+        Some(match known {
+            Some(known) if known.age.0 < now.0 => recorded.with(known),
+            Some(known) => recorded.with_lost_logs_of(known),
+            None => recorded,
+        })
     }
 
     /// Whether its node controls, or may.

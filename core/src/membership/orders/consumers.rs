@@ -1,9 +1,10 @@
 //! Orders that set the position of a consumer, and the log that it is in.
 
 use super::meta;
-use crate::id::{CreationId, Mark, PartitionId};
+use crate::archiving::ARCHIVE_HOLD;
+use crate::id::{CreationId, LogId, Mark, PartitionId};
 use crate::membership::OperatorRefusal;
-use crate::membership::{Directory, Edit, TermsChange};
+use crate::membership::{Directory, Edit, TermsChange, holds};
 
 /// Moves a consumer to a mark of the partition's log. The mark is recorded first: until its log is, too, a
 /// consumer that followed another one holds everything back.
@@ -23,8 +24,9 @@ pub(super) fn set(
     if let Some(client) = log.filter(|log| !is_own(*log)) {
         return Err(OperatorRefusal::OtherLog { client, log: own });
     }
-    let applied = directory.consumers(partition).and_then(|all| all.applied(&consumer));
-    let back_from = match (directory.other_log(partition, &consumer), applied) {
+    let stored = stored_name(directory, &consumer);
+    let applied = directory.consumers(partition).and_then(|all| all.applied(stored));
+    let back_from = match (directory.other_log(partition, stored), applied) {
         // It says itself that it follows this log now: its former mark means nothing.
         (Some(_), Some(applied)) if log.is_some() => Some(applied),
         (Some(other), Some(applied)) if back_from != Some(applied) => {
@@ -45,19 +47,18 @@ pub(super) fn remove(
     consumer: String,
 ) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
     meta(directory, partition)?;
-    let log = partition.log();
-    let is_in = |partition| {
-        directory.consumers(partition).is_some_and(|all| all.applied(&consumer).is_some())
-    };
+    let (log, stored) = (partition.log(), stored_name(directory, &consumer));
+    let is_in =
+        |partition| directory.consumers(partition).is_some_and(|all| all.applied(stored).is_some());
     let mut others = directory.partitions().map(|(other, _)| other);
     let is_registered =
         others.any(|other| other != partition && other.log() == log && is_in(other));
-    let is_archive = directory.terms().archives(log).contains_key(consumer.as_str());
+    let is_archive = directory.terms().archives(log).contains_key(stored);
     let is_here = is_in(partition) || !is_archive;
     let name = || consumer.clone();
     let mut steps = Vec::new();
     if is_archive {
-        let change = TermsChange::NoArchive { log, consumer: name(), is_registered };
+        let change = TermsChange::NoArchive { log, consumer: stored.to_owned(), is_registered };
         steps.push(vec![Edit::Terms(change)]);
     }
     if is_here {
@@ -65,6 +66,29 @@ pub(super) fn remove(
         steps.push(vec![Edit::ConsumerLog { partition, consumer: name(), log: None }]);
     }
     Ok(steps)
+}
+
+/// Returns the edits for a change of retention holds.
+pub(super) fn change_terms(
+    directory: &Directory,
+    change: TermsChange,
+) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
+    match &change {
+        TermsChange::ArchiveNewLogs { consumer, archive } if consumer == ARCHIVE_HOLD => {
+            holds::claim(directory, *archive)
+        }
+        // Nothing would ever remove the claim of a log that does not exist.
+        TermsChange::Archive { log, .. }
+            if *log != LogId::DEFAULT && directory.logs().get(*log).is_none() =>
+        {
+            Err(OperatorRefusal::UnknownLog { name: format!("number {}", log.0) })
+        }
+        _ => Ok(vec![vec![Edit::Terms(change)]]),
+    }
+}
+
+fn stored_name<'a>(directory: &Directory, consumer: &'a str) -> &'a str {
+    if consumer == ARCHIVE_HOLD { directory.terms().archive_hold() } else { consumer }
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::OperatorRequest;
+use crate::escape::Quoted;
 use crate::membership::{CopyStep, Log, TermsChange};
 use crate::words::{self, LogNames};
 
@@ -13,7 +14,8 @@ impl fmt::Display for OperatorRequest {
 }
 
 impl OperatorRequest {
-    /// The request in words, by the names that logs have.
+    /// The request in words, by the names that logs have. The request need not be valid, so every name in it
+    /// is quoted unless it is a single word.
     pub fn told(&self, names: &LogNames) -> String {
         match self {
             Self::SetReplicas { partition, nodes } => {
@@ -70,6 +72,7 @@ impl OperatorRequest {
                 format!("node {}: {verb} for partitions {partitions}", node.0)
             }
             Self::PreferRegion { partition, region } => {
+                let region = region.as_deref().map(|region| Quoted(region).to_string());
                 let region = region.as_deref().unwrap_or("any region");
                 format!("partition {}: served in {region}", names.partition(*partition))
             }
@@ -85,35 +88,40 @@ impl OperatorRequest {
             Self::DeleteCluster => "cluster: deleted".to_owned(),
             Self::CreateLog { log } => {
                 let Log { name, partitions, replicas, .. } = log;
+                let name = Quoted(name);
                 format!(
                     "log {name}: made, of {partitions} partitions with {replicas} replicas each"
                 )
             }
             Self::AlterLog { name, change } => {
-                let rename = change.name.as_ref().map(|name| format!("called {name}"));
+                let rename = change.name.as_ref().map(|name| format!("called {}", Quoted(name)));
                 let grow = change.partitions.map(|count| format!("{count} partitions in all"));
                 let settings = change.settings.as_ref().map(|_| "other settings".to_owned());
                 let changes: Vec<_> = [rename, grow, settings].into_iter().flatten().collect();
-                format!("log {name}: {}", changes.join(", "))
+                format!("log {}: {}", Quoted(name), changes.join(", "))
             }
-            Self::DeleteLog { name, .. } => format!("log {name}: deleted"),
+            Self::DeleteLog { name, .. } => format!("log {}: deleted", Quoted(name)),
             Self::Recall { partitions, .. } => {
                 format!("cluster: {} partitions and the logs as disks know them", partitions.len())
             }
             Self::ChangeTerms { change } => match change {
-                TermsChange::GiveUpName { name, .. } => format!("log {name}: gives up its name"),
+                TermsChange::GiveUpName { name, .. } => {
+                    format!("log {}: gives up its name", Quoted(name))
+                }
                 TermsChange::Archive { log, consumer, terms } => format!(
-                    "log {}: trimmed only once it is in archive {} ({consumer})",
+                    "log {}: trimmed only once it is in archive {} ({})",
                     names.log(*log),
-                    terms.archive
+                    terms.archive,
+                    Quoted(consumer)
                 ),
                 TermsChange::ArchiveNewLogs { consumer, archive } => {
+                    let consumer = Quoted(consumer);
                     format!(
                         "new logs: trimmed only once they are in archive {archive} ({consumer})"
                     )
                 }
                 TermsChange::NoArchive { log, consumer, .. } => {
-                    let log = names.log(*log);
+                    let (log, consumer) = (names.log(*log), Quoted(consumer));
                     format!("log {log}: trimmed whether or not it is in archive {consumer}")
                 }
                 TermsChange::Hold { logs } => {
@@ -134,7 +142,7 @@ impl OperatorRequest {
             Self::Copy { step } => match step {
                 CopyStep::Begin { archive } => format!("cluster: a copy of archive {archive}"),
                 CopyStep::Log { name, partitions, .. } => {
-                    format!("log {name}: made as a copy, of {partitions} partitions")
+                    format!("log {}: made as a copy, of {partitions} partitions", Quoted(name))
                 }
                 CopyStep::Partition { partition, original, .. } => {
                     let partition = names.partition(*partition);

@@ -342,6 +342,36 @@ fn nodes_remember_names_of_logs_however_often_the_record_is_lost() {
 }
 
 #[test]
+fn nodes_remember_a_lost_log_while_the_record_changes_without_it() {
+    let mut network = three_nodes(31);
+    for node in [1, 2, 3] {
+        network.use_disk(NodeId(node));
+    }
+    network.may_restore();
+    network.may_delete(|_| true);
+    let create = |name: &str| {
+        let (name, settings) = (name.to_owned(), LogSettings::default());
+        OperatorRequest::CreateLog { log: Log { name, partitions: 1, replicas: 3, settings } }
+    };
+    let restore = OperatorRequest::RestoreCluster { replicas: 3, partitions: known(9) };
+    let mut remembered = None;
+    let mut apply = |request| {
+        operate(&mut network, 2, request).expect("it is granted");
+        network.run(SOON);
+        remembered =
+            network.agent(NodeId(2)).recollection(remembered.as_ref()).or(remembered.take());
+        remembered.clone().expect("there is a cluster")
+    };
+    let before = apply(create("orders"));
+    apply(OperatorRequest::DeleteCluster);
+    apply(restore);
+    // This gives the record the used log numbers back, but not the log, whose partition no node reported.
+    apply(OperatorRequest::Recall { recollection: before, partitions: Vec::new() });
+    let logs = apply(create("payments")).logs;
+    assert!(logs.find("orders").is_some() && logs.find("payments").is_some(), "{logs:?}");
+}
+
+#[test]
 fn a_deleted_cluster_is_forgotten_and_no_other_is_made_of_its_disks() {
     let mut network = three_nodes(28);
     for node in [1, 2, 3] {

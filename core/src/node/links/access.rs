@@ -90,14 +90,13 @@ impl Links {
     }
 
     /// A client presents a token: what that may do, it may do, too.
-    pub(in crate::node) fn authenticate(
+    pub(super) fn authenticate(
         &mut self,
         cx: &mut Context<'_>,
         conn: ConnectionId,
-        token: &str,
+        token: TokenHash,
         events: &mut Vec<LinkEvent>,
     ) {
-        let token = TokenHash::of(token);
         let rights = self.access.of_token_hash(&token);
         if !rights.is_client() {
             return self.turn_away(cx, conn, AccessRefusal::Token, events);

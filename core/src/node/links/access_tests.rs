@@ -53,10 +53,14 @@ fn a_client_without_a_role_is_let_in_only_if_it_can_present_a_token() {
     assert!(matches!(answer, Message::Welcome(_)), "{answer:?}");
     assert!(!rig.links.rights(accepted_end()).is_client());
 
-    rig.step(|links, cx, events| links.authenticate(cx, accepted_end(), "secret", events));
+    rig.step(|links, cx, events| {
+        links.authenticate(cx, accepted_end(), TokenHash::of("secret"), events)
+    });
     assert!(rig.links.rights(accepted_end()).may(Role::Admin));
     assert!(!rig.links.rights(accepted_end()).may(Role::Node));
-    rig.step(|links, cx, events| links.authenticate(cx, accepted_end(), "secre", events));
+    rig.step(|links, cx, events| {
+        links.authenticate(cx, accepted_end(), TokenHash::of("secre"), events)
+    });
     assert_eq!(rig.closed(), [AccessRefusal::Token.to_string()]);
     assert!(!rig.links.rights(accepted_end()).is_client(), "it is gone");
 }
@@ -71,7 +75,7 @@ fn of_clients_only_operators_say_anything_long() {
         let (mut rig, _) = greeted(Some("reader"), Who::Client(ClientId(5)), Version::NEWEST);
         rig.step(|links, cx, events| {
             if is_admin {
-                links.authenticate(cx, accepted_end(), "secret", events);
+                links.authenticate(cx, accepted_end(), TokenHash::of("secret"), events);
             }
             links.on_received(cx, accepted_end(), frame.clone(), events);
             let messages = events.iter().filter(|event| matches!(event, LinkEvent::Message(..)));
@@ -127,7 +131,9 @@ fn new_rules_are_about_those_who_are_connected_too() {
     let client = Who::Client(ClientId(5));
     let (mut reader, _) = greeted(Some("reader"), client, Version::NEWEST);
     let (mut admin, _) = greeted(None, client, Version::NEWEST);
-    admin.step(|links, cx, events| links.authenticate(cx, accepted_end(), "secret", events));
+    admin.step(|links, cx, events| {
+        links.authenticate(cx, accepted_end(), TokenHash::of("secret"), events)
+    });
     let mut others = AccessConfig::default();
     others.allow(Bearer::Name("reader".into()), Role::Writer);
     for rig in [&mut reader, &mut admin] {

@@ -3,19 +3,23 @@
 //! One read is under way at a time, and the indexes that lack durable records take turns. An index stops at a
 //! record that can't be read, and goes on once that is repaired. Over the node's bound the largest indexes give up
 //! their oldest parts, so searches read those records one by one.
+//!
+//! While other logs have foreground work (`scheduler.rs`), the result of a read is held for a while before it is
+//! indexed. That paces index building like searches.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Asked, SearchIndex, is_early};
+use super::{Asked, SearchIndex, cost, is_early};
 use crate::id::PartitionId;
 use crate::io::{Context, Level, Ticket};
 use crate::journal::{EntryHead, Place};
 use crate::storage::reads::Wanted;
 use crate::storage::salvage::Contents;
 use crate::storage::{Storage, StorageReply};
+use crate::time::Time;
 
 /// How many bytes are read at once, unless a single run is longer.
 const READ_BYTES: u32 = 512 << 10;
@@ -40,6 +44,11 @@ pub(super) struct Building {
     /// Whose indexes may lack durable records.
     behind: VecDeque<PartitionId>,
     under_way: Option<IndexRead>,
+    /// The result of that read while it is held, and when it is to be indexed.
+    held: Option<(Time, Result<Vec<Bytes>, String>)>,
+    /// Bytes appended to replicas whose indexes are behind. As many are indexed without a pause, so that a paced
+    /// index still gains on its log.
+    unpaced_bytes: u64,
     /// Searches that wait for an index, and for how many reads they have.
     pub(super) early: Vec<(Asked, u32)>,
     /// The most bytes that all indexes take.
@@ -48,6 +57,13 @@ pub(super) struct Building {
     grown: u64,
     /// Whether the operator was told that they came to the bound.
     has_warned: bool,
+}
+
+impl Building {
+    /// When the result that is held is to be indexed.
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.held.as_ref().map(|(until, _)| *until)
+    }
 }
 
 impl Storage {
@@ -91,6 +107,10 @@ impl Storage {
             index.placed(ticket, place);
             self.bound_memory(cx, place.length.into());
             self.catch_up(cx, partition);
+            let building = &mut self.searches.building;
+            if building.behind.contains(&partition) {
+                building.unpaced_bytes += u64::from(place.length);
+            }
         }
     }
 
@@ -154,8 +174,40 @@ impl Storage {
         result: &Result<Vec<Bytes>, String>,
         replies: &mut Vec<StorageReply>,
     ) -> bool {
-        let under_way = &mut self.searches.building.under_way;
-        let Some(read) = under_way.take_if(|read| read.ticket == ticket) else { return false };
+        let building = &mut self.searches.building;
+        let read = building.under_way.as_ref().filter(|read| read.ticket == ticket);
+        let Some(read) = read else { return false };
+        let bytes: u64 = read.wanted.iter().map(Wanted::bytes).sum();
+        let unpaced = bytes.min(building.unpaced_bytes);
+        building.unpaced_bytes -= unpaced;
+        let cost = cost::of_indexing(bytes - unpaced);
+        match self.searches.scheduler.delay_indexing(read.partition.log(), cx.now, cost) {
+            Some(until) => building.held = Some((until, result.clone())),
+            None => self.finish_index_read(cx, result, replies),
+        }
+        true
+    }
+
+    /// Indexes the result that is held, if its time has come.
+    pub(super) fn resume_indexing(
+        &mut self,
+        cx: &mut Context<'_>,
+        replies: &mut Vec<StorageReply>,
+    ) {
+        let held = &mut self.searches.building.held;
+        if let Some((_, result)) = held.take_if(|(until, _)| *until <= cx.now) {
+            self.finish_index_read(cx, &result, replies);
+        }
+    }
+
+    /// Indexes the result of the read in flight, releases the searches that waited for it, and starts the next read.
+    fn finish_index_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        result: &Result<Vec<Bytes>, String>,
+        replies: &mut Vec<StorageReply>,
+    ) {
+        let read = self.searches.building.under_way.take().expect("a result has its read");
         let partition = read.partition;
         let fault = self.index_bodies(cx, &read, result, replies).err();
         self.bound_memory(cx, read.wanted.iter().map(Wanted::bytes).sum());
@@ -166,7 +218,7 @@ impl Storage {
                 Some(fault) if asked.asker.partition == partition => {
                     replies.push(asked.failed(format!("the index can't be built: {fault}")));
                 }
-                _ if !waits || !goes_on => self.searches.waiting.push_back(asked),
+                _ if !waits || !goes_on => self.searches.scheduler.push(asked),
                 _ if reads >= PATIENCE => replies.push(asked.answer(asked.search.empty_page())),
                 _ => self.searches.building.early.push((asked, reads + 1)),
             }
@@ -176,7 +228,9 @@ impl Storage {
         if let Some(partition) = if fault.is_none() { Some(partition) } else { next } {
             self.catch_up(cx, partition);
         }
-        true
+        if self.searches.building.under_way.is_none() {
+            self.searches.building.unpaced_bytes = 0;
+        }
     }
 
     /// Takes what a read brought into its index.
@@ -250,7 +304,9 @@ impl Storage {
             index.postings.assert_sound();
         }
         self.searches.kept.assert_sound();
-        let Building { behind, under_way, early, .. } = &self.searches.building;
+        self.searches.scheduler.assert_sound(self.searches.under_way.len());
+        let Building { behind, under_way, held, early, .. } = &self.searches.building;
+        assert!(under_way.is_some() || held.is_none(), "a held result has its read");
         assert!(under_way.is_some() || behind.is_empty(), "whoever is behind gets a turn");
         assert!(under_way.is_some() || early.is_empty(), "whoever waits, waits for a read");
     }

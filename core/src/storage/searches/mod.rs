@@ -3,37 +3,43 @@
 //! A replica gets an index when a server first asks for one, so a log that nobody searches costs nothing. The
 //! index is in memory only and is a function of the log: it reads what is there (`building.rs`), and then follows
 //! what becomes durable (`index.rs`). It names candidates (`postings.rs`), which a page reads and compares
-//! (`page.rs`). Whole histories stay in memory for a while (`kept.rs`).
+//! (`page.rs`). Whole histories stay in memory for a while (`kept.rs`). Logs share the node's time for
+//! searches fairly, and appends go first (`scheduler.rs`).
 //!
 //! Invariant: a search is answered only by a replica that has joined the asking session, and has promised no
 //! other since. So what the replica lacks, the session's log lacks as well.
 
 mod building;
+mod cost;
 mod index;
 mod kept;
 mod layouts;
 mod page;
 mod postings;
+mod scheduler;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{Asker, Replica, Storage, StorageConfig, StorageReply};
-use crate::id::PartitionId;
+use crate::id::{LogId, PartitionId};
 use crate::io::{Caller, Context, Ticket};
 use crate::query::{Page, Search};
+use crate::time::Time;
 use crate::wire::ReplicaAnswer;
 use building::Building;
 pub(super) use index::SearchIndex;
 use kept::Kept;
 use page::{Plan, Rot};
+use scheduler::{Scheduler, Started};
 
-/// How many pages are read at a time.
-const UNDER_WAY: usize = 64;
-/// How many searches wait at most.
+/// Once so many searches wait, further ones are refused.
 const WAITING: usize = 1 << 14;
+/// Each log may have so many waiting searches even then, so that one log can't lock out the others.
+const RESERVED_PER_LOG: usize = 64;
 /// A search reads so many records that the index has not come to. For more it waits.
 const UNINDEXED: u64 = 4096;
 
@@ -79,9 +85,8 @@ impl Asked {
 pub(super) struct Searches {
     /// The partitions whose replicas got an index.
     indexed: BTreeSet<PartitionId>,
-    /// They wait for their turn.
-    waiting: VecDeque<Asked>,
-    under_way: VecDeque<(Ticket, Asked, Plan)>,
+    scheduler: Scheduler,
+    under_way: VecDeque<(Ticket, Asked, Plan, Started)>,
     building: Building,
     kept: Kept,
 }
@@ -99,8 +104,32 @@ impl Searches {
 
     /// Drops the searches of a caller that is gone. Those that are read go on to count.
     pub(super) fn forget(&mut self, caller: Caller) {
-        self.waiting.retain(|asked| asked.asker.to != caller);
+        self.scheduler.forget(caller);
         self.building.early.retain(|(asked, _)| asked.asker.to != caller);
+    }
+
+    /// Notes an append, which the searches of other logs give way to.
+    pub(super) fn note_append(&mut self, partition: PartitionId, now: Time) {
+        // The cluster metadata is written all the time, and is nobody's workload.
+        if !self.indexed.is_empty() && partition != PartitionId::RECORD {
+            self.scheduler.note_foreground(partition.log(), now);
+        }
+    }
+
+    /// When a pause of searches or of index building ends.
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.scheduler.deadline().into_iter().chain(self.building.deadline()).min()
+    }
+
+    /// How many searches wait, if that is too many to take another search of this log.
+    fn overflow(&self, log: LogId) -> Option<usize> {
+        let early = &self.building.early;
+        let waiting = self.scheduler.queued() + early.len();
+        let own = || {
+            let early = early.iter().filter(|(asked, _)| asked.asker.partition.log() == log);
+            self.scheduler.queued_in(log) + early.take(RESERVED_PER_LOG).count()
+        };
+        (waiting >= WAITING && own() >= RESERVED_PER_LOG).then_some(waiting)
     }
 }
 
@@ -114,20 +143,29 @@ impl Storage {
         replies: &mut Vec<StorageReply>,
     ) {
         let asked = Asked { asker, request, search };
-        let waiting = self.searches.waiting.len() + self.searches.building.early.len();
-        if waiting >= WAITING {
+        if let Some(waiting) = self.searches.overflow(asker.partition.log()) {
             return replies.push(asked.failed(format!("busy: {waiting} searches wait")));
         }
         self.keep_index(cx, asker.partition);
-        self.searches.waiting.push_back(asked);
+        self.searches.scheduler.push(asked);
         self.begin_searches(cx, replies);
     }
 
-    /// Begins as many of the waiting searches as may be under way.
+    /// Goes on with the searches and the index whose pause has ended.
+    pub(super) fn resume_searches(
+        &mut self,
+        cx: &mut Context<'_>,
+        replies: &mut Vec<StorageReply>,
+    ) {
+        if self.searches.deadline().is_some_and(|deadline| deadline <= cx.now) {
+            self.resume_indexing(cx, replies);
+            self.begin_searches(cx, replies);
+        }
+    }
+
+    /// Begins the waiting searches that the scheduler admits.
     fn begin_searches(&mut self, cx: &mut Context<'_>, replies: &mut Vec<StorageReply>) {
-        while self.searches.under_way.len() < UNDER_WAY
-            && let Some(asked) = self.searches.waiting.pop_front()
-        {
+        while let Some(asked) = self.searches.scheduler.next(cx.now) {
             let known = self.searches.kept.recall(asked.asker, &asked.search, self.planted);
             let (replica, index) = match self.searchable(&asked) {
                 Ok(searchable) => searchable,
@@ -141,9 +179,13 @@ impl Storage {
                 continue;
             }
             let plan = Plan::new(&asked.search, known, replica, index);
-            match plan.places() {
-                places if places.is_empty() => self.finish_search(asked, &plan, &[], replies),
-                places => self.searches.under_way.push_back((cx.read(places), asked, plan)),
+            let (log, places) = (asked.asker.partition.log(), plan.places());
+            let started = self.searches.scheduler.start(log, cx.now, plan.cost(&asked.search));
+            if places.is_empty() {
+                let answer = self.finish_search(asked, &plan, &[], replies);
+                self.searches.scheduler.finish(started, cx.now, answer);
+            } else {
+                self.searches.under_way.push_back((cx.read(places), asked, plan, started));
             }
         }
     }
@@ -167,11 +209,12 @@ impl Storage {
     ) -> bool {
         let under_way = &mut self.searches.under_way;
         let position = under_way.iter().position(|(awaited, ..)| *awaited == ticket);
-        if let Some((_, asked, plan)) = position.and_then(|position| under_way.remove(position)) {
+        if let Some((_, asked, plan, started)) = position.and_then(|at| under_way.remove(at)) {
+            let mut answer = Duration::ZERO;
             match (self.searchable(&asked), result) {
                 (Err(refusal), _) => replies.push(*refusal),
                 (Ok(_), Ok(parts)) if parts.len() == plan.bodies().count() => {
-                    self.finish_search(asked, &plan, parts, replies);
+                    answer = self.finish_search(asked, &plan, parts, replies);
                 }
                 (Ok(_), _) => {
                     plan.bodies().for_each(|body| self.scrub.probe(asked.asker.partition, body));
@@ -179,6 +222,7 @@ impl Storage {
                     replies.push(asked.failed(format!("records can't be read: {error}")));
                 }
             }
+            self.searches.scheduler.finish(started, cx.now, answer);
         } else if !self.on_index_read(cx, ticket, result, replies) {
             return false;
         }
@@ -186,23 +230,26 @@ impl Storage {
         true
     }
 
+    /// Answers a search from what was read for it. Returns the cost of the answer.
     fn finish_search(
         &mut self,
         asked: Asked,
         plan: &Plan,
         parts: &[Bytes],
         replies: &mut Vec<StorageReply>,
-    ) {
+    ) -> Duration {
         let partition = asked.asker.partition;
         match plan.page(&asked.search, parts, self.planted) {
             Ok(found) => {
                 replies.push(asked.answer(found.page.clone()));
                 let start = self.hosted[&partition].replica.summary().start;
                 self.searches.kept.keep(asked.asker, asked.search, start, &found);
+                cost::of_answer(&found)
             }
             Err(Rot { body, fault }) => {
                 self.scrub.probe(partition, body);
                 replies.push(asked.failed(format!("records are corrupt: {fault}")));
+                Duration::ZERO
             }
         }
     }

@@ -1,8 +1,11 @@
 //! One page of a search: which parts of the journal to read for it, and what matches in them.
 
+use std::time::Duration;
+
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
+use super::cost::PageWork;
 use super::index::SearchIndex;
 use super::postings::Candidates;
 use crate::id::{IdRange, Mark, TransactionId};
@@ -52,6 +55,8 @@ pub(super) struct Plan {
     stretches: Vec<Stretch>,
     /// Up to here nothing else can match.
     reached: Mark,
+    /// How often the index was consulted.
+    lookups: u64,
 }
 
 /// A body did not hold what was written.
@@ -71,7 +76,7 @@ impl Plan {
         let is_forward = search.order == Order::OldestFirst;
         let mut after = if is_forward { known.page.reached } else { search.after };
         if after >= search.upto {
-            return Self { reached: known.page.reached, known, stretches: Vec::new() };
+            return Self { reached: known.page.reached, known, stretches: Vec::new(), lookups: 0 };
         }
         let (mut candidates, mut upto) = (Candidates::new(&index.postings, search), search.upto);
         let (mut stretches, mut bytes) = (Vec::new(), 0);
@@ -93,7 +98,21 @@ impl Plan {
                 break;
             }
         }
-        Self { known, stretches, reached: if is_forward { after } else { upto } }
+        let reached = if is_forward { after } else { upto };
+        Self { known, stretches, reached, lookups: candidates.lookups() }
+    }
+
+    /// The estimated processor time for planning, reading and comparing it.
+    pub(super) fn cost(&self, search: &Search) -> Duration {
+        let parts = self.stretches.iter().map(|stretch| stretch.part);
+        let work = PageWork {
+            lookups: self.lookups,
+            stretches: self.stretches.len() as u64,
+            bytes: parts.clone().map(|part| u64::from(part.place.length)).sum(),
+            records: parts.map(|part| u64::from(part.count)).sum(),
+            query_parts: search.query.parts() as u64,
+        };
+        work.cost()
     }
 
     /// What to ask the journal for.

@@ -249,6 +249,11 @@ impl<'a> Candidates<'a> {
         self.wanted == 0 || self.seeker.looks >= LOOKS
     }
 
+    /// How often it has looked into a part of the index.
+    pub(super) fn lookups(&self) -> u64 {
+        self.seeker.looks as u64
+    }
+
     /// The nearest id at or beyond this one that may match. It may be beyond what is searched.
     pub(super) fn next(&mut self, from: TransactionId) -> Option<TransactionId> {
         let seeker = &mut self.seeker;

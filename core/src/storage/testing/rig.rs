@@ -274,8 +274,8 @@ impl Rig {
     pub(crate) fn wake(&mut self) -> Vec<StorageReply> {
         self.now = self.storage.deadline().map_or(self.now, |time| time.max(self.now));
         let coordinator = self.coordinator.clone();
-        self.step(|storage, cx, _| {
-            storage.on_timer(cx);
+        self.step(|storage, cx, replies| {
+            storage.on_timer(cx, replies);
             storage.checkpoint(cx, &coordinator);
         })
     }

@@ -5,6 +5,7 @@ mod bit_flips;
 mod checkpoints;
 mod damage;
 mod departures;
+mod fairness;
 mod full;
 mod model;
 mod moving;

@@ -68,6 +68,7 @@ impl<S: Service> Deployment<S> {
         let cluster = LocalCluster::start(&ClusterPlan::new(program(), folder.path())).await?;
         own_log(&cluster.addresses()[0], S::LOG).await?;
         let nodes = cluster.addresses().join(",");
+        waltz_databases::install(Kind::Postgres.programs())?;
         let postgres = Server::start(Kind::Postgres)?;
         let postgres_port = proxy::start(postgres.socket()).await?;
         let (mut instances, mut databases) = (Vec::new(), BTreeMap::new());

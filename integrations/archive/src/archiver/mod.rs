@@ -1,6 +1,6 @@
 //! The archiver of a node: it writes the partitions that the node serves to the archive.
 //!
-//! It is a client of the cluster, and the consumer [`ARCHIVE_CONSUMER`] of each partition. No trim by age, size or
+//! It is a client of the cluster, and the system consumer [`ARCHIVE_HOLD`] of each partition. No trim by age, size or
 //! consumers overtakes that consumer, and it advances only over pieces that the store lists and gives back sound. A
 //! new server goes on from its mark. [`waltz_core::archiving`] has the rules that make several writers safe.
 //!
@@ -20,9 +20,10 @@ use std::time::Duration;
 use futures_util::future::select;
 use futures_util::{StreamExt, stream};
 use waltz_client::{Client, ClientError, PartitionStatus, Terms};
-use waltz_core::archiving::{ARCHIVE_CONSUMER, PieceSizes};
+use waltz_core::archiving::{ARCHIVE_HOLD, PieceSizes};
 use waltz_core::id::{CreationId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
+use waltz_core::membership::listed_archive_hold;
 use waltz_core::planted::Planted;
 use waltz_core::time::Time;
 use waltz_core::words::LogNames;
@@ -149,7 +150,7 @@ impl Followed {
 
     /// Takes in what the node says.
     fn hear(&mut self, status: PartitionStatus) {
-        let registered = status.consumers.iter().find(|(name, _)| name == ARCHIVE_CONSUMER);
+        let registered = listed_archive_hold(&status.consumers);
         // The node may not have heard of the last advance yet.
         self.archived = registered.map(|(_, mark)| self.archived.unwrap_or(*mark).max(*mark));
         self.status = status;
@@ -223,7 +224,8 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         select(pin!(self.sleep(self.config.pause())), pin!(any_full)).await;
     }
 
-    /// The node's partitions that are to be in the archive, and how many the cluster has. Others wait for it no more.
+    /// Returns the node's partitions that are to be archived, and the number of partitions in the cluster. Removes the
+    /// hold from logs that are excluded from the archive.
     async fn served(&self) -> Option<(Vec<PartitionStatus>, usize)> {
         let node = self.client.status(Some(self.config.node)).await.ok()?;
         let terms = match self.client.terms().await {
@@ -231,14 +233,18 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
             Err(ClientError::Refused(_)) => Terms::default(),
             terms => terms.ok()?,
         };
-        let (exempt, served): (Vec<_>, _) =
+        let (exempt, mut served): (Vec<_>, _) =
             node.partitions.into_iter().partition(|one| terms.is_exempt(one.partition.log()));
         for one in exempt {
-            if one.consumers.iter().any(|(name, _)| name == ARCHIVE_CONSUMER) {
+            if one.consumers.iter().any(|(name, _)| name == terms.archive_hold()) {
                 // What fails is seen again.
-                let _ = self.client.remove_consumer(one.partition, ARCHIVE_CONSUMER).await;
+                let _ = self.client.remove_consumer(one.partition, ARCHIVE_HOLD).await;
             }
         }
+        // Until the metadata has recorded a fork, the hold's mark refers to the log before it.
+        let views = node.cluster.partitions.iter();
+        let forks: BTreeMap<_, _> = views.map(|one| (one.partition, one.version.fork())).collect();
+        served.retain(|one| forks.get(&one.partition) == Some(&one.version.fork()));
         Some((served, node.cluster.partitions.len()))
     }
 

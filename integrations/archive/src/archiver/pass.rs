@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use waltz_client::{Feed, FeedError, FeedOptions, Start};
-use waltz_core::archiving::{ARCHIVE_CONSUMER, Listing};
+use waltz_core::archiving::{ARCHIVE_HOLD, Listing};
 use waltz_core::id::{LogId, Mark, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
 use waltz_core::planted::PlantedBug;
@@ -239,8 +239,7 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         to: Mark,
     ) -> Result<(), Failure> {
         let partition = followed.status.partition;
-        let advanced =
-            self.client.advance_consumer_of(partition, log.creation, ARCHIVE_CONSUMER, to);
+        let advanced = self.client.advance_consumer_of(partition, log.creation, ARCHIVE_HOLD, to);
         advanced.await.map_err(of_cluster)?;
         followed.archived = followed.archived.max(Some(to));
         Ok(())

@@ -87,8 +87,10 @@ fn is_stale(refusal: &Status) -> bool {
 async fn authenticate(grpc: &mut Grpc<Channel>, login: &Login) -> Result<Token, Status> {
     const IS_OFF: &str = "etcdserver: authentication is not enabled";
     let user = login.user();
-    let request =
-        api::AuthenticateRequest { name: user.to_owned(), password: login.password().to_owned() };
+    let request = api::AuthenticateRequest {
+        name: user.to_owned(),
+        password: login.password().expose().clone(),
+    };
     let path = PathAndQuery::from_static(api::AUTHENTICATE);
     let codec = ProstCodec::<_, api::AuthenticateResponse>::default();
     grpc.ready().await.map_err(|error| Status::from_error(Box::new(error)))?;

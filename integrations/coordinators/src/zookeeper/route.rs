@@ -68,7 +68,7 @@ impl Route {
         match &self.0.security.login {
             None => connector,
             Some(login) => {
-                let identity = format!("{}:{}", login.user(), login.password());
+                let identity = format!("{}:{}", login.user(), login.password().expose());
                 connector.with_auth("digest", identity.as_bytes())
             }
         }

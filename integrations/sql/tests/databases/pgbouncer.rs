@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use futures_util::future::join_all;
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, Postgres};
-use waltz_databases::{Kind, find_or_install};
+use waltz_databases::{Kind, require};
 
 use crate::support::OnServer;
 
@@ -28,7 +28,7 @@ impl PgBouncer {
         );
         let file = directory.join("pgbouncer.ini");
         std::fs::write(&file, config).expect("the directory is there");
-        let program = find_or_install("pgbouncer", "pgbouncer").expect("it is a Debian package");
+        let program = require("pgbouncer", "pgbouncer").expect("it is a Debian package");
         let mut command = Command::new(program);
         if std::fs::metadata("/proc/self").expect("this is a process").uid() == 0 {
             // It refuses to be run by root.

@@ -65,6 +65,7 @@ impl OnServer {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let name = format!("test_{}", COUNT.fetch_add(1, Ordering::Relaxed));
         let create = move || {
+            waltz_databases::install(kind.programs()).expect("the database is installed");
             let server = Server::shared(kind).expect("a database server");
             server.create_database(&name).expect("a database");
             Self { server, name }
@@ -75,6 +76,7 @@ impl OnServer {
     /// A server that a test may kill.
     pub(crate) async fn alone(kind: Kind) -> Self {
         let create = move || {
+            waltz_databases::install(kind.programs()).expect("the database is installed");
             let server = Arc::new(Server::start(kind).expect("a database server"));
             server.create_database("test").expect("a database");
             Self { server, name: "test".to_owned() }

@@ -129,19 +129,22 @@ impl Verdict {
         let Self { transactions, told, retries, failed, seed, .. } = self;
         output.line(format_args!(
             "{transactions} transactions in {:.1} s, {:.0}/s (seed {seed}); clients were told of \
-             {told}, retried {retries}, failed {failed}\n",
+             {told}, retried {retries}, failed {failed}",
             self.seconds, self.transactions_per_second
         ))?;
+        output.line("")?;
         let mut bounced = Table::new("part, bounced");
         for (part, count) in &self.bounces {
             bounced.row([part.clone(), count.to_string()]);
         }
-        output.line(format_args!("{bounced}\n"))?;
+        output.line(bounced)?;
+        output.line("")?;
         let mut logs = Table::new("partition, transactions, checksum everywhere");
         for Line { partition, transactions, checksum } in &self.partitions {
             logs.row([partition.to_string(), transactions.to_string(), checksum.clone()]);
         }
-        output.line(format_args!("{logs}\n"))?;
+        output.line(logs)?;
+        output.line("")?;
         self.checks.iter().try_for_each(|check| check.print(output))
     }
 }

@@ -10,6 +10,7 @@ use axum::http::{HeaderMap, HeaderName};
 use waltz_client::{Feed, Mark, PartitionId, Transaction};
 
 use super::MOST_PARTITIONS;
+use crate::http::bounds::{MARK_LIST_BYTES, REPEATS};
 use crate::http::callers::Caller;
 use crate::http::history::read_marks;
 use crate::http::query::Query;
@@ -46,8 +47,8 @@ impl After {
 
     /// The same for those partitions that the address names. A mark that is a list counts for those in it.
     pub(super) fn of_several(query: &mut Query<'_>, headers: &HeaderMap) -> Result<Self, Refusal> {
-        let partitions = query.all("partition");
-        let after = query.one("after", |text| Ok::<_, String>(text.to_owned()))?;
+        let partitions = query.all("partition", REPEATS, MARK_LIST_BYTES)?;
+        let after = query.text("after", MARK_LIST_BYTES, str::parse::<String>)?;
         let mut marks = BTreeMap::new();
         for text in partitions.iter().flat_map(|text| text.split(',')) {
             marks.insert(words::partition(text)?, Some(Mark::NONE.into()));
@@ -129,7 +130,9 @@ fn come_to(headers: &HeaderMap) -> Result<Option<&str>, Refusal> {
     let Some(value) = headers.get(LAST_EVENT_ID) else { return Ok(None) };
     match value.to_str() {
         Ok("") => Ok(None),
-        Ok(text) => Ok(Some(text)),
+        Ok(text) => {
+            words::check_length("Last-Event-ID", text, MARK_LIST_BYTES).map(|()| Some(text))
+        }
         Err(_) => Err(Refusal::wrong("Last-Event-ID is no id of an event of this feed")),
     }
 }

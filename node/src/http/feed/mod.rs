@@ -88,9 +88,10 @@ impl Plan {
         places: OwnedSemaphorePermit,
     ) -> Result<Response, Refusal> {
         let Self { after, mut writer, form, filter } = self;
-        let known = match caller.client.cluster().await {
+        let known = match caller.client.cluster().await.map_err(Refusal::from) {
             Ok(view) => view.partitions,
-            Err(error) => return Ok(come_again(writer, &error.into())),
+            Err(refusal) if refusal.passes => return Ok(come_again(writer, &refusal)),
+            Err(refusal) => return Err(refusal),
         };
         for partition in after.partitions() {
             if known.iter().all(|known| known.partition != partition) {
@@ -159,8 +160,8 @@ fn open(
         Some(log) => options.log(log),
         None => options,
     };
-    let options = filter.query.iter().cloned().fold(options, FeedOptions::query);
-    let options = if filter.with_readers { options.with_readers() } else { options };
+    let options = filter.index_query().into_iter().fold(options, FeedOptions::query);
+    let options = if filter.with_readers() { options.with_readers() } else { options };
     caller.client.feed_with(partition, mark, options)
 }
 

@@ -13,9 +13,11 @@ use axum::http::header::ACCEPT;
 use bytes::Bytes;
 use serde::Serialize;
 use waltz_client::{FeedError, Mark, PartitionId, Transaction, TransactionId};
+use waltz_core::escape::Escaped;
 
 use super::marks::Marks;
 use crate::http::shown::{Form, Shown};
+use crate::output::push_json_line;
 use crate::values::log_mark::AmbiguousMark;
 
 const LINES: &str = "application/x-ndjson";
@@ -75,7 +77,7 @@ impl Writer {
     /// Has the reader come back later.
     pub(super) fn pause(&mut self, why: &str) {
         if !self.is_lines {
-            let why = why.replace(['\r', '\n'], " ");
+            let why = Escaped(why);
             self.text.extend_from_slice(format!("retry: 2000\n: {why}\n\n").as_bytes());
         }
     }
@@ -153,7 +155,6 @@ impl Writer {
     }
 
     fn object(&mut self, value: &impl Serialize) {
-        serde_json::to_writer(&mut self.text, value).expect("it has text for keys");
-        self.text.push(b'\n');
+        push_json_line(&mut self.text, value).expect("it has text for keys");
     }
 }

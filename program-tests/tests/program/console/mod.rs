@@ -73,7 +73,7 @@ fn texts_of_users_stay_texts_and_are_found_by_keyboard() {
     let node = Node::start(data.path(), &["--http=0", "--partitions=2"]);
     let address = node.http.as_deref().unwrap();
     for n in 0..3 {
-        let transaction = json!({"at": "none", "append": [format!("account:{n}")], "data": MARKUP});
+        let transaction = json!({"at": "none", "append": [format!("account:{n}")], "data": MARKUP, "event": "a\u{202e}b\n", "labels": {"event": "c\x1b"}});
         post(address, 1, &transaction).of_status(201);
     }
     let stale = json!({"at": "none", "write": ["account:2"], "data": "too late"});
@@ -104,6 +104,12 @@ fn texts_of_users_stay_texts_and_are_found_by_keyboard() {
     browser.press("Enter");
     browser.until("document.querySelector('.details pre')");
     assert_eq!(browser.eval("document.querySelector('.details pre').textContent"), MARKUP);
+    // Control characters are written out, and a label is not listed among the transaction's own fields.
+    let lists = "[...document.querySelectorAll('.details dl')].map((list) => list.textContent)";
+    let lists = browser.eval(lists);
+    assert!(lists[0].as_str().unwrap().contains(r"eventa\u{202e}b\ncomputed at"), "{lists}");
+    assert_eq!(lists[1], r"eventc\u{1b}");
+    browser.until(r"document.querySelector('.row').textContent.includes('a\\u{202e}b\\n')");
     assert_eq!(browser.eval("document.querySelectorAll('img').length"), 0);
     browser.assert_untroubled();
 }

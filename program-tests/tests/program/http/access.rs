@@ -1,6 +1,6 @@
 //! Tests who may use the HTTP interface: tokens and their roles, TLS, and pages of other sites.
 
-use std::process::Command;
+use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
@@ -14,7 +14,12 @@ const READ: &str = "GET /v1/partitions/0/transactions";
 
 /// Makes a token of a role, and the line by which nodes know it.
 fn token(role: &str) -> (String, String) {
-    let made = json_lines(&waltz(["token", role, "--json"])).remove(0);
+    printed_token(&waltz(["token", role, "--json"]))
+}
+
+/// The header value and the line for the file of tokens, from the output of `waltz token --json`.
+pub(super) fn printed_token(output: &Output) -> (String, String) {
+    let made = json_lines(output).remove(0);
     let text = |name: &str| made[name].as_str().unwrap().to_owned();
     (format!("Bearer {}", text("token")), text("line"))
 }

@@ -66,6 +66,11 @@ fn many_transactions_of_a_request_keep_their_order_and_end_one_by_one() {
     assert_eq!(statuses, [201, 404, 409]);
     assert_eq!(told["results"][2]["conflict"]["id"], 500);
 
+    // A transaction over a limit is refused by itself.
+    let crowded = json!({"partition": 1, "append": vec!["a:1"; 1025], "data": "x"});
+    let told = many(&[crowded, json!({"partition": 1, "data": "x"})]).of_status(200);
+    assert_eq!([0, 1].map(|index| told["results"][index]["status"].clone()), [413, 201]);
+
     // A request that is wrong appends nothing.
     let wrong = many(&[named(2000), json!({"data": "x"})]).of_status(400);
     assert_eq!(wrong["error"], "transactions[1]: name its `partition`");

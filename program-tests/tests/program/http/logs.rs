@@ -87,6 +87,12 @@ fn a_search_finds_the_newest_with_a_header_or_a_lock() {
     assert_eq!(search("lock=account:1&lock=account:2&header=0"), all(&[8, 4, 2]));
     assert_eq!(search("upto=3"), all(&[3, 2, 1, 0]));
     assert_eq!(search("upto=90min"), all(&[]));
+    // The clock time of an hour from now is an hour ago in the zone +02.
+    let in_an_hour = std::time::SystemTime::now() + std::time::Duration::from_secs(3600);
+    let clock = humantime::format_rfc3339_micros(in_an_hour).to_string().replace('Z', "");
+    assert_eq!(search(&format!("upto={clock}%2B02")), all(&[]));
+    let unencoded = get(address, &format!("/v1/partitions/0/search?upto={clock}+02"));
+    assert!(unencoded.of_status(400)["error"].as_str().unwrap().contains("%2B"));
     assert_eq!(search("limit=2&header=1"), (vec![9, 7], "6".to_owned()));
     assert_eq!(search("limit=2&header=1&upto=6"), (vec![5, 3], "2".to_owned()));
     let one = get(address, "/v1/partitions/0/transactions/4").of_status(200);
@@ -124,6 +130,7 @@ fn operations_are_done_as_by_command() {
     let refused = operate("", &beyond).of_status(200);
     assert_eq!(refused["done"], false);
     assert!(refused["lines"][0].as_str().unwrap().starts_with("refused: partition 1"), "{refused}");
+    operate("", &json!({"operation": "trim", "partitions": "1", "to": u64::MAX})).of_status(400);
     let alone = json!({"operation": "drain-storage", "node": 1});
     let hindered = operate("?dry_run=true", &alone).of_status(200);
     assert_eq!(hindered["command"], json!(["waltz", "admin", "storage", "drain", "1", "--detach"]));

@@ -21,6 +21,7 @@ use waltz_node::output::Table;
 use waltz_node::survey::terms;
 use waltz_node::values::parse_bytes;
 
+use super::deletion::wait_for_archive;
 use super::operator::ChangeArgs;
 
 /// How often to look whether a new log has its partitions.
@@ -165,6 +166,14 @@ pub struct DeleteArgs {
 
     /// The log's name
     name: String,
+
+    /// How long to wait until the nodes have archived the log's transactions
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
+    archive_timeout: Duration,
+
+    /// Don't wait for the archive: transactions that it lacks can't be restored
+    #[arg(long, conflicts_with = "archive_timeout")]
+    without_archive: bool,
 }
 
 /// The same, with the terms on which it is kept.
@@ -287,12 +296,15 @@ async fn change_terms(
 }
 
 async fn delete(args: DeleteArgs) -> anyhow::Result<Exit> {
-    let DeleteArgs { change, name } = args;
+    let DeleteArgs { change, name, archive_timeout, without_archive } = args;
     let mut operator = change.operator().await?;
     let (id, log) = find(&operator, &name).await?;
     let question =
         format!("delete log {name} with all transactions in its {} partitions?", log.partitions);
     operator.confirm(&question)?;
+    if !without_archive && !operator.dry_run {
+        wait_for_archive(&operator.client, (id, &log), archive_timeout).await?;
+    }
     let granted = operator.ask(OperatorRequest::DeleteLog { name, id }).await?;
     operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
 }
@@ -308,7 +320,7 @@ async fn show(server: &ServerArgs, name: Option<&str>) -> anyhow::Result<Exit> {
     let is_held = |id| terms.of(id).is_some_and(|terms| terms.is_held);
     if operator.json {
         for (id, log) in &logs {
-            let archives = terms.archives(*id).into_iter();
+            let archives = terms.listed_archives(*id).into_iter();
             let archives = archives.map(|(name, kept)| (name, kept.archive.to_string())).collect();
             let (log, held) = (LogLine::of(*id, log), is_held(*id));
             operator.output.json(&KeptLine { log, held, archives })?;
@@ -340,7 +352,7 @@ async fn show(server: &ServerArgs, name: Option<&str>) -> anyhow::Result<Exit> {
 
 /// The archives that a log has to be in before it is trimmed, for people.
 fn archives(terms: &Terms, log: LogId) -> String {
-    match terms.archives(log).into_keys().collect::<Vec<_>>() {
+    match terms.listed_archives(log).into_keys().collect::<Vec<_>>() {
         names if names.is_empty() => "none".to_owned(),
         names => names.join(", "),
     }

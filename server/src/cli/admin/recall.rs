@@ -1,10 +1,42 @@
 //! Gives the cluster's record back what it lacks and disks know: after it was restored or recovered by
 //! force, its newest changes are lost.
 
-use waltz_client::OperatorRequest;
+use std::time::Instant;
+
+use anyhow::ensure;
+use waltz_client::{ClusterView, OperatorRequest};
 use waltz_core::membership::{DEFAULT_LOG, Recollection, lacking};
+use waltz_node::connect::ServerArgs;
 use waltz_node::operate::operator::Operator;
-use waltz_node::survey::{Survey, ask_all, inspect_all};
+use waltz_node::survey::{Survey, ask_all, describe, inspect_all};
+
+use super::LOOK_EVERY;
+
+/// The cluster as its record describes it now.
+///
+/// A client merges the views of all nodes that it has talked to, and a node that has not yet read the recovered
+/// record still reports what the record has lost. So this asks through a new client, which has heard only one
+/// node, after that node has read the record.
+///
+/// # Errors
+/// When no node answers, or the node does not reach a coordinator in time.
+pub(super) async fn recorded_view(server: &ServerArgs) -> anyhow::Result<ClusterView> {
+    let begun = Instant::now();
+    loop {
+        let operator = server.operator().await?;
+        let view = describe(&operator.client).await?;
+        let has_read_record = operator.is_coordinated().await?;
+        operator.client.close().await;
+        if has_read_record {
+            return Ok(view);
+        }
+        ensure!(
+            begun.elapsed() < operator.timeout,
+            "the node that was reached has no connection to a coordinator; run the command again"
+        );
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
 
 /// What the disks of live nodes remember of the record's logs. Nothing, if all nodes are of releases that
 /// remember none.
@@ -22,12 +54,13 @@ pub(super) async fn recollection(operator: &Operator) -> anyhow::Result<Recollec
 ///
 /// # Errors
 /// When no node can be asked, or nothing can be printed.
-pub(super) async fn recall(operator: &mut Operator) -> anyhow::Result<()> {
+pub(super) async fn recall(operator: &mut Operator, server: &ServerArgs) -> anyhow::Result<()> {
     let recollection = recollection(operator).await?;
     let survey = Survey::take(&operator.client).await?;
     let answers = inspect_all(&operator.client, &survey.view).await?;
     let inspections: Vec<_> = answers.into_values().filter_map(Result::ok).collect();
-    let recorded = survey.view.partitions.iter().map(|one| (one.partition, one.version));
+    let view = recorded_view(server).await?;
+    let recorded = view.partitions.iter().map(|one| (one.partition, one.version));
     let (partitions, untold) =
         lacking(&inspections, &recollection, &recorded.collect(), &survey.served());
     untold.iter().for_each(|error| tracing::warn!("{error}; then run the command again"));

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use waltz_core::escape::Escaped;
+
 use super::lines::Line;
 
 /// What became of a record.
@@ -123,7 +125,8 @@ impl Tally {
                 .to_owned()
         });
         let notes = [&first, &self.broken_off, &empty, &returns];
-        let mut text: Vec<String> = notes.into_iter().flatten().cloned().collect();
+        let mut text: Vec<String> =
+            notes.into_iter().flatten().map(|note| Escaped(note).to_string()).collect();
         if first.is_some() || self.broken_off.is_some() || !was_told {
             let mut counts = format!("lines read: {}, committed: {}", self.read, self.committed);
             if self.refused.count > 0 {

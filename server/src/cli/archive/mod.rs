@@ -7,19 +7,21 @@ mod upload;
 
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
-use waltz_archive::{Archive, Inventory};
+use serde::Serialize;
+use waltz_archive::{Archive, Inventory, LogLine, RestoreWindow};
 use waltz_node::exit::Exit;
 use waltz_node::output::{Output, Table};
+use waltz_node::values::shown_moment;
 
 pub use logs::{Logs, wait_until_served};
 pub use upload::{Archived, ArchivedLine, Upload};
 
 #[derive(Debug, Subcommand)]
 pub enum ArchiveCommand {
-    /// Show the logs in an archive, a row each
+    /// Show the logs in an archive, and the times that it can restore
     List(ArchiveArgs),
-    /// Read everything in an archive and check it
-    Verify(ArchiveArgs),
+    /// Read everything in an archive, and fail if anything is damaged or missing
+    Verify(VerifyArgs),
     /// Write transactions to an archive as they are committed
     Follow(follow::FollowArgs),
     /// Remove deleted logs from an archive that nodes write, for good
@@ -44,11 +46,34 @@ pub struct ArchiveArgs {
     json: bool,
 }
 
+#[derive(Debug, Args)]
+pub struct VerifyArgs {
+    #[command(flatten)]
+    archive: ArchiveArgs,
+
+    /// Only warn about missing transactions, such as those that were trimmed without being archived
+    #[arg(long)]
+    accept_gap: bool,
+}
+
+/// One partition of a log, as JSON.
+#[derive(Debug, Serialize)]
+struct JsonLine {
+    #[serde(flatten)]
+    line: LogLine,
+    restorable_from: Option<String>,
+    restorable_until: Option<String>,
+}
+
 pub(super) async fn run(command: ArchiveCommand) -> anyhow::Result<Exit> {
     match command {
         ArchiveCommand::List(args) => {
             let archive = Archive::open(&args.url)?;
-            print(&Inventory::take(&archive).await?, args.json)?;
+            let inventory = Inventory::take(&archive).await?;
+            for error in inventory.unreadable_manifests() {
+                tracing::warn!("{error}");
+            }
+            print(&inventory, args.json)?;
             Ok(Exit::Success)
         }
         ArchiveCommand::Verify(args) => verify(&args).await,
@@ -57,33 +82,41 @@ pub(super) async fn run(command: ArchiveCommand) -> anyhow::Result<Exit> {
     }
 }
 
-async fn verify(args: &ArchiveArgs) -> anyhow::Result<Exit> {
-    let archive = Archive::open(&args.url)?;
+async fn verify(args: &VerifyArgs) -> anyhow::Result<Exit> {
+    let archive = Archive::open(&args.archive.url)?;
     let mut inventory = Inventory::take(&archive).await?;
     let bar = ProgressBar::new(inventory.pieces()).with_message("objects checked");
-    let errors = inventory.verify(&archive, || bar.inc(1)).await;
+    let findings = inventory.audit(&archive, || bar.inc(1)).await;
     bar.finish_and_clear();
-    let errors = errors?;
-    for error in &errors {
-        tracing::error!("{error}");
+    let mut exit = Exit::Success;
+    for finding in findings? {
+        if finding.is_failure(args.accept_gap) {
+            tracing::error!("{finding}");
+            exit = Exit::Failure;
+        } else {
+            tracing::warn!("{finding}");
+        }
     }
-    print(&inventory, args.json)?;
-    Ok(if errors.is_empty() { Exit::Success } else { Exit::Failure })
+    print(&inventory, args.archive.json)?;
+    Ok(exit)
 }
 
 fn print(inventory: &Inventory, json: bool) -> anyhow::Result<()> {
     let mut output = Output::aside();
     if json {
         for line in inventory.lines() {
-            output.json(&line)?;
+            let restorable_from = line.window.map(|window| shown_moment(window.from));
+            let restorable_until = line.window.map(|window| shown_moment(window.until));
+            output.json(&JsonLine { line, restorable_from, restorable_until })?;
         }
         return Ok(output.flush()?);
     }
     let mut table =
-        Table::new("partition, creation, first, last, objects, bytes, unsound, missing");
+        Table::new("log, partition, creation, first, last, objects, bytes, unsound, missing");
     for line in inventory.lines() {
         let ranges = line.missing.iter().map(|(first, last)| format!("{first}-{last}"));
         table.row([
+            line.log.unwrap_or_else(|| "unknown".to_owned()),
             line.partition.to_string(),
             line.creation,
             line.first.to_string(),
@@ -95,5 +128,11 @@ fn print(inventory: &Inventory, json: bool) -> anyhow::Result<()> {
         ]);
     }
     output.line(table)?;
+    output.paragraph(match inventory.window() {
+        Some(RestoreWindow { from, until }) => {
+            format!("Restorable from {} to {}", shown_moment(from), shown_moment(until))
+        }
+        None => "The archive has no restore point.".to_owned(),
+    })?;
     Ok(output.flush()?)
 }

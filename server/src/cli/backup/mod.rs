@@ -3,22 +3,27 @@
 
 mod file;
 mod restore;
+mod source;
 mod whole;
 
 use std::path::{Path, PathBuf};
 
+use anyhow::ensure;
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
 use serde::Serialize;
 use waltz_archive::stream::Holding;
 use waltz_client::{Mark, NoDatabase, PartitionId, Partitions};
+use waltz_core::secret::redact;
 use waltz_node::connect::{ServerArgs, connect, require_partition};
 use waltz_node::exit::Exit;
 use waltz_node::output::Output;
 
+use super::interruptible;
 use super::log::Log;
 
 use file::{BackupReader, BackupWriter};
+use source::{Source, while_held};
 
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
@@ -39,9 +44,13 @@ pub struct CreateArgs {
     #[arg(long, value_name = "P")]
     partition: Option<u32>,
 
-    /// A new folder, for `waltz restore`; with --partition, a new file
+    /// A new folder or s3://BUCKET/FOLDER, for `waltz restore`; with --partition, a new file
     #[arg(long, value_name = "PATH")]
     to: PathBuf,
+
+    /// Back up only what is on the nodes' disks, not the trimmed transactions that they read from their archive
+    #[arg(long, conflicts_with = "partition")]
+    without_archive: bool,
 }
 
 #[derive(Debug, Args)]
@@ -67,12 +76,14 @@ struct Holds {
 pub(super) async fn run(command: BackupCommand) -> anyhow::Result<Exit> {
     match command {
         BackupCommand::Create(args) => create(args).await,
-        BackupCommand::Verify(args) if args.file.is_dir() => whole::verify(&args).await,
+        BackupCommand::Verify(args) if args.file.is_dir() || is_url(&args.file) => {
+            interruptible(whole::verify(&args)).await
+        }
         BackupCommand::Verify(args) => {
             let holds = verify(&args.file)?;
             print(&holds, args.json)
         }
-        BackupCommand::Restore(args) => restore::run(args).await,
+        BackupCommand::Restore(args) => interruptible(restore::run(args)).await,
     }
 }
 
@@ -80,14 +91,26 @@ async fn create(args: CreateArgs) -> anyhow::Result<Exit> {
     let Some(partition) = args.partition.map(PartitionId) else {
         return whole::create(&args).await;
     };
+    ensure!(
+        !is_url(&args.to),
+        "the backup of one partition is a local file: name a path, or leave --partition out to write all \
+         logs to {}",
+        redact(&args.to.to_string_lossy())
+    );
     let client_config = args.server.config().partitions(Partitions::none());
-    let client = connect(client_config, NoDatabase::newest()).await?;
-    require_partition(&client, partition).await?;
+    let client = &connect(client_config, NoDatabase::newest()).await?;
+    require_partition(client, partition).await?;
+    let source = Source { client, partition, timeout: args.server.timeout };
+    while_held(client, &[partition], write(&source, &args.to)).await?;
+    print(&verify(&args.to)?, args.server.json)
+}
+
+async fn write(source: &Source<'_>, to: &Path) -> anyhow::Result<()> {
+    let Source { client, partition, timeout } = *source;
     let bar = progress("records written");
-    let mut log = Log::after(&client, partition, Mark::NONE, args.server.timeout);
+    let mut log = Log::after(client, partition, source.first_readable(Mark::NONE).await?, timeout);
     let mut batch = log.next_batch().await?;
-    let mut writer =
-        BackupWriter::create(&args.to, Holding { partition, first: log.start().next() })?;
+    let mut writer = BackupWriter::create(to, Holding { partition, first: log.start().next() })?;
     while let Some(transactions) = batch {
         for transaction in &transactions {
             writer.push(&transaction.record().await?)?;
@@ -97,7 +120,11 @@ async fn create(args: CreateArgs) -> anyhow::Result<Exit> {
     }
     writer.finish()?;
     bar.finish_and_clear();
-    print(&verify(&args.to)?, args.server.json)
+    Ok(())
+}
+
+fn is_url(path: &Path) -> bool {
+    path.to_str().is_some_and(|path| path.contains("://"))
 }
 
 /// Reads all of a file.

@@ -119,12 +119,15 @@ async fn compare(
     let bar = progress("transactions compared");
     let mut log = Log::after(client, partition, Mark::NONE, timeout);
     let mut compared = 0;
-    while let Some(batch) = log.next_batch().await? {
+    loop {
+        // A partition that is trimmed to its end has no batch.
+        let batch = log.next_batch().await?;
         ensure!(
             log.start() == Mark::NONE,
             "partition {} was trimmed: choose an empty one",
             partition.0
         );
+        let Some(batch) = batch else { break };
         for there in batch {
             let id = there.id();
             let Some(record) = reader.next_record()? else {

@@ -144,12 +144,14 @@ fn tell(statistics: &Statistics, output: &mut Output) -> std::io::Result<()> {
         statistics;
     output.line(format_args!("segments  {segments}, {file_bytes} bytes; {spares} spare"))?;
     output.line(format_args!("written   {batches} batches, {written_bytes} bytes"))?;
-    output.line(format_args!("live      {live_bytes} bytes of records that logs still have\n"))?;
+    output.line(format_args!("live      {live_bytes} bytes of records that logs still have"))?;
+    output.line("")?;
     let mut kinds = Table::new("entries, count, bytes");
     for (name, kind) in &statistics.entries {
         kinds.row([(*name).to_owned(), kind.entries.to_string(), kind.body_bytes.to_string()]);
     }
-    output.line(format_args!("{kinds}\n"))?;
+    output.line(kinds)?;
+    output.line("")?;
     let mut partitions =
         Table::new("partition, trimmed, records, committed, bytes, oldest segment, set, nodes");
     let record = statistics.record.iter().map(|line| ("cluster's record".to_owned(), line));

@@ -44,7 +44,7 @@ impl Picture {
             self.tell(at, Kind::Boot, "is recorded from here on".to_owned());
         }
         match input {
-            Input::Received { conn, frame } => {
+            Input::Received { conn, frame } | Input::ReceivedToken { conn, frame, .. } => {
                 self.introduce(*conn, frame);
                 let from = self.peer(*conn);
                 self.message(at, *conn, (from, self.node), frame);

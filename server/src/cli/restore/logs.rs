@@ -64,7 +64,7 @@ async fn make_one(asker: &Asker, log: &StateLog, own: Option<&Log>) -> anyhow::R
     Ok(())
 }
 
-/// Gives logs their settings. They come after the records: a quota could refuse those.
+/// Gives logs their settings. They come after the records, which older nodes would refuse beyond a quota.
 pub(super) async fn configure(asker: &Asker, wanted: &[StateLog]) -> anyhow::Result<()> {
     let own: BTreeMap<LogId, Log> = asker.client.logs().await?.into_iter().collect();
     let terms = asker.client.terms().await?;

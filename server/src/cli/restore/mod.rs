@@ -6,14 +6,14 @@ mod target;
 
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{anyhow, bail};
 use clap::Args;
 use serde::Serialize;
 use tokio::time::sleep;
-use waltz_archive::{Archive, Moment, MomentError, State};
+use waltz_archive::{Archive, Moment, MomentError, Omitted, State};
 use waltz_client::{Limits, NoDatabase};
 use waltz_core::duration::parse_duration;
-use waltz_core::membership::ALL_LOGS;
+use waltz_core::membership::ALL_LOGS_OF_COPY;
 use waltz_node::connect::{ServerArgs, connect};
 use waltz_node::exit::{Exit, explain};
 use waltz_node::output::Output;
@@ -34,7 +34,7 @@ pub struct RestoreArgs {
     #[arg(value_name = "URL", required_unless_present = "without_archive")]
     url: Option<String>,
 
-    /// The moment, in UTC or as a time ago [default: the newest one that the archive has whole]
+    /// The moment: in UTC, with an offset, or as a time ago [default: the newest one that the archive has whole]
     #[arg(long, value_name = "TIME", value_parser = parse_moment, group = "how")]
     at: Option<SystemTime>,
 
@@ -76,36 +76,57 @@ struct Restored {
     copied: u64,
     /// Whether logs are kept whole until they are confirmed.
     held: bool,
+    #[serde(flatten)]
+    beyond: Beyond,
+}
+
+/// What the archive has after its newest restore point. It is looked up only for a restore to that point.
+#[derive(Debug, Default, Serialize)]
+struct Beyond {
+    /// The transactions that are not restored.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    newer: Vec<Omitted>,
+    /// Why the nodes published no later restore point, if they said so.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stalled: Option<String>,
 }
 
 pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<Exit> {
     if args.server.log.is_some() {
         bail!("a restore is of all logs: leave --log out");
     }
-    let config = args.server.looking().log(ALL_LOGS).limits(Limits::WIDEST);
+    let config = args.server.looking().log(ALL_LOGS_OF_COPY).limits(Limits::WIDEST);
     let mut target = Target::new(connect(config, NoDatabase::newest()).await?, args.server.timeout);
     let Some(url) = args.url.as_ref().filter(|_| !args.without_archive) else {
         target.open_as_it_is().await?;
-        return tell_end(&args, &target, None, false);
+        return tell_end(&args, &target, None, Beyond::default());
     };
     let archive = Archive::open(url)?;
     let mut state = look_up(&args, &archive, &target).await?;
-    let identity = archive.identity().await?;
-    let identity = identity.with_context(|| format!("{url} lacks its object `archive-id`"))?;
+    let identity = archive.identity_for_restore(&state).await?;
+    if args.take_over {
+        archive.check_takeover(&target.identity().await?).await?;
+    }
     target.begin(identity, &state).await?;
     if args.follow {
         return follow(&args, &archive, target).await;
     }
-    let held = !args.take_over && target.hold(&state).await?;
     target.copy(&mut state).await?;
     if args.take_over {
         // Only now: a takeover that can't succeed must leave the original alone.
-        archive.take_over(&shown_moment(wall_time(SystemTime::now()))).await?;
+        let now = shown_moment(wall_time(SystemTime::now()));
+        archive.claim_takeover(&target.identity().await?, &now).await?;
         state = look_up(&args, &archive, &target).await?;
         target.copy(&mut state).await?;
     }
+    let mut beyond = Beyond::default();
+    if let Some(point) = state.time.filter(|_| args.at.is_none()) {
+        beyond.newer = state.newer().await?;
+        let stall = archive.stall_after(point).await?.filter(|_| !beyond.newer.is_empty());
+        beyond.stalled = stall.map(|stall| stall.reason);
+    }
     target.open().await?;
-    tell_end(&args, &target, state.time.map(shown_moment), held)
+    tell_end(&args, &target, state.time.map(shown_moment), beyond)
 }
 
 /// The state that is asked for, if the archive has all of it or may lack some.
@@ -113,7 +134,8 @@ async fn look_up(args: &RestoreArgs, archive: &Archive, target: &Target) -> anyh
     let moment = match args.at {
         Some(time) => Moment::At(wall_time(time)),
         None if args.everything => Moment::Everything,
-        None => Moment::Newest,
+        None if args.follow => Moment::Newest,
+        None => archive.newest_readable().await?,
     };
     let state = State::of(archive, moment, target.ends()).await.map_err(|error| match error {
         MomentError::TooLate { newest } => anyhow!(
@@ -121,25 +143,39 @@ async fn look_up(args: &RestoreArgs, archive: &Archive, target: &Target) -> anyh
             archive.url(),
             shown_moment(newest)
         ),
+        MomentError::TooEarly { first } => anyhow!(
+            "{} has nothing that old: its first restore point is {}. Name that or a later time",
+            archive.url(),
+            shown_moment(first)
+        ),
+        MomentError::BeforeRestore { first } => anyhow!(
+            "{} is the archive of a restored cluster, and its first restore point is {}: name that or \
+             a later time, or restore from the archive of the original cluster",
+            archive.url(),
+            shown_moment(first)
+        ),
         MomentError::NoCatalog => anyhow!("{} can't be restored: {error}", archive.url()),
         MomentError::Archive(error) => error.into(),
     })?;
-    for log in &state.logs {
-        for (number, one) in log.partitions.iter().enumerate() {
-            let Some(id) = one.lacks else { continue };
-            let gap = format!(
-                "{} lacks transaction {id} of partition {number} of log {}, which gets only those \
-                 after {} and up to {}",
-                archive.url(),
-                log.name,
-                one.start,
-                one.end
-            );
-            if !args.accept_gap {
-                bail!("{gap}: put the missing objects back, or say --accept-gap");
-            }
-            tracing::warn!("{gap}");
+    let url = archive.url();
+    for gap in state.gaps() {
+        if !args.accept_gap {
+            bail!("{url} {gap}: put the missing objects back, or say --accept-gap");
         }
+        tracing::warn!("{url} {gap}");
+    }
+    if let Some(first) = state.before_first.map(shown_moment) {
+        tracing::warn!(
+            "that time is before the first restore point, {first}: logs get their names and settings of \
+             that point and no consumers. Logs that were deleted before it, or still empty at that \
+             time, are left out"
+        );
+    }
+    if let Some(recorded) = state.marks_time.map(shown_moment) {
+        tracing::warn!(
+            "consumer marks are restored as they were at {recorded}: consumers that resume from them \
+             may get transactions again"
+        );
     }
     for name in &state.pruned {
         tracing::warn!("log {name} is left out: it was deleted later, and pruned from the archive");
@@ -149,7 +185,7 @@ async fn look_up(args: &RestoreArgs, archive: &Archive, target: &Target) -> anyh
 
 /// Goes on until the cluster has taken over. Whatever fails is tried again.
 async fn follow(args: &RestoreArgs, archive: &Archive, mut target: Target) -> anyhow::Result<Exit> {
-    let mut reached = None;
+    let (mut reached, mut reported) = (None, None);
     loop {
         let round = async {
             if !target.is_copy().await? {
@@ -161,7 +197,14 @@ async fn follow(args: &RestoreArgs, archive: &Archive, mut target: Target) -> an
                 reached = state.time;
                 let (moment, partitions) = (reached.map(shown_moment), target.ends().len());
                 let (outcome, copied) = ("following", target.copied());
-                tell(args, &Restored { outcome, moment, partitions, copied, held: false })?;
+                let (held, beyond) = (target.is_held(), Beyond::default());
+                tell(args, &Restored { outcome, moment, partitions, copied, held, beyond })?;
+            } else if let Some(point) = reached.filter(|point| reported != Some(*point))
+                && let Some(stall) = archive.stall_after(point).await?
+            {
+                reported = reached;
+                let (point, reason) = (shown_moment(point), stall.reason);
+                tracing::warn!("all logs are held back at the restore point {point}: {reason}");
             }
             anyhow::Ok(true)
         };
@@ -178,10 +221,10 @@ fn tell_end(
     args: &RestoreArgs,
     target: &Target,
     moment: Option<String>,
-    held: bool,
+    beyond: Beyond,
 ) -> anyhow::Result<Exit> {
-    let (partitions, copied) = (target.ends().len(), target.copied());
-    tell(args, &Restored { outcome: "restored", moment, partitions, copied, held })?;
+    let (partitions, copied, held) = (target.ends().len(), target.copied(), target.is_held());
+    tell(args, &Restored { outcome: "restored", moment, partitions, copied, held, beyond })?;
     Ok(Exit::Success)
 }
 
@@ -191,13 +234,25 @@ fn tell(args: &RestoreArgs, restored: &Restored) -> anyhow::Result<()> {
         output.json(restored)?;
         return Ok(output.flush()?);
     }
-    let Restored { moment, partitions, copied, held, .. } = restored;
+    let Restored { moment, partitions, copied, held, beyond, .. } = restored;
     let moment = moment.as_ref().map_or_else(String::new, |moment| format!(" as of {moment}"));
     let state = if args.follow { "follows" } else { "takes appends" };
     output.line(format_args!(
         "{partitions} partitions{moment}, {copied} transactions copied: the cluster {state}"
     ))?;
-    if *held {
+    if !beyond.newer.is_empty() {
+        let newer: Vec<_> = beyond.newer.iter().map(Omitted::to_string).collect();
+        output.line(format_args!(
+            "The archive has later transactions, which are not restored: {}. To get them, restore into \
+             new nodes with --everything.",
+            newer.join(", ")
+        ))?;
+    }
+    if let Some(reason) = &beyond.stalled {
+        output
+            .line(format_args!("The nodes could not publish a later restore point: {reason}."))?;
+    }
+    if *held && !args.follow {
         output.line(
             "Nothing is trimmed by age, size or consumers until `waltz admin log confirm NAME`.",
         )?;

@@ -16,14 +16,19 @@ use super::target::Asker;
 const BATCH_BYTES: u32 = 900 << 10;
 
 /// Brings a partition to the end that it had. With `is_new` the cluster is told first which log it is a copy of.
+/// Returns false if the partition is left as it is, because its log is excluded from archiving by now.
 pub(super) async fn copy(
     asker: &Asker,
     wanted: &mut StatePartition,
     is_new: bool,
+    is_exempt: bool,
     bar: &ProgressBar,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<bool> {
     let partition = wanted.id;
     let mut at = end_of(asker, partition).await?;
+    if !wanted.continue_after(at, is_exempt) {
+        return Ok(false);
+    }
     let start = if at == Mark::NONE { wanted.start } else { Mark::NONE };
     if is_new || start > at {
         let original = wanted.chain.lineage().clone();
@@ -65,7 +70,7 @@ pub(super) async fn copy(
                 at = Mark::before(TransactionId(at.count() + count));
                 bar.inc(count);
                 if at == wanted.end {
-                    return Ok(());
+                    return Ok(true);
                 }
             }
         }

@@ -9,8 +9,8 @@ use indicatif::ProgressBar;
 use tokio::time::{Instant, sleep};
 use waltz_archive::State;
 use waltz_client::{
-    ArchiveId, Client, CopyStep, Lineage, Mark, OperateError, OperatorRefusal, OperatorRequest,
-    PartitionId, TermsChange,
+    ArchiveId, Client, CopyStep, Lineage, LogId, Mark, OperateError, OperatorRefusal,
+    OperatorRequest, PartitionId, TermsChange,
 };
 use waltz_node::census::Census;
 use waltz_node::survey::describe;
@@ -25,6 +25,8 @@ const REQUESTS_AT_ONCE: usize = 32;
 const PAUSE: Duration = Duration::from_millis(20);
 /// Each request leaves a line in the log of a node.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const NO_CLUSTER: &str =
+    "the nodes have made no cluster yet: start all of them, with --partitions 1";
 
 /// A cluster that is copied into, and what this run knows of it.
 #[derive(Debug)]
@@ -33,6 +35,8 @@ pub(super) struct Target {
     ends: BTreeMap<PartitionId, Mark>,
     originals: BTreeMap<PartitionId, Lineage>,
     consumers: BTreeMap<(PartitionId, String), Mark>,
+    /// The logs that this run has kept from being trimmed.
+    held: BTreeSet<LogId>,
     copied: u64,
 }
 
@@ -80,8 +84,8 @@ impl Asker {
 
 impl Target {
     pub(super) fn new(client: Client, timeout: Duration) -> Self {
-        let (ends, originals, consumers) = Default::default();
-        Self { asker: Asker { client, timeout }, ends, originals, consumers, copied: 0 }
+        let (ends, originals, consumers, held) = Default::default();
+        Self { asker: Asker { client, timeout }, ends, originals, consumers, held, copied: 0 }
     }
 
     /// Where its partitions end, as far as this run has copied them.
@@ -94,6 +98,20 @@ impl Target {
         self.copied
     }
 
+    /// Whether logs are kept whole until an operator confirms them.
+    pub(super) fn is_held(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// The lineage of the cluster's first partition, which tells it from other clusters.
+    pub(super) async fn identity(&self) -> anyhow::Result<Lineage> {
+        let first = async || {
+            let mut known = self.asker.client.lineages(Some(PartitionId(0))).await?;
+            Ok(known.partitions.pop().context(NO_CLUSTER)?.1)
+        };
+        self.asker.until(first).await
+    }
+
     pub(super) async fn is_copy(&self) -> anyhow::Result<bool> {
         Ok(self.asker.client.lineages(Some(PartitionId(0))).await?.source.is_some())
     }
@@ -102,10 +120,7 @@ impl Target {
     pub(super) async fn begin(&self, archive: ArchiveId, state: &State) -> anyhow::Result<()> {
         let Asker { client, .. } = &self.asker;
         let census = self.asker.until(async || {
-            ensure!(
-                !describe(client).await?.partitions.is_empty(),
-                "the nodes have made no cluster yet: start all of them, with --partitions 1"
-            );
+            ensure!(!describe(client).await?.partitions.is_empty(), NO_CLUSTER);
             Census::take(client).await
         });
         if let Some(Census { catalog, .. }) = census.await? {
@@ -122,8 +137,13 @@ impl Target {
             );
         }
         self.asker.step(CopyStep::Begin { archive }).await?;
+        self.require_copy().await
+    }
+
+    /// Fails unless the cluster is a copy. The node that is asked gets some time to hear of that.
+    async fn require_copy(&self) -> anyhow::Result<()> {
         let has_heard = async || {
-            ensure!(self.is_copy().await?, "the node has not heard that the cluster is a copy");
+            ensure!(self.is_copy().await?, OperatorRefusal::NoCopy);
             Ok(())
         };
         self.asker.until(has_heard).await
@@ -132,18 +152,18 @@ impl Target {
     /// Brings the cluster to a state. Consumers are registered before their transactions come, so that none is
     /// trimmed, and advance when all have: a carrier's mark says that other partitions have something.
     pub(super) async fn copy(&mut self, state: &mut State) -> anyhow::Result<()> {
+        // The archive may have taken long to answer. Nodes of protocol version 13 don't check this themselves.
+        self.require_copy().await?;
+        self.hold(state).await?;
         // A step that is sent again, as its answer got lost, is refused.
         self.asker.until(async || logs::make(&self.asker, &state.logs).await).await?;
-        let wanted = state.partitions().flat_map(|one| {
-            one.consumers.iter().map(|(name, mark)| ((one.id, name.clone()), *mark))
-        });
-        let wanted: BTreeMap<_, _> = wanted.collect();
         let partitions: BTreeSet<_> = state.partitions().map(|one| one.id).collect();
         self.ends.retain(|partition, _| partitions.contains(partition));
         self.consumers.retain(|(partition, _), _| partitions.contains(partition));
-        let new = wanted.keys().filter(|key| !self.consumers.contains_key(key));
-        self.advance(new.map(|key| (key.clone(), Mark::NONE)).collect()).await?;
+        let new = consumers(state).into_keys().filter(|key| !self.consumers.contains_key(key));
+        self.advance(new.map(|key| (key, Mark::NONE)).collect()).await?;
         self.copy_records(state).await?;
+        let wanted = consumers(state);
         for key in self.consumers.clone().into_keys().filter(|key| !wanted.contains_key(key)) {
             self.consumers.remove(&key);
             let (partition, consumer) = key;
@@ -166,14 +186,16 @@ impl Target {
                 if !is_new && self.ends.get(&one.id) == Some(&one.end) {
                     continue;
                 }
-                let (asker, bar, name) = (&self.asker, &bar, &log.name);
+                let (asker, bar, name, is_exempt) = (&self.asker, &bar, &log.name, log.is_exempt);
                 copies.push(async move {
-                    let (copied, number) =
-                        (records::copy(asker, one, is_new, bar).await, one.id.within_log().0);
-                    copied.with_context(|| {
+                    let (copied, number) = (
+                        records::copy(asker, one, is_new, is_exempt, bar).await,
+                        one.id.within_log().0,
+                    );
+                    let is_continued = copied.with_context(|| {
                         format!("partition {number} of log {name} is not copied")
                     })?;
-                    anyhow::Ok((one.id, one.end, one.chain.lineage().clone()))
+                    anyhow::Ok((one.id, one.end, is_continued.then(|| one.chain.lineage().clone())))
                 });
             }
         }
@@ -183,7 +205,7 @@ impl Target {
         bar.finish_and_clear();
         for (partition, end, original) in copied? {
             self.ends.insert(partition, end);
-            self.originals.insert(partition, original);
+            self.originals.extend(original.map(|original| (partition, original)));
         }
         Ok(())
     }
@@ -197,15 +219,18 @@ impl Target {
         Ok(())
     }
 
-    /// Has the logs of a state kept whole, unless an archive gets them: their limits of age count from now, and would
-    /// take at once what is restored. Whether they are.
-    pub(super) async fn hold(&self, state: &State) -> anyhow::Result<bool> {
-        if !self.asker.client.terms().await?.new_logs().is_empty() {
-            return Ok(false);
+    /// Suspends retention in the logs of a state, unless the cluster has an archive of its own: their age limits would
+    /// trim at once what is copied. Each log is held once, so that an operator can confirm it while a follower runs.
+    async fn hold(&mut self, state: &State) -> anyhow::Result<()> {
+        let logs = state.logs.iter().map(|log| log.id).filter(|id| !self.held.contains(id));
+        let logs: BTreeSet<_> = logs.collect();
+        if logs.is_empty() || !self.asker.client.terms().await?.new_logs().is_empty() {
+            return Ok(());
         }
-        let logs = state.logs.iter().map(|log| log.id).collect();
-        self.asker.ask(OperatorRequest::ChangeTerms { change: TermsChange::Hold { logs } }).await?;
-        Ok(true)
+        let change = TermsChange::Hold { logs: logs.clone() };
+        self.asker.ask(OperatorRequest::ChangeTerms { change }).await?;
+        self.held.extend(logs);
+        Ok(())
     }
 
     /// Ends the copy.
@@ -229,6 +254,17 @@ impl Target {
         for (partition, _) in known.partitions {
             self.ends.insert(partition, records::end_of(&self.asker, partition).await?);
         }
+        let terms = self.asker.client.terms().await?;
+        let logs = self.ends.keys().map(|partition| partition.log());
+        self.held = logs.filter(|log| terms.of(*log).is_some_and(|terms| terms.is_held)).collect();
         self.open().await
     }
+}
+
+/// The marks of all consumers, by partition and name.
+fn consumers(state: &State) -> BTreeMap<(PartitionId, String), Mark> {
+    let all = state
+        .partitions()
+        .flat_map(|one| one.consumers.iter().map(|(name, mark)| ((one.id, name.clone()), *mark)));
+    all.collect()
 }

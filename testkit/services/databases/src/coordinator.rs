@@ -66,8 +66,7 @@ enum Engine {
 }
 
 impl CoordinatorServer {
-    /// Starts a coordinator that holds nothing. It may take seconds, and minutes when it has to be
-    /// installed.
+    /// Starts a coordinator that holds nothing. It may take seconds.
     ///
     /// # Errors
     /// When there is no such server on this machine, or it does not start.

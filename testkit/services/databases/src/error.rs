@@ -8,11 +8,19 @@ use thiserror::Error;
 /// Why a server is not as a test needs it.
 #[derive(Debug, Error)]
 pub enum ServerError {
+    /// A program is not installed.
+    #[error("{program} was not found; install the Debian package {package}, or its equivalent")]
+    Missing {
+        /// The program.
+        program: &'static str,
+        /// The package that has it.
+        package: &'static str,
+    },
     /// A program is neither there nor can be installed.
     #[error(
         "the program {program} was not found; install the Debian package {package}, or run the tests as root and they install it ({reason})"
     )]
-    Missing {
+    NotInstalled {
         /// The program.
         program: &'static str,
         /// The package that has it.

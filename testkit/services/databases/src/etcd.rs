@@ -9,7 +9,7 @@ use crate::error::ServerError;
 use crate::place::Place;
 use crate::port::Port;
 use crate::process::{ServerProcess, run};
-use crate::programs::find_or_install;
+use crate::programs::require;
 use crate::tls::ServerTls;
 
 /// No lease of etcd is shorter than one and a half times this: short ones are wanted here.
@@ -40,7 +40,7 @@ impl Etcd {
         places: &[Place],
         tls: Option<&ServerTls>,
     ) -> Result<Vec<Self>, ServerError> {
-        let server = find_or_install("etcd", "etcd-server")?;
+        let server = require("etcd", "etcd-server")?;
         let mut held = Vec::new();
         for place in places {
             held.push((Port::at(place, 2379)?, Port::at(place, 2380)?));
@@ -141,7 +141,7 @@ impl Etcd {
 
     /// Has `etcdctl` do something.
     fn control(&self, words: &[&str]) -> Result<(), ServerError> {
-        let control = find_or_install("etcdctl", "etcd-client")?;
+        let control = require("etcdctl", "etcd-client")?;
         let mut arguments = vec![format!("--endpoints={}", self.clients_url())];
         if let Some(tls) = &self.tls {
             arguments.extend([

@@ -1,4 +1,4 @@
-//! Real databases and coordinators for tests: found on the machine or installed, started on
+//! Real databases and coordinators for tests and for `waltz demo`: found on the machine, started on
 //! directories of their own, stopped with the tests that started them.
 //!
 //! ```no_run
@@ -13,13 +13,14 @@
 //!
 //! Databases listen on sockets in their directories only, coordinators on ports of loopback that
 //! the system chose and nobody else is given: no two servers can want the same. A server syncs to
-//! the disk as in production. A test that can't have its server begins with [`needs!`], and says that it was
-//! skipped; anywhere else that is an error.
+//! the disk as in production. Starting a server never installs it. A test begins with [`needs!`], which installs
+//! what is missing or else says that the test was skipped.
 
 mod account;
 mod coordinator;
 mod error;
 mod etcd;
+mod install;
 mod mariadb;
 mod place;
 mod port;
@@ -34,9 +35,10 @@ mod zookeeper;
 
 pub use coordinator::{CoordinatorKind, CoordinatorServer};
 pub use error::ServerError;
+pub use install::{has, install};
 pub use place::Place;
 pub use port::Held;
-pub use programs::{Program, find_or_install, has};
+pub use programs::{Program, require};
 pub use seaweed::Seaweed;
 pub use server::{Kind, Server};
 pub use tls::ServerTls;

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use crate::account::Account;
 use crate::error::ServerError;
 use crate::process::{ServerProcess, run};
-use crate::programs::find_or_install;
+use crate::programs::require;
 
 const PACKAGE: &str = "mariadb-server";
 const USER: &str = "root";
@@ -20,7 +20,7 @@ pub(crate) struct MariaDb {
 
 impl MariaDb {
     pub(crate) fn make(directory: &Path, account: Account) -> Result<Self, ServerError> {
-        let install = find_or_install("mariadb-install-db", PACKAGE)?;
+        let install = require("mariadb-install-db", PACKAGE)?;
         let arguments = [
             "--no-defaults".to_owned(),
             format!("--datadir={}", directory.join("data").display()),
@@ -30,13 +30,13 @@ impl MariaDb {
             "--skip-test-db".to_owned(),
         ];
         run(&install, &arguments, account)?;
-        let server = find_or_install("mariadbd", PACKAGE)?;
-        Ok(Self { server, admin: find_or_install("mariadb-admin", PACKAGE)? })
+        let server = require("mariadbd", PACKAGE)?;
+        Ok(Self { server, admin: require("mariadb-admin", PACKAGE)? })
     }
 
     pub(crate) fn account() -> Result<Account, ServerError> {
         // The package makes the user.
-        find_or_install("mariadbd", PACKAGE)?;
+        require("mariadbd", PACKAGE)?;
         Account::unprivileged(&["mysql", "nobody"])
     }
 

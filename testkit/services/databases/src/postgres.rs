@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use crate::account::Account;
 use crate::error::ServerError;
 use crate::process::{ServerProcess, run};
-use crate::programs::find_or_install;
+use crate::programs::require;
 
 const PACKAGE: &str = "postgresql";
 const USER: &str = "waltz";
@@ -22,18 +22,18 @@ pub(crate) struct Postgres {
 
 impl Postgres {
     pub(crate) fn make(directory: &Path, account: Account) -> Result<Self, ServerError> {
-        let initdb = find_or_install("initdb", PACKAGE)?;
+        let initdb = require("initdb", PACKAGE)?;
         let data = directory.join("data").display().to_string();
         let arguments =
             ["-D", &data, "-U", USER, "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync"];
         run(&initdb, &arguments.map(str::to_owned), account)?;
-        let server = find_or_install("postgres", PACKAGE)?;
-        Ok(Self { server, createdb: find_or_install("createdb", PACKAGE)? })
+        let server = require("postgres", PACKAGE)?;
+        Ok(Self { server, createdb: require("createdb", PACKAGE)? })
     }
 
     pub(crate) fn account() -> Result<Account, ServerError> {
         // The package makes the user.
-        find_or_install("initdb", PACKAGE)?;
+        require("initdb", PACKAGE)?;
         Account::unprivileged(&["postgres", "nobody"])
     }
 

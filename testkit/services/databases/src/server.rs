@@ -55,7 +55,7 @@ enum Programs {
 }
 
 impl Server {
-    /// Makes and starts a server. It may take seconds, and minutes when it has to be installed.
+    /// Makes and starts a server. It may take seconds.
     ///
     /// # Errors
     /// When there is no such server on this machine, or it does not start.

@@ -10,7 +10,7 @@ use crate::error::ServerError;
 use crate::place::Place;
 use crate::port::Port;
 use crate::process::ServerProcess;
-use crate::programs::find_or_install;
+use crate::programs::require;
 use crate::tls::ServerTls;
 
 const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
@@ -52,16 +52,15 @@ impl ZooKeeper {
         tls: Option<&ServerTls>,
     ) -> Result<Vec<Self>, ServerError> {
         const PACKAGE: &str = "libzookeeper-java";
-        let java = find_or_install("java", "default-jre-headless")?;
-        let server = find_or_install("zookeeper.jar", PACKAGE)?;
+        let java = require("java", "default-jre-headless")?;
+        let server = require("zookeeper.jar", PACKAGE)?;
         // Without it there is no log.
-        let log = find_or_install("slf4j-simple.jar", PACKAGE)?;
+        let log = require("slf4j-simple.jar", PACKAGE)?;
         let mut classes = format!("{}:{}", log.display(), server.display());
         if tls.is_some() {
             // What TLS takes, and the server does not name itself.
             for part in ["netty-codec.jar", "netty-resolver.jar"] {
-                classes =
-                    format!("{classes}:{}", find_or_install(part, "libnetty-java")?.display());
+                classes = format!("{classes}:{}", require(part, "libnetty-java")?.display());
             }
         }
         let ports = places.iter().map(Ports::at).collect::<Result<Vec<_>, _>>()?;

@@ -14,6 +14,8 @@
 //! # }
 //! ```
 
+mod quirks;
+
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -29,6 +31,9 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 use waltz_databases::Held;
 
+use quirks::SharedQuirks;
+pub use quirks::{ConditionalPut, Quirks};
+
 const ACCESS_KEY: &str = "waltz";
 const SECRET_KEY: &str = "not a secret";
 
@@ -39,6 +44,7 @@ pub struct S3Server {
     /// Buckets are directories in it, and objects files in those.
     root: TempDir,
     port: Held,
+    quirks: SharedQuirks,
 }
 
 #[derive(Debug)]
@@ -55,7 +61,8 @@ impl S3Server {
     /// When the system refuses a directory, a port or a thread.
     pub fn start() -> io::Result<Self> {
         let port = Held::new(IpAddr::V4(Ipv4Addr::LOCALHOST))?;
-        let mut server = Self { running: None, root: tempfile::tempdir()?, port };
+        let (root, quirks) = (tempfile::tempdir()?, SharedQuirks::default());
+        let mut server = Self { running: None, root, port, quirks };
         server.restart()?;
         Ok(server)
     }
@@ -86,6 +93,11 @@ impl S3Server {
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
     }
 
+    /// Sets how it deviates from Amazon's S3 from now on.
+    pub fn set_quirks(&self, quirks: Quirks) {
+        *self.quirks.lock() = quirks;
+    }
+
     /// Ends it, and all connections where they are. Its port stays its own.
     pub fn stop(&mut self) {
         if let Some(Running { stop, thread }) = self.running.take() {
@@ -107,6 +119,7 @@ impl S3Server {
         })?;
         let mut service = S3ServiceBuilder::new(files);
         service.set_auth(SimpleAuth::from_single(ACCESS_KEY, SECRET_KEY));
+        service.set_access(self.quirks.clone());
         let service = service.build();
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let (stop, stopped) = oneshot::channel();

@@ -1,7 +1,7 @@
 // The locks that refuse most transactions: where a service stands in its own way.
 
 import { ask } from './api.js';
-import { labelled, make } from './dom.js';
+import { escaped, labelled, make } from './dom.js';
 import { Table } from './table.js';
 import { number, rate } from './words.js';
 
@@ -54,7 +54,7 @@ export class ConflictsView {
     this.#asked = performance.now();
     const locks = await this.#ask().catch((error) => error);
     if (locks instanceof Error) {
-      this.#why.textContent = locks.message;
+      this.#why.textContent = escaped(locks.message);
       return;
     }
     const now = performance.now();

@@ -1,10 +1,21 @@
 // Makes elements. Whatever users wrote comes in as text, and never as markup.
 
-/** An element with a class and these children: elements, or texts. */
+/** Characters that could hide or reorder text; the same as `is_control` in core/src/escape.rs. */
+const CONTROL = /[\p{Cc}\p{Bidi_Control}\u2028\u2029]/gu;
+const SHORT_ESCAPES = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
+
+/** A text with its control characters written as commands write them, except for those in `kept`. */
+export function escaped(text, kept = '') {
+  const escape = (control) => SHORT_ESCAPES[control] ?? `\\u{${control.codePointAt(0).toString(16)}}`;
+  return text.replaceAll(CONTROL, (control) => (kept.includes(control) ? control : escape(control)));
+}
+
+/** An element with a class and these children: elements, or texts. Only a `pre` keeps line feeds and tabs. */
 export function make(tag, className, ...children) {
   const element = document.createElement(tag);
   if (className) element.className = className;
-  element.append(...children.filter((child) => child !== undefined));
+  const shown = (child) => (typeof child === 'string' ? escaped(child, tag === 'pre' ? '\n\t' : '') : child);
+  element.append(...children.filter((child) => child !== undefined).map(shown));
   return element;
 }
 
@@ -12,7 +23,7 @@ export function make(tag, className, ...children) {
 export function button(text, act, title = '') {
   const element = make('button', '', text);
   element.type = 'button';
-  element.title = title;
+  element.title = escaped(title);
   element.addEventListener('click', act);
   return element;
 }
@@ -32,7 +43,7 @@ export function select(choices, chosen) {
 /** Gives a choice other options, and leaves it alone where they are the same. */
 export function choose(element, choices, chosen = element.value) {
   const same = choices.length === element.options.length && choices.every(([value], at) => element.options[at].value === String(value));
-  if (!same) element.replaceChildren(...choices.map(([value, text]) => new Option(text, value)));
+  if (!same) element.replaceChildren(...choices.map(([value, text]) => new Option(escaped(String(text)), value)));
   if (choices.some(([value]) => String(value) === String(chosen))) element.value = chosen;
 }
 

@@ -2,7 +2,7 @@
 
 import { Unanswered, ask, hasToken, useToken } from './api.js';
 import { Cluster } from './cluster.js';
-import { at, make } from './dom.js';
+import { at, escaped, make } from './dom.js';
 import { ClusterView } from './cluster-view.js';
 import { ConflictsView } from './conflicts-view.js';
 import { ConsumersView } from './consumers-view.js';
@@ -29,7 +29,7 @@ let troubleShown;
 
 function showTrouble(text, ...links) {
   at('trouble').hidden = !text;
-  if (text !== troubleShown) at('trouble').replaceChildren(text, ...links);
+  if (text !== troubleShown) at('trouble').replaceChildren(escaped(text ?? ''), ...links);
   troubleShown = text;
 }
 

@@ -1,7 +1,7 @@
 // Asks before something is changed: it shows the command that does the same, and what a dry run of it says.
 
 import { ask } from './api.js';
-import { button, labelled, make } from './dom.js';
+import { button, escaped, labelled, make } from './dom.js';
 
 /** A dry run begins once nobody has typed for so long. */
 const PAUSE = 300;
@@ -40,13 +40,13 @@ export function operate({ title, meaning, operation, fields = [], isForGood = fa
     try {
       const answer = await ask(`/v1/operations?dry_run=${isDry}`, wanted());
       if (mine !== turn) return false;
-      command.textContent = answer.command.map(quoted).join(' ');
-      said.textContent = answer.lines.join('\n') || 'Nothing has to be done.';
+      command.textContent = escaped(answer.command.map(quoted).join(' '));
+      said.textContent = answer.lines.map((line) => escaped(line)).join('\n') || 'Nothing has to be done.';
       said.classList.toggle('wrong-text', !answer.done);
       return answer.done;
     } catch (error) {
       if (mine !== turn) return false;
-      said.textContent = error.message;
+      said.textContent = escaped(error.message);
       said.classList.add('wrong-text');
       return false;
     }

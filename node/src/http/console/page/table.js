@@ -1,7 +1,7 @@
 // A table of any length: only the rows in sight are elements. It is sorted by its columns, filtered by words,
 // and used by keyboard or mouse.
 
-import { make } from './dom.js';
+import { escaped, make } from './dom.js';
 
 const ROW = 26;
 /** Rows beyond the ones in sight, so that scrolling shows no gap. */
@@ -154,7 +154,7 @@ export class Table {
       const cell = element.children[index];
       const content = column.show ? column.show(row) : String(column.value(row));
       if (typeof content !== 'string') cell.replaceChildren(...[content].flat());
-      else if (cell.textContent !== content) cell.textContent = cell.title = content;
+      else if (cell.textContent !== escaped(content)) cell.textContent = cell.title = escaped(content);
     });
   }
 

@@ -1,7 +1,7 @@
 // A browser of a log's transactions, of one partition or all: the newest first, those up to an id or a time, those
 // with a lock, an event, a label, a text or a header, and one of them with its locks and data.
 import { ask, placeOf } from './api.js';
-import { button, choose, labelled, make, select } from './dom.js';
+import { button, choose, escaped, labelled, make, select } from './dom.js';
 import { Search } from './search.js';
 import { Table } from './table.js';
 import { count, moment, number } from './words.js';
@@ -142,7 +142,7 @@ export class TransactionsView {
   }
 
   #say(text, isWrong = false) {
-    this.#state.textContent = text;
+    this.#state.textContent = escaped(text);
     this.#state.classList.toggle('wrong-text', isWrong);
   }
 
@@ -157,17 +157,23 @@ export class TransactionsView {
       link.title = 'Find the transactions with this lock';
       return make('li', '', `${lock.kind} `, link);
     });
+    const labels = Object.entries(told.labels ?? {});
     this.#details.replaceChildren(title,
-      make('dl', '', ...[
+      definitions([
         ['time in UTC', told.time ? moment(told.time) : 'unknown'],
         ['header', `${told.header}`],
         ...(told.event ? [['event', told.event]] : []),
-        ...Object.entries(told.labels ?? {}),
         ['computed at', told.at === null ? 'none' : number(told.at)],
-      ].flatMap(([name, value]) => [make('dt', '', name), make('dd', '', value)])),
+      ]),
+      // Labels have a list of their own, so that one called `event` cannot pass for the event.
+      ...(labels.length ? [make('h3', '', 'Labels'), definitions(labels)] : []),
       make('h3', '', 'Locks'), locks.length ? make('ul', 'locks', ...locks) : make('p', 'quiet', 'None.'),
       make('h3', '', 'Data'), ...dataOf(told));
   }
+}
+
+function definitions(pairs) {
+  return make('dl', '', ...pairs.flatMap(([name, value]) => [make('dt', '', name), make('dd', '', value)]));
 }
 
 function howFar(pending) {

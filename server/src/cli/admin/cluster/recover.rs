@@ -3,10 +3,9 @@
 use clap::Args;
 use waltz_client::{NodeId, OperatorRequest};
 use waltz_node::exit::Exit;
-use waltz_node::survey::describe;
 
 use super::super::operator::ChangeArgs;
-use super::super::recall::recall;
+use super::super::recall::{recall, recorded_view};
 use super::opening::wait_until_open;
 
 #[derive(Debug, Args)]
@@ -37,8 +36,8 @@ pub(super) async fn run(args: &RecoverArgs) -> anyhow::Result<Exit> {
     }
     if !operator.dry_run {
         operator.coordinated().await?;
-        recall(&mut operator).await?;
-        let view = describe(&operator.client).await?;
+        recall(&mut operator, &args.change.server).await?;
+        let view = recorded_view(&args.change.server).await?;
         wait_until_open(&mut operator, view.partitions.len()).await?;
     }
     operator.leave(Exit::Success).await

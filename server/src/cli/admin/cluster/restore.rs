@@ -58,7 +58,7 @@ pub(super) async fn run(args: &RestoreArgs) -> anyhow::Result<Exit> {
         return operator.leave(Exit::Failure).await;
     }
     if !operator.dry_run {
-        recall(&mut operator).await?;
+        recall(&mut operator, &args.change.server).await?;
         wait_until_open(&mut operator, count).await?;
     }
     operator.leave(Exit::Success).await

@@ -1,13 +1,17 @@
 //! `waltz admin cluster verify`
 
+use std::time::Duration;
+
 use clap::Args;
 use serde::Serialize;
-use waltz_node::checks::{Check, Outcome, check};
+use waltz_archive::Archive;
+use waltz_core::duration::parse_duration;
+use waltz_node::checks::{Check, Outcome, archive_is_own, archives_keep_up, check};
 use waltz_node::connect::ServerArgs;
 use waltz_node::exit::Exit;
 use waltz_node::operate::operator::Operator;
 use waltz_node::output::Table;
-use waltz_node::survey::{Survey, inspect_all};
+use waltz_node::survey::{Survey, consumer_lags, inspect_all, terms};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -20,6 +24,14 @@ pub struct VerifyArgs {
     /// How many committed transactions a replica may lack
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     max_lag: u64,
+
+    /// How long a transaction may wait to be archived
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
+    max_archive_lag: Duration,
+
+    /// Also check that the cluster writes this archive, and that no other cluster has taken over
+    #[arg(long, value_name = "URL")]
+    archive: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -32,7 +44,16 @@ pub(super) async fn run(args: &VerifyArgs) -> anyhow::Result<Exit> {
     let mut operator = args.server.of_all_logs().operator().await?;
     let survey = Survey::take(&operator.client).await?;
     let inspections = inspect_all(&operator.client, &survey.view).await?;
-    let checks = check(&survey, &inspections, args.max_lag);
+    let mut checks = check(&survey, &inspections, args.max_lag);
+    // A cluster that is not formed yet has no metadata to read, and has failed a check above.
+    if !survey.view.partitions.is_empty() {
+        let terms = terms(&operator.client).await?;
+        let lags = consumer_lags(&operator.client, &survey.view).await?;
+        checks.push(archives_keep_up(&survey, &terms, &lags, args.max_archive_lag));
+        if let Some(url) = &args.archive {
+            checks.push(archive_is_own(&terms, &Archive::open(url)?).await);
+        }
+    }
     let outcome = checks.iter().map(|check| check.outcome).max().unwrap_or(Outcome::Fail);
     match operator.json {
         true => operator.output.json(&Verdict { outcome, checks: &checks })?,
@@ -53,8 +74,8 @@ fn tell(checks: &[Check], outcome: Outcome, operator: &mut Operator) -> std::io:
         }
     }
     operator.output.line(table)?;
-    operator.output.line(match outcome {
-        Outcome::Pass | Outcome::Warn => "\npass",
-        Outcome::Fail => "\nfail",
+    operator.output.paragraph(match outcome {
+        Outcome::Pass | Outcome::Warn => "pass",
+        Outcome::Fail => "fail",
     })
 }

@@ -59,9 +59,9 @@ pub async fn describe(args: &DescribeArgs) -> anyhow::Result<Exit> {
     }
     let consumers = consumer_table(&lines);
     operator.output.line(partition_table(&lines))?;
-    operator.output.line(format_args!("\n{}", replica_table(&lines)))?;
+    operator.output.paragraph(replica_table(&lines))?;
     if !consumers.is_empty() {
-        operator.output.line(format_args!("\n{consumers}"))?;
+        operator.output.paragraph(consumers)?;
     }
     operator.leave(Exit::Success).await
 }

@@ -77,10 +77,11 @@ async fn settled_line(
 
 pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<Exit> {
     let partition = PartitionId(args.partition);
-    let mut of_all = args.change.of_all_logs().operator().await?;
+    let all_logs = args.change.of_all_logs();
+    let mut of_all = all_logs.operator().await?;
     if of_all.is_coordinated().await? {
         // The record may not know where the partition's replicas are by now.
-        recall(&mut of_all).await?;
+        recall(&mut of_all, &all_logs.server).await?;
     }
     let mut operator = args.change.of_one_log().operator().await?;
     require_partition(&operator.client, partition).await?;
@@ -113,7 +114,7 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<Exit> {
     if !is_coordinated && !operator.dry_run {
         // The record was recovered with the partition.
         of_all.coordinated().await?;
-        recall(&mut of_all).await?;
+        recall(&mut of_all, &all_logs.server).await?;
     }
     of_all.leave(Exit::Success).await?;
     if !args.detach && !operator.dry_run {

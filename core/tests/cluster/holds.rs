@@ -1,0 +1,212 @@
+//! Tests that the retention hold of the nodes' archive is out of the reach of applications.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use waltz_core::access::{Bearer, Role, TokenHash};
+use waltz_core::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
+use waltz_core::id::{ArchiveId, LogId, Mark, PartitionId, TransactionId};
+use waltz_core::membership::{ArchiveTerms, MAX_CONSUMERS, Terms, TermsChange};
+use waltz_core::node::NodeConfig;
+use waltz_core::wire::{ClientRequest, OperatorRefusal, OperatorRequest, ServerReply, Version};
+
+use super::rig::{Mounted, Rig};
+
+const PARTITION: PartitionId = PartitionId(0);
+const ARCHIVE: ArchiveId = ArchiveId(7);
+
+/// Nodes archive, and trim all that they may. Without a token, a client is a writer of the log `default`.
+fn archiving(config: &mut NodeConfig) {
+    config.archives = true;
+    config.partition.retention.bytes = Some(1);
+    config.access.allow(Bearer::Anyone, Role::Node);
+    let log = "default".parse().expect("it is a pattern");
+    config.access.allow_in(log, Bearer::Anyone, Role::Writer).expect("it is by log");
+    config.access.allow(Bearer::Token(TokenHash::of("admin")), Role::Admin);
+}
+
+fn mark(id: u64) -> Mark {
+    TransactionId(id).mark()
+}
+
+fn advance(consumer: &str, id: u64) -> OperatorRequest {
+    let (consumer, mark) = (consumer.to_owned(), mark(id));
+    OperatorRequest::AdvanceConsumer { partition: PARTITION, consumer, mark }
+}
+
+fn remove(consumer: &str) -> OperatorRequest {
+    OperatorRequest::RemoveConsumer { partition: PARTITION, consumer: consumer.to_owned() }
+}
+
+fn claim_all(consumer: &str) -> OperatorRequest {
+    let change = TermsChange::ArchiveNewLogs { consumer: consumer.to_owned(), archive: ARCHIVE };
+    OperatorRequest::ChangeTerms { change }
+}
+
+fn claim(consumer: &str, archive: ArchiveId, is_whole: bool) -> OperatorRequest {
+    let (consumer, terms) = (consumer.to_owned(), ArchiveTerms { archive, is_whole });
+    let change = TermsChange::Archive { log: LogId::DEFAULT, consumer, terms };
+    OperatorRequest::ChangeTerms { change }
+}
+
+/// Returns the first node's answer to a request.
+fn ask(rig: &mut Rig, token: Option<&str>, request: ClientRequest) -> ServerReply {
+    let conn = rig.dial(0);
+    if let Some(token) = token {
+        rig.ask(0, conn, ClientRequest::Authenticate { token: token.into() }, Bytes::new());
+    }
+    rig.heard.clear();
+    rig.ask(0, conn, request, Bytes::new());
+    rig.run(Duration::from_millis(50));
+    rig.heard.pop().expect("the request is answered").0
+}
+
+fn as_admin(rig: &mut Rig, request: OperatorRequest) -> Result<(), OperatorRefusal> {
+    match ask(rig, Some("admin"), ClientRequest::Operate { call: 0, request }) {
+        ServerReply::Operated { result, .. } => result,
+        other => panic!("an admin was told {other:?}"),
+    }
+}
+
+#[track_caller]
+fn assert_denied(rig: &mut Rig, request: OperatorRequest) {
+    let reply = ask(rig, None, ClientRequest::Operate { call: 0, request: request.clone() });
+    assert!(matches!(reply, ServerReply::Denied { .. }), "{request:?}: {reply:?}");
+}
+
+fn terms(rig: &mut Rig) -> Terms {
+    match ask(rig, None, ClientRequest::Terms { call: 0 }) {
+        ServerReply::Terms { terms, .. } => terms,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[track_caller]
+fn assert_listed(rig: &mut Rig, expected: &[(&str, Mark)]) {
+    let listed = rig.partition().consumers;
+    let listed: Vec<_> = listed.iter().map(|(name, mark)| (name.as_str(), *mark)).collect();
+    assert_eq!(listed, expected);
+}
+
+/// A node with 20 transactions, of which the archive has 10.
+fn half_archived() -> (Rig, Mounted) {
+    let mut rig = Rig::with(1, 1, archiving);
+    let client = Mounted::new(&mut rig);
+    assert_eq!(as_admin(&mut rig, claim_all(ARCHIVE_HOLD)), Ok(()));
+    client.grow(&mut rig, 0, 10);
+    client.grow(&mut rig, 10, 10);
+    assert_eq!(as_admin(&mut rig, advance(ARCHIVE_HOLD, 9)), Ok(()));
+    (rig, client)
+}
+
+#[test]
+fn a_consumer_named_archive_does_not_move_the_hold() {
+    let (mut rig, client) = half_archived();
+    assert_listed(&mut rig, &[(ARCHIVE_CONSUMER, mark(9))]);
+    assert_eq!(rig.operate(0, advance(ARCHIVE_CONSUMER, 19)), Ok(()));
+    client.grow(&mut rig, 20, 10);
+    assert_eq!(rig.partition().start, mark(9));
+    assert_listed(&mut rig, &[(ARCHIVE_HOLD, mark(9)), (ARCHIVE_CONSUMER, mark(19))]);
+
+    assert_eq!(rig.operate(0, claim(ARCHIVE_CONSUMER, ArchiveId(8), true)), Ok(()));
+    assert_eq!(rig.operate(0, remove(ARCHIVE_CONSUMER)), Ok(()));
+    let refusal = rig.operate(0, remove(ARCHIVE_CONSUMER)).expect_err("only the hold is left");
+    assert!(refusal.to_string().contains("turn archiving off"), "{refusal}");
+    assert_listed(&mut rig, &[(ARCHIVE_CONSUMER, mark(9))]);
+    assert_eq!(terms(&mut rig).new_logs().get(ARCHIVE_HOLD), Some(&ARCHIVE));
+}
+
+#[test]
+fn a_consumer_named_archive_is_not_listed_in_place_of_a_missing_hold() {
+    let mut rig = Rig::with(1, 1, archiving);
+    let client = Mounted::new(&mut rig);
+    assert_eq!(rig.operate(0, advance(ARCHIVE_CONSUMER, 19)), Ok(()));
+    client.grow(&mut rig, 0, 10);
+    client.grow(&mut rig, 10, 10);
+    assert_eq!(rig.partition().start, Mark::NONE);
+    assert_listed(&mut rig, &[(ARCHIVE_HOLD, Mark::NONE), (ARCHIVE_CONSUMER, mark(19))]);
+}
+
+#[test]
+fn only_an_admin_changes_the_hold_and_that_is_audited() {
+    let (mut rig, _) = half_archived();
+    for request in
+        [advance(ARCHIVE_HOLD, 19), remove(ARCHIVE_HOLD), claim(ARCHIVE_HOLD, ARCHIVE, false)]
+    {
+        assert_denied(&mut rig, request);
+    }
+    assert!(rig.operate(0, claim(ARCHIVE_CONSUMER, ArchiveId(0), false)).is_err());
+    assert!(!terms(&mut rig).is_exempt(LogId::DEFAULT));
+
+    rig.reports.clear();
+    assert_eq!(as_admin(&mut rig, advance(ARCHIVE_HOLD, 12)), Ok(()));
+    let is_audit = |line: &String| line.starts_with("audit:") && line.contains(ARCHIVE_HOLD);
+    assert!(rig.reports.iter().any(is_audit), "{:?}", rig.reports);
+}
+
+#[test]
+fn a_writer_of_one_log_leaves_an_archive_of_all_logs_alone() {
+    let (mut rig, _) = half_archived();
+    assert_eq!(as_admin(&mut rig, claim_all("offsite")), Ok(()));
+    assert_denied(&mut rig, advance("offsite", 19));
+    assert_denied(&mut rig, remove("offsite"));
+}
+
+#[test]
+fn applications_cannot_take_the_place_of_the_hold() {
+    let mut rig = Rig::with(1, 1, archiving);
+    Mounted::new(&mut rig);
+    for number in 0..MAX_CONSUMERS {
+        assert_eq!(rig.operate(0, advance(&number.to_string(), 0)), Ok(()));
+        assert_eq!(rig.operate(0, claim(&number.to_string(), ArchiveId(8), false)), Ok(()));
+    }
+    assert!(rig.operate(0, advance("one more", 0)).is_err());
+    assert_eq!(as_admin(&mut rig, claim(ARCHIVE_HOLD, ARCHIVE, true)), Ok(()));
+    assert_eq!(as_admin(&mut rig, advance(ARCHIVE_HOLD, 0)), Ok(()));
+}
+
+#[test]
+fn once_archiving_is_off_an_admin_removes_the_hold_by_its_listed_name() {
+    let (mut rig, _) = half_archived();
+    rig.kill(0);
+    rig.tune(0, |config| config.archives = false);
+    rig.restart(0);
+    rig.run(Duration::from_secs(10));
+    assert_denied(&mut rig, remove(ARCHIVE_CONSUMER));
+    assert_eq!(as_admin(&mut rig, remove(ARCHIVE_CONSUMER)), Ok(()));
+    assert_listed(&mut rig, &[]);
+    assert_eq!(terms(&mut rig), Terms::default());
+}
+
+#[test]
+fn the_hold_leaves_its_legacy_name_once_all_servers_are_upgraded() {
+    let mut rig = Rig::with(3, 3, archiving);
+    rig.kill(2);
+    rig.hold_back(2, Version::QUERIES);
+    rig.restart(2);
+    let client = Mounted::new(&mut rig);
+    client.grow(&mut rig, 0, 20);
+    for legacy in [
+        claim_all(ARCHIVE_CONSUMER),
+        claim(ARCHIVE_CONSUMER, ARCHIVE, true),
+        advance(ARCHIVE_CONSUMER, 4),
+    ] {
+        assert_eq!(as_admin(&mut rig, legacy), Ok(()));
+    }
+    assert_eq!(as_admin(&mut rig, advance(ARCHIVE_HOLD, 9)), Ok(()));
+    assert_listed(&mut rig, &[(ARCHIVE_CONSUMER, mark(9))]);
+    assert_denied(&mut rig, advance(ARCHIVE_CONSUMER, 19));
+    let refusal = as_admin(&mut rig, claim_all(ARCHIVE_HOLD)).expect_err("one node is old");
+    assert!(refusal.to_string().contains("upgrade it first"), "{refusal}");
+
+    rig.kill(2);
+    rig.hold_back(2, Version::NEWEST);
+    rig.restart(2);
+    rig.run(Duration::from_secs(10));
+    assert_eq!(as_admin(&mut rig, claim_all(ARCHIVE_HOLD)), Ok(()));
+    assert_denied(&mut rig, advance(ARCHIVE_CONSUMER, 19));
+    assert_eq!(as_admin(&mut rig, claim_all(ARCHIVE_HOLD)), Ok(()));
+    assert!(terms(&mut rig).archives(LogId::DEFAULT).into_keys().eq([ARCHIVE_HOLD]));
+    assert_eq!(rig.operate(0, advance(ARCHIVE_CONSUMER, 19)), Ok(()));
+    assert_listed(&mut rig, &[(ARCHIVE_HOLD, mark(9)), (ARCHIVE_CONSUMER, mark(19))]);
+}

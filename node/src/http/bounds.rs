@@ -1,0 +1,24 @@
+//! The bounds on the parts of a request. `openapi.json` and `docs/http.md` state them, and a test checks the
+//! former against a running node.
+
+/// The longest path and query together, in bytes. The HTTP library answers 414 to a longer one. This is also the
+/// bound of free text in a query: locks, events, labels and searched text.
+pub(super) const ADDRESS_BYTES: usize = 65_534;
+/// The longest mark, number, time or keyword, in bytes.
+pub(super) const WORD_BYTES: usize = 64;
+/// The longest name of a request, in bytes.
+pub(super) const REQUEST_NAME_BYTES: usize = 200;
+/// The longest list of partitions or of their marks, in bytes.
+pub(super) const MARK_LIST_BYTES: usize = 4096;
+/// How often a parameter may be repeated. No address has space for more distinct values.
+pub(super) const REPEATS: usize = 8192;
+/// The most transactions of one request.
+pub(super) const TRANSACTIONS: usize = 1000;
+/// The longest body of an operation, in bytes. It is enough to list every partition of a cluster.
+pub(super) const OPERATION_BYTES: usize = 64 << 10;
+
+/// The longest body that appends, in bytes, on a node whose records have up to `record` bytes.
+pub(super) fn append_bytes(record: u32) -> usize {
+    // JSON writes some bytes with two letters, and base64 three with four.
+    2 * record as usize + (64 << 10)
+}

@@ -1,0 +1,90 @@
+//! The ways in which real stores deviate from Amazon's S3, or fail.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use s3s::access::S3Access;
+use s3s::dto::{DeleteObjectsInput, GetObjectInput, PutObjectInput};
+use s3s::{S3Request, S3Result, s3_error};
+
+/// How a server deviates. Keys are matched by their endings.
+#[derive(Debug, Clone, Default)]
+pub struct Quirks {
+    /// What it does with `If-None-Match` on a PUT.
+    pub conditional_put: ConditionalPut,
+    /// Whether it rejects `DeleteObjects`.
+    pub rejects_bulk_delete: bool,
+    /// The keys whose objects are in Glacier.
+    pub cold: Vec<&'static str>,
+    /// Each entry delays one PUT of a key. With [`Duration::MAX`] that request is never answered.
+    pub put_delays: Vec<(&'static str, Duration)>,
+    /// The same for GET.
+    pub get_delays: Vec<(&'static str, Duration)>,
+}
+
+/// What a server does with a conditional PUT.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ConditionalPut {
+    /// It keeps an existing object.
+    #[default]
+    Supported,
+    /// It answers `NotImplemented`.
+    Rejected,
+    /// It overwrites an existing object.
+    Ignored,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SharedQuirks(Arc<Mutex<Quirks>>);
+
+impl SharedQuirks {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Quirks> {
+        self.0.lock().expect("nothing panics with the lock held")
+    }
+}
+
+fn take_delay(delays: &mut Vec<(&str, Duration)>, key: &str) -> Option<Duration> {
+    let index = delays.iter().position(|(ending, _)| key.ends_with(ending))?;
+    Some(delays.remove(index).1)
+}
+
+async fn wait(delay: Option<Duration>) {
+    if let Some(delay) = delay {
+        tokio::time::sleep(delay).await;
+    }
+}
+
+#[async_trait::async_trait]
+impl S3Access for SharedQuirks {
+    async fn put_object(&self, request: &mut S3Request<PutObjectInput>) -> S3Result<()> {
+        let input = &mut request.input;
+        let conditional_put = self.lock().conditional_put;
+        match conditional_put {
+            ConditionalPut::Rejected if input.if_none_match.is_some() => {
+                return Err(s3_error!(NotImplemented));
+            }
+            ConditionalPut::Ignored => input.if_none_match = None,
+            _ => {}
+        }
+        let delay = take_delay(&mut self.lock().put_delays, &input.key);
+        wait(delay).await;
+        Ok(())
+    }
+
+    async fn get_object(&self, request: &mut S3Request<GetObjectInput>) -> S3Result<()> {
+        let key = &request.input.key;
+        if self.lock().cold.iter().any(|ending| key.ends_with(ending)) {
+            return Err(s3_error!(InvalidObjectState));
+        }
+        let delay = take_delay(&mut self.lock().get_delays, key);
+        wait(delay).await;
+        Ok(())
+    }
+
+    async fn delete_objects(&self, _: &mut S3Request<DeleteObjectsInput>) -> S3Result<()> {
+        match self.lock().rejects_bulk_delete {
+            true => Err(s3_error!(NotImplemented)),
+            false => Ok(()),
+        }
+    }
+}
