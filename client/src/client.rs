@@ -18,7 +18,7 @@ use waltz_core::wire::{
     ClusterView, ConsumerStatus, Lineages, NodeInspection, NodeStanding, NodeStatus, NodeTrend,
     OperatorRequest, Version,
 };
-use waltz_runtime::Runtime;
+use waltz_runtime::{Clock, Runtime};
 
 use crate::call::{self, Appended, Call, Question, Shared, Submitted, ask};
 use crate::callbacks::ClientCallbacks;
@@ -76,6 +76,7 @@ pub struct Client {
     id: ClientId,
     pub(crate) calls: CallSender,
     pub(crate) shared: Arc<Shared>,
+    clock: Clock,
 }
 
 impl Client {
@@ -132,7 +133,7 @@ impl Client {
         let (calls, receiver) = call_queue();
         let shared = Shared::new(config.max_pending, config.max_pending_bytes, telemetry);
         let id = ClientId(runtime.random());
-        let client = Self { id, calls, shared };
+        let client = Self { id, calls, shared, clock: Clock::of(runtime.clone()) };
         let handles = driver::Handles {
             calls: receiver,
             weak: client.calls.downgrade(),
@@ -152,6 +153,12 @@ impl Client {
             }
             Err(other) => Err(ConnectError::Unreachable { addresses, reason: other.to_string() }),
         }
+    }
+
+    /// Returns the clock of the client's runtime, for tools that also run in the simulator.
+    #[doc(hidden)]
+    pub fn clock(&self) -> &Clock {
+        &self.clock
     }
 
     /// Returns this client's id in ReqIds. Every client gets a new one, also after a restart.
@@ -386,7 +393,7 @@ impl Client {
         let (calls, receiver) = call_queue();
         self.begin(Begun::idle(log.to_owned(), receiver, calls.downgrade()));
         let shared = Shared::new(0, 0, Telemetry::silent());
-        Self { id: self.id, calls, shared }
+        Self { id: self.id, calls, shared, clock: self.clock.clone() }
     }
 
     /// Has transactions load their data by this client.

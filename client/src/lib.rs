@@ -74,6 +74,9 @@ mod settings;
 mod standstill;
 mod submission;
 mod telemetry;
+#[cfg(feature = "tools")]
+#[doc(hidden)]
+pub mod tools;
 mod trace;
 mod transaction;
 mod waiter;

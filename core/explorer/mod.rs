@@ -58,21 +58,24 @@ impl Simulation {
     /// The one that is to notice when this rule is broken. Rules without one show in whole clusters.
     pub fn of(bug: PlantedBug) -> Option<Self> {
         use PlantedBug::{
-            AcceptStaleMount, AcknowledgeBeforeSync, AnswerUnrecorded, ChangeBeforeCommitted,
-            ChooseByLength, ClaimAnyMark, ConditionSeesNewest, ConsumerMovesHold,
-            CopyAfterAnything, CopyAsOwn, CountBeforeJoin, CountLearner, CutToLowWater, DropDonor,
-            DuplicateRequest, FailedIsLacking, FeedGap, FeedUncommitted, ForgetLocks,
-            ForgetUnarchived, FoundAgain, GiveUpBusy, GiveUpHeld, GiveWayForEver,
-            HistoryOutlivesSession, IgnoreCaughtDeadlock, IgnoreInFlightLocks, IgnoreLockFloor,
-            IndexSurvivesCut, IndexSurvivesReset, JoinAnywhere, JoinBeforeSync, JoinStrangers,
-            KeepDoubles, KeepLogName, KeepLongerTail, KeepTakeover, LeaseForEver, MarkBeforeApply,
-            NeverHeal, OldBytesRevive, OpenBeforeInFlight, PromiseBeforeSync, QuorumMinusOne,
-            ReadyWithoutDrain, ReadyWithoutRound, RepairUnchecked, ReplaceInOneStep,
-            ResolveUndecided, ResumeAtLogEnd, ResumeBlindly, ReturnAlone, ReuseLogName,
-            ReuseSession, SearchSkipsDamage, SearchSkipsTrimmed, SearchWithoutRound, ShareProcess,
-            SkipPromiseCheck, SkipSavepointCheck, SkipUnarchived, StaleCompletion, SuspectVotes,
-            TrimBeforeArchive, TrimUnarchived, TrimUncommitted, TrimUnconsumed, TrustLostCommit,
-            TrustSetBack, TrustShedIndex, TrustStaleSet, WithdrawSent,
+            AcceptStaleMount, AcknowledgeBeforeSync, AnswerUnrecorded, ArchiveIgnoresFork,
+            BackupWithoutHold, ChangeBeforeCommitted, ChooseByLength, ClaimAnyMark,
+            ConditionSeesNewest, ConsumerMovesHold, CopyAfterAnything, CopyAsOwn, CountBeforeJoin,
+            CountLearner, CutToLowWater, DeleteUnarchived, DropDonor, DuplicateRequest,
+            ExclusionStopsFollower, FailedIsLacking, FeedGap, FeedUncommitted, FollowAfterTakeover,
+            ForgetLocks, ForgetRestorePoint, ForgetUnarchived, FoundAgain, GiveUpBusy, GiveUpHeld,
+            GiveWayForEver, HistoryOutlivesSession, IgnoreCaughtDeadlock, IgnoreInFlightLocks,
+            IgnoreLockFloor, IndexSurvivesCut, IndexSurvivesReset, JoinAnywhere, JoinBeforeSync,
+            JoinStrangers, KeepDoubles, KeepLogName, KeepLongerTail, KeepTakeover, LeaseForEver,
+            MarkBeforeApply, NeverHeal, OldBytesRevive, OpenBeforeInFlight, PromiseBeforeSync,
+            QuorumMinusOne, ReadyWithoutDrain, ReadyWithoutRound, RepairUnchecked,
+            ReplaceInOneStep, ResolveUndecided, RestoreBeforeArchive, ResumeAtLogEnd,
+            ResumeBlindly, ReturnAlone, ReuseLogName, ReuseSession, RewindFollower,
+            SearchSkipsDamage, SearchSkipsTrimmed, SearchWithoutRound, ShareProcess,
+            SkipLostManifest, SkipPromiseCheck, SkipSavepointCheck, SkipUnarchived,
+            StaleCompletion, SuspectVotes, TrimBeforeArchive, TrimRestored, TrimUnarchived,
+            TrimUncommitted, TrimUnconsumed, TrustLostCommit, TrustSetBack, TrustShedIndex,
+            TrustStaleSet, WithdrawSent,
         };
         match bug {
             AcknowledgeBeforeSync
@@ -110,13 +113,46 @@ impl Simulation {
             | TrustShedIndex
             | HistoryOutlivesSession
             | SearchSkipsDamage => Some(Self::Searches),
-            AnswerUnrecorded | FailedIsLacking | FoundAgain | GiveUpBusy | GiveUpHeld
-            | LeaseForEver | TrimUnconsumed | KeepTakeover | GiveWayForEver | NeverHeal
-            | TrustSetBack | JoinStrangers | ReturnAlone | ReuseLogName | ShareProcess
-            | KeepLogName | ConditionSeesNewest | SearchSkipsTrimmed | SearchWithoutRound
-            | ResumeAtLogEnd | KeepDoubles | TrimUnarchived | TrimBeforeArchive
-            | ConsumerMovesHold | CopyAfterAnything | ClaimAnyMark | MarkBeforeApply
-            | SkipSavepointCheck | TrustLostCommit | IgnoreCaughtDeadlock => None,
+            AnswerUnrecorded
+            | FailedIsLacking
+            | FoundAgain
+            | GiveUpBusy
+            | GiveUpHeld
+            | LeaseForEver
+            | TrimUnconsumed
+            | KeepTakeover
+            | GiveWayForEver
+            | NeverHeal
+            | TrustSetBack
+            | JoinStrangers
+            | ReturnAlone
+            | ReuseLogName
+            | ShareProcess
+            | KeepLogName
+            | ConditionSeesNewest
+            | SearchSkipsTrimmed
+            | SearchWithoutRound
+            | ResumeAtLogEnd
+            | KeepDoubles
+            | TrimUnarchived
+            | TrimBeforeArchive
+            | ConsumerMovesHold
+            | CopyAfterAnything
+            | ClaimAnyMark
+            | MarkBeforeApply
+            | SkipSavepointCheck
+            | TrustLostCommit
+            | IgnoreCaughtDeadlock
+            | FollowAfterTakeover
+            | ArchiveIgnoresFork
+            | DeleteUnarchived
+            | RestoreBeforeArchive
+            | TrimRestored
+            | BackupWithoutHold
+            | ExclusionStopsFollower
+            | RewindFollower
+            | ForgetRestorePoint
+            | SkipLostManifest => None,
         }
     }
 

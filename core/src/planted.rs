@@ -163,11 +163,31 @@ pub enum PlantedBug {
     TrustLostCommit,
     /// A consumer goes on with a batch after the application caught a deadlock error.
     IgnoreCaughtDeadlock,
+    /// A cluster carries out the requests of a follower after it has taken over.
+    FollowAfterTakeover,
+    /// After a fork, the archiver goes on at its mark from before the fork.
+    ArchiveIgnoresFork,
+    /// A log is deleted without waiting for the archive.
+    DeleteUnarchived,
+    /// A restore to a time that the archive does not cover opens an empty cluster.
+    RestoreBeforeArchive,
+    /// A log's age limit trims what a restore has just copied.
+    TrimRestored,
+    /// Retention goes on while a backup reads the logs.
+    BackupWithoutHold,
+    /// A log that is excluded from archiving stops the follower of all logs.
+    ExclusionStopsFollower,
+    /// A follower with an outdated restore point deletes the logs that were created since.
+    RewindFollower,
+    /// The last restore point of a deleted log is overwritten, so nothing records where the log ended.
+    ForgetRestorePoint,
+    /// A restore does not notice that a manifest is lost, and uses the one before it.
+    SkipLostManifest,
 }
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 72] = [
+    pub const ALL: [Self; 82] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -240,6 +260,16 @@ impl PlantedBug {
         Self::SkipSavepointCheck,
         Self::TrustLostCommit,
         Self::IgnoreCaughtDeadlock,
+        Self::FollowAfterTakeover,
+        Self::ArchiveIgnoresFork,
+        Self::DeleteUnarchived,
+        Self::RestoreBeforeArchive,
+        Self::TrimRestored,
+        Self::BackupWithoutHold,
+        Self::ExclusionStopsFollower,
+        Self::RewindFollower,
+        Self::ForgetRestorePoint,
+        Self::SkipLostManifest,
     ];
 }
 

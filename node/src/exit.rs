@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+pub use waltz_client::tools::explain;
 use waltz_client::{
     AppendError, AppendRefusal, ClientError, ConnectError, OperateError, Refusal, RefusedAppend,
 };
@@ -80,22 +81,6 @@ pub fn report(error: &anyhow::Error) {
         true => complain_in_lines(&explain(error)),
         false => complain(explain(error)),
     }
-}
-
-/// An error and its causes in one line. A cause that an error already tells of is not repeated.
-pub fn explain(error: &anyhow::Error) -> String {
-    let mut text = String::new();
-    for cause in error.chain() {
-        let cause = cause.to_string();
-        if text.ends_with(&cause) {
-            continue;
-        }
-        if !text.is_empty() {
-            text += ": ";
-        }
-        text += &cause;
-    }
-    text
 }
 
 #[cfg(test)]

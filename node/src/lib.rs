@@ -11,8 +11,6 @@
 
 #![allow(missing_docs, reason = "only this workspace reads it")]
 
-pub mod archive_claim;
-pub mod census;
 pub mod checks;
 pub mod config;
 pub mod connect;
@@ -29,8 +27,10 @@ pub mod operate;
 pub mod output;
 pub mod process;
 pub mod serve;
-pub mod silence;
 pub mod status;
-pub mod survey;
 pub mod values;
 pub mod window;
+
+#[doc(hidden)]
+pub use waltz_archive::{census, claim as archive_claim};
+pub use waltz_client::tools::{silence, survey};

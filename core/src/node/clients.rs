@@ -12,6 +12,7 @@ use crate::membership::{CopyStep, Scope};
 use crate::outputs::Letter;
 use crate::partition::refuse::{refuse, refuse_appends};
 use crate::partition::server::{PartitionOutputs, PartitionServer};
+use crate::planted::PlantedBug;
 use crate::record::{HEADER_BYTES, said_count};
 use crate::time::WallTime;
 use crate::wire::{
@@ -221,7 +222,9 @@ impl Body {
                 |member: &Member| member.node == replica.node && directory.is_replaced(*member);
             replica.wiped = status.members.0.iter().any(wiped);
         }
-        let listed = directory.listed_consumers(status.partition, self.config.archives);
+        let archives =
+            self.config.archives && !self.config.planted.has(PlantedBug::ArchiveIgnoresFork);
+        let listed = directory.listed_consumers(status.partition, archives);
         status.consumers = listed.iter().map(|one| (one.name.to_owned(), one.applied)).collect();
         status
     }

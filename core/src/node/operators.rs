@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Body;
 use crate::io::{ConnectionId, Context};
 use crate::membership::{CopyStep, Edit, EditId, edits_of, edits_of_restore};
+use crate::planted::PlantedBug;
 use crate::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply, Version};
 
 /// How long the coordinator may take to record what an operator wants, or the next part of it.
@@ -85,7 +86,8 @@ impl Body {
         {
             self.operators.set_restore(conn, !matches!(step, CopyStep::End { .. }));
         }
-        let edits_of = match self.operators.restores.contains(&conn) {
+        let is_fenced = !self.config.planted.has(PlantedBug::FollowAfterTakeover);
+        let edits_of = match self.operators.restores.contains(&conn) && is_fenced {
             true => edits_of_restore,
             false => edits_of,
         };

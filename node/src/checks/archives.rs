@@ -3,26 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use waltz_archive::claim::progress_of;
 use waltz_archive::{Archive, PieceStore};
-use waltz_client::{ConsumerLag, LogId, Mark, PartitionId, PartitionStatus, Terms};
-use waltz_core::membership::SYSTEM_PREFIX;
+use waltz_client::{ConsumerLag, LogId, PartitionId, Terms};
 
 use super::Check;
 use crate::survey::Survey;
-
-/// The name of a system consumer without its prefix. Listings use it unless an application has taken it.
-pub(crate) fn listed_name(name: &str) -> &str {
-    name.strip_prefix(SYSTEM_PREFIX).unwrap_or(name)
-}
-
-/// The listed name and the mark of the archive that is claimed under `name`, if it is registered in a partition.
-pub(crate) fn progress_of<'a>(
-    status: &'a PartitionStatus,
-    name: &str,
-) -> Option<&'a (String, Mark)> {
-    let find = |name: &str| status.consumers.iter().find(|(listed, _)| listed == name);
-    find(name).or_else(|| find(listed_name(name)))
-}
 
 /// No transaction has waited longer than `max_lag` for an archive that its log is kept for.
 pub fn archives_keep_up(

@@ -11,7 +11,6 @@ mod records;
 mod replicas;
 
 pub use archives::{archive_is_own, archives_keep_up};
-pub(crate) use archives::{listed_name, progress_of};
 pub use records::Inspections;
 use serde::Serialize;
 

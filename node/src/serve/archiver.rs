@@ -6,14 +6,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
 use tokio::runtime::Builder;
-use tokio::time::{Instant, sleep};
-use waltz_archive::{Archive, ArchiveStatistics, Archiver, ArchiverConfig, Packer};
-use waltz_client::{
-    ArchiveId, Client, ClientConfig, Limits, LogId, NoDatabase, OperatorRequest, TermsChange,
-};
-use waltz_core::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
+use waltz_archive::{Archive, ArchiveService, ArchiveStatistics, ArchiverConfig, Packer};
+use waltz_client::{ClientConfig, Limits};
 use waltz_core::id::NodeId;
 use waltz_core::membership::ALL_LOGS;
 use waltz_core::wire::Version;
@@ -21,20 +16,9 @@ use waltz_runtime_tokio::TokioRuntime;
 use waltz_runtime_tokio::priority::lower_priority;
 
 use super::shards::Shard;
-use super::{Conflict, archive_identity, cataloguer, own_client, security, shard};
-use crate::archive_claim::Claim;
+use super::{Conflict, own_client, security, shard};
 use crate::config::{ArchiveUrl, Keep, Settings};
-use crate::exit::explain;
-use crate::survey::terms;
 
-/// The pause before a node tries again to claim the archive.
-const PAUSE: Duration = Duration::from_millis(500);
-/// That it can't is said first after so long, as a cluster takes a moment to form.
-const FIRST_REPORT: Duration = Duration::from_secs(5);
-/// And then this often.
-const BETWEEN_REPORTS: Duration = Duration::from_secs(60);
-/// How often a node checks that the archive is claimed under the system name.
-const BETWEEN_CHECKS: Duration = Duration::from_secs(2);
 /// The archive may lack this part of what nodes keep before it is written at once.
 const URGENT_SHARE: u64 = 16;
 /// An archiver fills the next objects of so many busy partitions in memory.
@@ -95,31 +79,15 @@ pub(super) fn start(
     let client = security::tls_files(&settings.tls)?.into_iter().fold(client, ClientConfig::tls);
     let archive = Archive::open(url.expose())?.counting_in(statistics.clone());
     let cluster = settings.cluster.name.clone();
-    let keep_identity = archive_identity::keep(
-        client.clone(),
-        archive.clone(),
-        cluster.clone(),
-        statistics.clone(),
-    );
     let (format, named) = (settings.log.format, shard.named());
     let packer = Packer::start(|| lower_priority(19))?;
     let speaks = settings.node.protocol_version.map_or(Version::NEWEST, |held| held.0);
+    let service = ArchiveService { config, client, archive, cluster, speaks, packer, statistics };
     let archiving = async move {
-        let (client, identity) =
-            claim_in_the_end(&client, &archive, (&cluster, speaks), &statistics).await;
-        tracing::info!("this node writes what it serves to the archive {}", archive.url());
-        let (runtime, store) = (TokioRuntime::current(), archive.expecting(identity));
         let report = |report, names: &_| shard::log(format, report, names);
-        let (own, counted) = ((config.node, config.lag), statistics.clone());
-        let catalogs = cataloguer::run(own, client.clone(), store.clone(), &counted);
-        tokio::join!(
-            keep_claim(client.clone(), identity),
-            Archiver { config, runtime, client, store, packer, statistics }.run(report),
-            catalogs
-        );
+        service.run(TokioRuntime::current().unhurried(), report).await;
     };
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    runtime.spawn(keep_identity);
     let run = move || {
         // Without its archiver a node would fill its disk. One that has ended is replaced, and started again.
         let _ = catch_unwind(AssertUnwindSafe(|| named.in_scope(|| runtime.block_on(archiving))));
@@ -130,83 +98,4 @@ pub(super) fn start(
     };
     thread::Builder::new().name("archiver".to_owned()).spawn(run)?;
     Ok(())
-}
-
-/// Tries until the archive is this cluster's. Meanwhile the node trims nothing that the archive lacks.
-async fn claim_in_the_end(
-    config: &ClientConfig,
-    archive: &Archive,
-    (cluster, speaks): (&str, Version),
-    statistics: &ArchiveStatistics,
-) -> (Client, ArchiveId) {
-    let mut report_at = Instant::now() + FIRST_REPORT;
-    loop {
-        let error = match claim(config.clone(), archive, cluster, speaks).await {
-            Ok(claimed) => return claimed,
-            Err(error) => explain(&error),
-        };
-        if Instant::now() >= report_at {
-            report_at = Instant::now() + BETWEEN_REPORTS;
-            statistics.write_failed();
-            tracing::error!(
-                "the archive can't be written: {error}. Nodes keep what it lacks, and try again"
-            );
-        }
-        sleep(PAUSE).await;
-    }
-}
-
-/// The cluster's record names the archive first, and then the archive gets its owner. So an archive that has an
-/// owner, and that the record does not name, is another cluster's.
-async fn claim(
-    config: ClientConfig,
-    archive: &Archive,
-    cluster: &str,
-    speaks: Version,
-) -> anyhow::Result<(Client, ArchiveId)> {
-    let runtime = TokioRuntime::current().unhurried();
-    let client = Client::connect_on(runtime, config, NoDatabase::newest()).await;
-    let client = client.context("this node does not answer its own archiver")?;
-    let (terms, owner) = (terms(&client).await?, archive.owner().await?);
-    let claimed = |name| {
-        let of_default = terms.archives(LogId::DEFAULT).get(name).map(|claim| claim.archive);
-        of_default.or(terms.new_logs().get(name).copied())
-    };
-    // Older nodes know the archive only by its legacy name, and `keep_claim` migrates it later.
-    let is_legacy =
-        speaks < Version::HOLDS || owner.is_some() && claimed(ARCHIVE_CONSUMER).is_some();
-    let consumer = match claimed(ARCHIVE_HOLD) {
-        None if is_legacy => ARCHIVE_CONSUMER,
-        _ => terms.archive_hold(),
-    };
-    if let Some(owner) = owner {
-        let (found, known) = (archive.identity().await?, claimed(consumer));
-        ensure!(
-            known.is_some() && known == found,
-            "{} belongs to another cluster, which is called {owner:?}: name another folder, or \
-             remove the object `archive-owner` there if that cluster writes it no more",
-            archive.url()
-        );
-    }
-    let log = Some(ALL_LOGS);
-    let identity = Claim { client: &client, archive, consumer, log, is_whole: true }.make().await?;
-    archive.clone().expecting(identity).own(cluster).await?;
-    Ok((client, identity))
-}
-
-/// Keeps the archive claimed for all logs under [`ARCHIVE_HOLD`]. In a cluster that claimed it under the legacy name,
-/// this migrates the hold as soon as all servers are upgraded.
-async fn keep_claim(client: Client, archive: ArchiveId) {
-    loop {
-        let is_settled = client.terms().await.map_or(true, |terms| {
-            terms.new_logs().contains_key(ARCHIVE_HOLD) && !terms.is_moving_archive_hold()
-        });
-        if !is_settled {
-            let change = TermsChange::ArchiveNewLogs { consumer: ARCHIVE_HOLD.to_owned(), archive };
-            if let Err(error) = client.operate(OperatorRequest::ChangeTerms { change }).await {
-                tracing::debug!("the archive's retention hold keeps its legacy name: {error}");
-            }
-        }
-        sleep(BETWEEN_CHECKS).await;
-    }
 }

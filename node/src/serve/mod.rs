@@ -5,9 +5,7 @@
 //!                listener ─▶ dispatcher ───┘   (one shard has the listener itself)
 //! ```
 
-mod archive_identity;
 mod archiver;
-mod cataloguer;
 mod coordinator;
 mod descriptors;
 mod http;

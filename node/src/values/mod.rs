@@ -6,8 +6,9 @@ pub mod log_mark;
 pub mod ranges;
 mod timestamp;
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
+pub use waltz_client::tools::shown_moment;
 use waltz_coordinators::{AddressError, CoordinatorAddress};
 use waltz_core::secret::{has_user_info, redact};
 use waltz_core::time::WallTime;
@@ -65,14 +66,6 @@ pub fn parse_coordinator(text: &str) -> Result<Coordinator, String> {
 pub fn wall_time(time: SystemTime) -> WallTime {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     WallTime(since.as_micros().try_into().unwrap_or(u64::MAX))
-}
-
-/// A moment as people read it, and as [`parse_moment`] does.
-pub fn shown_moment(WallTime(micros): WallTime) -> String {
-    /// The last second that has a date of four digits.
-    const LAST: Duration = Duration::from_secs(253_402_300_799);
-    let time = UNIX_EPOCH + Duration::from_micros(micros).min(LAST);
-    humantime::format_rfc3339_micros(time).to_string()
 }
 
 /// Reads a number of bytes such as `1500`, `64M` or `10G`; the units are powers of 1024.

@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use waltz_client::{
-    Client, CreationId, Feed, FeedError, FeedOptions, Mark, PartitionId, Transaction,
-};
+use waltz_client::{Client, Feed, FeedError, FeedOptions, Mark, PartitionId, Transaction};
 use waltz_node::silence::silence;
 
 /// Reads a log.
@@ -13,8 +11,6 @@ use waltz_node::silence::silence;
 pub(super) struct Log<'a> {
     client: &'a Client,
     partition: PartitionId,
-    /// Which log it has to be, if that is known.
-    log: Option<CreationId>,
     start: Mark,
     timeout: Duration,
     feed: Feed,
@@ -30,28 +26,8 @@ impl<'a> Log<'a> {
         start: Mark,
         timeout: Duration,
     ) -> Self {
-        Self::begin(client, partition, None, start, timeout)
-    }
-
-    /// The same, of this log and no other. A server of the first release does not say which it has.
-    pub(super) fn of(
-        client: &'a Client,
-        (partition, log): (PartitionId, CreationId),
-        start: Mark,
-        timeout: Duration,
-    ) -> Self {
-        Self::begin(client, partition, Some(log), start, timeout)
-    }
-
-    fn begin(
-        client: &'a Client,
-        partition: PartitionId,
-        log: Option<CreationId>,
-        start: Mark,
-        timeout: Duration,
-    ) -> Self {
-        let feed = feed(client, partition, log, start);
-        Self { client, partition, log, start, timeout, feed, has_begun: false }
+        let feed = feed(client, partition, start);
+        Self { client, partition, start, timeout, feed, has_begun: false }
     }
 
     /// After which mark it begins, once something was read.
@@ -73,7 +49,7 @@ impl<'a> Log<'a> {
             match batch {
                 Some(Err(FeedError::Trimmed { start, .. })) if !self.has_begun => {
                     self.start = start;
-                    self.feed = feed(self.client, self.partition, self.log, start);
+                    self.feed = feed(self.client, self.partition, start);
                     self.has_begun = true;
                 }
                 Some(batch) => {
@@ -86,8 +62,6 @@ impl<'a> Log<'a> {
     }
 }
 
-fn feed(client: &Client, partition: PartitionId, log: Option<CreationId>, after: Mark) -> Feed {
-    let options = FeedOptions::new().until_now();
-    let options = log.into_iter().fold(options, FeedOptions::log);
-    client.feed_with(partition, after, options)
+fn feed(client: &Client, partition: PartitionId, after: Mark) -> Feed {
+    client.feed_with(partition, after, FeedOptions::new().until_now())
 }

@@ -14,9 +14,10 @@ pub mod feed;
 mod log;
 pub mod man;
 mod overview;
+pub mod progress;
 #[cfg(feature = "replay")]
 pub mod replay;
-pub mod restore;
+mod restore;
 mod row;
 pub mod status;
 pub mod token;
@@ -24,7 +25,7 @@ pub mod usage;
 
 use std::pin::Pin;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap::CommandFactory;
 use clap::error::ErrorKind;
 use tokio::runtime::Builder;
@@ -85,9 +86,14 @@ fn say_usage(error: anyhow::Error) -> anyhow::Error {
 async fn interruptible<T>(command: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     tokio::select! {
         biased;
-        how = told_to_end() => bail!(how?),
+        error = interruption() => Err(error),
         exit = command => exit,
     }
+}
+
+/// Waits for a signal to end the program, and returns the error that an interrupted command ends with.
+async fn interruption() -> anyhow::Error {
+    told_to_end().await.map_or_else(|error| error, anyhow::Error::msg)
 }
 
 /// Runs a command that goes on until a person or a supervisor wants it to end.

@@ -7,6 +7,7 @@ use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
+use waltz_archive::wait_for_archive;
 use waltz_client::{
     Log, LogChange, LogId, LogSettings, OperatorRefusal, OperatorRequest, Terms, TermsChange,
 };
@@ -21,7 +22,6 @@ use waltz_node::output::Table;
 use waltz_node::survey::terms;
 use waltz_node::values::parse_bytes;
 
-use super::deletion::wait_for_archive;
 use super::operator::ChangeArgs;
 
 /// How often to look whether a new log has its partitions.

@@ -7,7 +7,6 @@
 
 pub mod cluster;
 pub mod connectivity;
-mod deletion;
 pub mod log;
 mod moves;
 mod operator;

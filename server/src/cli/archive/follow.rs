@@ -13,21 +13,22 @@ use std::time::Duration;
 use anyhow::ensure;
 use clap::Args;
 use indicatif::ProgressBar;
-use waltz_archive::{Archive, LogName, PieceFormat};
+use waltz_archive::claim::{Claim, logs_of};
+use waltz_archive::{Archive, Archived, LogName, PieceFormat, Upload};
 use waltz_client::{
     ArchiveId, Client, LogId, Mark, NoDatabase, PartitionId, PartitionStatus, Partitions,
 };
 use waltz_core::duration::parse_duration;
 use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG};
-use waltz_node::archive_claim::{Claim, logs_of};
 use waltz_node::connect::{ServerArgs, connect};
 use waltz_node::exit::{Exit, explain};
 use waltz_node::output::Output;
 use waltz_node::survey::describe;
 use waltz_node::values::ranges::PartitionRanges;
 
+use super::ArchivedLine;
 use super::logs::{Logs, wait_until_served};
-use super::upload::{Archived, ArchivedLine, Upload};
+use crate::cli::progress::shown_in;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -207,8 +208,8 @@ impl Follower {
         let timeout = self.args.server.timeout;
         let upload = Upload { client, archive, format, log, start, to, accept_gap, timeout };
         let added = match archived {
-            Some(_) => upload.write(start.next(), &bar).await?,
-            None => upload.run(&bar).await?,
+            Some(_) => upload.write(start.next(), &shown_in(&bar)).await?,
+            None => upload.run(&shown_in(&bar)).await?,
         };
         bar.finish_and_clear();
         let found = archive.identity().await?;

@@ -3,18 +3,16 @@
 mod follow;
 mod logs;
 mod prune;
-mod upload;
 
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
 use serde::Serialize;
-use waltz_archive::{Archive, Inventory, LogLine, RestoreWindow};
+use waltz_archive::{Archive, Archived, Inventory, LogLine, RestoreWindow};
 use waltz_node::exit::Exit;
 use waltz_node::output::{Output, Table};
 use waltz_node::values::shown_moment;
 
 pub use logs::{Logs, wait_until_served};
-pub use upload::{Archived, ArchivedLine, Upload};
 
 #[derive(Debug, Subcommand)]
 pub enum ArchiveCommand {
@@ -63,6 +61,24 @@ struct JsonLine {
     line: LogLine,
     restorable_from: Option<String>,
     restorable_until: Option<String>,
+}
+
+/// A partition whose log is in an archive up to some transaction, for programs.
+#[derive(Debug, Serialize)]
+pub struct ArchivedLine<'a> {
+    /// `archived`, or `planned` in a dry run.
+    pub outcome: &'static str,
+    /// The log, where several are archived.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log: Option<&'a str>,
+    pub partition: u32,
+    /// Where the archive is.
+    pub archive: &'a str,
+    /// The last transaction there.
+    pub to: u64,
+    /// How it came there.
+    #[serde(flatten)]
+    pub archived: Option<&'a Archived>,
 }
 
 pub(super) async fn run(command: ArchiveCommand) -> anyhow::Result<Exit> {

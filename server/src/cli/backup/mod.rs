@@ -3,7 +3,6 @@
 
 mod file;
 mod restore;
-mod source;
 mod whole;
 
 use std::path::{Path, PathBuf};
@@ -12,6 +11,7 @@ use anyhow::ensure;
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
 use serde::Serialize;
+use waltz_archive::backup::{Source, while_held};
 use waltz_archive::stream::Holding;
 use waltz_client::{Mark, NoDatabase, PartitionId, Partitions};
 use waltz_core::secret::redact;
@@ -19,11 +19,10 @@ use waltz_node::connect::{ServerArgs, connect, require_partition};
 use waltz_node::exit::Exit;
 use waltz_node::output::Output;
 
-use super::interruptible;
 use super::log::Log;
+use super::{interruptible, interruption};
 
 use file::{BackupReader, BackupWriter};
-use source::{Source, while_held};
 
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
@@ -101,7 +100,7 @@ async fn create(args: CreateArgs) -> anyhow::Result<Exit> {
     let client = &connect(client_config, NoDatabase::newest()).await?;
     require_partition(client, partition).await?;
     let source = Source { client, partition, timeout: args.server.timeout };
-    while_held(client, &[partition], write(&source, &args.to)).await?;
+    while_held(client, &[partition], write(&source, &args.to), interruption()).await?;
     print(&verify(&args.to)?, args.server.json)
 }
 

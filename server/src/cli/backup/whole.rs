@@ -7,23 +7,18 @@ use std::path::Path;
 use anyhow::{Context, bail, ensure};
 use indicatif::ProgressBar;
 use serde::Serialize;
-use waltz_archive::{
-    Archive, BACKUP_CONSUMER, CatalogLog, CatalogPartition, Inventory, LogName, Moment, Omitted,
-    PieceFormat, PieceStore, State,
-};
-use waltz_client::{Client, FeedError, Mark, NoDatabase, PartitionId};
+use waltz_archive::backup::Backup;
+use waltz_archive::{Archive, Inventory, Moment, Omitted, State};
+use waltz_client::NoDatabase;
 use waltz_core::membership::ALL_LOGS;
 use waltz_core::secret::redact;
-use waltz_node::census::Census;
 use waltz_node::connect::connect;
 use waltz_node::exit::Exit;
 use waltz_node::output::Output;
-use waltz_node::survey::describe;
 use waltz_node::values::shown_moment;
 
-use super::super::archive::Upload;
-use super::super::interruptible;
-use super::source::{Source, while_held};
+use super::super::progress::shown_in;
+use super::super::{interruptible, interruption};
 use super::{CreateArgs, VerifyArgs, is_url};
 
 /// What a folder holds.
@@ -45,9 +40,18 @@ pub(super) async fn create(args: &CreateArgs) -> anyhow::Result<Exit> {
     );
     let all = connect(server.looking().log(ALL_LOGS), NoDatabase::newest()).await?;
     let archive = open_empty(to).await?;
-    let partitions: Vec<_> =
-        describe(&all).await?.partitions.iter().map(|it| it.partition).collect();
-    while_held(&all, &partitions, write(args, &all, &archive)).await?;
+    let bar = ProgressBar::new(0).with_message("transactions written");
+    let backup = Backup {
+        client: &all,
+        to: &archive,
+        without_archive: args.without_archive,
+        timeout: server.timeout,
+        progress: &shown_in(&bar),
+    };
+    let of_log = async |name: &str| connect(server.looking().log(name), NoDatabase::newest()).await;
+    let created = backup.create(of_log, interruption()).await;
+    bar.finish_and_clear();
+    created?;
     interruptible(print(&archive, server.json)).await
 }
 
@@ -61,66 +65,6 @@ async fn open_empty(to: &Path) -> anyhow::Result<Archive> {
     };
     ensure!(is_empty, "{} is not empty: name a new folder", redact(&to.to_string_lossy()));
     open(to)
-}
-
-/// The catalog is written last: a folder without it can't be restored.
-async fn write(args: &CreateArgs, all: &Client, archive: &Archive) -> anyhow::Result<()> {
-    let census = Census::take(all).await.context("the cluster can't be backed up now")?;
-    let mut catalog = census.context("the cluster is being copied from an archive")?.catalog;
-    let archive = archive.clone().expecting(archive.identify().await?);
-    for CatalogLog { name, partitions, .. } in &mut catalog.logs {
-        let client = &connect(args.server.looking().log(&*name), NoDatabase::newest()).await?;
-        for (partition, one) in (0..).map(PartitionId).zip(partitions) {
-            one.consumers.remove(BACKUP_CONSUMER);
-            let source = Source { client, partition, timeout: args.server.timeout };
-            let start = write_partition(&source, &archive, one, args.without_archive).await;
-            one.start = start.with_context(|| {
-                format!(
-                    "the backup lacks partition {} of log {name}; remove its folder",
-                    partition.0
-                )
-            })?;
-        }
-        client.clone().close().await;
-    }
-    archive.add_catalog(&catalog).await?;
-    Ok(archive.complete(&catalog).await?)
-}
-
-/// Writes the last stretch of a partition that can be read without a hole, and returns the mark that it begins after.
-async fn write_partition(
-    source: &Source<'_>,
-    archive: &Archive,
-    listed: &CatalogPartition,
-    without_archive: bool,
-) -> anyhow::Result<Mark> {
-    let Some(to) = listed.after.id() else { return Ok(Mark::NONE) };
-    let Source { client, partition, timeout } = *source;
-    let log = LogName { partition, creation: listed.lineage.log() };
-    let mut start = if without_archive { listed.start } else { Mark::NONE };
-    loop {
-        start = source.first_readable(start).await?;
-        ensure!(
-            start <= listed.start || start < listed.before,
-            "it was trimmed up to {start} before the backup had read it"
-        );
-        let format = PieceFormat::Compressed;
-        let upload = Upload { client, archive, format, log, start, to, accept_gap: false, timeout };
-        let bar = ProgressBar::new(listed.after.count().saturating_sub(start.count()));
-        let bar = bar.with_message("transactions written");
-        let written = upload.write(start.next(), &bar).await;
-        bar.finish_and_clear();
-        let Err(error) = written else { return Ok(start) };
-        start = match error.downcast_ref() {
-            Some(&FeedError::Trimmed { client: hole, .. }) if hole > start => hole,
-            // A trim that was decided before retention was suspended has overtaken the feed.
-            _ if source.first_readable(start).await? > start => start,
-            _ => return Err(error),
-        };
-        for piece in archive.pieces(log).await?.into_keys() {
-            archive.remove(log, piece).await?;
-        }
-    }
 }
 
 pub(super) async fn verify(args: &VerifyArgs) -> anyhow::Result<Exit> {

@@ -3,16 +3,17 @@
 use anyhow::{Context, ensure};
 use clap::Args;
 use indicatif::ProgressBar;
-use waltz_archive::{Archive, LogName, PieceFormat};
+use waltz_archive::claim::check;
+use waltz_archive::{Archive, LogName, PieceFormat, Upload};
 use waltz_client::{Mark, OperatorRequest, PartitionStatus, TransactionId};
-use waltz_node::archive_claim::check;
 use waltz_node::exit::Exit;
 use waltz_node::operate::operator::Operator;
 use waltz_node::survey::describe;
 use waltz_node::values::ranges::PartitionRanges;
 
 use super::super::operator::ChangeArgs;
-use crate::cli::archive::{ArchivedLine, Logs, Upload, wait_until_served};
+use crate::cli::archive::{ArchivedLine, Logs, wait_until_served};
+use crate::cli::progress::shown_in;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -108,7 +109,7 @@ async fn keep(
             let timeout = args.change.server.timeout;
             let archive = &archive.clone().expecting(archive.identify().await?);
             let upload = Upload { client, archive, format, log, start, to, accept_gap, timeout };
-            let archived = upload.run(&bar).await;
+            let archived = upload.run(&shown_in(&bar)).await;
             let archived =
                 archived.context("nothing was trimmed; run the command again to go on")?;
             bar.finish_and_clear();

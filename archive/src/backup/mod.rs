@@ -1,0 +1,114 @@
+//! Backs up a whole cluster. The backup is an archive with one restore point.
+
+mod source;
+
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use waltz_client::tools::survey::describe;
+use waltz_client::{Client, FeedError, Mark, PartitionId};
+use waltz_core::planted::PlantedBug;
+
+use crate::census::Census;
+use crate::{
+    Archive, CatalogLog, CatalogPartition, LogName, PieceFormat, PieceStore, Progress, Upload,
+};
+pub use source::{Source, while_held};
+
+/// The consumer that keeps partitions from being trimmed while a backup reads them. It is never restored.
+pub const BACKUP_CONSUMER: &str = "backup-create";
+
+/// A backup that is to be made.
+pub struct Backup<'a> {
+    /// A client of all logs.
+    pub client: &'a Client,
+    /// An empty archive.
+    pub to: &'a Archive,
+    /// Leaves out the trimmed transactions that nodes read from their own archive.
+    pub without_archive: bool,
+    /// How long a partition's server may take to answer.
+    pub timeout: Duration,
+    /// Receives the progress within each partition.
+    pub progress: Progress<'a>,
+}
+
+impl Backup<'_> {
+    /// Writes the backup while retention is suspended. `connect` returns a client of the log with the given name.
+    ///
+    /// # Errors
+    /// When a partition can't be read, the store fails, or `interrupted` completes first.
+    pub async fn create(
+        &self,
+        connect: impl AsyncFn(&str) -> anyhow::Result<Client>,
+        interrupted: impl Future<Output = anyhow::Error>,
+    ) -> anyhow::Result<()> {
+        let view = describe(self.client).await?;
+        let mut partitions: Vec<_> = view.partitions.iter().map(|it| it.partition).collect();
+        if self.to.planted.has(PlantedBug::BackupWithoutHold) {
+            partitions.clear();
+        }
+        while_held(self.client, &partitions, self.write(connect), interrupted).await
+    }
+
+    /// The manifest is written last, because a backup without it can't be restored.
+    async fn write(
+        &self,
+        connect: impl AsyncFn(&str) -> anyhow::Result<Client>,
+    ) -> anyhow::Result<()> {
+        let census =
+            Census::take(self.client).await.context("the cluster can't be backed up now")?;
+        let mut catalog = census.context("the cluster is being copied from an archive")?.catalog;
+        let archive = self.to.clone().expecting(self.to.identify().await?);
+        for CatalogLog { name, partitions, .. } in &mut catalog.logs {
+            let client = &connect(name).await?;
+            for (partition, one) in (0..).map(PartitionId).zip(partitions) {
+                one.consumers.remove(BACKUP_CONSUMER);
+                let source = Source { client, partition, timeout: self.timeout };
+                one.start =
+                    self.write_partition(&source, &archive, one).await.with_context(|| {
+                        format!(
+                            "the backup lacks partition {} of log {name}; remove its folder",
+                            partition.0
+                        )
+                    })?;
+            }
+            client.clone().close().await;
+        }
+        archive.add_catalog(&catalog).await?;
+        Ok(archive.complete(&catalog).await?)
+    }
+
+    /// Writes the last stretch of a partition that can be read without a hole, and returns the mark that it begins after.
+    async fn write_partition(
+        &self,
+        source: &Source<'_>,
+        archive: &Archive,
+        listed: &CatalogPartition,
+    ) -> anyhow::Result<Mark> {
+        let Some(to) = listed.after.id() else { return Ok(Mark::NONE) };
+        let Source { client, partition, timeout } = *source;
+        let log = LogName { partition, creation: listed.lineage.log() };
+        let mut start = if self.without_archive { listed.start } else { Mark::NONE };
+        loop {
+            start = source.first_readable(start).await?;
+            ensure!(
+                start <= listed.start || start < listed.before,
+                "it was trimmed up to {start} before the backup had read it"
+            );
+            let format = PieceFormat::Compressed;
+            let upload =
+                Upload { client, archive, format, log, start, to, accept_gap: false, timeout };
+            let written = upload.write(start.next(), self.progress).await;
+            let Err(error) = written else { return Ok(start) };
+            start = match error.downcast_ref() {
+                Some(&FeedError::Trimmed { client: hole, .. }) if hole > start => hole,
+                // A trim that was decided before retention was suspended has overtaken the feed.
+                _ if source.first_readable(start).await? > start => start,
+                _ => return Err(error),
+            };
+            for piece in archive.pieces(log).await?.into_keys() {
+                archive.remove(log, piece).await?;
+            }
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! The cluster that a backup reads: keeps its partitions from being trimmed, and finds where they can be read from.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use futures_util::future::{Either, select};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use waltz_client::{
+    Client, FeedError, FeedOptions, Mark, OperateError, OperatorRefusal, OperatorRequest,
+    PartitionId, TransactionId,
+};
+
+use crate::BACKUP_CONSUMER;
+
+/// So many requests are in flight at a time.
+const AT_ONCE: usize = 32;
+
+/// Runs `work` while retention is suspended in these partitions. A user who may only read gets a warning instead.
+/// Retention also resumes after an error.
+///
+/// # Errors
+/// The error of `work`, or that of `interrupted` if it completes first.
+pub async fn while_held<T>(
+    client: &Client,
+    partitions: &[PartitionId],
+    work: impl Future<Output = anyhow::Result<T>>,
+    interrupted: impl Future<Output = anyhow::Error>,
+) -> anyhow::Result<T> {
+    let hold = |&partition| {
+        let (consumer, mark) = (BACKUP_CONSUMER.to_owned(), Mark::NONE);
+        client.operate(OperatorRequest::AdvanceConsumer { partition, consumer, mark })
+    };
+    let done = async {
+        let held = stream::iter(partitions).map(hold).buffer_unordered(AT_ONCE);
+        if let Err(error) = held.try_collect::<()>().await {
+            tracing::warn!(
+                "retention goes on during the backup, which fails if it falls behind: {error}"
+            );
+        }
+        work.await
+    };
+    let done = match select(pin!(interrupted), pin!(done)).await {
+        Either::Left((error, _)) => Err(error),
+        Either::Right((done, _)) => done,
+    };
+    let released = stream::iter(partitions).map(|one| release(client, *one));
+    if let Err(error) = released.buffer_unordered(AT_ONCE).try_collect::<()>().await {
+        tracing::error!(
+            "the consumer {BACKUP_CONSUMER} may still be registered, and then stops retention: {error}; \
+             remove it with `waltz consumer remove`"
+        );
+    }
+    done
+}
+
+async fn release(client: &Client, partition: PartitionId) -> Result<(), OperateError> {
+    use OperatorRefusal::{UnknownConsumer, UnknownPartition};
+    match client.remove_consumer(partition, BACKUP_CONSUMER).await {
+        Err(
+            OperateError::Denied(_)
+            | OperateError::Refused(UnknownConsumer { .. } | UnknownPartition { .. }),
+        ) => Ok(()),
+        released => released,
+    }
+}
+
+/// A partition, with the part of it that the nodes read from their archive.
+#[derive(Debug)]
+pub struct Source<'a> {
+    /// A client of the partition's log.
+    pub client: &'a Client,
+    /// The partition.
+    pub partition: PartitionId,
+    /// How long its server may take to answer.
+    pub timeout: Duration,
+}
+
+impl Source<'_> {
+    /// The earliest mark from `after` on whose next transaction can be read. Where the archive has holes, it may be the
+    /// start of any stretch between them.
+    ///
+    /// # Errors
+    /// When the partition can't be read in time.
+    pub async fn first_readable(&self, after: Mark) -> anyhow::Result<Mark> {
+        let Some(start) = self.trimmed(after).await? else { return Ok(after) };
+        // A feed tells only where the nodes' own disks begin. Without an archive, the first probe settles it.
+        let (mut gone, mut readable) = (after.count(), start.count());
+        let mut probe = readable.saturating_sub(1);
+        while probe > gone {
+            match self.trimmed(Mark::before(TransactionId(probe))).await? {
+                Some(_) => gone = probe,
+                None => readable = probe,
+            }
+            probe = gone.midpoint(readable);
+        }
+        Ok(Mark::before(TransactionId(readable)))
+    }
+
+    /// The partition's start, if the transaction after a mark is trimmed and in no archive that the nodes read.
+    async fn trimmed(&self, after: Mark) -> anyhow::Result<Option<Mark>> {
+        let mut feed = self.client.feed_with(self.partition, after, FeedOptions::new().until_now());
+        let Some(batch) = self.client.clock().timeout(self.timeout, feed.next_batch()).await else {
+            bail!(
+                "transaction {} did not arrive within {:?}: the partition is not served, or the nodes \
+                 can't read their archive",
+                after.next(),
+                self.timeout
+            )
+        };
+        match batch.transpose() {
+            Err(FeedError::Trimmed { start, .. }) => Ok(Some(start)),
+            batch => batch.map(|_| None).context("could not read the log"),
+        }
+    }
+}

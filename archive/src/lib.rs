@@ -1,0 +1,64 @@
+//! The archive of Waltz: it writes logs to an object store, and restores clusters from there.
+//!
+//! A restore to a published restore point gives every log that existed then, with its settings, and every partition
+//! exactly its committed transactions up to that time. If anything is missing or damaged, verification and restore fail
+//! and name it.
+//!
+//! The code reaches a cluster and the clock only through a [`waltz_client::Client`], and objects only through
+//! [`Archive`]. So the simulator runs it unchanged, in `sim-tests/src/restores/`.
+//!
+//! | folder | subject |
+//! |---|---|
+//! | `format/` | the bytes of archive objects |
+//! | `store/` | directories and S3, with timeouts and the archive's id |
+//! | `write/` | the writer of objects, and its users: the nodes' archiver and commands |
+//! | `manifest/` | manifests, and when nodes publish a restore point |
+//! | `read/` | the resolver, which maps transactions to objects, and readers |
+//! | `restore/` | restore, follow and takeover |
+//! | `verify/` | the comparison of objects with manifests |
+//! | `backup/`, `prune.rs` | backups of a whole cluster, and the removal of deleted logs |
+
+pub mod backup;
+mod error;
+mod format;
+mod manifest;
+mod prune;
+mod read;
+mod restore;
+mod statistics;
+mod store;
+#[cfg(test)]
+mod testing;
+mod verify;
+mod write;
+
+pub use backup::BACKUP_CONSUMER;
+pub use error::ArchiveError;
+pub use format::packer::Packer;
+pub use format::piece::{LogName, PIECE_BYTES, Piece, PieceFormat, PieceWriter};
+pub use format::sound::SoundPiece;
+pub use format::stream;
+pub use manifest::stall::Stall;
+pub use manifest::{Catalog, CatalogLog, CatalogPartition, Catalogs, census};
+pub use prune::DeletedLog;
+pub use read::chain::Chain;
+pub use read::port::StorePort;
+pub use read::reader::ArchiveReader;
+pub use restore::gaps::{Omitted, RestoreGap};
+pub use restore::point::{Moment, MomentError, State, StateLog, StatePartition};
+pub use restore::takeover::TakeoverError;
+pub use restore::{FollowRound, Restore, RestoreOptions, Restored};
+pub use statistics::ArchiveStatistics;
+pub use store::Archive;
+pub use store::objects::PieceStore;
+pub use verify::audit::RestoreWindow;
+pub use verify::finding::{Finding, Gap, GapCause};
+pub use verify::inventory::{Inventory, LogLine};
+pub use write::archiver::{Archiver, ArchiverConfig};
+pub use write::claim;
+pub use write::deletion::wait_for_archive;
+pub use write::service::ArchiveService;
+pub use write::upload::{Archived, Upload};
+
+/// Receives the progress of a long operation: the number of transactions that are done, and their total.
+pub type Progress<'a> = &'a dyn Fn(u64, u64);

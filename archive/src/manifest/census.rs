@@ -1,0 +1,92 @@
+//! Takes a catalog of a cluster that runs, for its archive or a backup.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, ensure};
+use waltz_client::tools::survey::{Survey, ask_all};
+use waltz_client::{Client, ConsumerStatus, LogId, LogSettings, Mark, PartitionId};
+use waltz_core::membership::{DEFAULT_LOG, is_system_consumer, listed_archive_hold};
+
+use crate::{Catalog, CatalogLog, CatalogPartition};
+
+/// A cluster as it is now.
+#[derive(Debug)]
+pub struct Census {
+    /// Its logs.
+    pub catalog: Catalog,
+    /// How far the nodes' archive has each partition in which it is registered.
+    pub archived: BTreeMap<PartitionId, Mark>,
+}
+
+impl Census {
+    /// Asks all nodes, by a client of all logs. None: the cluster is being copied from an archive, so that its
+    /// partitions are not of one moment.
+    ///
+    /// # Errors
+    /// When some partition is not served, or the logs change meanwhile.
+    pub async fn take(client: &Client) -> anyhow::Result<Option<Self>> {
+        let (named, known) = (client.logs().await?, client.lineages(None).await?);
+        if known.source.is_some() {
+            return Ok(None);
+        }
+        let (terms, first) = (client.terms().await?, Survey::take(client).await?);
+        let consumers = consumers(client, &first).await?;
+        let time = client.clock().wall_time();
+        let second = Survey::take(client).await?;
+        let is_same = client.logs().await? == named && client.lineages(None).await? == known;
+        ensure!(is_same, "the cluster's logs have changed meanwhile");
+
+        let lineages: BTreeMap<_, _> = known.partitions.into_iter().collect();
+        let (served, mut archived) = ([first.served(), second.served()], BTreeMap::new());
+        let mut partition = |id: PartitionId| {
+            let [before, after] = served.each_ref().map(|all| all.get(&id).filter(|it| it.open));
+            let (before, after, lineage) = (before?, after?, lineages.get(&id)?.clone());
+            let mut applied = BTreeMap::new();
+            let claims = terms.archives(id.log());
+            let hold = listed_archive_hold(&before.consumers).map(|(name, _)| name);
+            for (name, _) in &before.consumers {
+                // One that its server has not told of counts as having applied nothing.
+                let mark = consumers.get(&(id, name.clone())).map_or(Mark::NONE, |one| {
+                    lineage.translated(one.other_log.unwrap_or(lineage.log()), one.applied)
+                });
+                let is_hold = Some(name) == hold && claims.contains_key(terms.archive_hold());
+                if is_hold {
+                    archived.insert(id, mark);
+                } else if !is_system_consumer(name) && !claims.contains_key(name.as_str()) {
+                    applied.insert(name.clone(), mark);
+                }
+            }
+            let (start, before) = (before.start, before.committed);
+            let after = after.committed.max(before);
+            Some(CatalogPartition { lineage, start, before, after, consumers: applied })
+        };
+        let count = lineages.keys().filter(|id| id.log() == LogId::DEFAULT).count().max(1) as u32;
+        let default = (LogId::DEFAULT, DEFAULT_LOG.to_owned(), LogSettings::default(), count);
+        let named = named.into_iter().map(|(id, log)| (id, log.name, log.settings, log.partitions));
+        let mut logs = Vec::new();
+        for (id, name, settings, count) in [default].into_iter().chain(named) {
+            let partitions = (0..count).map(|number| {
+                partition(PartitionId::of(id, number))
+                    .with_context(|| format!("nobody serves partition {number} of log {name}"))
+            });
+            let partitions = partitions.collect::<Result<_, _>>()?;
+            logs.push(CatalogLog {
+                id,
+                name,
+                settings,
+                is_exempt: terms.is_exempt(id),
+                partitions,
+            });
+        }
+        Ok(Some(Self { catalog: Catalog { time, logs }, archived }))
+    }
+}
+
+async fn consumers(
+    client: &Client,
+    survey: &Survey,
+) -> anyhow::Result<BTreeMap<(PartitionId, String), ConsumerStatus>> {
+    let ask = |client: Client, node| async move { client.consumers(Some(node)).await };
+    let told = ask_all(client, &survey.view, ask).await?.into_values().flatten().flatten();
+    Ok(told.map(|one| ((one.partition, one.name.clone()), one)).collect())
+}

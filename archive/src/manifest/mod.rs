@@ -1,0 +1,271 @@
+//! Catalogs: the logs of a cluster at one moment, with their settings, consumers and ends.
+//!
+//! ```text
+//! PREFIX/cluster/00001798270000000000.catalog   written when logs, settings or consumers change (`publisher.rs`)
+//! PREFIX/cluster/newest.catalog                 the last moment of which the archive has every transaction
+//! PREFIX/cluster/pruned-7                       the pieces of the deleted log 7 were removed
+//! ```
+//!
+//! The number is the moment, in microseconds since 1970. The first line of a catalog is `waltz catalog 1` and the
+//! CRC-32C of the rest in 8 hexadecimal digits. The rest is [`Catalog`] in JSON, where a mark is the number of
+//! transactions up to it.
+
+pub mod census;
+pub(crate) mod publisher;
+pub(crate) mod stall;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use waltz_core::crc::crc32c;
+use waltz_core::id::{LogId, Mark, PartitionId};
+use waltz_core::lineage::Lineage;
+use waltz_core::membership::{LogSettings, MAX_PARTITIONS};
+use waltz_core::time::WallTime;
+
+use crate::error::ArchiveError;
+use crate::format::stream::StreamError;
+use crate::store::Archive;
+
+const FOLDER: &str = "cluster";
+const NEWEST: &str = "cluster/newest.catalog";
+const MAGIC: &str = "waltz catalog ";
+const VERSION: u32 = 1;
+
+/// A cluster at one moment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Catalog {
+    /// The moment.
+    pub time: WallTime,
+    /// All logs, ascending; the first one is `default`.
+    pub logs: Vec<CatalogLog>,
+}
+
+/// A log at a catalog's moment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CatalogLog {
+    /// Its number.
+    pub id: LogId,
+    /// Its name.
+    pub name: String,
+    /// Its settings.
+    pub settings: LogSettings,
+    /// Whether the nodes leave it out of the archive.
+    pub is_exempt: bool,
+    /// Its partitions, from 0 on.
+    pub partitions: Vec<CatalogPartition>,
+}
+
+/// A partition at a catalog's moment. Partitions can't be asked all at once, so each is asked before that moment and
+/// after it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CatalogPartition {
+    /// The names that its log has had.
+    pub lineage: Lineage,
+    /// What was trimmed.
+    pub start: Mark,
+    /// What was committed before the moment.
+    pub before: Mark,
+    /// What was committed after it.
+    pub after: Mark,
+    /// What its consumers had applied before the moment, by their names. Archives are not among them.
+    pub consumers: BTreeMap<String, Mark>,
+}
+
+impl Catalog {
+    /// The log of this number.
+    pub fn log(&self, id: LogId) -> Option<&CatalogLog> {
+        self.logs.binary_search_by_key(&id, |log| log.id).ok().map(|index| &self.logs[index])
+    }
+
+    /// One partition.
+    pub fn partition(&self, id: PartitionId) -> Option<&CatalogPartition> {
+        self.log(id.log())?.partitions.get(id.within_log().0 as usize)
+    }
+
+    /// All partitions, ascending.
+    pub fn partitions(&self) -> impl Iterator<Item = (PartitionId, &CatalogPartition)> {
+        self.logs.iter().flat_map(|log| {
+            (0..).map(|number| PartitionId::of(log.id, number)).zip(&log.partitions)
+        })
+    }
+
+    /// Whether another one differs in nothing but its moment and its marks.
+    pub fn is_like(&self, other: &Self) -> bool {
+        let has_like = |one: &CatalogLog, other: &CatalogLog| {
+            let mut pairs = one.partitions.iter().zip(&other.partitions);
+            (one.id, &one.name, &one.settings) == (other.id, &other.name, &other.settings)
+                && one.is_exempt == other.is_exempt
+                && one.partitions.len() == other.partitions.len()
+                && pairs.all(|(one, other)| {
+                    one.lineage == other.lineage && one.consumers.keys().eq(other.consumers.keys())
+                })
+        };
+        self.logs.len() == other.logs.len()
+            && self.logs.iter().zip(&other.logs).all(|(one, other)| has_like(one, other))
+    }
+
+    fn encode(&self) -> Bytes {
+        let json = serde_json::to_string(self).expect("it has texts and numbers") + "\n";
+        format!("{MAGIC}{VERSION} {:08x}\n{json}", crc32c(json.as_bytes())).into()
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, StreamError> {
+        let damaged = |reason: &str| StreamError::Damaged { offset: 0, reason: reason.to_owned() };
+        let parts = || {
+            let (head, json) = std::str::from_utf8(bytes).ok()?.split_once('\n')?;
+            let (version, checksum) = head.strip_prefix(MAGIC)?.split_once(' ')?;
+            Some((version.parse().ok()?, checksum, json))
+        };
+        let (found, checksum, json) = parts().ok_or_else(|| damaged("it is no catalog"))?;
+        if found != VERSION {
+            return Err(StreamError::Version { found, read: VERSION });
+        }
+        if checksum != format!("{:08x}", crc32c(json.as_bytes())) {
+            return Err(damaged("its checksum is not what was written"));
+        }
+        let catalog: Self = serde_json::from_str(json).map_err(|it| damaged(&it.to_string()))?;
+        match catalog.is_sound() {
+            true => Ok(catalog),
+            false => Err(damaged("no cluster has such logs")),
+        }
+    }
+
+    fn is_sound(&self) -> bool {
+        let count: usize = self.logs.iter().map(|log| log.partitions.len()).sum();
+        self.logs.first().is_some_and(|log| log.id == LogId::DEFAULT)
+            && self.logs.is_sorted_by(|one, next| one.id < next.id)
+            && self.logs.iter().all(|log| log.id <= LogId::LAST && !log.partitions.is_empty())
+            && count <= MAX_PARTITIONS as usize
+            && self
+                .partitions()
+                .all(|(_, one)| one.before <= one.after && one.after.count() < 1 << 63)
+    }
+}
+
+/// The catalogs in an archive, beside the newest one.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Catalogs {
+    /// Their moments.
+    pub times: BTreeSet<WallTime>,
+    /// The deleted logs whose pieces were removed.
+    pub pruned: BTreeSet<LogId>,
+}
+
+impl Archive {
+    /// Lists its catalogs.
+    ///
+    /// # Errors
+    /// When the store can't tell.
+    pub async fn catalogs(&self) -> Result<Catalogs, ArchiveError> {
+        let names = self.notes(FOLDER).await?;
+        let time = |name: &String| name.strip_suffix(".catalog")?.parse().ok().map(WallTime);
+        let log = |name: &String| name.strip_prefix("pruned-")?.parse().ok().map(LogId);
+        let times = names.iter().filter_map(time).collect();
+        Ok(Catalogs { times, pruned: names.iter().filter_map(log).collect() })
+    }
+
+    /// The catalog of one of those moments.
+    ///
+    /// # Errors
+    /// When it can't be read, or is not sound.
+    pub async fn catalog(&self, time: WallTime) -> Result<Catalog, ArchiveError> {
+        let name = name_of(time);
+        let bytes = self.note(&name).await?.unwrap_or_default();
+        self.decoded(&name, &bytes)
+    }
+
+    /// The catalog of the last moment of which it has every transaction, if there is one.
+    ///
+    /// # Errors
+    /// When it can't be read, or is not sound.
+    pub async fn newest_catalog(&self) -> Result<Option<Catalog>, ArchiveError> {
+        self.note(NEWEST).await?.map(|bytes| self.decoded(NEWEST, &bytes)).transpose()
+    }
+
+    /// Keeps a catalog under its moment.
+    ///
+    /// # Errors
+    /// When the store takes nothing.
+    pub async fn add_catalog(&self, catalog: &Catalog) -> Result<(), ArchiveError> {
+        self.put_note(&name_of(catalog.time), catalog.encode()).await
+    }
+
+    /// Says that it has every transaction of this catalog.
+    ///
+    /// # Errors
+    /// When the store takes nothing.
+    pub async fn complete(&self, catalog: &Catalog) -> Result<(), ArchiveError> {
+        self.put_note(NEWEST, catalog.encode()).await
+    }
+
+    /// Says that a deleted log is to be restored no more, before its pieces are removed.
+    ///
+    /// # Errors
+    /// When the store takes nothing.
+    pub async fn give_up(&self, log: LogId) -> Result<(), ArchiveError> {
+        self.put_note(&format!("{FOLDER}/pruned-{}", log.0), Bytes::from_static(b"\n")).await
+    }
+
+    fn decoded(&self, name: &str, bytes: &[u8]) -> Result<Catalog, ArchiveError> {
+        let object = format!("{}/{name}", self.url().trim_end_matches('/'));
+        Catalog::decode(bytes).map_err(|source| ArchiveError::Damaged { object, source })
+    }
+}
+
+fn name_of(time: WallTime) -> String {
+    format!("{FOLDER}/{:020}.catalog", time.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use waltz_core::id::{CreationId, TransactionId};
+
+    use super::*;
+
+    const GOLDEN: &[u8] = include_bytes!("../../golden/1.catalog");
+
+    fn catalog() -> Catalog {
+        let mark = |count| Mark::before(TransactionId(count));
+        let partition = CatalogPartition {
+            lineage: Lineage::new(CreationId(u64::MAX), vec![(CreationId(7), mark(3))]),
+            start: mark(2),
+            before: mark(10),
+            after: mark(12),
+            consumers: [("audit".to_owned(), mark(5))].into(),
+        };
+        let log = |id, name: &str, settings| {
+            let (name, partitions) = (name.to_owned(), vec![partition.clone()]);
+            CatalogLog { id: LogId(id), name, settings, is_exempt: false, partitions }
+        };
+        let settings = LogSettings {
+            retain_bytes: Some(1024),
+            retain_age: Some(Duration::from_secs(60)),
+            quota_bytes: Some(4096),
+            region: Some("eu".to_owned()),
+        };
+        let logs = vec![log(0, "default", LogSettings::default()), log(3, "orders", settings)];
+        Catalog { time: WallTime(1_798_270_000_000_000), logs }
+    }
+
+    #[test]
+    fn the_first_format_is_read_and_written_as_it_was() {
+        assert_eq!(Catalog::decode(GOLDEN).unwrap(), catalog());
+        assert_eq!(catalog().encode(), GOLDEN);
+    }
+
+    #[test]
+    fn no_changed_or_missing_byte_goes_unnoticed() {
+        for at in 0..GOLDEN.len() {
+            let mut bytes = GOLDEN.to_vec();
+            bytes[at] ^= 1;
+            assert!(Catalog::decode(&bytes).is_err(), "{at}");
+            assert!(Catalog::decode(&GOLDEN[..at]).is_err(), "{at}");
+        }
+        let unsound = Catalog { logs: catalog().logs.split_off(1), ..catalog() };
+        assert!(Catalog::decode(&unsound.encode()).is_err());
+    }
+}

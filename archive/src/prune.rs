@@ -1,0 +1,100 @@
+//! Finds the deleted logs of an archive, and removes their objects.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::Context;
+use waltz_core::id::{LogId, PartitionId};
+use waltz_core::time::WallTime;
+
+use crate::{Archive, ArchiveError, LogName, Piece, PieceStore};
+
+/// A deleted log that still has objects in the archive.
+#[derive(Debug)]
+pub struct DeletedLog {
+    /// Its number.
+    pub id: LogId,
+    /// Its last name.
+    pub name: String,
+    /// The time of the first manifest without it.
+    pub deleted: WallTime,
+    /// Its objects, with their sizes in bytes.
+    pub objects: BTreeMap<(LogName, Piece), u64>,
+}
+
+/// A log that some catalog has.
+#[derive(Debug, Default)]
+struct Known {
+    name: String,
+    /// The folders of its pieces.
+    names: BTreeSet<LogName>,
+    /// The moment of the first catalog that lacks it, unless a later one has it.
+    deleted: Option<WallTime>,
+}
+
+impl Archive {
+    /// The logs that were deleted at least `grace` before `now`.
+    ///
+    /// # Errors
+    /// When the store can't be read, or has no manifest.
+    pub async fn deleted_logs(
+        &self,
+        now: WallTime,
+        grace: Duration,
+    ) -> anyhow::Result<Vec<DeletedLog>> {
+        let mut logs = Vec::new();
+        for (id, Known { name, names, deleted }) in known_logs(self).await? {
+            let Some(deleted) = deleted.filter(|time| now.since(*time) >= grace) else { continue };
+            let mut objects = BTreeMap::new();
+            for folder in names {
+                let listed = self.pieces(folder).await?.into_iter();
+                objects.extend(listed.map(|(piece, bytes)| ((folder, piece), bytes)));
+            }
+            if !objects.is_empty() {
+                logs.push(DeletedLog { id, name, deleted, objects });
+            }
+        }
+        Ok(logs)
+    }
+
+    /// Removes a deleted log for good. Restores to earlier times then leave it out, and say so.
+    ///
+    /// # Errors
+    /// When the store fails. The call can be repeated.
+    pub async fn prune(&self, log: &DeletedLog) -> Result<(), ArchiveError> {
+        self.give_up(log.id).await?;
+        for (folder, piece) in log.objects.keys() {
+            self.remove(*folder, *piece).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The logs of the cluster that writes the archive now. Those of one that had the folder before are left alone.
+async fn known_logs(archive: &Archive) -> anyhow::Result<BTreeMap<LogId, Known>> {
+    let times = archive.catalogs().await?.times;
+    let none =
+        || format!("{} has no catalog, so nobody knows which logs were deleted", archive.url());
+    let last = archive.catalog(*times.last().with_context(none)?).await?;
+    let own = &last.logs[0].partitions[0].lineage;
+    let mut known = BTreeMap::<LogId, Known>::new();
+    for time in times {
+        let catalog = archive.catalog(time).await?;
+        if own.names().all(|(name, _)| name != catalog.logs[0].partitions[0].lineage.log()) {
+            continue;
+        }
+        for log in known.values_mut() {
+            log.deleted.get_or_insert(time);
+        }
+        for log in catalog.logs {
+            let known = known.entry(log.id).or_default();
+            (known.name, known.deleted) = (log.name, None);
+            for (partition, one) in (0..).map(PartitionId).zip(log.partitions) {
+                known.names.extend(
+                    one.lineage.names().map(|(creation, _)| LogName { partition, creation }),
+                );
+            }
+        }
+    }
+    Ok(known)
+}

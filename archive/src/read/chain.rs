@@ -1,0 +1,168 @@
+//! The pieces that hold one partition's log, under all names that it has had.
+
+use waltz_core::id::{IdRange, Mark, PartitionId, TransactionId};
+use waltz_core::lineage::Lineage;
+use waltz_core::time::WallTime;
+
+use super::resolver::{Link, Resolver};
+use crate::error::ArchiveError;
+use crate::format::blocks::{HEAD_BYTES, Index};
+use crate::format::piece::LogName;
+use crate::format::sound::SoundPiece;
+use crate::store::Archive;
+use crate::store::objects::PieceStore;
+
+/// Hardly any piece has more records. Pieces are listed by their first ids.
+const MOST_RECORDS: u64 = 1 << 20;
+
+/// An object that could not be read, and why.
+type Unreadable = (Link, ArchiveError);
+
+/// The pieces of a log as they were listed.
+#[derive(Debug, Clone)]
+pub struct Chain {
+    archive: Archive,
+    partition: PartitionId,
+    lineage: Lineage,
+    pub(crate) objects: Resolver,
+}
+
+impl Chain {
+    /// A chain that has listed nothing yet.
+    pub(crate) fn new(archive: &Archive, partition: PartitionId, lineage: &Lineage) -> Self {
+        let (partition, lineage) = (partition.within_log(), lineage.clone());
+        Self { archive: archive.clone(), partition, lineage, objects: Resolver::default() }
+    }
+
+    /// The names that the log has had.
+    pub fn lineage(&self) -> &Lineage {
+        &self.lineage
+    }
+
+    /// Lists the pieces anew, from the one with this record on at least.
+    pub(crate) async fn list(&mut self, needed: TransactionId) -> Result<(), ArchiveError> {
+        let near = TransactionId(needed.0.saturating_sub(MOST_RECORDS));
+        self.list_from(near).await?;
+        if near > TransactionId::FIRST && !self.objects.has(needed) {
+            self.list_from(TransactionId::FIRST).await?;
+        }
+        Ok(())
+    }
+
+    async fn list_from(&mut self, from: TransactionId) -> Result<(), ArchiveError> {
+        let mut objects = Resolver::default();
+        for (creation, shared) in self.lineage.names() {
+            if shared.is_some_and(|shared| !shared.includes(from)) {
+                continue;
+            }
+            let log = LogName { partition: self.partition, creation };
+            objects.add(log, shared, self.archive.list(log, from).await?);
+        }
+        self.objects = objects;
+        Ok(())
+    }
+
+    /// Stops using an unreadable object, if other objects hold the `needed` transactions. Otherwise returns its
+    /// error. A missing object needs a new listing instead.
+    fn bypass(&mut self, (link, error): Unreadable, needed: IdRange) -> Result<(), ArchiveError> {
+        let others = self.objects.without(link);
+        let has_copies = others.whole_up_to(Mark::before(needed.first)).includes(needed.last);
+        if !has_copies || !error.is_of_object() || matches!(error, ArchiveError::Missing { .. }) {
+            return Err(error);
+        }
+        tracing::warn!("{error}; its transactions are read from other objects");
+        self.objects = others;
+        Ok(())
+    }
+
+    /// Reads the piece with a record, and tells up to where that is the log's. None: the archive lacks the record.
+    ///
+    /// # Errors
+    /// When the store can't tell, or the piece is not sound.
+    pub async fn read(
+        &mut self,
+        id: TransactionId,
+    ) -> Result<Option<(SoundPiece, Mark)>, ArchiveError> {
+        match self.read_listed(id).await {
+            // Nodes may have joined it with others.
+            Ok(None) | Err(ArchiveError::Missing { .. }) => {
+                self.list(id).await?;
+                self.read_listed(id).await
+            }
+            read => read,
+        }
+    }
+
+    async fn read_listed(
+        &mut self,
+        id: TransactionId,
+    ) -> Result<Option<(SoundPiece, Mark)>, ArchiveError> {
+        while let Some(link) = self.objects.link(id) {
+            match self.archive.read(link.log, link.piece).await {
+                Ok(piece) => return Ok(Some((piece, link.last.mark()))),
+                Err(error) => self.bypass((link, error), IdRange { first: id, last: id })?,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Its last record that is not after a moment, and when that was committed. Records without a time are before
+    /// every moment.
+    pub(crate) async fn last_by(
+        &mut self,
+        moment: WallTime,
+    ) -> Result<(Mark, Option<WallTime>), ArchiveError> {
+        match self.search(moment).await {
+            Err(ArchiveError::Missing { .. }) => {
+                self.list_from(TransactionId::FIRST).await?;
+                self.search(moment).await
+            }
+            found => found,
+        }
+    }
+
+    async fn search(&mut self, time: WallTime) -> Result<(Mark, Option<WallTime>), ArchiveError> {
+        loop {
+            match self.bisect(time).await {
+                Ok(found) => return Ok(found),
+                Err((link, error)) => self.bypass((link, error), link.ids())?,
+            }
+        }
+    }
+
+    async fn bisect(&self, moment: WallTime) -> Result<(Mark, Option<WallTime>), Unreadable> {
+        let (mut early, mut late) = (0, self.objects.links().len());
+        while early < late {
+            let middle = early.midpoint(late);
+            let link = self.objects.links()[middle];
+            match self.first_time(link).await.map_err(|error| (link, error))? <= Some(moment) {
+                true => early = middle + 1,
+                false => late = middle,
+            }
+        }
+        let Some(link) = self.objects.links()[..early].last() else {
+            return Ok((Mark::NONE, None));
+        };
+        let sound =
+            self.archive.read(link.log, link.piece).await.map_err(|error| (*link, error))?;
+        let (mut early, mut late) = (link.piece.first.0, link.last.0 + 1);
+        while early + 1 < late {
+            let middle = early.midpoint(late);
+            match sound.time(TransactionId(middle)) <= Some(moment) {
+                true => early = middle,
+                false => late = middle,
+            }
+        }
+        Ok((TransactionId(early).mark(), sound.time(TransactionId(early))))
+    }
+
+    async fn first_time(&self, link: Link) -> Result<Option<WallTime>, ArchiveError> {
+        let Link { log, piece, .. } = link;
+        let head = self.archive.get(log, piece, Some(0..HEAD_BYTES)).await?;
+        match Index::parse(log, piece, &head) {
+            Ok(Some(index)) => Ok(index.first_time()),
+            Ok(None) => Ok(self.archive.read(log, piece).await?.time(piece.first)),
+            Err(source) => Err(self.archive.damaged(log, piece, source)),
+        }
+    }
+}

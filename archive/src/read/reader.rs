@@ -1,0 +1,388 @@
+//! Reads an archive by id. One record costs the index of its piece and one block. A reader that goes on where the
+//! last load ended gets more each time, and the next load begins before it is wanted. What was read lately stays in
+//! memory.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use waltz_core::id::{Mark, PartitionId, TransactionId};
+use waltz_core::io::{ArchiveFailure, ArchiveRead};
+
+use super::resolver::Resolver;
+use crate::format::blocks::{HEAD_BYTES, Index};
+use crate::format::piece::{LogName, PIECE_BYTES, Piece};
+use crate::format::sound::SoundPiece;
+use crate::statistics::ArchiveStatistics;
+use crate::store::objects::PieceStore;
+
+/// So many bytes of records are kept, unless the reader is given another size.
+const KEPT_BYTES: u64 = 4 * PIECE_BYTES as u64;
+/// In no more loads than these. Of as many pieces the index is kept.
+const KEPT: usize = 256;
+/// Of so many logs it is known which pieces they have.
+const LISTED: usize = 64;
+/// A load that follows another is so many times as long.
+const GROWTH: usize = 4;
+/// Up to so many bytes of records.
+const LONGEST_LOAD: usize = 8 << 20;
+/// A reader is taken to go on once its loads have come to so many bytes.
+const SCAN_BYTES: u64 = 256 << 10;
+
+/// Reads records of an archive.
+#[derive(Debug)]
+pub struct ArchiveReader<A> {
+    archive: A,
+    memory: Mutex<Memory>,
+    /// How many bytes of records it keeps in memory. It always keeps the last load.
+    cache_bytes: u64,
+    statistics: Arc<ArchiveStatistics>,
+}
+
+#[derive(Debug, Default)]
+struct Memory {
+    /// The pieces of logs, as they were listed last.
+    listed: BTreeMap<LogName, Resolver>,
+    /// The one read last is the last one.
+    indexes: VecDeque<(LogName, Piece, Index)>,
+    /// Here, too.
+    kept: VecDeque<(LogName, SoundPiece)>,
+    /// Who loads a record holds its lock, so that another read of it waits and loads nothing.
+    loading: BTreeMap<(LogName, TransactionId), Arc<tokio::sync::Mutex<()>>>,
+}
+
+impl<A: PieceStore> ArchiveReader<A> {
+    /// Reads of this archive.
+    pub fn new(archive: A) -> Self {
+        Self::counting_in(archive, KEPT_BYTES, Arc::default())
+    }
+
+    /// Reads this archive through a cache of this size, and counts its reads in `statistics`.
+    pub(crate) fn counting_in(
+        archive: A,
+        cache_bytes: u64,
+        statistics: Arc<ArchiveStatistics>,
+    ) -> Self {
+        Self { archive, memory: Mutex::default(), cache_bytes, statistics }
+    }
+
+    /// What its reads come to.
+    pub fn statistics(&self) -> &Arc<ArchiveStatistics> {
+        &self.statistics
+    }
+
+    /// What a partition's machine asks for, answered as it wants to be.
+    ///
+    /// # Errors
+    /// When the archive does not have the first record, or can't be read.
+    pub async fn answer(
+        &self,
+        partition: PartitionId,
+        ArchiveRead { creation, first, to, max_bytes }: ArchiveRead,
+    ) -> Result<Bytes, ArchiveFailure> {
+        // As whoever archives a log names its partitions; the creation tells them from those of other logs.
+        let log = LogName { partition: partition.within_log(), creation };
+        match self.read(log, first, to, max_bytes).await {
+            Ok(Some(records)) => Ok(records),
+            Ok(None) => Err(ArchiveFailure::Lacks),
+            Err(error) => Err(ArchiveFailure::Failed { reason: error.to_string() }),
+        }
+    }
+
+    /// Loads what the next read will want, if this one is part of a scan. If that fails, so will the read.
+    pub async fn read_ahead(&self, partition: PartitionId, read: ArchiveRead) {
+        let log = LogName { partition: partition.within_log(), creation: read.creation };
+        let next = self.lock().after_scanned(log, read.first);
+        if let Some(next) = next.filter(|next| read.to.includes(*next)) {
+            let _ = self.read(log, next, next.mark(), 0).await;
+        }
+    }
+
+    /// Records from `first` on, end to end: up to `to` at most, and no more than `max_bytes` but one
+    /// at least. `None`: the archive does not have `first`.
+    ///
+    /// # Errors
+    /// When the store can't be asked, or nothing that should hold `first` is sound.
+    pub async fn read(
+        &self,
+        log: LogName,
+        first: TransactionId,
+        to: Mark,
+        max_bytes: u32,
+    ) -> Result<Option<Bytes>, A::Error> {
+        let loading = self.lock().loading_of(log, first);
+        let _alone = loading.lock().await;
+        if let Some(records) = self.lock().find(log, first, to, max_bytes) {
+            return Ok(Some(records));
+        }
+        let sound = match self.load(log, first).await {
+            // What was listed may have been joined since, or replaced by what is sound.
+            Err(error) if A::is_of_piece(&error) => self.load(log, first).await?,
+            loaded => loaded?,
+        };
+        let Some(sound) = sound else { return Ok(None) };
+        self.statistics.loaded(sound.bytes());
+        let records = sound.records(first, to, max_bytes);
+        self.lock().keep(log, sound, self.cache_bytes);
+        Ok(records)
+    }
+
+    /// Loads a record and its neighbours, from the first piece that has them sound.
+    async fn load(&self, log: LogName, id: TransactionId) -> Result<Option<SoundPiece>, A::Error> {
+        let mut failure = None;
+        for piece in self.holding(log, id).await? {
+            let wanted = (self.lock().bytes_before(log, id) * GROWTH).min(LONGEST_LOAD);
+            let loaded = match self.load_from(log, piece, id, wanted).await {
+                // The damage may be in a later block.
+                Err(error) if wanted > 0 && A::is_of_piece(&error) => {
+                    self.load_from(log, piece, id, 0).await
+                }
+                loaded => loaded,
+            };
+            match loaded {
+                Ok(sound) => return Ok(Some(sound)),
+                Err(error) => failure = failure.or(Some(error)),
+            }
+        }
+        self.lock().listed.remove(&log);
+        failure.map_or(Ok(None), Err)
+    }
+
+    /// Loads the block with a record, and later ones up to so many bytes of records. A piece without blocks is
+    /// loaded whole.
+    async fn load_from(
+        &self,
+        log: LogName,
+        piece: Piece,
+        id: TransactionId,
+        unpacked_bytes: usize,
+    ) -> Result<SoundPiece, A::Error> {
+        let damaged = |source| self.archive.damaged(log, piece, source);
+        // It comes back if it fits what the store has now.
+        let known = self.lock().take_index(log, piece);
+        let (index, head) = match known {
+            Some(index) => (index, Bytes::new()),
+            None => {
+                let head = self.archive.get(log, piece, Some(0..HEAD_BYTES)).await?;
+                match Index::parse(log, piece, &head).map_err(damaged)? {
+                    Some(index) => (index, head),
+                    None if (head.len() as u64) < HEAD_BYTES => {
+                        return SoundPiece::verify(log, piece, head).map_err(damaged);
+                    }
+                    None => return self.archive.read(log, piece).await,
+                }
+            }
+        };
+        let blocks = index.from(id, unpacked_bytes);
+        let place = index.place(&blocks);
+        let bytes = match place.end <= head.len() as u64 {
+            true => head.slice(place.start as usize..place.end as usize),
+            false => self.archive.get(log, piece, Some(place)).await?,
+        };
+        let sound = index.unpack(blocks, &bytes).map_err(damaged)?;
+        self.lock().keep_index(log, piece, index);
+        Ok(sound)
+    }
+
+    /// The pieces that hold a record by their names, the ones that reach furthest first.
+    async fn holding(&self, log: LogName, id: TransactionId) -> Result<Vec<Piece>, A::Error> {
+        let known = self.lock().holding(log, id);
+        if !known.is_empty() {
+            return Ok(known);
+        }
+        let pieces = self.archive.list(log, TransactionId::FIRST).await?;
+        let mut memory = self.lock();
+        if memory.listed.len() >= LISTED {
+            memory.listed.clear();
+        }
+        memory.listed.insert(log, Resolver::of(log, pieces));
+        Ok(memory.holding(log, id))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Memory> {
+        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Memory {
+    fn find(
+        &mut self,
+        log: LogName,
+        first: TransactionId,
+        to: Mark,
+        max_bytes: u32,
+    ) -> Option<Bytes> {
+        let holds =
+            |(of, sound): &(LogName, SoundPiece)| *of == log && sound.piece().contains(first);
+        let at = self.kept.iter().rposition(holds)?;
+        let (_, sound) = self.kept.remove(at)?;
+        let records = sound.records(first, to, max_bytes);
+        self.kept.push_back((log, sound));
+        records
+    }
+
+    fn keep(&mut self, log: LogName, sound: SoundPiece, cache_bytes: u64) {
+        self.kept.push_back((log, sound));
+        let mut bytes: u64 = self.kept.iter().map(|(_, sound)| sound.unpacked_bytes()).sum();
+        while self.kept.len() > KEPT || bytes > cache_bytes && self.kept.len() > 1 {
+            bytes -= self.kept.pop_front().map_or(0, |(_, sound)| sound.unpacked_bytes());
+        }
+    }
+
+    fn kept_of(&self, log: LogName) -> impl Iterator<Item = &SoundPiece> {
+        self.kept.iter().rev().filter(move |(of, _)| *of == log).map(|(_, sound)| sound)
+    }
+
+    /// How many bytes of records the load had that ended right before an id; 0 if none did.
+    fn bytes_before(&self, log: LogName, id: TransactionId) -> usize {
+        let former = self.kept_of(log).find(|sound| sound.piece().last.next() == id);
+        former.map_or(0, |sound| sound.unpacked_bytes() as usize)
+    }
+
+    /// The first record after the load that has this one, if that was part of a scan and nobody loads the next.
+    fn after_scanned(&self, log: LogName, id: TransactionId) -> Option<TransactionId> {
+        let sound = self.kept_of(log).find(|sound| sound.piece().contains(id))?;
+        let (Piece { first, last }, bytes) = (sound.piece(), sound.unpacked_bytes());
+        let is_scan = bytes >= SCAN_BYTES && self.bytes_before(log, first) > 0;
+        let lock = self.loading.get(&(log, last.next()));
+        let is_loading = lock.is_some_and(|lock| Arc::strong_count(lock) > 1);
+        (is_scan && !is_loading).then(|| last.next())
+    }
+
+    fn loading_of(&mut self, log: LogName, id: TransactionId) -> Arc<tokio::sync::Mutex<()>> {
+        self.loading.retain(|_, lock| Arc::strong_count(lock) > 1);
+        self.loading.entry((log, id)).or_default().clone()
+    }
+
+    fn take_index(&mut self, log: LogName, piece: Piece) -> Option<Index> {
+        let at = self.indexes.iter().rposition(|known| (known.0, known.1) == (log, piece))?;
+        self.indexes.remove(at).map(|(.., index)| index)
+    }
+
+    fn keep_index(&mut self, log: LogName, piece: Piece, index: Index) {
+        self.take_index(log, piece);
+        if self.indexes.len() >= KEPT {
+            self.indexes.pop_front();
+        }
+        self.indexes.push_back((log, piece, index));
+    }
+
+    fn holding(&self, log: LogName, id: TransactionId) -> Vec<Piece> {
+        self.listed.get(&log).map_or_else(Vec::new, |objects| objects.holding(id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::ArchiveError;
+    use crate::format::piece::PieceFormat;
+    use crate::store::Archive;
+    use crate::testing::{LOG, piece, piece_in, plain, record};
+
+    /// What a reader reads from 0 on, until there is nothing more or it fails.
+    async fn all(reader: &ArchiveReader<Archive>, to: u64) -> (Vec<u8>, Option<ArchiveError>) {
+        let (mut read, mut next) = (Vec::new(), 0);
+        let per_record = record(0).len();
+        while next < to {
+            let (first, to) = (TransactionId(next), Mark::before(TransactionId(to)));
+            match reader.read(LOG, first, to, 3 * per_record as u32).await {
+                Ok(Some(records)) => {
+                    let records = plain(records);
+                    next += (records.len() / per_record) as u64;
+                    read.extend_from_slice(&records);
+                }
+                Ok(None) => break,
+                Err(error) => return (read, Some(error)),
+            }
+        }
+        (read, None)
+    }
+
+    async fn rig(pieces: &[std::ops::Range<u64>]) -> (tempfile::TempDir, ArchiveReader<Archive>) {
+        let directory = tempfile::tempdir().unwrap();
+        let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
+        for ids in pieces {
+            let (name, bytes) = piece(ids.clone());
+            archive.write(LOG, name, bytes).await.unwrap();
+        }
+        (directory, ArchiveReader::new(archive))
+    }
+
+    fn records(ids: std::ops::Range<u64>) -> Vec<u8> {
+        ids.flat_map(record).collect()
+    }
+
+    #[tokio::test]
+    async fn records_come_from_piece_after_piece() {
+        let (_directory, reader) = rig(&[0..10, 8..20, 20..31, 31..40, 40..45, 45..60]).await;
+        let (read, error) = all(&reader, 50).await;
+        assert!(error.is_none() && read == records(0..50), "{error:?}");
+    }
+
+    #[tokio::test]
+    async fn one_record_costs_one_block_and_a_scan_few_loads() {
+        let (_directory, reader) = rig(std::slice::from_ref(&(0..200_000))).await;
+        let (id, counted) = (TransactionId(165_432), reader.statistics());
+        assert_eq!(plain(reader.read(LOG, id, id.mark(), 0).await.unwrap().unwrap()), record(id.0));
+        assert!(counted.objects() == 1 && counted.bytes() < 64 << 10, "{counted:?}");
+        let (mut next, to) = (TransactionId(0), Mark::before(TransactionId(200_000)));
+        let mut loads = 0;
+        while to.includes(next) {
+            let before = counted.objects();
+            let read = ArchiveRead { creation: LOG.creation, first: next, to, max_bytes: 1 << 20 };
+            let bytes = plain(reader.answer(LOG.partition, read).await.unwrap());
+            loads += counted.objects() - before;
+            let after = next.0 + (bytes.len() / record(0).len()) as u64;
+            assert!(bytes == records(next.0..after), "from {next}");
+            reader.read_ahead(LOG.partition, read).await;
+            next = TransactionId(after);
+        }
+        assert_eq!(loads, 2, "all later loads were made ahead");
+        assert!(counted.objects() <= 7, "{counted:?}");
+    }
+
+    #[tokio::test]
+    async fn pieces_of_both_formats_follow_each_other() {
+        let (_directory, reader) = rig(&[0..10, 1000..1010]).await;
+        for ids in [10..20, 20..1000] {
+            let (name, bytes) = piece_in(PieceFormat::Plain, ids);
+            reader.archive.write(LOG, name, bytes).await.unwrap();
+        }
+        assert!(all(&reader, 1010).await.0 == records(0..1010));
+    }
+
+    #[tokio::test]
+    async fn pieces_that_were_joined_since_they_were_listed_are_found() {
+        let (_directory, reader) = rig(&[0..10, 10..20]).await;
+        assert_eq!(all(&reader, 5).await.0, records(0..5));
+        let (name, bytes) = piece(0..20);
+        reader.archive.write(LOG, name, bytes).await.unwrap();
+        reader.archive.remove(LOG, piece(10..20).0).await.unwrap();
+        let (read, error) = all(&reader, 20).await;
+        assert!(error.is_none() && read == records(0..20), "{error:?}");
+    }
+
+    #[tokio::test]
+    async fn what_is_not_there_is_said_to_be_missing_and_found_later() {
+        let (_directory, reader) = rig(&[0..10, 12..20]).await;
+        let (read, error) = all(&reader, 20).await;
+        assert!(error.is_none() && read == records(0..10), "{error:?}");
+        let (name, bytes) = piece(10..12);
+        reader.archive.write(LOG, name, bytes).await.unwrap();
+        assert_eq!(all(&reader, 20).await.0, records(0..20));
+    }
+
+    #[tokio::test]
+    async fn a_damaged_piece_is_not_read_and_another_one_is() {
+        let (_directory, reader) = rig(&[0..10, 5..15]).await;
+        let (longer, _) = piece(5..15);
+        let place = reader.archive.place(LOG, longer);
+        let mut bytes = std::fs::read(&place).unwrap();
+        bytes[100] ^= 1;
+        std::fs::write(&place, bytes).unwrap();
+        let (read, error) = all(&reader, 15).await;
+        assert_eq!(read, records(0..10));
+        assert!(error.unwrap().to_string().contains(&place));
+    }
+}

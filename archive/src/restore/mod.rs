@@ -1,0 +1,237 @@
+//! Copies an archive into a new cluster: once, or continuously until that cluster takes over.
+//!
+//! `point.rs` works out what the original had at a time, and `target.rs` brings the new cluster to that state.
+
+mod fallback;
+pub(crate) mod gaps;
+mod logs;
+pub(crate) mod point;
+#[cfg(test)]
+mod point_tests;
+mod records;
+pub(crate) mod takeover;
+mod target;
+
+use std::time::Duration;
+
+use anyhow::{anyhow, ensure};
+use waltz_client::Client;
+use waltz_client::tools::shown_moment;
+use waltz_core::time::WallTime;
+
+use crate::{Archive, Moment, MomentError, Omitted, Progress, State};
+use target::Target;
+
+/// The settings of a restore.
+#[derive(Clone, Copy)]
+pub struct RestoreOptions<'a> {
+    /// Goes on where the archive lacks transactions. Such a partition then begins after the gap, or ends before it.
+    pub accept_gap: bool,
+    /// How long the new cluster may take for one step.
+    pub timeout: Duration,
+    /// Receives the progress of each copy.
+    pub progress: Progress<'a>,
+}
+
+/// A restore into one cluster. It can be dropped at any point, and another one goes on from there.
+pub struct Restore<'a> {
+    options: RestoreOptions<'a>,
+    target: Target,
+    /// The last restore point that was copied.
+    reached: Option<WallTime>,
+    /// The last restore point at which a stall was reported.
+    stall_reported: Option<WallTime>,
+}
+
+/// The state of the new cluster.
+#[derive(Debug, Default)]
+pub struct Restored {
+    /// Its restore point, if all partitions are known to be of one time.
+    pub time: Option<WallTime>,
+    /// How many partitions it has.
+    pub partitions: usize,
+    /// How many transactions this restore has copied.
+    pub copied: u64,
+    /// Whether retention is suspended until an operator confirms each log.
+    pub is_held: bool,
+    /// After a restore to the newest point, the later transactions that the archive has.
+    pub newer: Vec<Omitted>,
+    /// Why the nodes published no restore point with these transactions, if they said so.
+    pub stalled: Option<String>,
+}
+
+/// The result of one round of a follower.
+#[derive(Debug)]
+pub enum FollowRound {
+    /// It has copied a newer restore point.
+    Copied(Restored),
+    /// The archive has no newer restore point.
+    Unchanged,
+    /// The cluster has taken over, so the follower's work is done.
+    TakenOver,
+}
+
+impl<'a> Restore<'a> {
+    /// `client` must be connected with the log name [`ALL_LOGS_OF_COPY`](waltz_core::membership::ALL_LOGS_OF_COPY), so
+    /// that nodes refuse its requests after a takeover.
+    pub fn new(client: Client, options: RestoreOptions<'a>) -> Self {
+        let target = Target::new(client, options.timeout);
+        Self { options, target, reached: None, stall_reported: None }
+    }
+
+    /// Copies the state at `moment`, and opens the cluster for appends. It writes nothing to the archive.
+    ///
+    /// # Errors
+    /// When the archive lacks anything of that state, or the cluster is not new and empty.
+    pub async fn to(mut self, archive: &Archive, moment: Moment) -> anyhow::Result<Restored> {
+        let is_newest = moment == Moment::Newest;
+        let moment = if is_newest { archive.newest_readable().await? } else { moment };
+        let mut state = self.begin(archive, moment).await?;
+        self.copy(archive, &mut state).await?;
+        self.open(archive, is_newest.then_some(&state)).await
+    }
+
+    /// Copies the newest restore point, stops the original's archiving, and opens the cluster for appends.
+    ///
+    /// # Errors
+    /// As [`Self::to`], and when another cluster has taken over.
+    pub async fn take_over(mut self, archive: &Archive) -> anyhow::Result<Restored> {
+        let cluster = self.target.identity().await?;
+        archive.check_takeover(&cluster).await?;
+        let mut state = self.begin(archive, archive.newest_readable().await?).await?;
+        self.copy(archive, &mut state).await?;
+        // Only now: a takeover that can't succeed must leave the original alone.
+        archive.claim_takeover(&cluster, &shown_moment(self.target.clock().wall_time())).await?;
+        state = self.look_up(archive, archive.newest_readable().await?).await?;
+        self.copy(archive, &mut state).await?;
+        self.open(archive, Some(&state)).await
+    }
+
+    /// Opens the cluster for appends with whatever a follower has copied.
+    ///
+    /// # Errors
+    /// When the cluster is not a copy of an archive, or does not answer.
+    pub async fn take_over_without_archive(mut self) -> anyhow::Result<Restored> {
+        self.target.open_as_it_is().await?;
+        Ok(self.restored())
+    }
+
+    /// Makes the cluster a follower of the archive. Then call [`Self::follow`] in a loop.
+    ///
+    /// # Errors
+    /// As [`Self::to`].
+    pub async fn begin_following(&self, archive: &Archive) -> anyhow::Result<()> {
+        self.begin(archive, Moment::Newest).await.map(drop)
+    }
+
+    /// Copies the newest restore point, if it is new.
+    ///
+    /// # Errors
+    /// When the archive or the cluster fails. The next round tries again.
+    pub async fn follow(&mut self, archive: &Archive) -> anyhow::Result<FollowRound> {
+        if !self.target.is_copy().await? {
+            return Ok(FollowRound::TakenOver);
+        }
+        if archive.newest_catalog().await?.is_none_or(|newest| Some(newest.time) > self.reached) {
+            let mut state = self.look_up(archive, Moment::Newest).await?;
+            self.copy(archive, &mut state).await?;
+            return Ok(FollowRound::Copied(self.restored()));
+        }
+        if let Some(point) = self.reached.filter(|point| self.stall_reported != Some(*point))
+            && let Some(stall) = archive.stall_after(point).await?
+        {
+            self.stall_reported = self.reached;
+            let (point, reason) = (shown_moment(point), stall.reason);
+            tracing::warn!("all logs are held back at the restore point {point}: {reason}");
+        }
+        Ok(FollowRound::Unchanged)
+    }
+
+    async fn begin(&self, archive: &Archive, moment: Moment) -> anyhow::Result<State> {
+        let state = self.look_up(archive, moment).await?;
+        self.target.begin(archive.identity_for_restore(&state).await?, &state).await?;
+        Ok(state)
+    }
+
+    async fn copy(&mut self, archive: &Archive, state: &mut State) -> anyhow::Result<()> {
+        self.target.copy(archive, state, self.options.progress).await?;
+        self.reached = state.time;
+        Ok(())
+    }
+
+    /// Ends the copy. If the `newest` state was asked for, the result says what the archive has beyond it.
+    async fn open(self, archive: &Archive, newest: Option<&State>) -> anyhow::Result<Restored> {
+        let mut restored = self.restored();
+        if let Some((state, point)) = newest.zip(self.reached) {
+            restored.newer = state.newer().await?;
+            let stall = archive.stall_after(point).await?.filter(|_| !restored.newer.is_empty());
+            restored.stalled = stall.map(|stall| stall.reason);
+        }
+        self.target.open().await?;
+        Ok(restored)
+    }
+
+    fn restored(&self) -> Restored {
+        let Self { target, reached: time, .. } = self;
+        let (partitions, copied, is_held) =
+            (target.ends().len(), target.copied(), target.is_held());
+        Restored { time: *time, partitions, copied, is_held, ..Restored::default() }
+    }
+
+    /// The state at a moment, if the archive has all of it or gaps are accepted.
+    async fn look_up(&self, archive: &Archive, moment: Moment) -> anyhow::Result<State> {
+        let state = State::of(archive, moment, self.target.ends()).await;
+        let (state, url) = (state.map_err(|error| with_advice(archive, error))?, archive.url());
+        for gap in state.gaps() {
+            ensure!(
+                self.options.accept_gap,
+                "{url} {gap}: put the missing objects back, or say --accept-gap"
+            );
+            tracing::warn!("{url} {gap}");
+        }
+        warn_of_limits(&state);
+        Ok(state)
+    }
+}
+
+fn with_advice(archive: &Archive, error: MomentError) -> anyhow::Error {
+    match error {
+        MomentError::TooLate { newest } => anyhow!(
+            "the newest moment that {} has whole is {}: name that or an earlier one, or leave --at out",
+            archive.url(),
+            shown_moment(newest)
+        ),
+        MomentError::TooEarly { first } => anyhow!(
+            "{} has nothing that old: its first restore point is {}. Name that or a later time",
+            archive.url(),
+            shown_moment(first)
+        ),
+        MomentError::BeforeRestore { first } => anyhow!(
+            "{} is the archive of a restored cluster, and its first restore point is {}: name that or \
+             a later time, or restore from the archive of the original cluster",
+            archive.url(),
+            shown_moment(first)
+        ),
+        MomentError::NoCatalog => anyhow!("{} can't be restored: {error}", archive.url()),
+        MomentError::Archive(error) => error.into(),
+    }
+}
+
+fn warn_of_limits(state: &State) {
+    if let Some(first) = state.before_first.map(shown_moment) {
+        tracing::warn!(
+            "that time is before the first restore point, {first}: logs get their names and settings of \
+             that point and no consumers. Logs that were deleted before it, or still empty at that \
+             time, are left out"
+        );
+    }
+    if let Some(recorded) = state.marks_time.map(shown_moment) {
+        tracing::warn!(
+            "consumer marks are restored as they were at {recorded}: consumers that resume from them \
+             may get transactions again"
+        );
+    }
+    for name in &state.pruned {
+        tracing::warn!("log {name} is left out: it was deleted later, and pruned from the archive");
+    }
+}

@@ -1,0 +1,291 @@
+//! The cluster that an archive is copied into.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use waltz_client::tools::survey::describe;
+use waltz_client::{
+    ArchiveId, Client, CopyStep, Lineage, LogId, Mark, OperateError, OperatorRefusal,
+    OperatorRequest, PartitionId, TermsChange,
+};
+use waltz_core::planted::{Planted, PlantedBug};
+use waltz_runtime::Clock;
+
+use super::logs;
+use super::records::{self, Tally};
+use crate::census::Census;
+use crate::{Archive, Progress, State};
+
+/// So many partitions are copied at a time, each with one piece in memory.
+const AT_ONCE: usize = 8;
+/// So many requests that bring no records are under way at a time.
+const REQUESTS_AT_ONCE: usize = 32;
+/// The pause before the cluster is asked again.
+const PAUSE: Duration = Duration::from_millis(20);
+/// Each request leaves a line in the log of a node.
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const NO_CLUSTER: &str =
+    "the nodes have made no cluster yet: start all of them, with --partitions 1";
+
+/// A cluster that is copied into, and what this run knows of it.
+#[derive(Debug)]
+pub(super) struct Target {
+    asker: Asker,
+    ends: BTreeMap<PartitionId, Mark>,
+    originals: BTreeMap<PartitionId, Lineage>,
+    consumers: BTreeMap<(PartitionId, String), Mark>,
+    /// The logs that this run has kept from being trimmed.
+    held: BTreeSet<LogId>,
+    copied: u64,
+}
+
+/// Asks the cluster, by a client of all logs.
+#[derive(Debug)]
+pub(super) struct Asker {
+    pub(super) client: Client,
+    timeout: Duration,
+}
+
+impl Asker {
+    /// Asks until the node has heard of the steps before this one, and names are free that logs gave up.
+    pub(super) async fn ask(&self, request: OperatorRequest) -> Result<(), OperateError> {
+        use OperatorRefusal::{FormerLogName, NoCopy, UnknownLog, UnknownPartition};
+        let clock = self.client.clock();
+        let (end, mut pause) = (clock.now() + self.timeout, PAUSE);
+        loop {
+            match self.client.operate(request.clone()).await {
+                Err(OperateError::Refused(
+                    FormerLogName { .. } | NoCopy | UnknownLog { .. } | UnknownPartition { .. },
+                )) if clock.now() < end => clock.sleep(pause).await,
+                answer => return answer,
+            }
+            pause = (2 * pause).min(LONGEST_PAUSE);
+        }
+    }
+
+    pub(super) async fn step(&self, step: CopyStep) -> Result<(), OperateError> {
+        self.ask(OperatorRequest::Copy { step }).await
+    }
+
+    /// Looks until something is found. The last failure ends that once the time is over.
+    pub(super) async fn until<T>(
+        &self,
+        mut look: impl AsyncFnMut() -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let clock = self.client.clock();
+        let end = clock.now() + self.timeout;
+        loop {
+            match look().await {
+                Err(_) if clock.now() < end => clock.sleep(PAUSE).await,
+                found => return found,
+            }
+        }
+    }
+}
+
+impl Target {
+    pub(super) fn new(client: Client, timeout: Duration) -> Self {
+        let (ends, originals, consumers, held) = Default::default();
+        Self { asker: Asker { client, timeout }, ends, originals, consumers, held, copied: 0 }
+    }
+
+    pub(super) fn clock(&self) -> &Clock {
+        self.asker.client.clock()
+    }
+
+    /// Where its partitions end, as far as this run has copied them.
+    pub(super) fn ends(&self) -> &BTreeMap<PartitionId, Mark> {
+        &self.ends
+    }
+
+    /// How many transactions this run has copied.
+    pub(super) fn copied(&self) -> u64 {
+        self.copied
+    }
+
+    /// Whether logs are kept whole until an operator confirms them.
+    pub(super) fn is_held(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// The lineage of the cluster's first partition, which tells it from other clusters.
+    pub(super) async fn identity(&self) -> anyhow::Result<Lineage> {
+        let first = async || {
+            let mut known = self.asker.client.lineages(Some(PartitionId(0))).await?;
+            Ok(known.partitions.pop().context(NO_CLUSTER)?.1)
+        };
+        self.asker.until(first).await
+    }
+
+    pub(super) async fn is_copy(&self) -> anyhow::Result<bool> {
+        Ok(self.asker.client.lineages(Some(PartitionId(0))).await?.source.is_some())
+    }
+
+    /// Makes an empty cluster a copy of this archive. One that is goes on.
+    pub(super) async fn begin(&self, archive: ArchiveId, state: &State) -> anyhow::Result<()> {
+        let Asker { client, .. } = &self.asker;
+        let census = self.asker.until(async || {
+            ensure!(!describe(client).await?.partitions.is_empty(), NO_CLUSTER);
+            Census::take(client).await
+        });
+        if let Some(Census { catalog, .. }) = census.await? {
+            ensure!(
+                catalog.logs.len() == 1
+                    && catalog.partitions().all(|(_, it)| it.after == Mark::NONE),
+                "the cluster has logs or transactions of its own: restore into new, empty nodes"
+            );
+            let (own, wanted) = (catalog.logs[0].partitions.len(), state.logs[0].partitions.len());
+            ensure!(
+                own <= wanted,
+                "the log default had {wanted} partitions, and has {own} in this cluster: start \
+                 new, empty nodes with --partitions 1"
+            );
+        }
+        self.asker.step(CopyStep::Begin { archive }).await?;
+        self.require_copy().await
+    }
+
+    /// Fails unless the cluster is a copy. The node that is asked gets some time to hear of that.
+    async fn require_copy(&self) -> anyhow::Result<()> {
+        let has_heard = async || {
+            ensure!(self.is_copy().await?, OperatorRefusal::NoCopy);
+            Ok(())
+        };
+        self.asker.until(has_heard).await
+    }
+
+    /// Brings the cluster to a state. Consumers are registered before their transactions come, so that none is
+    /// trimmed, and advance when all have: a carrier's mark says that other partitions have something.
+    pub(super) async fn copy(
+        &mut self,
+        archive: &Archive,
+        state: &mut State,
+        progress: Progress<'_>,
+    ) -> anyhow::Result<()> {
+        // The archive may have taken long to answer. Nodes of protocol version 13 don't check this themselves.
+        if !archive.planted.has(PlantedBug::FollowAfterTakeover) {
+            self.require_copy().await?;
+        }
+        if !archive.planted.has(PlantedBug::TrimRestored) {
+            self.hold(state).await?;
+        }
+        // A step that is sent again, as its answer got lost, is refused.
+        self.asker.until(async || logs::make(&self.asker, &state.logs).await).await?;
+        let partitions: BTreeSet<_> = state.partitions().map(|one| one.id).collect();
+        self.ends.retain(|partition, _| partitions.contains(partition));
+        self.consumers.retain(|(partition, _), _| partitions.contains(partition));
+        let new = consumers(state).into_keys().filter(|key| !self.consumers.contains_key(key));
+        self.advance(new.map(|key| (key, Mark::NONE)).collect()).await?;
+        self.copy_records(state, archive.planted, progress).await?;
+        let wanted = consumers(state);
+        for key in self.consumers.clone().into_keys().filter(|key| !wanted.contains_key(key)) {
+            self.consumers.remove(&key);
+            let (partition, consumer) = key;
+            match self.asker.ask(OperatorRequest::RemoveConsumer { partition, consumer }).await {
+                Err(OperateError::Refused(OperatorRefusal::UnknownConsumer { .. })) => {}
+                removed => removed?,
+            }
+        }
+        let moved = wanted.into_iter().filter(|(key, mark)| self.consumers.get(key) < Some(mark));
+        self.advance(moved.collect()).await?;
+        logs::configure(&self.asker, &state.logs).await
+    }
+
+    async fn copy_records(
+        &mut self,
+        state: &mut State,
+        planted: Planted,
+        progress: Progress<'_>,
+    ) -> anyhow::Result<()> {
+        let tally = Tally::new(state, &self.ends, progress);
+        let mut copies = Vec::new();
+        for log in &mut state.logs {
+            for one in &mut log.partitions {
+                let is_new = self.originals.get(&one.id) != Some(one.chain.lineage());
+                if !is_new && self.ends.get(&one.id) == Some(&one.end) {
+                    continue;
+                }
+                let (asker, tally, name) = (&self.asker, &tally, &log.name);
+                let is_exempt = log.is_exempt && !planted.has(PlantedBug::ExclusionStopsFollower);
+                copies.push(async move {
+                    let (copied, number) = (
+                        records::copy(asker, one, is_new, is_exempt, tally).await,
+                        one.id.within_log().0,
+                    );
+                    let is_continued = copied.with_context(|| {
+                        format!("partition {number} of log {name} is not copied")
+                    })?;
+                    anyhow::Ok((one.id, one.end, is_continued.then(|| one.chain.lineage().clone())))
+                });
+            }
+        }
+        let copied: anyhow::Result<Vec<_>> =
+            stream::iter(copies).buffer_unordered(AT_ONCE).try_collect().await;
+        self.copied += tally.copied();
+        for (partition, end, original) in copied? {
+            self.ends.insert(partition, end);
+            self.originals.extend(original.map(|original| (partition, original)));
+        }
+        Ok(())
+    }
+
+    async fn advance(&mut self, marks: Vec<((PartitionId, String), Mark)>) -> anyhow::Result<()> {
+        let requests = marks.iter().cloned().map(|((partition, consumer), mark)| {
+            self.asker.ask(OperatorRequest::AdvanceConsumer { partition, consumer, mark })
+        });
+        stream::iter(requests).buffer_unordered(REQUESTS_AT_ONCE).try_collect::<()>().await?;
+        self.consumers.extend(marks);
+        Ok(())
+    }
+
+    /// Suspends retention in the logs of a state, unless the cluster has an archive of its own: their age limits would
+    /// trim at once what is copied. Each log is held once, so that an operator can confirm it while a follower runs.
+    async fn hold(&mut self, state: &State) -> anyhow::Result<()> {
+        let logs = state.logs.iter().map(|log| log.id).filter(|id| !self.held.contains(id));
+        let logs: BTreeSet<_> = logs.collect();
+        if logs.is_empty() || !self.asker.client.terms().await?.new_logs().is_empty() {
+            return Ok(());
+        }
+        let change = TermsChange::Hold { logs: logs.clone() };
+        self.asker.ask(OperatorRequest::ChangeTerms { change }).await?;
+        self.held.extend(logs);
+        Ok(())
+    }
+
+    /// Ends the copy.
+    pub(super) async fn open(&self) -> anyhow::Result<()> {
+        let ends = self.ends.iter().map(|(partition, end)| (*partition, *end)).collect();
+        let ended =
+            self.asker.client.operate(OperatorRequest::Copy { step: CopyStep::End { ends } });
+        match ended.await {
+            // The request is sent again if its answer got lost.
+            Ok(()) | Err(OperateError::Refused(OperatorRefusal::NoCopy)) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Ends the copy where each partition is now.
+    pub(super) async fn open_as_it_is(&mut self) -> anyhow::Result<()> {
+        let known = self.asker.client.lineages(None).await?;
+        if known.source.is_none() {
+            bail!(OperatorRefusal::NoCopy);
+        }
+        for (partition, _) in known.partitions {
+            self.ends.insert(partition, records::end_of(&self.asker, partition).await?);
+        }
+        let terms = self.asker.client.terms().await?;
+        let logs = self.ends.keys().map(|partition| partition.log());
+        self.held = logs.filter(|log| terms.of(*log).is_some_and(|terms| terms.is_held)).collect();
+        self.open().await
+    }
+}
+
+/// The marks of all consumers, by partition and name.
+fn consumers(state: &State) -> BTreeMap<(PartitionId, String), Mark> {
+    let all = state
+        .partitions()
+        .flat_map(|one| one.consumers.iter().map(|(name, mark)| ((one.id, name.clone()), *mark)));
+    all.collect()
+}

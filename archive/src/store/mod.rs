@@ -1,0 +1,561 @@
+//! An archive in an object store: pieces below one folder.
+
+pub(crate) mod credentials;
+mod deadline;
+mod directory;
+mod identity;
+pub(crate) mod objects;
+mod retry;
+#[cfg_attr(not(feature = "s3"), path = "s3_absent.rs")]
+mod s3;
+#[cfg(all(test, feature = "s3"))]
+mod s3_tests;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::ops::Range;
+use std::path::{Component, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use object_store::local::LocalFileSystem;
+use object_store::path::{Path, PathPart};
+use object_store::{
+    GetOptions, GetResult, GetResultPayload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
+};
+use waltz_core::id::{ArchiveId, TransactionId};
+use waltz_core::planted::Planted;
+use waltz_core::secret::redact;
+
+use crate::error::ArchiveError;
+use crate::format::piece::{LogName, Piece};
+use crate::format::stream::StreamError;
+use crate::statistics::ArchiveStatistics;
+use crate::store::credentials::parse_without_credentials;
+use crate::store::directory::{Directory, Former};
+use crate::store::objects::PieceStore;
+use crate::store::retry::Requests;
+
+/// The object that says which archive it is, in 16 hexadecimal digits.
+const IDENTITY: &str = "archive-id";
+/// The object that names the cluster whose nodes write the archive.
+const OWNER: &str = "archive-owner";
+/// The object that says when another cluster has taken over from that one.
+pub(crate) const SUCCESSOR: &str = "archive-successor";
+/// No object beside the pieces is longer.
+const LONGEST_NOTE: u64 = 64 << 20;
+/// About the size of one page of a listing.
+const PAGE_BYTES: u64 = 512 << 10;
+
+/// An archive, open. Clones share it.
+#[derive(Debug, Clone)]
+pub struct Archive {
+    store: Arc<dyn ObjectStore>,
+    requests: Requests,
+    /// The folder of it.
+    folder: Path,
+    /// Where that is, for people.
+    url: String,
+    /// A local one's directory.
+    directory: Option<PathBuf>,
+    /// Which archive it has to be.
+    expected: Option<ArchiveId>,
+    /// Draws the id of a new archive.
+    random: fn() -> u64,
+    /// The rule that users of this archive break, in simulations.
+    pub(crate) planted: Planted,
+}
+
+impl Archive {
+    /// Names an archive: by a directory or a `file://` address of one, or by `s3://BUCKET/FOLDER`,
+    /// whose settings come from the variables `AWS_*`. Nothing is asked of it yet.
+    ///
+    /// # Errors
+    /// When it names none, or settings of it are missing or wrong.
+    pub fn open(url: &str) -> Result<Self, ArchiveError> {
+        let text = |name: OsString, value: OsString| {
+            Some((name.into_string().ok()?, value.into_string().ok()?))
+        };
+        Self::open_with(url, std::env::vars_os().filter_map(|(name, value)| text(name, value)))
+    }
+
+    /// The same, with these variables instead of the environment's.
+    ///
+    /// # Errors
+    /// When it names none, or settings of it are missing or wrong.
+    pub fn open_with(
+        url: &str,
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Self, ArchiveError> {
+        let wrong = |reason: String| ArchiveError::Url { url: redact(url).into_owned(), reason };
+        if url.is_empty() {
+            return Err(wrong("it is empty".to_owned()));
+        }
+        if !url.contains("://") {
+            let mut directory =
+                std::path::absolute(url).map_err(|error| wrong(error.to_string()))?;
+            // The store's names have no such parts.
+            if directory.components().any(|part| part == Component::ParentDir) {
+                let resolved = directory.canonicalize();
+                directory = resolved.map_err(|_| ArchiveError::Absent(directory))?;
+            }
+            return Self::local(directory).map_err(wrong);
+        }
+        let parsed = parse_without_credentials(url).map_err(wrong)?;
+        match parsed.scheme() {
+            "file" => {
+                let directory = parsed.to_file_path();
+                let directory = directory.map_err(|()| wrong("it is no path".to_owned()))?;
+                Self::local(directory).map_err(wrong)
+            }
+            "s3" => {
+                let store = s3::connect(&parsed, variables).map_err(wrong)?;
+                let folder = Path::from_url_path(parsed.path());
+                let folder = folder.map_err(|error| wrong(error.to_string()))?;
+                let url = parsed.to_string();
+                let requests =
+                    Requests { deadlines: Some(Arc::default()), statistics: Arc::default() };
+                Ok(Self { requests, url, ..Self::in_store(store, folder, identity::random) })
+            }
+            other => Err(wrong(format!("archives of {other:?} are not known"))),
+        }
+    }
+
+    fn local(directory: PathBuf) -> Result<Self, String> {
+        let folder = Path::from_absolute_path(&directory).map_err(|error| error.to_string())?;
+        let store = Arc::new(LocalFileSystem::new());
+        let url = directory.display().to_string();
+        let directory = Some(directory);
+        Ok(Self { url, directory, ..Self::in_store(store, folder, identity::random) })
+    }
+
+    /// An archive in a folder of any store. Its requests have no timeout. `random` draws its id if it has none.
+    pub fn in_store(store: Arc<dyn ObjectStore>, folder: Path, random: fn() -> u64) -> Self {
+        let requests = Requests { deadlines: None, statistics: Arc::default() };
+        let (url, planted) = (folder.to_string(), Planted::NONE);
+        Self { store, requests, folder, url, directory: None, expected: None, random, planted }
+    }
+
+    /// The same archive, whose users break this rule in a simulation.
+    #[must_use]
+    pub fn with_planted(self, planted: Planted) -> Self {
+        Self { planted, ..self }
+    }
+
+    /// The same archive, which counts its stalled requests in `statistics`.
+    #[must_use]
+    pub fn counting_in(mut self, statistics: Arc<ArchiveStatistics>) -> Self {
+        self.requests.statistics = statistics;
+        self
+    }
+
+    /// The same archive, whose small requests time out after `latency` at first.
+    #[cfg(all(test, feature = "s3"))]
+    pub(crate) fn with_latency(mut self, latency: std::time::Duration) -> Self {
+        self.requests.deadlines = Some(Arc::new(crate::store::deadline::Deadlines::new(latency)));
+        self
+    }
+
+    /// The same, which [confirms](PieceStore::confirm) that it has this identity, and that nobody has taken over.
+    /// A directory without this identity is neither written nor listed.
+    #[must_use]
+    pub fn expecting(self, identity: ArchiveId) -> Self {
+        Self { expected: Some(identity), ..self }
+    }
+
+    /// Where it is, for people.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// All logs with pieces in it, and those pieces with their lengths in bytes.
+    ///
+    /// # Errors
+    /// When the store can't tell.
+    pub async fn logs(&self) -> Result<BTreeMap<LogName, BTreeMap<Piece, u64>>, ArchiveError> {
+        self.list_in(&self.folder, None).await
+    }
+
+    /// One log's pieces, with their lengths in bytes. They may overlap.
+    ///
+    /// # Errors
+    /// When the store can't tell.
+    pub async fn pieces(&self, log: LogName) -> Result<BTreeMap<Piece, u64>, ArchiveError> {
+        let mut logs = self.list_in(&self.of_log(log), None).await?;
+        Ok(logs.remove(&log).unwrap_or_default())
+    }
+
+    /// The pieces in a folder; of those whose names come after another, if one is given.
+    async fn list_in(
+        &self,
+        folder: &Path,
+        after: Option<&Path>,
+    ) -> Result<BTreeMap<LogName, BTreeMap<Piece, u64>>, ArchiveError> {
+        let mut logs = BTreeMap::<_, BTreeMap<_, _>>::new();
+        let named = |object: ObjectMeta| Some((self.named(&object.location)?, object.size));
+        for ((log, piece), bytes) in self.select(folder, after, usize::MAX, named).await? {
+            logs.entry(log).or_default().insert(piece, bytes);
+        }
+        Ok(logs)
+    }
+
+    /// Lists a folder, and returns the first `limit` values that `pick` makes of its objects.
+    async fn select<T>(
+        &self,
+        folder: &Path,
+        after: Option<&Path>,
+        limit: usize,
+        pick: impl Fn(ObjectMeta) -> Option<T>,
+    ) -> Result<Vec<T>, ArchiveError> {
+        let pick = &pick;
+        let listed = self.requests.send("list", self.shown(folder), |attempt| async move {
+            let mut objects = match after {
+                Some(after) => self.store.list_with_offset(Some(folder), after),
+                None => self.store.list(Some(folder)),
+            };
+            let mut picked = Vec::new();
+            while picked.len() < limit {
+                match attempt.step(PAGE_BYTES, objects.try_next()).await? {
+                    Ok(Some(object)) => picked.extend(pick(object)),
+                    Ok(None) => break,
+                    Err(error) => return Ok(Err(error)),
+                }
+            }
+            Ok(Ok(picked))
+        });
+        let listed = listed.await?;
+        // The listing of a directory counts only if the directory is still mounted at its end.
+        self.in_place()?;
+        listed.map_err(|source| self.failed("list", folder, source))
+    }
+
+    /// Fails if the bucket or directory does not exist or can't be listed.
+    pub(crate) async fn check_listable(&self) -> Result<(), ArchiveError> {
+        self.select(&self.folder, None, 1, |_| Some(())).await.map(drop)
+    }
+
+    /// The piece that an object is by its name, if it is one.
+    fn named(&self, object: &Path) -> Option<(LogName, Piece)> {
+        let parts: Vec<PathPart<'_>> = object.prefix_match(&self.folder)?.collect();
+        let [partition, creation, file] = &parts[..] else {
+            return None;
+        };
+        let log = LogName::parse(partition.as_ref(), creation.as_ref())?;
+        Some((log, Piece::parse(file.as_ref())?))
+    }
+
+    /// Which archive it is, wherever it is mounted or copied to. `None`: it is empty, or was only written to by
+    /// releases that gave archives no identity.
+    ///
+    /// # Errors
+    /// When the store can't tell.
+    pub async fn identity(&self) -> Result<Option<ArchiveId>, ArchiveError> {
+        match self.read_identity().await {
+            Ok(identity) => Ok(Some(identity)),
+            Err(ArchiveError::Missing { .. }) => {
+                // A bucket that is not there is another matter.
+                self.check_listable().await?;
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Which archive it is. One without an identity gets one now.
+    ///
+    /// # Errors
+    /// When the store can't tell, or takes nothing.
+    pub async fn identify(&self) -> Result<ArchiveId, ArchiveError> {
+        if let Some(identity) = self.identity().await? {
+            return Ok(identity);
+        }
+        self.create(IDENTITY, format!("{}\n", ArchiveId((self.random)()))).await?;
+        self.read_identity().await
+    }
+
+    /// The name of the cluster whose nodes write it, if those of any do.
+    ///
+    /// # Errors
+    /// When the store can't tell.
+    pub async fn owner(&self) -> Result<Option<String>, ArchiveError> {
+        self.text(OWNER).await
+    }
+
+    /// Says that another cluster goes on from what the archive has. The owner's nodes write no more.
+    ///
+    /// # Errors
+    /// When the store takes nothing.
+    pub async fn take_over(&self, when: &str) -> Result<(), ArchiveError> {
+        self.create(SUCCESSOR, format!("{when}\n")).await
+    }
+
+    async fn text(&self, name: &str) -> Result<Option<String>, ArchiveError> {
+        let bytes = self.note(name).await?;
+        Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).trim().to_owned()))
+    }
+
+    /// An object beside the logs, if it is there.
+    pub(crate) async fn note(&self, name: &str) -> Result<Option<Bytes>, ArchiveError> {
+        match self.fetch(&self.beside(name), Some(0..LONGEST_NOTE)).await {
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(ArchiveError::Missing { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Writes an object beside the logs, in place of a former one.
+    pub(crate) async fn put_note(&self, name: &str, bytes: Bytes) -> Result<(), ArchiveError> {
+        self.put_object(&self.beside(name), bytes, Former::Replaced).await
+    }
+
+    /// The names of the objects in a folder beside the logs.
+    pub(crate) async fn notes(&self, folder: &str) -> Result<Vec<String>, ArchiveError> {
+        let name = |object: ObjectMeta| object.location.filename().map(str::to_owned);
+        self.select(&self.beside(folder), None, usize::MAX, name).await
+    }
+
+    fn beside(&self, name: &str) -> Path {
+        name.split('/').fold(self.folder.clone(), Path::join)
+    }
+
+    async fn put_object(
+        &self,
+        object: &Path,
+        bytes: Bytes,
+        former: Former,
+    ) -> Result<(), ArchiveError> {
+        let written = match self.in_place()? {
+            Some(directory) => {
+                let path = self.below(object);
+                on_disk(move || directory.write(&path, &bytes, former)).await
+            }
+            None => self.upload(object, bytes, former).await?,
+        };
+        written.map_err(|source| self.failed("write", object, source))
+    }
+
+    async fn upload(
+        &self,
+        object: &Path,
+        bytes: Bytes,
+        former: Former,
+    ) -> Result<object_store::Result<()>, ArchiveError> {
+        if former == Former::Stays {
+            match self.send_put(object, &bytes, PutMode::Create).await? {
+                Ok(()) | Err(object_store::Error::AlreadyExists { .. }) => return Ok(Ok(())),
+                Err(error) if !can_not_create(&error) => return Ok(Err(error)),
+                Err(_) => {}
+            }
+        }
+        self.send_put(object, &bytes, PutMode::Overwrite).await
+    }
+
+    async fn send_put(
+        &self,
+        object: &Path,
+        bytes: &Bytes,
+        mode: PutMode,
+    ) -> Result<object_store::Result<()>, ArchiveError> {
+        let put = || self.store.put_opts(object, bytes.clone().into(), mode.clone().into());
+        let length = bytes.len() as u64;
+        let sent = self.requests.send("write", self.shown(object), |it| it.upload(length, put()));
+        Ok(sent.await?.map(drop))
+    }
+
+    /// Removes an object, if it exists.
+    async fn delete(&self, object: &Path) -> Result<(), ArchiveError> {
+        let delete = || self.store.delete(object);
+        match self.requests.send("remove", self.shown(object), |it| it.step(0, delete())).await? {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(source) => Err(self.failed("remove", object, source)),
+        }
+    }
+
+    /// Says that the nodes of this cluster write it, unless it has an owner.
+    ///
+    /// # Errors
+    /// When the store takes nothing.
+    pub async fn own(&self, cluster: &str) -> Result<(), ArchiveError> {
+        self.create(OWNER, format!("{cluster}\n")).await
+    }
+
+    /// Writes an object beside the logs, unless there is one of this name.
+    async fn create(&self, name: &str, text: String) -> Result<(), ArchiveError> {
+        self.put_object(&self.beside(name), text.into(), Former::Stays).await
+    }
+
+    async fn fetch(&self, object: &Path, range: Option<Range<u64>>) -> Result<Bytes, ArchiveError> {
+        let failed =
+            |source| self.in_place().err().unwrap_or_else(|| self.failed("read", object, source));
+        let options = GetOptions { range: range.clone().map(Into::into), ..GetOptions::default() };
+        let options = &options;
+        let fetched = self.requests.send("read", self.shown(object), |attempt| async move {
+            match attempt.step(0, self.store.get_opts(object, options.clone())).await? {
+                Ok(GetResult { payload: GetResultPayload::File(file, _), range, .. }) => {
+                    Ok(on_disk(move || read_part(file, range)).await)
+                }
+                Ok(found) => attempt.download(found).await,
+                Err(error) => Ok(Err(error)),
+            }
+        });
+        match fetched.await? {
+            Ok(bytes) => Ok(bytes),
+            // Stores refuse a range that begins beyond the object. That is for its reader to judge.
+            Err(source @ object_store::Error::Generic { .. }) if is_beyond(&source) => {
+                range.map(|_| Bytes::new()).ok_or_else(|| failed(source))
+            }
+            Err(source) => Err(failed(source)),
+        }
+    }
+
+    async fn read_identity(&self) -> Result<ArchiveId, ArchiveError> {
+        let object = self.folder.clone().join(IDENTITY);
+        let bytes = self.fetch(&object, None).await?;
+        identity_in(&bytes).ok_or_else(|| {
+            let reason = "it is to say which archive this is, in 16 hexadecimal digits".to_owned();
+            let source = StreamError::Damaged { offset: 0, reason };
+            ArchiveError::Damaged { object: self.shown(&object), source }
+        })
+    }
+
+    /// Where a piece is, for people.
+    pub fn place(&self, log: LogName, piece: Piece) -> String {
+        self.shown(&self.object(log, piece))
+    }
+
+    fn of_log(&self, log: LogName) -> Path {
+        let [partition, creation] = log.folders();
+        self.folder.clone().join(partition).join(creation)
+    }
+
+    fn object(&self, log: LogName, piece: Piece) -> Path {
+        self.of_log(log).join(piece.file_name())
+    }
+
+    /// A local one's directory, if it is there and is the expected archive. A listing would only be empty if not.
+    fn in_place(&self) -> Result<Option<Directory>, ArchiveError> {
+        let Some(path) = &self.directory else { return Ok(None) };
+        let failed = |why: io::Error| match why.kind() {
+            ErrorKind::NotFound | ErrorKind::NotADirectory => ArchiveError::Absent(path.clone()),
+            _ => self.failed("open", &self.folder, of_disk(why)),
+        };
+        let directory = Directory::open(path).map_err(failed)?;
+        if let Some(expected) = self.expected
+            && identity_in(&directory.read(IDENTITY, 64).map_err(failed)?) != Some(expected)
+        {
+            return Err(ArchiveError::Replaced { url: self.url.clone(), expected });
+        }
+        Ok(Some(directory))
+    }
+
+    /// An object's name within the folder.
+    fn below(&self, object: &Path) -> String {
+        let parts: Vec<_> = object.prefix_match(&self.folder).into_iter().flatten().collect();
+        parts.iter().map(AsRef::as_ref).collect::<Vec<_>>().join("/")
+    }
+
+    fn shown(&self, object: &Path) -> String {
+        [self.url.trim_end_matches('/'), &self.below(object)].join("/")
+    }
+
+    fn failed(
+        &self,
+        action: &'static str,
+        object: &Path,
+        source: object_store::Error,
+    ) -> ArchiveError {
+        ArchiveError::of_store(self.directory.is_some(), action, self.shown(object), source)
+    }
+}
+
+fn identity_in(bytes: &[u8]) -> Option<ArchiveId> {
+    let digits = std::str::from_utf8(bytes).ok()?.trim();
+    u64::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 16).map(ArchiveId)
+}
+
+/// Whether a server says that it can't write an object only where there is none.
+fn can_not_create(error: &object_store::Error) -> bool {
+    use object_store::Error::{NotImplemented, NotSupported};
+    matches!(error, NotImplemented { .. } | NotSupported { .. })
+        || error.to_string().contains("NotImplemented")
+}
+
+async fn on_disk<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> object_store::Result<T> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or_else(|ended| Err(ended.into())).map_err(of_disk)
+}
+
+fn of_disk(why: io::Error) -> object_store::Error {
+    object_store::Error::Generic { store: "directory", source: why.into() }
+}
+
+/// Whether a store says that an object ends before the range that was asked for.
+fn is_beyond(error: &object_store::Error) -> bool {
+    let text = format!("{error:?}");
+    ["InvalidRange", "RangeNotSatisfiable", "StartTooLarge"].iter().any(|sign| text.contains(sign))
+}
+
+/// The store's own way fills the memory first, byte by byte where it is built unoptimized.
+fn read_part(mut file: File, range: Range<u64>) -> io::Result<Bytes> {
+    let length = range.end - range.start;
+    let mut bytes = Vec::new();
+    bytes.try_reserve_exact(usize::try_from(length).unwrap_or(usize::MAX))?;
+    file.seek(SeekFrom::Start(range.start))?;
+    match file.take(length).read_to_end(&mut bytes)? as u64 == length {
+        true => Ok(bytes.into()),
+        false => Err(ErrorKind::UnexpectedEof.into()),
+    }
+}
+
+impl PieceStore for Archive {
+    type Error = ArchiveError;
+
+    async fn list(&self, log: LogName, from: TransactionId) -> Result<Vec<Piece>, ArchiveError> {
+        let after = self.of_log(log).join(format!("{:020}", from.0));
+        let after = Some(&after).filter(|_| from > TransactionId::FIRST);
+        let mut logs = self.list_in(&self.of_log(log), after).await?;
+        Ok(logs.remove(&log).unwrap_or_default().into_keys().collect())
+    }
+
+    async fn get(
+        &self,
+        log: LogName,
+        piece: Piece,
+        range: Option<Range<u64>>,
+    ) -> Result<Bytes, ArchiveError> {
+        self.fetch(&self.object(log, piece), range).await
+    }
+
+    async fn put(&self, log: LogName, piece: Piece, bytes: Bytes) -> Result<(), ArchiveError> {
+        self.put_object(&self.object(log, piece), bytes, Former::Replaced).await
+    }
+
+    async fn remove(&self, log: LogName, piece: Piece) -> Result<(), ArchiveError> {
+        self.delete(&self.object(log, piece)).await
+    }
+
+    async fn confirm(&self) -> Result<(), ArchiveError> {
+        let Some(expected) = self.expected else { return Ok(()) };
+        let url = self.url.clone();
+        if self.identity().await? != Some(expected) {
+            return Err(ArchiveError::Replaced { url, expected });
+        }
+        let taken_over = self.text(SUCCESSOR).await?;
+        taken_over.map_or(Ok(()), |when| Err(ArchiveError::TakenOver { url, when }))
+    }
+
+    fn damaged(&self, log: LogName, piece: Piece, source: StreamError) -> ArchiveError {
+        ArchiveError::Damaged { object: self.place(log, piece), source }
+    }
+
+    fn is_of_piece(error: &ArchiveError) -> bool {
+        error.is_of_object()
+    }
+}

@@ -1,0 +1,50 @@
+//! Helpers for tests: records and pieces.
+
+use bytes::{Bytes, BytesMut};
+use waltz_core::id::{ClientId, CreationId, Generation, Mark, PartitionId, ReqId, TransactionId};
+use waltz_core::limits::Limits;
+use waltz_core::lock::{LockId, LockKind};
+use waltz_core::record::{Labels, NewRecord, RecordView, append_with_id, parse};
+use waltz_core::time::WallTime;
+
+use crate::format::piece::{LogName, Piece, PieceFormat, PieceWriter};
+
+pub(crate) const LOG: LogName = LogName { partition: PartitionId(3), creation: CreationId(0xc5) };
+
+pub(crate) fn record(id: u64) -> Bytes {
+    record_at(id, None)
+}
+
+pub(crate) fn record_at(id: u64, time: Option<WallTime>) -> Bytes {
+    let (client, generation, partition) = (ClientId(1), Generation(1), LOG.partition);
+    let new = NewRecord {
+        req_id: ReqId { client, generation, partition, sequence: id },
+        header: 5,
+        computed_at: Mark::NONE,
+        locks: &[(LockKind::Write, LockId::new("account", id))],
+        labels: Labels::NONE,
+        data: b"ten euros",
+    };
+    let (mut encoded, mut out) = (BytesMut::new(), BytesMut::new());
+    new.encode(&Limits::default(), &mut encoded).unwrap();
+    let (view, _) = RecordView::parse(&encoded).unwrap();
+    append_with_id(&view, TransactionId(id), time, &mut out);
+    out.freeze()
+}
+
+pub(crate) const FORMATS: [PieceFormat; 2] = [PieceFormat::Plain, PieceFormat::Compressed];
+
+pub(crate) fn piece(ids: std::ops::Range<u64>) -> (Piece, Bytes) {
+    piece_in(PieceFormat::Compressed, ids)
+}
+
+pub(crate) fn piece_in(format: PieceFormat, ids: std::ops::Range<u64>) -> (Piece, Bytes) {
+    let mut writer = PieceWriter::new(format, LOG, TransactionId(ids.start));
+    ids.for_each(|id| writer.push(&RecordView::parse(&record(id)).unwrap().0));
+    writer.end().unwrap()
+}
+
+/// The same records, each by itself.
+pub(crate) fn plain(records: Bytes) -> Bytes {
+    parse(&records).flat_map(|record| record.unwrap().to_plain()).collect()
+}

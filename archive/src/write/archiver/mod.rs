@@ -1,0 +1,304 @@
+//! The archiver of a node: it writes the partitions that the node serves to the archive.
+//!
+//! It is a client of the cluster, and the system consumer [`ARCHIVE_HOLD`] of each partition. No trim by age, size or
+//! consumers overtakes that consumer, and it advances only over pieces that the store lists and gives back sound. A
+//! new server goes on from its mark. [`waltz_core::archiving`] has the rules that make several writers safe.
+//!
+//! This file says when a partition has its turn. `pass.rs` writes, and `tidy.rs` joins and removes.
+
+mod pass;
+mod tidy;
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures_util::future::select;
+use futures_util::{StreamExt, stream};
+use waltz_client::{Client, ClientError, PartitionStatus, Terms};
+use waltz_core::archiving::{ARCHIVE_HOLD, PieceSizes};
+use waltz_core::id::{CreationId, Mark, NodeId, PartitionId, TransactionId};
+use waltz_core::io::{Level, Report};
+use waltz_core::membership::listed_archive_hold;
+use waltz_core::planted::Planted;
+use waltz_core::time::Time;
+use waltz_core::words::LogNames;
+use waltz_runtime::{Runtime, Timer};
+
+use super::tail::{self, Tail};
+use crate::format::packer::Packer;
+use crate::format::piece::{PIECE_BYTES, Piece};
+use crate::statistics::ArchiveStatistics;
+use crate::store::objects::PieceStore;
+
+/// So many partitions are written at a time.
+const AT_ONCE: usize = 4;
+/// The node is asked what it has committed this often at least.
+const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// The archive is listed so many more times after a takeover or a failure: an upload may still arrive.
+const LOOKS_IN_DOUBT: u32 = 8;
+/// So many keep their tails between turns. Each has up to a piece in memory.
+const TAILS: usize = 8;
+/// Failures are reported this often at most.
+const BETWEEN_REPORTS: Duration = Duration::from_secs(60);
+
+/// The settings of an archiver.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ArchiverConfig {
+    /// The node whose partitions it writes.
+    pub node: NodeId,
+    /// A committed record is in the archive after this time. Its partition has a turn after half of it.
+    pub lag: Duration,
+    /// A partition has its turn sooner once the archive lacks a piece of it, or its share of so many bytes.
+    pub urgent_bytes: u64,
+    /// The size of pieces.
+    pub sizes: PieceSizes,
+    /// The rule that it breaks, in tests.
+    pub planted: Planted,
+}
+
+impl ArchiverConfig {
+    /// The usual settings of a node with this lag.
+    pub fn new(node: NodeId, lag: Duration) -> Self {
+        let sizes = PieceSizes { bytes: PIECE_BYTES as u64, joined: 16 };
+        Self { node, lag, urgent_bytes: u64::MAX, sizes, planted: Planted::NONE }
+    }
+
+    fn pause(&self) -> Duration {
+        (self.lag / 8).min(LONGEST_PAUSE)
+    }
+}
+
+/// Writes the partitions of one node to an archive.
+#[derive(Debug)]
+pub struct Archiver<R, S> {
+    /// Its settings.
+    pub config: ArchiverConfig,
+    /// Its clock.
+    pub runtime: R,
+    /// A client of all logs.
+    pub client: Client,
+    /// The archive.
+    pub store: S,
+    /// Its help with compression.
+    pub packer: Packer,
+    /// Where it counts what it writes.
+    pub statistics: Arc<ArchiveStatistics>,
+}
+
+/// Who hears an archiver's reports, and what logs are called.
+trait Reporter: Fn(Report, &LogNames) + Sync {}
+
+impl<F: Fn(Report, &LogNames) + Sync> Reporter for F {}
+
+/// Why a turn came to nothing.
+#[derive(Debug)]
+enum Failure {
+    /// The archive is at fault. That is worth a report at once.
+    Store(String),
+    /// The cluster does not answer. For a moment that is part of every failover.
+    Cluster(String),
+}
+
+/// What is known of a partition that the node serves, or has served until lately.
+#[derive(Debug)]
+struct Followed {
+    /// As the node told it last.
+    status: PartitionStatus,
+    /// Which log the session has, once it was asked.
+    log: Option<CreationId>,
+    /// The consumer's mark; none if it is not registered.
+    archived: Option<Mark>,
+    /// How long a record of the last piece was.
+    record_bytes: u64,
+    /// Pieces that begin before this id stay as they are, and are not listed.
+    settled: TransactionId,
+    /// The bytes of the records in later pieces, as far as they were asked for.
+    bytes: BTreeMap<Piece, u64>,
+    /// How many more turns it gets without a new record.
+    looks: u32,
+    /// When it has its next turn, if there is something to do.
+    due: Time,
+    /// When its last piece was ended.
+    cut_at: Option<Time>,
+    /// Its next piece, while it is busy.
+    tail: Option<Tail>,
+    /// Since when its turns fail, and how long it waits for the next one.
+    failing: Option<(Time, Duration)>,
+}
+
+impl Followed {
+    fn new(status: PartitionStatus, now: Time) -> Self {
+        Self {
+            looks: if status.committed == Mark::NONE { 0 } else { LOOKS_IN_DOUBT },
+            status,
+            log: None,
+            archived: None,
+            record_bytes: PIECE_BYTES as u64,
+            settled: TransactionId::FIRST,
+            bytes: BTreeMap::new(),
+            due: now,
+            cut_at: None,
+            tail: None,
+            failing: None,
+        }
+    }
+
+    /// Takes in what the node says.
+    fn hear(&mut self, status: PartitionStatus) {
+        let registered = listed_archive_hold(&status.consumers);
+        // The node may not have heard of the last advance yet.
+        self.archived = registered.map(|(_, mark)| self.archived.unwrap_or(*mark).max(*mark));
+        self.status = status;
+    }
+
+    /// How many records the archive lacks.
+    fn lacking(&self) -> u64 {
+        let archived = self.archived.unwrap_or(self.status.start);
+        match self.status.open {
+            true => self.status.committed.count().saturating_sub(archived.count()),
+            false => 0,
+        }
+    }
+
+    /// Whether these have about so many bytes, or more.
+    fn lacks(&self, bytes: u64) -> bool {
+        self.lacking().saturating_mul(self.record_bytes) >= bytes
+    }
+
+    fn has_turn(&self, now: Time, urgent_bytes: u64) -> bool {
+        let is_urgent = self.lacks(urgent_bytes) || self.tail.as_ref().is_some_and(Tail::is_full);
+        is_urgent && self.failing.is_none()
+            || now >= self.due && (self.lacking() > 0 || self.looks > 0)
+    }
+}
+
+impl<R: Runtime, S: PieceStore> Archiver<R, S> {
+    /// Writes the archive until it is dropped. It may be dropped at any point.
+    pub async fn run(self, report: impl Fn(Report, &LogNames) + Send + Sync) {
+        let (clock, mut followed) = (self.runtime.timer(), BTreeMap::new());
+        let (mut reported, mut is_told_of) = (None::<Time>, false);
+        loop {
+            // A node that does not answer serves nothing.
+            let (served, partitions) = self.served().await.unwrap_or_default();
+            let share = self.config.urgent_bytes / partitions.max(1) as u64;
+            let (now, urgent) = (clock.now(), share.clamp(1, self.config.sizes.bytes));
+            follow(&mut followed, served, now);
+            let mut turns = Vec::new();
+            for one in followed.values_mut().filter(|one| one.has_turn(now, urgent)) {
+                turns.push(self.turn(one, now, &report));
+            }
+            let ended: Vec<_> = stream::iter(turns).buffer_unordered(AT_ONCE).collect().await;
+            let may_report = reported.is_none_or(|last| now.since(last) >= BETWEEN_REPORTS);
+            if let Some(failure) = ended.into_iter().flatten().next().filter(|_| may_report) {
+                (reported, is_told_of) = (Some(now), true);
+                self.tell(&report, failure).await;
+            }
+            if is_told_of && followed.values().all(|one| one.failing.is_none()) {
+                is_told_of = false;
+                let text = "the archive is written again".to_owned();
+                let line = Report { level: Level::Info, partition: None, peer: None, text };
+                self.tell(&report, line).await;
+            }
+            let tails =
+                followed.values_mut().map(|one| &mut one.tail).filter(|kept| kept.is_some());
+            tails.skip(TAILS).for_each(|kept| *kept = None);
+            if !followed.values().any(|one| one.has_turn(now, urgent)) {
+                self.pause(&mut followed).await;
+            }
+        }
+    }
+
+    /// Lets the tails grow for a while, or until one of them is full.
+    async fn pause(&self, followed: &mut BTreeMap<PartitionId, Followed>) {
+        let tails = followed.values_mut().map(|one| &mut one.tail).filter(|kept| kept.is_some());
+        let mut filling: Vec<_> = tails.map(|kept| Box::pin(tail::fill(kept))).collect();
+        let any_full = poll_fn(|cx| {
+            let is_full = filling.iter_mut().any(|one| one.as_mut().poll(cx).is_ready());
+            if is_full { Poll::Ready(()) } else { Poll::Pending }
+        });
+        select(pin!(self.client.clock().sleep(self.config.pause())), pin!(any_full)).await;
+    }
+
+    /// Returns the node's partitions that are to be archived, and the number of partitions in the cluster. Removes the
+    /// hold from logs that are excluded from the archive.
+    async fn served(&self) -> Option<(Vec<PartitionStatus>, usize)> {
+        let node = self.client.status(Some(self.config.node)).await.ok()?;
+        let terms = match self.client.terms().await {
+            // Former releases have none.
+            Err(ClientError::Refused(_)) => Terms::default(),
+            terms => terms.ok()?,
+        };
+        let (exempt, mut served): (Vec<_>, _) =
+            node.partitions.into_iter().partition(|one| terms.is_exempt(one.partition.log()));
+        for one in exempt {
+            if one.consumers.iter().any(|(name, _)| name == terms.archive_hold()) {
+                // What fails is seen again.
+                let _ = self.client.remove_consumer(one.partition, ARCHIVE_HOLD).await;
+            }
+        }
+        // Until the metadata has recorded a fork, the hold's mark refers to the log before it.
+        let views = node.cluster.partitions.iter();
+        let forks: BTreeMap<_, _> = views.map(|one| (one.partition, one.version.fork())).collect();
+        served.retain(|one| forks.get(&one.partition) == Some(&one.version.fork()));
+        Some((served, node.cluster.partitions.len()))
+    }
+
+    /// One turn of a partition. Returns its failure, if that is worth a report.
+    async fn turn(
+        &self,
+        followed: &mut Followed,
+        now: Time,
+        report: &impl Reporter,
+    ) -> Option<Report> {
+        followed.looks = followed.looks.saturating_sub(1);
+        followed.due = now + self.config.lag / 2;
+        let failure = self.pass(followed, report).await.err();
+        let before = followed.failing.take();
+        let failure = failure?;
+        let (since, waited) = before.unwrap_or((now, self.config.pause() / 2));
+        let wait = (2 * waited).min(self.config.lag / 2);
+        (followed.failing, followed.due) = (Some((since, wait)), now + wait);
+        (followed.settled, followed.tail) = (TransactionId::FIRST, None);
+        if followed.status.open {
+            followed.looks = LOOKS_IN_DOUBT;
+            // Another log may have had the name by which it was asked for.
+            followed.log.take_if(|_| now.since(since) >= self.config.lag);
+        }
+        let reason = match failure {
+            Failure::Store(reason) => reason,
+            Failure::Cluster(reason) if now.since(since) >= self.config.lag => reason,
+            Failure::Cluster(_) => return None,
+        };
+        self.statistics.write_failed();
+        let text = format!(
+            "the archive can't be written: {reason}. Nodes keep what it lacks, and try again"
+        );
+        let partition = Some(followed.status.partition);
+        Some(Report { level: Level::Error, partition, peer: None, text })
+    }
+
+    /// Where no node tells the names of logs, they go by their numbers.
+    async fn tell(&self, report: &impl Reporter, line: Report) {
+        let logs = self.client.logs().await.unwrap_or_default().into_iter();
+        report(line, &logs.map(|(id, log)| (id, log.name)).collect());
+    }
+}
+
+/// Takes in which partitions the node serves. One that it has given up stays until its last pieces are in order.
+fn follow(followed: &mut BTreeMap<PartitionId, Followed>, served: Vec<PartitionStatus>, now: Time) {
+    followed.values_mut().for_each(|one| one.status.open = false);
+    for status in served.into_iter().filter(|status| status.open) {
+        let one = followed.entry(status.partition);
+        let one = one.or_insert_with(|| Followed::new(status.clone(), now));
+        if one.status.session != status.session {
+            *one = Followed::new(status.clone(), now);
+        }
+        one.hear(status);
+    }
+    followed.values_mut().filter(|one| !one.status.open).for_each(|one| one.tail = None);
+    followed.retain(|_, one| one.status.open || one.looks > 0 && one.log.is_some());
+}

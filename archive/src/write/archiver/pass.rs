@@ -1,0 +1,258 @@
+//! One turn of a partition: the archive gets what it lacks, and the consumer advances.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use waltz_client::{Feed, FeedError, FeedOptions, Start};
+use waltz_core::archiving::{ARCHIVE_HOLD, Listing};
+use waltz_core::id::{LogId, Mark, PartitionId, TransactionId};
+use waltz_core::io::{Level, Report};
+use waltz_core::planted::PlantedBug;
+use waltz_core::record::Run;
+use waltz_core::time::Time;
+use waltz_runtime::{Runtime, Timer};
+
+use super::{Archiver, Failure, Followed, Reporter};
+use crate::format::piece::{LogName, Piece, PieceFormat, PieceWriter};
+use crate::store::objects::PieceStore;
+use crate::write::tail::Tail;
+use crate::write::writer::{check_own, store, wait_until_listed};
+
+/// A turn ends after so many pieces, so that a partition that is far behind holds up no other.
+const PIECES: usize = 4;
+/// A feed that gives nothing for so long has no server.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// A partition is busy if it fills a piece within this time.
+const BUSY_WITHIN: Duration = Duration::from_secs(16);
+
+pub(super) fn of_store(error: impl Display) -> Failure {
+    Failure::Store(error.to_string())
+}
+
+fn of_cluster(error: impl Display) -> Failure {
+    Failure::Cluster(error.to_string())
+}
+
+/// Reads all that the records of a log have.
+fn whole(log: LogName) -> FeedOptions {
+    FeedOptions::new().log(log.creation).needs_labels()
+}
+
+impl<R: Runtime, S: PieceStore> Archiver<R, S> {
+    pub(super) async fn pass(
+        &self,
+        followed: &mut Followed,
+        report: &impl Reporter,
+    ) -> Result<(), Failure> {
+        let log = self.log_of(followed).await?;
+        if followed.status.open && followed.archived.is_none() {
+            // So its lag shows, whatever the store does.
+            self.advance(followed, log, followed.status.start).await?;
+        }
+        self.store.confirm().await.map_err(of_store)?;
+        let listing = self.listing(log, followed.settled).await?;
+        if followed.status.open {
+            self.catch_up(followed, log, &listing, report).await?;
+        }
+        self.tidy(followed, log, &listing).await
+    }
+
+    /// Which log the session has. Its server says that to every reader.
+    async fn log_of(&self, followed: &mut Followed) -> Result<LogName, Failure> {
+        let partition = followed.status.partition;
+        if followed.log.is_none() {
+            let options = FeedOptions::new().until_now();
+            let mut feed = self.open(partition, Start::Newest, options).await?;
+            self.next_runs(&mut feed).await?;
+            followed.log = feed.log();
+        }
+        let creation = followed.log.ok_or_else(|| of_cluster("its server names no log"))?;
+        Ok(LogName { partition: partition.within_log(), creation })
+    }
+
+    async fn listing(&self, log: LogName, from: TransactionId) -> Result<Listing, Failure> {
+        let pieces = self.store.list(log, from).await.map_err(of_store)?;
+        Ok(Listing::new(pieces.into_iter().map(Into::into), self.config.planted))
+    }
+
+    /// Takes over the pieces that come next, and writes those that nobody has.
+    async fn catch_up(
+        &self,
+        followed: &mut Followed,
+        log: LogName,
+        listing: &Listing,
+        report: &impl Reporter,
+    ) -> Result<(), Failure> {
+        let (start, committed) = (followed.status.start, followed.status.committed);
+        followed.tail.take_if(|_| followed.archived.unwrap_or(start) >= committed);
+        for written in 0..PIECES {
+            let archived = followed.archived.unwrap_or(start);
+            // The rest of a busy partition begins its next piece.
+            let may_wait = followed.tail.is_some() && !followed.lacks(self.config.sizes.bytes);
+            if archived >= committed || written > 0 && may_wait {
+                return Ok(());
+            }
+            if archived < start && listing.after(archived).is_none() {
+                let text = format!(
+                    "transactions {} to {start} were trimmed by command before they were in the \
+                     archive, which has a hole there",
+                    archived.next()
+                );
+                let partition = Some(followed.status.partition);
+                self.tell(report, Report { level: Level::Warning, partition, peer: None, text })
+                    .await;
+                self.advance(followed, log, start).await?;
+                continue;
+            }
+            if self.config.planted.has(PlantedBug::TrimUnarchived) {
+                self.advance(followed, log, committed).await?;
+            }
+            let found = match listing.after(archived) {
+                Some(piece) => self.take_over(followed, log, piece.into()).await?,
+                None => None,
+            };
+            let piece = match found {
+                Some(piece) => piece,
+                None => self.write(followed, log, archived).await?,
+            };
+            self.store.confirm().await.map_err(of_store)?;
+            self.advance(followed, log, piece.last.mark()).await?;
+            followed.looks = followed.looks.max(1);
+        }
+        // More is left, and does not wait.
+        followed.due = Time::ZERO;
+        Ok(())
+    }
+
+    /// A piece that the consumer has not passed, if it is sound. Its writer may have died before it read it back.
+    async fn take_over(
+        &self,
+        followed: &Followed,
+        log: LogName,
+        piece: Piece,
+    ) -> Result<Option<Piece>, Failure> {
+        let sound = match self.store.read(log, piece).await {
+            Err(error) if S::is_of_piece(&error) => return Ok(None),
+            read => read.map_err(of_store)?,
+        };
+        let id = piece.last.min(followed.status.committed.id().unwrap_or(piece.last));
+        if !followed.status.start.includes(id) {
+            let (partition, after) = (followed.status.partition, Mark::before(id).into());
+            let mut feed = self.open(partition, after, whole(log).until_now()).await?;
+            let runs = self.next_runs(&mut feed).await?;
+            let own = runs.iter().flat_map(Run::records).next();
+            let own = own.ok_or_else(|| of_cluster(format_args!("its log ends before {id}")))?;
+            check_own(log, &sound, id, Some(own.req_id())).map_err(of_store)?;
+        }
+        Ok(Some(Piece { last: id, ..piece }))
+    }
+
+    /// Writes the next piece after a mark.
+    async fn write(
+        &self,
+        followed: &mut Followed,
+        log: LogName,
+        mut after: Mark,
+    ) -> Result<Piece, Failure> {
+        if self.config.planted.has(PlantedBug::ResumeAtLogEnd) && followed.failing.is_some() {
+            after = after.max(Mark::before(TransactionId(followed.status.committed.count() - 1)));
+        }
+        let mut tail = self.fill(followed, log, after).await?;
+        let (writer, now) = (tail.cut(), self.runtime.timer().now());
+        let filled = writer.unpacked_bytes() as f64 / self.config.sizes.bytes as f64;
+        let took = followed.cut_at.replace(now).map(|former| now.since(former));
+        let is_busy = took.is_some_and(|took| took <= BUSY_WITHIN.mul_f64(filled));
+        followed.tail = is_busy.then_some(tail);
+        let piece = self.store_piece(followed, log, writer).await?;
+        followed.record_bytes = followed.bytes[&piece] / piece.count();
+        let (from, pause) = (followed.settled.min(piece.first), self.config.pause());
+        let listed =
+            wait_until_listed(&self.store, (log, piece), from, (self.client.clock(), pause));
+        listed.await.map_err(of_store)?;
+        Ok(piece)
+    }
+
+    /// Reads the records of the next piece: up to what is committed, or until it is full.
+    async fn fill(
+        &self,
+        followed: &mut Followed,
+        log: LogName,
+        after: Mark,
+    ) -> Result<Tail, Failure> {
+        let mut tail = match followed.tail.take().filter(|tail| tail.begins(log, after)) {
+            Some(tail) => tail,
+            None => {
+                let feed = self.open(followed.status.partition, after.into(), whole(log)).await?;
+                Tail::new(
+                    log,
+                    after,
+                    feed,
+                    (PieceFormat::Compressed, self.config.sizes.bytes),
+                    self.packer.clone(),
+                )
+            }
+        };
+        while !tail.is_full() && followed.status.committed.includes(tail.next()) {
+            self.in_time(tail.grow(None)).await?;
+        }
+        Ok(tail)
+    }
+
+    /// Writes a piece and reads it back.
+    pub(super) async fn store_piece(
+        &self,
+        followed: &mut Followed,
+        log: LogName,
+        writer: PieceWriter,
+    ) -> Result<Piece, Failure> {
+        let unpacked = writer.unpacked_bytes();
+        let (piece, bytes) = writer.end().ok_or_else(|| of_cluster("its server gave nothing"))?;
+        store(&self.store, (log, piece), &bytes).await.map_err(of_store)?;
+        self.statistics.written(bytes.len());
+        followed.bytes.insert(piece, unpacked);
+        Ok(piece)
+    }
+
+    async fn advance(
+        &self,
+        followed: &mut Followed,
+        log: LogName,
+        to: Mark,
+    ) -> Result<(), Failure> {
+        let partition = followed.status.partition;
+        let advanced = self.client.advance_consumer_of(partition, log.creation, ARCHIVE_HOLD, to);
+        advanced.await.map_err(of_cluster)?;
+        followed.archived = followed.archived.max(Some(to));
+        Ok(())
+    }
+
+    /// A named log is read by the name that it has now.
+    async fn open(
+        &self,
+        partition: PartitionId,
+        after: Start,
+        options: FeedOptions,
+    ) -> Result<Feed, Failure> {
+        if partition.log() == LogId::DEFAULT {
+            return Ok(self.client.feed_with(partition, after, options));
+        }
+        let mut logs = self.client.logs().await.map_err(of_cluster)?.into_iter();
+        let (_, log) = logs
+            .find(|(id, _)| *id == partition.log())
+            .ok_or_else(|| of_cluster("its log is deleted"))?;
+        Ok(self.client.log(log.name).feed_with(partition.within_log(), after, options))
+    }
+
+    /// The next records of a feed; none at its end.
+    async fn next_runs(&self, feed: &mut Feed) -> Result<Vec<Run>, Failure> {
+        self.in_time(async { feed.next_runs().await.unwrap_or(Ok(Vec::new())) }).await
+    }
+
+    async fn in_time<T>(
+        &self,
+        read: impl Future<Output = Result<T, FeedError>>,
+    ) -> Result<T, Failure> {
+        let read = self.client.clock().timeout(PATIENCE, read).await;
+        read.ok_or_else(|| of_cluster("its server does not answer"))?.map_err(of_cluster)
+    }
+}

@@ -1,0 +1,144 @@
+//! Holds an archive against the terms on which logs are kept: one that was not mounted is an empty directory
+//! like any other, and what another archive has is not in it.
+
+use anyhow::{Context, anyhow, bail};
+use waltz_client::tools::survey::terms;
+use waltz_client::{
+    ArchiveId, ArchiveTerms, Client, ClientError, LogId, Mark, OperateError, OperatorRefusal,
+    OperatorRequest, PartitionStatus, TermsChange,
+};
+use waltz_core::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
+use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG, SYSTEM_PREFIX};
+
+use crate::Archive;
+
+/// An archive that logs are to be in.
+#[derive(Debug)]
+pub struct Claim<'a> {
+    /// Asks the cluster.
+    pub client: &'a Client,
+    /// The archive.
+    pub archive: &'a Archive,
+    /// The name that the archive is registered by as a consumer.
+    pub consumer: &'a str,
+    /// The log that the client uses, by its name.
+    pub log: Option<&'a str>,
+    /// Whether all partitions have to be there, also those that are added.
+    pub is_whole: bool,
+}
+
+impl Claim<'_> {
+    /// Has the logs kept for the archive: from then on trims by age, size and consumers wait for it. Nodes of
+    /// former releases wait where it is registered as a consumer. Returns which archive it is.
+    ///
+    /// # Errors
+    /// When they are kept for another archive under its name, or that can't be recorded.
+    pub async fn make(&self) -> anyhow::Result<ArchiveId> {
+        let Self { client, archive, consumer, log, is_whole } = *self;
+        let mut logs = logs_of(client, log).await?;
+        let terms = terms(client).await?;
+        let obeys_exclusions = [ARCHIVE_CONSUMER, ARCHIVE_HOLD].contains(&consumer);
+        logs.retain(|(log, _)| !obeys_exclusions || !terms.is_exempt(*log));
+        let found = archive.identity().await?;
+        for (log, name) in &logs {
+            let known = terms.archives(*log).get(consumer).map(|terms| terms.archive);
+            if let Some(known) = known.filter(|known| Some(*known) != found) {
+                return Err(other_archive(archive, found, name, (consumer, known)));
+            }
+        }
+        let identity = archive.propose_identity().await?;
+        let wanted = ArchiveTerms { archive: identity, is_whole };
+        let mut changes = Vec::new();
+        if log == Some(ALL_LOGS) && is_whole && !terms.new_logs().contains_key(consumer) {
+            let consumer = consumer.to_owned();
+            changes.push(TermsChange::ArchiveNewLogs { consumer, archive: identity });
+        }
+        for (log, _) in &logs {
+            let known = terms.of(*log).and_then(|terms| terms.archives.get(consumer));
+            if known.is_none_or(|known| !known.is_whole && is_whole) {
+                let (log, consumer) = (*log, consumer.to_owned());
+                changes.push(TermsChange::Archive { log, consumer, terms: wanted });
+            }
+        }
+        for change in changes {
+            match client.operate(OperatorRequest::ChangeTerms { change }).await {
+                // Either the node is too old for such claims, or the log was deleted meanwhile.
+                Err(
+                    OperateError::TooOld { .. }
+                    | OperateError::Refused(OperatorRefusal::UnknownLog { .. }),
+                ) => {}
+                result => result.with_context(|| format!("{} is not followed", archive.url()))?,
+            }
+        }
+        archive.settle_identity(identity).await?;
+        Ok(identity)
+    }
+}
+
+/// Makes sure that an archive is one that a log has to be in, if it has to be in any.
+///
+/// # Errors
+/// When it is another one.
+pub async fn check(client: &Client, archive: &Archive, log: Option<&str>) -> anyhow::Result<()> {
+    let terms = terms(client).await?;
+    let found = archive.identity().await?;
+    for (log, name) in logs_of(client, log).await? {
+        let known = terms.archives(log);
+        let is_known = known.values().any(|terms| Some(terms.archive) == found);
+        if let Some((&consumer, terms)) = known.first_key_value().filter(|_| !is_known) {
+            let other = other_archive(archive, found, &name, (consumer, terms.archive));
+            bail!("{other}; add --other-archive to write there as well");
+        }
+    }
+    Ok(())
+}
+
+fn other_archive(
+    archive: &Archive,
+    found: Option<ArchiveId>,
+    log: &str,
+    (consumer, known): (&str, ArchiveId),
+) -> anyhow::Error {
+    let is = match found {
+        Some(found) => format!("is archive {found}: is another one mounted there?"),
+        None => format!(
+            "has no identity: probably the archive is not mounted there. If it is, and only its object \
+             `archive-id` is lost, write {known} into that object"
+        ),
+    };
+    anyhow!(
+        "log {log} is kept for archive {known}, which is registered as {consumer:?}, and {} {is}",
+        archive.url()
+    )
+}
+
+/// The logs whose partitions a client of this one sees, with their names.
+///
+/// # Errors
+/// When no node tells, or the cluster has no such log.
+pub async fn logs_of(client: &Client, log: Option<&str>) -> anyhow::Result<Vec<(LogId, String)>> {
+    let default = (LogId::DEFAULT, DEFAULT_LOG.to_owned());
+    let named = async || {
+        let logs = client.logs().await?;
+        Ok::<_, ClientError>(logs.into_iter().map(|(id, log)| (id, log.name)))
+    };
+    Ok(match log {
+        None | Some(DEFAULT_LOG) => vec![default],
+        Some(ALL_LOGS) => [default].into_iter().chain(named().await?).collect(),
+        Some(name) => match named().await?.find(|(_, known)| known == name) {
+            Some(found) => vec![found],
+            None => bail!("the cluster has no log {name}"),
+        },
+    })
+}
+
+/// The name of a system consumer without its prefix. Listings use it unless an application has taken it.
+pub(crate) fn listed_name(name: &str) -> &str {
+    name.strip_prefix(SYSTEM_PREFIX).unwrap_or(name)
+}
+
+/// The listed name and the mark of the archive that is claimed under `name`, if it is registered in a partition.
+pub fn progress_of<'a>(status: &'a PartitionStatus, name: &str) -> Option<&'a (String, Mark)> {
+    let find = |name: &str| status.consumers.iter().find(|(listed, _)| listed == name);
+    find(name).or_else(|| find(listed_name(name)))
+}

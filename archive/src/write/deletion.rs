@@ -1,0 +1,90 @@
+//! Waits for the nodes' archive before a log is deleted, so that a restore to just before the deletion is complete.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::bail;
+use waltz_client::tools::survey::{Survey, terms};
+use waltz_client::{Client, Log, LogId, Mark, PartitionId};
+use waltz_core::archiving::ARCHIVE_HOLD;
+use waltz_core::membership::listed_archive_hold;
+
+/// How often the archive's progress is read.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How far one partition is committed and archived.
+#[derive(Debug, Clone, Copy)]
+struct Progress {
+    committed: Mark,
+    /// Transactions that were trimmed by a command count as archived, because the archive can no longer get them.
+    archived: Mark,
+}
+
+/// Returns once the nodes have archived everything that the log had committed when this was called. Warns about
+/// transactions that were committed later and are not archived.
+///
+/// # Errors
+/// When that takes longer than `limit`, or a partition is not served for so long.
+pub async fn wait_for_archive(
+    client: &Client,
+    (id, log): (LogId, &Log),
+    limit: Duration,
+) -> anyhow::Result<()> {
+    if !terms(client).await?.archives(id).contains_key(ARCHIVE_HOLD) {
+        return Ok(());
+    }
+    let clock = client.clock();
+    let (started, mut ends, mut has_announced) = (clock.now(), BTreeMap::new(), false);
+    loop {
+        let all = progress(client, id).await?;
+        for (number, one) in &all {
+            ends.entry(*number).or_insert(one.committed);
+        }
+        let obstacle = (0..log.partitions).find_map(|number| match all.get(&number) {
+            None => Some(format!("partition {number} is not served")),
+            Some(one) if one.archived < ends[&number] => {
+                let count = ends[&number].count() - one.archived.count();
+                Some(format!("the archive lacks {count} transactions of partition {number}"))
+            }
+            Some(_) => None,
+        });
+        let Some(obstacle) = obstacle else {
+            warn_of_late_appends(&log.name, all.values());
+            return Ok(());
+        };
+        if clock.now().since(started) >= limit {
+            bail!(
+                "log {} is not deleted, because {obstacle}; the nodes' logs say why. Try again, or \
+                 add --without-archive to delete the log with whatever is not archived",
+                log.name
+            );
+        }
+        if clock.now().since(started) >= Duration::from_secs(1) && !has_announced {
+            has_announced = true;
+            tracing::warn!("waiting until log {} is archived: {obstacle}", log.name);
+        }
+        clock.sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The progress of the log's partitions that are served, by their numbers.
+async fn progress(client: &Client, log: LogId) -> anyhow::Result<BTreeMap<u32, Progress>> {
+    let survey = Survey::take(client).await?;
+    let served = survey.served().into_iter().filter(|(id, one)| id.log() == log && one.open);
+    let progress = served.map(|(id, status)| {
+        let held = listed_archive_hold(&status.consumers).map_or(Mark::NONE, |(_, mark)| *mark);
+        let PartitionId(number) = id.within_log();
+        (number, Progress { committed: status.committed, archived: held.max(status.start) })
+    });
+    Ok(progress.collect())
+}
+
+fn warn_of_late_appends<'a>(name: &str, all: impl Iterator<Item = &'a Progress>) {
+    let late: u64 = all.map(|one| one.committed.count().saturating_sub(one.archived.count())).sum();
+    if late > 0 {
+        tracing::warn!(
+            "log {name} is still in use: at least {late} transactions that were appended after this \
+             command began are deleted without being archived"
+        );
+    }
+}

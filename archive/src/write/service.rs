@@ -1,0 +1,156 @@
+//! All work of a node for the archive: it claims the archive, writes its partitions, and publishes restore points.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use futures_util::future::{join, join3};
+use waltz_client::tools::explain;
+use waltz_client::tools::survey::terms;
+use waltz_client::{
+    ArchiveId, Client, ClientConfig, LogId, NoDatabase, OperatorRequest, TermsChange,
+};
+use waltz_core::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
+use waltz_core::io::Report;
+use waltz_core::membership::ALL_LOGS;
+use waltz_core::wire::Version;
+use waltz_core::words::LogNames;
+use waltz_runtime::{Clock, Runtime};
+
+use super::claim::Claim;
+use super::identity;
+use crate::manifest::publisher;
+use crate::{Archive, ArchiveStatistics, Archiver, ArchiverConfig, Packer};
+
+/// The pause before a node tries again to claim the archive.
+const PAUSE: Duration = Duration::from_millis(500);
+/// That it can't is said first after so long, as a cluster takes a moment to form.
+const FIRST_REPORT: Duration = Duration::from_secs(5);
+/// And then this often.
+const BETWEEN_REPORTS: Duration = Duration::from_secs(60);
+/// How often a node checks that the archive is claimed under the system name.
+const BETWEEN_CHECKS: Duration = Duration::from_secs(2);
+
+/// The archive service of one node.
+#[derive(Debug)]
+pub struct ArchiveService {
+    /// The settings of its archiver.
+    pub config: ArchiverConfig,
+    /// The settings of a client of all logs that connects to this node.
+    pub client: ClientConfig,
+    /// The archive.
+    pub archive: Archive,
+    /// The cluster's name, which the archive stores as its owner.
+    pub cluster: String,
+    /// The newest protocol version that the node speaks.
+    pub speaks: Version,
+    /// Compresses objects in the background.
+    pub packer: Packer,
+    /// Counts writes and failures.
+    pub statistics: Arc<ArchiveStatistics>,
+}
+
+impl ArchiveService {
+    /// Runs until it is dropped, which is safe at any point.
+    pub async fn run(
+        self,
+        runtime: impl Runtime,
+        report: impl Fn(Report, &LogNames) + Send + Sync,
+    ) {
+        join(identity::keep(&self, &runtime), self.archive(runtime.clone(), report)).await;
+    }
+
+    async fn archive(
+        &self,
+        runtime: impl Runtime,
+        report: impl Fn(Report, &LogNames) + Send + Sync,
+    ) {
+        let (client, identity) = self.claim_with_retries(&runtime).await;
+        let (config, packer, statistics) =
+            (self.config, self.packer.clone(), self.statistics.clone());
+        tracing::info!("this node writes what it serves to the archive {}", self.archive.url());
+        let store = self.archive.clone().expecting(identity);
+        join3(
+            keep_claim(client.clone(), identity),
+            publisher::run(
+                (config.node, config.lag),
+                client.clone(),
+                store.clone(),
+                &self.statistics,
+            ),
+            Archiver { config, runtime, client, store, packer, statistics }.run(report),
+        )
+        .await;
+    }
+
+    /// Tries until the archive is this cluster's. Meanwhile the node trims nothing that the archive lacks.
+    async fn claim_with_retries(&self, runtime: &impl Runtime) -> (Client, ArchiveId) {
+        let clock = Clock::of(runtime.clone());
+        let mut report_at = clock.now() + FIRST_REPORT;
+        loop {
+            let error = match self.claim(runtime.clone()).await {
+                Ok(claimed) => return claimed,
+                Err(error) => explain(&error),
+            };
+            if clock.now() >= report_at {
+                report_at = clock.now() + BETWEEN_REPORTS;
+                self.statistics.write_failed();
+                tracing::error!(
+                    "the archive can't be written: {error}. Nodes keep what it lacks, and try again"
+                );
+            }
+            clock.sleep(PAUSE).await;
+        }
+    }
+
+    /// The cluster metadata names the archive first, and then the archive gets its owner. So an archive that has an
+    /// owner, and that the metadata does not name, is another cluster's.
+    async fn claim(&self, runtime: impl Runtime) -> anyhow::Result<(Client, ArchiveId)> {
+        let Self { archive, cluster, .. } = self;
+        let client = Client::connect_on(runtime, self.client.clone(), NoDatabase::newest()).await;
+        let client = client.context("this node does not answer its own archiver")?;
+        let (terms, owner) = (terms(&client).await?, archive.owner().await?);
+        let claimed = |name| {
+            let of_default = terms.archives(LogId::DEFAULT).get(name).map(|claim| claim.archive);
+            of_default.or(terms.new_logs().get(name).copied())
+        };
+        // Older nodes know the archive only by its legacy name, and `keep_claim` migrates it later.
+        let is_legacy =
+            self.speaks < Version::HOLDS || owner.is_some() && claimed(ARCHIVE_CONSUMER).is_some();
+        let consumer = match claimed(ARCHIVE_HOLD) {
+            None if is_legacy => ARCHIVE_CONSUMER,
+            _ => terms.archive_hold(),
+        };
+        if let Some(owner) = owner {
+            let (found, known) = (archive.identity().await?, claimed(consumer));
+            ensure!(
+                known.is_some() && known == found,
+                "{} belongs to another cluster, which is called {owner:?}: name another folder, or \
+                 remove the object `archive-owner` there if that cluster writes it no more",
+                archive.url()
+            );
+        }
+        let log = Some(ALL_LOGS);
+        let identity =
+            Claim { client: &client, archive, consumer, log, is_whole: true }.make().await?;
+        archive.clone().expecting(identity).own(cluster).await?;
+        Ok((client, identity))
+    }
+}
+
+/// Keeps the archive claimed for all logs under [`ARCHIVE_HOLD`]. In a cluster that claimed it under the legacy name,
+/// this migrates the hold as soon as all servers are upgraded.
+async fn keep_claim(client: Client, archive: ArchiveId) {
+    loop {
+        let is_settled = client.terms().await.map_or(true, |terms| {
+            terms.new_logs().contains_key(ARCHIVE_HOLD) && !terms.is_moving_archive_hold()
+        });
+        if !is_settled {
+            let change = TermsChange::ArchiveNewLogs { consumer: ARCHIVE_HOLD.to_owned(), archive };
+            if let Err(error) = client.operate(OperatorRequest::ChangeTerms { change }).await {
+                tracing::debug!("the archive's retention hold keeps its legacy name: {error}");
+            }
+        }
+        client.clock().sleep(BETWEEN_CHECKS).await;
+    }
+}

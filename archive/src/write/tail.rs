@@ -1,0 +1,93 @@
+//! The tail of a log: its next piece, and the feed that fills it.
+//!
+//! A busy partition keeps its tail between turns. Its node then sends each run as it is committed, and need not read
+//! its journal in bursts, which appends would wait for.
+
+use std::collections::VecDeque;
+
+use waltz_client::{Feed, FeedError};
+use waltz_core::id::{Mark, TransactionId};
+use waltz_core::record::Run;
+
+use crate::format::packer::Packer;
+use crate::format::piece::{LogName, PieceFormat, PieceWriter};
+
+#[derive(Debug)]
+pub(super) struct Tail {
+    log: LogName,
+    /// The piece begins after this.
+    after: Mark,
+    writer: PieceWriter,
+    format: PieceFormat,
+    /// It is full with so many bytes.
+    most_bytes: u64,
+    /// What has come, and is for later pieces.
+    surplus: VecDeque<Run>,
+    feed: Feed,
+    packer: Packer,
+}
+
+impl Tail {
+    /// The feed reads this log after this mark.
+    pub(super) fn new(
+        log: LogName,
+        after: Mark,
+        feed: Feed,
+        (format, most_bytes): (PieceFormat, u64),
+        packer: Packer,
+    ) -> Self {
+        let writer = PieceWriter::packed_by(packer.clone(), format, log, after.next());
+        Self { log, after, writer, format, most_bytes, surplus: VecDeque::new(), feed, packer }
+    }
+
+    pub(super) fn begins(&self, log: LogName, after: Mark) -> bool {
+        (self.log, self.after) == (log, after)
+    }
+
+    /// The id of the record that its piece gets next.
+    pub(super) fn next(&self) -> TransactionId {
+        self.writer.next()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.writer.unpacked_bytes() >= self.most_bytes
+    }
+
+    /// Takes the next records that fit, and discards those after `last`. It may be dropped while it waits for them.
+    pub(super) async fn grow(&mut self, last: Option<Mark>) -> Result<(), FeedError> {
+        assert!(!self.is_full(), "a full piece is cut first");
+        if self.surplus.is_empty() {
+            self.surplus = self.feed.next_runs().await.unwrap_or(Err(FeedError::Closed))?.into();
+        }
+        while !self.is_full()
+            && let Some(run) = self.surplus.pop_front()
+        {
+            let last = last.filter(|last| *last < run.last());
+            let Some(run) = last.map_or(Some(run.clone()), |last| run.slice(run.first, last))
+            else {
+                break;
+            };
+            self.writer.push_run(&run, self.most_bytes);
+            if let Some(rest) = run.slice(self.next(), run.last()) {
+                self.surplus.push_front(rest);
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes its piece, and begins the next one.
+    pub(super) fn cut(&mut self) -> PieceWriter {
+        self.after = Mark::before(self.next());
+        let next = PieceWriter::packed_by(self.packer.clone(), self.format, self.log, self.next());
+        std::mem::replace(&mut self.writer, next)
+    }
+}
+
+/// Lets a tail grow until it is full. One whose feed fails is given up: its next turn says why.
+pub(super) async fn fill(kept: &mut Option<Tail>) {
+    while let Some(tail) = kept.as_mut().filter(|tail| !tail.is_full()) {
+        if tail.grow(None).await.is_err() {
+            *kept = None;
+        }
+    }
+}

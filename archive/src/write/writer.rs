@@ -1,0 +1,79 @@
+//! The rules by which an object counts as archived, for nodes and commands alike.
+//!
+//! A new object counts once the store returns it intact and lists it. An object that is there already counts if it is
+//! intact and has the log's own transactions.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use thiserror::Error;
+use waltz_core::id::{ReqId, TransactionId};
+use waltz_runtime::Clock;
+
+use crate::read::resolver::Resolver;
+use crate::{LogName, Piece, PieceStore, SoundPiece};
+
+/// How often a store is asked whether it lists a new object.
+const LISTINGS: usize = 8;
+
+/// Why a new object does not count as archived.
+#[derive(Debug, Error)]
+pub(super) enum Unlisted<E> {
+    #[error("{0}")]
+    Store(E),
+    #[error("the store has taken {0}/{1}, and does not list it")]
+    Absent(LogName, Piece),
+}
+
+/// The archive has a transaction that is not the log's.
+#[derive(Debug, Error)]
+#[error(
+    "it has another transaction {id} of {log} than this cluster, so a copy of this cluster writes \
+     there, too: stop that one, or give this one another archive"
+)]
+pub(super) struct Foreign {
+    log: LogName,
+    id: TransactionId,
+}
+
+/// Checks that an object has the log's own request at `id`. Two logs that agree there agree on everything before it.
+pub(super) fn check_own(
+    log: LogName,
+    object: &SoundPiece,
+    id: TransactionId,
+    own: Option<ReqId>,
+) -> Result<(), Foreign> {
+    if object.attempt(id) == own { Ok(()) } else { Err(Foreign { log, id }) }
+}
+
+/// Stores an object that a [`PieceWriter`](crate::PieceWriter) has encoded, and reads it back.
+pub(super) async fn store<S: PieceStore>(
+    store: &S,
+    (log, piece): (LogName, Piece),
+    bytes: &Bytes,
+) -> Result<(), S::Error> {
+    store.put(log, piece, bytes.clone()).await?;
+    let found = store.get(log, piece, None).await?;
+    // Blocks were checked when they were packed. Another writer may have encoded the same transactions differently.
+    if found == bytes {
+        return Ok(());
+    }
+    SoundPiece::check(log, piece, &found).map_err(|source| store.damaged(log, piece, source))
+}
+
+/// Waits until a listing from `from` on covers a new object. Readers find objects only by listing them.
+pub(super) async fn wait_until_listed<S: PieceStore>(
+    store: &S,
+    (log, piece): (LogName, Piece),
+    from: TransactionId,
+    (clock, pause): (&Clock, Duration),
+) -> Result<(), Unlisted<S::Error>> {
+    for _ in 0..LISTINGS {
+        let listed = Resolver::of(log, store.list(log, from).await.map_err(Unlisted::Store)?);
+        if listed.link(piece.first).is_some_and(|link| link.last >= piece.last) {
+            return Ok(());
+        }
+        clock.sleep(pause).await;
+    }
+    Err(Unlisted::Absent(log, piece))
+}

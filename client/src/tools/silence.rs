@@ -1,0 +1,49 @@
+//! Partitions that do not answer: notices it, and says why.
+
+use std::time::Duration;
+
+use futures_util::future::join;
+
+use super::survey::names;
+use crate::{Client, NodeId, PartitionId};
+
+/// Waits until a partition's server does not answer within this time, or there is none; says which.
+/// A server that is slow to give what it was asked for answers, too.
+pub async fn silence(client: &Client, partition: PartitionId, timeout: Duration) -> String {
+    let (clock, half) = (client.clock(), timeout / 2);
+    loop {
+        clock.sleep(half).await;
+        let answer = async {
+            match owner(client, partition).await {
+                Some(node) => client.status(Some(node)).await.is_ok(),
+                None => false,
+            }
+        };
+        let (answers, ()) = join(clock.timeout(half, answer), clock.sleep(half)).await;
+        if !answers.unwrap_or(false) {
+            return unanswered(client, partition, timeout).await;
+        }
+    }
+}
+
+/// The node that serves a partition, as far as this client knows.
+async fn owner(client: &Client, partition: PartitionId) -> Option<NodeId> {
+    let view = client.cluster().await.ok()?;
+    view.partitions.iter().find(|known| known.partition == partition)?.owner
+}
+
+/// Why a partition did not answer within this time, as far as this client knows.
+pub async fn unanswered(client: &Client, partition: PartitionId, timeout: Duration) -> String {
+    let owner = owner(client, partition).await;
+    let partition = names(client, &[partition.log()]).await.partition(partition);
+    match owner {
+        Some(NodeId(node)) => format!(
+            "node {node}, which serves partition {partition}, did not answer within {timeout:?}; \
+             `waltz status` shows whether it and most replicas are up"
+        ),
+        None => format!(
+            "partition {partition} has no server, and got none within {timeout:?}; `waltz status` \
+             shows which nodes are up"
+        ),
+    }
+}

@@ -1,0 +1,246 @@
+//! A survey of a cluster: every node is asked at once what it knows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use futures_util::StreamExt;
+use futures_util::future::{Either, join, select};
+use futures_util::stream::FuturesUnordered;
+use waltz_core::time::Time;
+use waltz_core::wire::Version;
+use waltz_core::words::LogNames;
+
+use crate::{
+    Client, ClientError, ClusterView, ConsumerLag, LogId, NodeId, NodeInspection, NodeStanding,
+    NodeStatus, PartitionId, PartitionStatus, Terms,
+};
+
+/// How long a node that was just started has to hear of the cluster.
+const HEARING: Duration = Duration::from_secs(2);
+/// How often to look whether it has.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// How much longer than the first answer the others may take, at least.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// One node's description of the cluster, and how each live node says that it is itself.
+#[derive(Debug)]
+pub struct Survey {
+    /// The cluster as the node that was reached knows it.
+    pub view: ClusterView,
+    /// What each live node answered, or why it did not.
+    pub answers: BTreeMap<NodeId, Result<NodeStatus, ClientError>>,
+    /// The protocol that is spoken with those that answered.
+    pub versions: BTreeMap<NodeId, Version>,
+    /// Their releases, and where they know the cluster's record to be. Former releases don't tell.
+    pub standings: BTreeMap<NodeId, NodeStanding>,
+    /// What its logs are called.
+    pub names: LogNames,
+}
+
+impl Survey {
+    /// Asks every live node, all at once. One that does not answer is warned of.
+    ///
+    /// # Errors
+    /// When no node describes the cluster.
+    pub async fn take(client: &Client) -> anyhow::Result<Self> {
+        let view = describe(client).await?;
+        let ask = |client: Client, node| async move {
+            let (status, standing) =
+                join(client.status_with_version(Some(node)), client.standing(node)).await;
+            Ok((status?, standing.ok()))
+        };
+        let (mut answers, mut versions, mut standings) =
+            (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        for (node, told) in ask_all(client, &view, ask).await? {
+            let status = told.map(|((status, version), standing)| {
+                versions.insert(node, version);
+                standings.extend(standing.map(|standing| (node, standing)));
+                status
+            });
+            answers.insert(node, status);
+        }
+        let logs: Vec<_> = view.partitions.iter().map(|one| one.partition.log()).collect();
+        let names = names(client, &logs).await;
+        Ok(Self { view, answers, versions, standings, names })
+    }
+
+    /// Whether a node is there: nobody has seen it go, and it answers when it is asked.
+    pub fn is_up(&self, node: NodeId) -> bool {
+        let is_live = self.view.nodes.iter().any(|view| view.node == node && view.live);
+        is_live && !matches!(self.answers.get(&node), Some(Err(ClientError::TimedOut(_))))
+    }
+
+    /// The nodes that the cluster's record moves to, while any node knows it to move.
+    pub fn next_keepers(&self) -> Option<&BTreeSet<NodeId>> {
+        self.standings.values().find_map(|standing| standing.next_keepers.as_ref())
+    }
+
+    /// What a node said of itself, if it answered.
+    pub fn status(&self, node: NodeId) -> Option<&NodeStatus> {
+        self.answers.get(&node)?.as_ref().ok()
+    }
+
+    /// What the nodes that answered said of themselves.
+    pub fn statuses(&self) -> impl Iterator<Item = &NodeStatus> {
+        self.answers.values().filter_map(|answer| answer.as_ref().ok())
+    }
+
+    /// Each partition as its server sees it. For a short while two nodes may believe to serve a
+    /// partition: the higher session is the one.
+    pub fn served(&self) -> BTreeMap<PartitionId, &PartitionStatus> {
+        let mut served = BTreeMap::<_, &PartitionStatus>::new();
+        for status in self.statuses().flat_map(|node| &node.partitions) {
+            let newest = served.entry(status.partition).or_insert(status);
+            if newest.session < status.session {
+                *newest = status;
+            }
+        }
+        served
+    }
+}
+
+/// The cluster as the node that was reached knows it. One that has just started is given a moment to read
+/// the cluster's record.
+///
+/// # Errors
+/// When no node is reached that knows the cluster.
+pub async fn describe(client: &Client) -> anyhow::Result<ClusterView> {
+    let clock = client.clock();
+    let end = clock.now() + HEARING;
+    loop {
+        let view = client.cluster().await.context("no node described the cluster")?;
+        if !view.partitions.is_empty() || (view.is_known() && clock.now() >= end) {
+            return Ok(view);
+        }
+        if clock.now() >= end {
+            bail!(
+                "the node that was reached does not know the cluster yet: it finds no node that \
+                 coordinates it. Start the other nodes; a majority of those that keep the cluster's \
+                 record has to be up"
+            );
+        }
+        clock.sleep(LOOK_EVERY).await;
+    }
+}
+
+/// What these logs are called. Only who sees all logs has to ask that, and they go by their numbers where no
+/// node tells.
+pub async fn names(client: &Client, logs: &[LogId]) -> LogNames {
+    let known = match logs.iter().any(|log| *log != LogId::DEFAULT) {
+        true => client.logs().await.unwrap_or_default(),
+        false => Vec::new(),
+    };
+    known.into_iter().map(|(id, log)| (id, log.name)).collect()
+}
+
+/// The terms on which logs are kept. Clusters of former releases have none.
+///
+/// # Errors
+/// When no node tells.
+pub async fn terms(client: &Client) -> Result<Terms, ClientError> {
+    match client.terms().await {
+        Err(ClientError::Refused(_)) => Ok(Terms::default()),
+        terms => terms,
+    }
+}
+
+/// What each live node knows of the cluster's record and keeps on its disk, or why it did not tell.
+///
+/// # Errors
+/// When nobody can be asked.
+pub async fn inspect_all(
+    client: &Client,
+    view: &ClusterView,
+) -> anyhow::Result<BTreeMap<NodeId, Result<NodeInspection, ClientError>>> {
+    let ask = |client: Client, node| async move { client.inspect(Some(node)).await };
+    ask_all(client, view, ask).await
+}
+
+/// How far each registered consumer is, by partition and name, as the partition's server says.
+///
+/// # Errors
+/// When nobody can be asked.
+pub async fn consumer_lags(
+    client: &Client,
+    view: &ClusterView,
+) -> anyhow::Result<BTreeMap<(PartitionId, String), ConsumerLag>> {
+    let ask = |client: Client, node| async move { client.consumers(Some(node)).await };
+    let answers = ask_all(client, view, ask).await?;
+    let owners: BTreeMap<_, _> =
+        view.partitions.iter().map(|view| (view.partition, view.owner)).collect();
+    let told = answers.into_iter().flat_map(|(node, answer)| {
+        let told = answer.unwrap_or_default().into_iter();
+        told.filter(|consumer| owners.get(&consumer.partition) == Some(&Some(node)))
+            .map(|consumer| ((consumer.partition, consumer.name), consumer.lag))
+            .collect::<Vec<_>>()
+    });
+    Ok(told.collect())
+}
+
+/// Asks every live node at the same time. Once one has answered, the others have as long again as that
+/// took, and a while more: one that hangs holds nobody up. Who is gone by then is not waited for.
+///
+/// # Errors
+/// When nobody can be asked.
+pub async fn ask_all<T, F>(
+    client: &Client,
+    view: &ClusterView,
+    ask: impl Fn(Client, NodeId) -> F,
+) -> anyhow::Result<BTreeMap<NodeId, Result<T, ClientError>>>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, ClientError>> + Send + 'static,
+{
+    let (clock, mut answers) = (client.clock(), BTreeMap::new());
+    let mut asked = FuturesUnordered::new();
+    let live: Vec<_> = view.nodes.iter().filter(|node| node.live).map(|node| node.node).collect();
+    for node in &live {
+        let (node, answer) = (*node, ask(client.clone(), *node));
+        asked.push(async move { (node, answer.await) });
+    }
+    let (start, mut end) = (clock.now(), None);
+    loop {
+        let given_up = async {
+            match end {
+                Some(end) => until_gone(client, |node| !answers.contains_key(&node), end).await,
+                None => std::future::pending().await,
+            }
+        };
+        let (node, answer) = match select(asked.next(), pin!(given_up)).await {
+            Either::Left((Some(answered), _)) => answered,
+            _ => break,
+        };
+        end =
+            end.or_else(|| answer.is_ok().then(|| clock.now() + clock.now().since(start) + GRACE));
+        answers.insert(node, answer);
+    }
+    for node in live {
+        let silence = || {
+            let reason = format!(
+                "it has been silent for {:.1?}, and others have answered",
+                clock.now().since(start)
+            );
+            Err(ClientError::TimedOut(reason))
+        };
+        if let Err(error) = answers.entry(node).or_insert_with(silence) {
+            tracing::warn!("node {} did not answer: {error}", node.0);
+        }
+    }
+    Ok(answers)
+}
+
+/// Waits until then, or until none of these nodes is up any more.
+async fn until_gone(client: &Client, nodes: impl Fn(NodeId) -> bool, end: Time) {
+    let clock = client.clock();
+    while clock.now() < end {
+        clock.sleep(end.since(clock.now()).min(LOOK_EVERY)).await;
+        let Some(Ok(view)) = clock.timeout(end.since(clock.now()), client.cluster()).await else {
+            continue;
+        };
+        if !view.nodes.iter().any(|node| node.live && nodes(node.node)) {
+            return;
+        }
+    }
+}
