@@ -28,6 +28,16 @@ pub(super) struct Vote {
 }
 
 impl Vote {
+    /// The mark up to which this replica has trimmed `log`.
+    ///
+    /// A replica that an unsafe recovery gave up may have committed other transactions under the same ids. It starts
+    /// over when it adopts `log`, and its trims must not remove the transactions that `log` has in their place.
+    pub(super) fn trimmed_of(&self, log: &LogSummary) -> Mark {
+        let is_given_up = self.log.set().version.fork() < log.set().version.fork();
+        let starts_over = || log.common(&self.log).is_none_or(|at| at.last < self.low_water);
+        if is_given_up && starts_over() { Mark::NONE } else { self.log.start }
+    }
+
     /// The last of the records from `id` on that this replica can read and that are `log`'s, if
     /// `id` itself is one of them.
     fn readable(&self, log: &LogSummary, id: TransactionId) -> Option<TransactionId> {
@@ -239,7 +249,7 @@ pub(super) fn choose_within_room(
 
 /// Forgets what any replica has trimmed.
 fn trim(log: &mut LogSummary, votes: &Votes) {
-    let starts = votes.values().map(|vote| vote.log.start);
+    let starts = votes.values().map(|vote| vote.trimmed_of(log));
     let start = starts.filter(|start| *start <= log.last).max();
     log.trim(start.unwrap_or(log.start));
 }

@@ -34,7 +34,7 @@ impl Sequencer {
             self.rest(now, node);
             return;
         }
-        let trimmed = vote.log.start;
+        let trimmed = self.log().map_or(Mark::NONE, |log| vote.trimmed_of(log));
         let agreed = self.log().and_then(|log| log.common(&vote.log));
         let progress = self.progress(node);
         progress.promised = true;

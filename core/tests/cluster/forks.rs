@@ -118,15 +118,16 @@ fn the_fork_is_known_to_the_next_server_and_after_a_trim() {
     assert_eq!(mount(&mut rig, mark(49), Some(former)), Err(forked));
 }
 
-#[test]
-fn replicas_that_were_given_up_become_replicas_of_the_log_as_it_goes_on() {
-    let (mut rig, former) = grown(Version::NEWEST);
+/// Nodes 2 and 3 commit 10 transactions without node 1, and trim up to `start`. Then they are given up, and return.
+fn give_up_replicas_that_are_ahead(rig: &mut Rig, start: Mark) {
     let newest = MountId(rig.now.0);
-    let client = Mounted::after(&mut rig, newest, mark(49));
+    let client = Mounted::after(rig, newest, mark(49));
     rig.kill(0);
-    client.grow(&mut rig, 50, 10);
+    client.grow(rig, 50, 10);
     // They know now that this is committed, and the survivor will not.
     rig.run(Duration::from_secs(1));
+    let trim = OperatorRequest::Trim { partition: PARTITION, start };
+    assert_eq!(rig.operate(client.owner, trim), Ok(()));
     rig.kill(1);
     rig.kill(2);
     rig.restart(0);
@@ -134,10 +135,31 @@ fn replicas_that_were_given_up_become_replicas_of_the_log_as_it_goes_on() {
     let record = OperatorRequest::RecoverCluster { survivors: vec![NodeId(1)] };
     assert_eq!(rig.operate(0, record), Ok(()));
     rig.run(Duration::from_secs(5));
-    recover(&mut rig);
+    recover(rig);
     rig.restart(1);
     rig.restart(2);
     rig.run(Duration::from_secs(3));
+}
+
+#[test]
+fn a_replica_that_was_given_up_does_not_trim_the_transactions_after_the_fork() {
+    let (mut rig, _) = grown(Version::NEWEST);
+    give_up_replicas_that_are_ahead(&mut rig, mark(57));
+    let newest = MountId(rig.now.0);
+    Mounted::after(&mut rig, newest, mark(49)).grow(&mut rig, 50, 20);
+    let start = rig.partition().start;
+    assert!(start < mark(49), "{start}");
+    for nodes in [&[1, 2, 3][..], &[2, 3]] {
+        assert_eq!(rig.operate(0, crate::operators::set_replicas(nodes)), Ok(()));
+        run_until_settled(&mut rig, nodes);
+        assert_eq!((rig.partition().start, rig.partition().committed), (start, mark(69)));
+    }
+}
+
+#[test]
+fn replicas_that_were_given_up_become_replicas_of_the_log_as_it_goes_on() {
+    let (mut rig, former) = grown(Version::NEWEST);
+    give_up_replicas_that_are_ahead(&mut rig, mark(9));
     for nodes in [&[1, 2, 3][..], &[2, 3]] {
         assert_eq!(rig.operate(0, crate::operators::set_replicas(nodes)), Ok(()));
         run_until_settled(&mut rig, nodes);
