@@ -113,7 +113,9 @@ fn consumer_marks_are_recorded_as_they_move() {
         || fs::read_dir(format!("{archive}/cluster")).unwrap().map(|it| it.unwrap().path());
     done(old.run(["consumer", "set", "--partition=0", "--name=audit", "--applied=7"]));
     let has_mark = || {
-        let timed = manifests().filter(|path| !path.ends_with("newest.catalog"));
+        // A file that is still being written has a suffix after `.catalog`.
+        let whole = manifests().filter(|path| path.extension().is_some_and(|it| it == "catalog"));
+        let timed = whole.filter(|path| !path.ends_with("newest.catalog"));
         timed.filter_map(|path| fs::read_to_string(path).ok()).any(|it| it.contains("\"audit\":8"))
     };
     wait_until(has_mark, "a manifest has the mark");
