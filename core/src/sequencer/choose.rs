@@ -28,14 +28,18 @@ pub(super) struct Vote {
 }
 
 impl Vote {
+    /// Whether `log` has forked from this replica's in an unsafe recovery.
+    pub(super) fn is_given_up(&self, log: &LogSummary) -> bool {
+        self.log.set().version.fork() < log.set().version.fork()
+    }
+
     /// The mark up to which this replica has trimmed `log`.
     ///
     /// A replica that an unsafe recovery gave up may have committed other transactions under the same ids. It starts
     /// over when it adopts `log`, and its trims must not remove the transactions that `log` has in their place.
     pub(super) fn trimmed_of(&self, log: &LogSummary) -> Mark {
-        let is_given_up = self.log.set().version.fork() < log.set().version.fork();
         let starts_over = || log.common(&self.log).is_none_or(|at| at.last < self.low_water);
-        if is_given_up && starts_over() { Mark::NONE } else { self.log.start }
+        if self.is_given_up(log) && starts_over() { Mark::NONE } else { self.log.start }
     }
 
     /// The last of the records from `id` on that this replica can read and that are `log`'s, if

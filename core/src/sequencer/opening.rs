@@ -34,7 +34,13 @@ impl Sequencer {
             self.rest(now, node);
             return;
         }
-        let trimmed = self.log().map_or(Mark::NONE, |log| vote.trimmed_of(log));
+        // From this version on, a replica that was given up also starts over if it has only trimmed more.
+        let is_upgraded = self.progress(node).speaks >= Version::HOLDS;
+        let starts_over = |log: &&LogSummary| is_upgraded && vote.is_given_up(log);
+        let trimmed = self
+            .log()
+            .filter(|log| !starts_over(log))
+            .map_or(Mark::NONE, |log| vote.trimmed_of(log));
         let agreed = self.log().and_then(|log| log.common(&vote.log));
         let progress = self.progress(node);
         progress.promised = true;

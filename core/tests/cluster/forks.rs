@@ -118,12 +118,14 @@ fn the_fork_is_known_to_the_next_server_and_after_a_trim() {
     assert_eq!(mount(&mut rig, mark(49), Some(former)), Err(forked));
 }
 
-/// Nodes 2 and 3 commit 10 transactions without node 1, and trim up to `start`. Then they are given up, and return.
-fn give_up_replicas_that_are_ahead(rig: &mut Rig, start: Mark) {
+/// Nodes 2 and 3 commit `lost` transactions without node 1, and trim up to `start`. Then they are given up, and return.
+fn give_up_replicas_that_are_ahead(rig: &mut Rig, lost: u64, start: Mark) {
     let newest = MountId(rig.now.0);
     let client = Mounted::after(rig, newest, mark(49));
     rig.kill(0);
-    client.grow(rig, 50, 10);
+    if lost > 0 {
+        client.grow(rig, 50, lost);
+    }
     // They know now that this is committed, and the survivor will not.
     rig.run(Duration::from_secs(1));
     let trim = OperatorRequest::Trim { partition: PARTITION, start };
@@ -143,8 +145,18 @@ fn give_up_replicas_that_are_ahead(rig: &mut Rig, start: Mark) {
 
 #[test]
 fn a_replica_that_was_given_up_does_not_trim_the_transactions_after_the_fork() {
+    assert_trim_is_not_adopted(10, mark(57));
+}
+
+/// The fork is at 39, so archives and consumers have yet to read these transactions under the log's new name.
+#[test]
+fn a_replica_that_was_given_up_does_not_trim_the_transactions_that_it_shares() {
+    assert_trim_is_not_adopted(0, mark(45));
+}
+
+fn assert_trim_is_not_adopted(lost: u64, trimmed: Mark) {
     let (mut rig, _) = grown(Version::NEWEST);
-    give_up_replicas_that_are_ahead(&mut rig, mark(57));
+    give_up_replicas_that_are_ahead(&mut rig, lost, trimmed);
     let newest = MountId(rig.now.0);
     Mounted::after(&mut rig, newest, mark(49)).grow(&mut rig, 50, 20);
     let start = rig.partition().start;
@@ -159,7 +171,7 @@ fn a_replica_that_was_given_up_does_not_trim_the_transactions_after_the_fork() {
 #[test]
 fn replicas_that_were_given_up_become_replicas_of_the_log_as_it_goes_on() {
     let (mut rig, former) = grown(Version::NEWEST);
-    give_up_replicas_that_are_ahead(&mut rig, mark(9));
+    give_up_replicas_that_are_ahead(&mut rig, 10, mark(9));
     for nodes in [&[1, 2, 3][..], &[2, 3]] {
         assert_eq!(rig.operate(0, crate::operators::set_replicas(nodes)), Ok(()));
         run_until_settled(&mut rig, nodes);

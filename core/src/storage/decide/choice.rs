@@ -44,6 +44,10 @@ impl Hosted {
             return Ok(self.adopted(keep, None));
         }
         self.check_choice(&chosen)?;
+        // After a fork, consumers and the archive may need again what this replica has trimmed.
+        if self.adopted.is_none() && own.start > chosen.start && self.is_given_up(&chosen) {
+            return Ok(self.start_over(chosen));
+        }
         let low_water = self.replica.low_water();
         if keep.last < low_water {
             if self.is_given_up(&chosen) {
