@@ -22,6 +22,7 @@ pub mod backup;
 mod error;
 mod format;
 mod manifest;
+mod polling;
 mod prune;
 mod read;
 mod restore;

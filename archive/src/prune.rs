@@ -33,7 +33,7 @@ struct Known {
 }
 
 impl Archive {
-    /// The logs that were deleted at least `grace` before `now`.
+    /// The logs that were deleted at least `grace` before `now`, and before the newest restore point.
     ///
     /// # Errors
     /// When the store can't be read, or has no manifest.
@@ -42,9 +42,12 @@ impl Archive {
         now: WallTime,
         grace: Duration,
     ) -> anyhow::Result<Vec<DeletedLog>> {
-        let mut logs = Vec::new();
+        let (newest, mut logs) = (self.newest_catalog().await?, Vec::new());
         for (id, Known { name, names, deleted }) in known_logs(self).await? {
             let Some(deleted) = deleted.filter(|time| now.since(*time) >= grace) else { continue };
+            if newest.as_ref().is_some_and(|newest| newest.time < deleted) {
+                continue;
+            }
             let mut objects = BTreeMap::new();
             for folder in names {
                 let listed = self.pieces(folder).await?.into_iter();

@@ -10,6 +10,7 @@ use waltz_client::{Client, FeedError, Mark, PartitionId};
 use waltz_core::planted::PlantedBug;
 
 use crate::census::Census;
+use crate::polling::retry_for;
 use crate::{
     Archive, CatalogLog, CatalogPartition, LogName, PieceFormat, PieceStore, Progress, Upload,
 };
@@ -55,8 +56,7 @@ impl Backup<'_> {
         &self,
         connect: impl AsyncFn(&str) -> anyhow::Result<Client>,
     ) -> anyhow::Result<()> {
-        let census =
-            Census::take(self.client).await.context("the cluster can't be backed up now")?;
+        let census = self.census().await.context("the cluster can't be backed up now")?;
         let mut catalog = census.context("the cluster is being copied from an archive")?.catalog;
         let archive = self.to.clone().expecting(self.to.identify().await?);
         for CatalogLog { name, partitions, .. } in &mut catalog.logs {
@@ -76,6 +76,11 @@ impl Backup<'_> {
         }
         archive.add_catalog(&catalog).await?;
         Ok(archive.complete(&catalog).await?)
+    }
+
+    /// Takes a census. A partition that moves to another server gets `timeout` to be served again.
+    async fn census(&self) -> anyhow::Result<Option<Census>> {
+        retry_for(self.client.clock(), self.timeout, async || Census::take(self.client).await).await
     }
 
     /// Writes the last stretch of a partition that can be read without a hole, and returns the mark that it begins after.

@@ -33,7 +33,11 @@ impl Census {
         let consumers = consumers(client, &first).await?;
         let time = client.clock().wall_time();
         let second = Survey::take(client).await?;
-        let is_same = client.logs().await? == named && client.lineages(None).await? == known;
+        let later = client.terms().await?;
+        let mut logs = known.partitions.iter().map(|(partition, _)| partition.log());
+        let is_same = logs.all(|log| later.is_exempt(log) == terms.is_exempt(log))
+            && client.logs().await? == named
+            && client.lineages(None).await? == known;
         ensure!(is_same, "the cluster's logs have changed meanwhile");
 
         let lineages: BTreeMap<_, _> = known.partitions.into_iter().collect();
@@ -78,7 +82,7 @@ impl Census {
                 partitions,
             });
         }
-        Ok(Some(Self { catalog: Catalog { time, logs }, archived }))
+        Ok(Some(Self { catalog: Catalog::new(time, logs), archived }))
     }
 }
 

@@ -8,7 +8,7 @@
 //!
 //! The number is the moment, in microseconds since 1970. The first line of a catalog is `waltz catalog 1` and the
 //! CRC-32C of the rest in 8 hexadecimal digits. The rest is [`Catalog`] in JSON, where a mark is the number of
-//! transactions up to it.
+//! transactions up to it. Readers ignore fields that they don't know.
 
 pub mod census;
 pub(crate) mod publisher;
@@ -40,6 +40,13 @@ pub struct Catalog {
     pub time: WallTime,
     /// All logs, ascending; the first one is `default`.
     pub logs: Vec<CatalogLog>,
+    /// The time of the timestamped manifest before this one, by which its loss is noticed. Version 0.1.1 wrote none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<WallTime>,
+    /// Whether this is a copy of `newest.catalog`, kept because the cluster's partitions changed after it. Like that
+    /// manifest, it proves that its transactions were archived.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_kept_point: bool,
 }
 
 /// A log at a catalog's moment.
@@ -63,7 +70,7 @@ pub struct CatalogLog {
 pub struct CatalogPartition {
     /// The names that its log has had.
     pub lineage: Lineage,
-    /// What was trimmed.
+    /// What was trimmed. In a partition's first manifest, only what was trimmed before its first object.
     pub start: Mark,
     /// What was committed before the moment.
     pub before: Mark,
@@ -74,6 +81,11 @@ pub struct CatalogPartition {
 }
 
 impl Catalog {
+    /// A manifest that has no predecessor.
+    pub fn new(time: WallTime, logs: Vec<CatalogLog>) -> Self {
+        Self { time, logs, previous: None, is_kept_point: false }
+    }
+
     /// The log of this number.
     pub fn log(&self, id: LogId) -> Option<&CatalogLog> {
         self.logs.binary_search_by_key(&id, |log| log.id).ok().map(|index| &self.logs[index])
@@ -172,7 +184,7 @@ impl Archive {
     /// When it can't be read, or is not sound.
     pub async fn catalog(&self, time: WallTime) -> Result<Catalog, ArchiveError> {
         let name = name_of(time);
-        let bytes = self.note(&name).await?.unwrap_or_default();
+        let bytes = self.required_note(&name).await?;
         self.decoded(&name, &bytes)
     }
 
@@ -214,7 +226,7 @@ impl Archive {
     }
 }
 
-fn name_of(time: WallTime) -> String {
+pub(crate) fn name_of(time: WallTime) -> String {
     format!("{FOLDER}/{:020}.catalog", time.0)
 }
 
@@ -248,13 +260,22 @@ mod tests {
             region: Some("eu".to_owned()),
         };
         let logs = vec![log(0, "default", LogSettings::default()), log(3, "orders", settings)];
-        Catalog { time: WallTime(1_798_270_000_000_000), logs }
+        Catalog::new(WallTime(1_798_270_000_000_000), logs)
     }
 
     #[test]
     fn the_first_format_is_read_and_written_as_it_was() {
         assert_eq!(Catalog::decode(GOLDEN).unwrap(), catalog());
         assert_eq!(catalog().encode(), GOLDEN);
+    }
+
+    #[test]
+    fn the_optional_fields_are_read_and_written_as_they_were() {
+        let golden = include_bytes!("../../golden/1-linked.catalog");
+        let previous = Some(WallTime(1_798_260_000_000_000));
+        let linked = Catalog { previous, is_kept_point: true, ..catalog() };
+        assert_eq!(Catalog::decode(golden).unwrap(), linked);
+        assert_eq!(linked.encode(), golden[..]);
     }
 
     #[test]

@@ -1,13 +1,15 @@
-//! Writes the cluster's catalogs to the archive. The server of the first partition does that.
+//! Writes the cluster's manifests to the archive, and publishes one as a restore point once the archive has all of its
+//! transactions. The server of the first partition does that.
 
 use std::time::Duration;
 
 use waltz_client::tools::explain;
-use waltz_client::{Client, Mark, NodeId, PartitionId};
+use waltz_client::{Client, Mark, NodeId, PartitionId, TransactionId};
+use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
 use crate::census::Census;
-use crate::{Archive, ArchiveError, ArchiveStatistics, Catalog, PieceStore, Stall};
+use crate::{Archive, ArchiveError, ArchiveStatistics, Catalog, Chain, PieceStore, Stall};
 
 /// So many catalogs are taken within the archive's lag.
 const WITHIN_LAG: u32 = 8;
@@ -43,10 +45,14 @@ impl Catalog {
 struct Written {
     /// The last catalog under its own moment.
     added: Option<Catalog>,
+    /// The last one that was taken, whether or not it was stored.
+    last_census: Option<Catalog>,
     /// The last one that was complete.
     newest: Option<Catalog>,
     /// Those of which the archive lacks transactions, the oldest one first.
     waiting: Vec<Catalog>,
+    /// The stored `newest` is checked each time this number has doubled.
+    rounds_since_newest: u64,
 }
 
 /// Goes on until it is dropped. The client sees all logs.
@@ -93,7 +99,7 @@ async fn report_stall(
 }
 
 impl Written {
-    /// Asks nothing of the store while the cluster stays as it is.
+    /// Takes a census, and writes the manifests that are due.
     async fn renew(
         &mut self,
         client: &Client,
@@ -107,12 +113,17 @@ impl Written {
                 one.consumers.values_mut().for_each(|applied| *applied = Mark::NONE);
             }
         }
-        let now = &census.catalog;
-        if self.added.as_ref().is_none_or(|added| now.is_due_after(added, lag)) {
-            archive.confirm().await?;
-            archive.add_catalog(now).await?;
-            self.added = Some(now.clone());
+        census.catalog.previous = match &self.added {
+            Some(added) => Some(added.time),
+            None => {
+                archive.catalogs().await?.times.range(..census.catalog.time).next_back().copied()
+            }
+        };
+        if self.added.as_ref().is_none_or(|added| census.catalog.is_due_after(added, lag)) {
+            self.add(archive, &mut census.catalog).await?;
         }
+        let now = &census.catalog;
+        self.last_census = Some(now.clone());
         if self.waiting.last().or(self.newest.as_ref()).is_none_or(|last| last.logs != now.logs) {
             // The oldest ones stay, or none would be complete in an archive that is far behind.
             self.waiting.truncate(WAITING - 1);
@@ -123,8 +134,91 @@ impl Written {
             archive.confirm().await?;
             archive.complete(&self.waiting[last]).await?;
             self.newest = self.waiting.drain(..=last).next_back();
+            self.rounds_since_newest = 0;
+        }
+        self.rounds_since_newest += 1;
+        if self.rounds_since_newest >= WITHIN_LAG.into()
+            && self.rounds_since_newest.is_power_of_two()
+        {
+            self.repair_newest(archive).await?;
         }
         Ok(())
+    }
+
+    /// Stores a timestamped manifest. If partitions have come or gone, the last restore point and the last census
+    /// before that change are stored too. Nothing else would say where a deleted log ended, or until when a new log
+    /// did not exist.
+    async fn add(&mut self, archive: &Archive, now: &mut Catalog) -> Result<(), ArchiveError> {
+        archive.confirm().await?;
+        // A write that fails may still take effect. Then another manifest has to follow, whatever the cluster does.
+        let added = self.added.take();
+        let newest = match self.newest.clone().filter(|_| added.is_some()) {
+            Some(own) => Some(own),
+            None => stored_newest(archive).await?,
+        };
+        find_starts(archive, now, added.as_ref().or(newest.as_ref())).await?;
+        // The listing may lag.
+        now.previous = now.previous.max(newest.as_ref().and_then(|newest| newest.previous));
+        let point = newest.map(|newest| Catalog { is_kept_point: true, ..newest });
+        let mut before: Vec<_> = point.into_iter().chain(self.last_census.clone()).collect();
+        before.dedup_by_key(|earlier| earlier.time);
+        before.retain(|earlier| {
+            !can_be_completed(earlier, now)
+                || now.partitions().count() > earlier.partitions().count()
+        });
+        if archive.planted.has(PlantedBug::ForgetRestorePoint) {
+            before.clear();
+        }
+        for mut earlier in before {
+            earlier.previous =
+                earlier.previous.max(now.previous.filter(|time| *time < earlier.time));
+            archive.add_catalog(&earlier).await?;
+            now.previous = now.previous.max(Some(earlier.time));
+        }
+        archive.add_catalog(now).await?;
+        self.added = Some(now.clone());
+        Ok(())
+    }
+
+    /// Writes `newest.catalog` again if a delayed write, or a node that was replaced, has put an older one there. In an
+    /// idle cluster that one would stay.
+    async fn repair_newest(&self, archive: &Archive) -> Result<(), ArchiveError> {
+        let Some(newest) = &self.newest else { return Ok(()) };
+        if stored_newest(archive).await?.is_none_or(|stored| stored.time < newest.time) {
+            archive.confirm().await?;
+            archive.complete(newest).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The first manifest of a partition says where its history begins, and nobody misses what comes before. So its start
+/// is moved back over the transactions that were archived and trimmed before the manifest was taken.
+async fn find_starts(
+    archive: &Archive,
+    now: &mut Catalog,
+    earlier: Option<&Catalog>,
+) -> Result<(), ArchiveError> {
+    for log in &mut now.logs {
+        for (id, one) in
+            (0..).map(|number| PartitionId::of(log.id, number)).zip(&mut log.partitions)
+        {
+            let known = earlier.and_then(|earlier| earlier.partition(id));
+            if one.start > Mark::NONE && known.is_none_or(|known| known.lineage != one.lineage) {
+                let mut chain = Chain::new(archive, id, &one.lineage);
+                chain.list(TransactionId::FIRST).await?;
+                one.start = one.start.min(chain.objects.start().unwrap_or(one.start));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The archive's newest restore point, unless its manifest is missing or can't be read.
+async fn stored_newest(archive: &Archive) -> Result<Option<Catalog>, ArchiveError> {
+    match archive.newest_catalog().await {
+        Err(error) if error.is_of_object() => Ok(None),
+        read => read,
     }
 }
 

@@ -7,7 +7,7 @@ use waltz_core::time::WallTime;
 use super::resolver::{Link, Resolver};
 use crate::error::ArchiveError;
 use crate::format::blocks::{HEAD_BYTES, Index};
-use crate::format::piece::LogName;
+use crate::format::piece::{LogName, Piece};
 use crate::format::sound::SoundPiece;
 use crate::store::Archive;
 use crate::store::objects::PieceStore;
@@ -135,7 +135,8 @@ impl Chain {
         while early < late {
             let middle = early.midpoint(late);
             let link = self.objects.links()[middle];
-            match self.first_time(link).await.map_err(|error| (link, error))? <= Some(moment) {
+            let time = first_time(&self.archive, link.log, link.piece).await;
+            match time.map_err(|error| (link, error))? <= Some(moment) {
                 true => early = middle + 1,
                 false => late = middle,
             }
@@ -155,14 +156,18 @@ impl Chain {
         }
         Ok((TransactionId(early).mark(), sound.time(TransactionId(early))))
     }
+}
 
-    async fn first_time(&self, link: Link) -> Result<Option<WallTime>, ArchiveError> {
-        let Link { log, piece, .. } = link;
-        let head = self.archive.get(log, piece, Some(0..HEAD_BYTES)).await?;
-        match Index::parse(log, piece, &head) {
-            Ok(Some(index)) => Ok(index.first_time()),
-            Ok(None) => Ok(self.archive.read(log, piece).await?.time(piece.first)),
-            Err(source) => Err(self.archive.damaged(log, piece, source)),
-        }
+/// The time of the first transaction in an object.
+pub(crate) async fn first_time(
+    archive: &Archive,
+    log: LogName,
+    piece: Piece,
+) -> Result<Option<WallTime>, ArchiveError> {
+    let head = archive.get(log, piece, Some(0..HEAD_BYTES)).await?;
+    match Index::parse(log, piece, &head) {
+        Ok(Some(index)) => Ok(index.first_time()),
+        Ok(None) => Ok(archive.read(log, piece).await?.time(piece.first)),
+        Err(source) => Err(archive.damaged(log, piece, source)),
     }
 }

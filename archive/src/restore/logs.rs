@@ -4,21 +4,80 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
 use waltz_client::{CopyStep, Log, LogChange, LogId, OperatorRequest, TermsChange};
+use waltz_core::planted::PlantedBug;
+use waltz_core::time::WallTime;
 
-use super::target::Asker;
-use crate::StateLog;
+use super::target::{AHEAD, Asker};
+use crate::{Archive, ArchiveError, State, StateLog};
 
 const UNCHANGED: LogChange = LogChange { name: None, partitions: None, settings: None };
 
-/// Deletes, renames, makes and enlarges logs, and waits until all their partitions are there.
+/// Deletes the logs that the original had deleted by the time of the state.
+///
+/// A state also lacks the logs that were created after it. The cluster has such a log if another follower is ahead of
+/// this one, and it could never get the log back, because no number is used twice.
+pub(super) async fn delete_others(
+    asker: &Asker,
+    archive: &Archive,
+    state: &State,
+) -> anyhow::Result<()> {
+    let is_blind = archive.planted.has(PlantedBug::RewindFollower);
+    for (id, Log { name, .. }) in asker.client.logs().await? {
+        if state.logs.iter().any(|wanted| wanted.id == id) {
+            continue;
+        }
+        ensure!(
+            is_blind || existed_before(archive, id, state.time).await?,
+            "the cluster has log {name}, which the original did not have yet: {AHEAD}"
+        );
+        // A request that is sent again, because its answer got lost, is refused.
+        let delete = async || {
+            let Some((_, log)) = asker.client.logs().await?.into_iter().find(|(own, _)| *own == id)
+            else {
+                return Ok(());
+            };
+            Ok(asker.client.operate(OperatorRequest::DeleteLog { name: log.name, id }).await?)
+        };
+        asker.until(delete).await?;
+    }
+    Ok(())
+}
+
+/// Whether a manifest up to this time has the log.
+async fn existed_before(
+    archive: &Archive,
+    log: LogId,
+    time: Option<WallTime>,
+) -> Result<bool, ArchiveError> {
+    let times = archive.catalogs().await?.times.into_iter().rev();
+    for earlier in times.filter(|earlier| time.is_none_or(|time| *earlier <= time)) {
+        match archive.catalog(earlier).await {
+            Ok(manifest) if manifest.log(log).is_some() => return Ok(true),
+            Err(error) if !error.is_of_object() => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(false)
+}
+
+/// Renames, creates and enlarges logs, and waits until all their partitions are there.
 pub(super) async fn make(asker: &Asker, wanted: &[StateLog]) -> anyhow::Result<()> {
     let (default, named) = wanted.split_first().expect("every cluster has the log default");
     let mut own: BTreeMap<LogId, Log> = asker.client.logs().await?.into_iter().collect();
+    // Another follower may have overtaken this one since `delete_others`. Its names must stay.
+    for (id, log) in &own {
+        let fits = |wanted: &StateLog| {
+            wanted.id == *id && wanted.partitions.len() >= log.partitions as usize
+        };
+        ensure!(
+            named.iter().any(fits),
+            "log {} is newer than that restore point: {AHEAD}",
+            log.name
+        );
+    }
     for (id, log) in &mut own {
         let name = log.name.clone();
-        if named.iter().all(|wanted| wanted.id != *id) {
-            asker.ask(OperatorRequest::DeleteLog { name, id: *id }).await?;
-        } else if named.iter().any(|wanted| wanted.name == name && wanted.id != *id) {
+        if named.iter().any(|wanted| wanted.name == name && wanted.id != *id) {
             // Logs may have exchanged their names.
             log.name = format!("renamed-{}", id.0);
             let change = LogChange { name: Some(log.name.clone()), ..UNCHANGED };

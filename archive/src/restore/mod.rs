@@ -5,6 +5,7 @@
 mod fallback;
 pub(crate) mod gaps;
 mod logs;
+mod lookup;
 pub(crate) mod point;
 #[cfg(test)]
 mod point_tests;
@@ -120,7 +121,8 @@ impl<'a> Restore<'a> {
     ///
     /// # Errors
     /// As [`Self::to`].
-    pub async fn begin_following(&self, archive: &Archive) -> anyhow::Result<()> {
+    pub async fn begin_following(&mut self, archive: &Archive) -> anyhow::Result<()> {
+        self.target.is_following = true;
         self.begin(archive, Moment::Newest).await.map(drop)
     }
 
@@ -229,6 +231,20 @@ fn warn_of_limits(state: &State) {
         tracing::warn!(
             "consumer marks are restored as they were at {recorded}: consumers that resume from them \
              may get transactions again"
+        );
+    }
+    for log in state.logs.iter().filter(|log| log.partitions.iter().any(|one| one.is_end_unproven))
+    {
+        tracing::warn!(
+            "log {} was deleted, forked or excluded from archiving soon after that time, and no restore \
+             point records where it ended. It gets all that the archive has; check its last transactions",
+            log.name
+        );
+    }
+    for folder in &state.unlisted {
+        tracing::warn!(
+            "the transactions in {folder} are left out: no manifest names their partition, so its log \
+             was created, enlarged or forked while the nodes wrote none"
         );
     }
     for name in &state.pruned {

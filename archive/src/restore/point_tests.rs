@@ -36,7 +36,7 @@ fn catalog(time: u64, logs: &[(u32, CatalogPartition)]) -> Catalog {
         is_exempt: false,
         partitions: vec![partition(0, 0), partition(0, 0), partition(0, 0), last.clone()],
     };
-    Catalog { time: WallTime(time), logs: logs.iter().map(log).collect() }
+    Catalog::new(WallTime(time), logs.iter().map(log).collect())
 }
 
 struct Site(tempfile::TempDir);
@@ -252,4 +252,43 @@ async fn consumer_marks_that_move_are_recorded_again_and_their_age_is_told() {
     for (time, recorded) in [(50, None), (100, Some(WallTime(50))), (250, None)] {
         assert_eq!(site.state(at(time)).await.unwrap().marks_time, recorded, "{time}");
     }
+}
+
+#[tokio::test]
+async fn a_lost_manifest_fails_the_times_that_depend_on_it() {
+    let site = Site::new();
+    let of = |time, previous: Option<u64>| Catalog {
+        previous: previous.map(WallTime),
+        ..catalog(time, &[(0, partition(1, 0))])
+    };
+    site.list(&[of(10, None), of(200, Some(100)), of(300, Some(200))]).await;
+    let error = site.state(at(150)).await.unwrap_err().to_string();
+    assert!(error.contains("00100.catalog: it is not there"), "{error}");
+    for time in [10, 200, 250] {
+        assert!(site.state(at(time)).await.is_ok(), "{time}");
+    }
+}
+
+#[tokio::test]
+async fn a_log_that_no_manifest_has_is_reported_from_its_first_transaction_on() {
+    let site = Site::new();
+    site.write(2, 0..3, 55).await;
+    site.list(&[10, 200].map(|time| catalog(time, &[(0, partition(1, 0))]))).await;
+    for (time, folders) in [(50, 0), (60, 1), (200, 0)] {
+        assert_eq!(site.state(at(time)).await.unwrap().unlisted.len(), folders, "{time}");
+    }
+}
+
+#[tokio::test]
+async fn a_log_is_not_pruned_while_the_newest_restore_point_has_it() {
+    let site = Site::new();
+    site.write(2, 0..3, 5).await;
+    site.list(&[catalog(100, &[(0, partition(1, 0)), (4, partition(2, 3))])]).await;
+    let (archive, without) = (site.archive(), catalog(200, &[(0, partition(1, 0))]));
+    let prunable =
+        async || archive.deleted_logs(WallTime(300), Duration::ZERO).await.unwrap().len();
+    archive.add_catalog(&without).await.unwrap();
+    assert_eq!(prunable().await, 0);
+    archive.complete(&without).await.unwrap();
+    assert_eq!(prunable().await, 1);
 }

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
+use futures_util::future::join;
 use waltz_client::{
     CopyStep, Mark, OperateError, OperatorRefusal, PartitionId, ReqId, TransactionId,
 };
-use waltz_core::record::{known_to, parse};
+use waltz_core::record::{known_to, said_extent};
 use waltz_core::wire::Version;
 
-use super::target::Asker;
+use super::target::{AHEAD, Asker};
 use crate::{Progress, SoundPiece, State, StatePartition};
 
 /// The bytes of one request at most, unless it has a single record.
@@ -75,39 +76,70 @@ pub(super) async fn copy(
         };
         at = asker.until(has_begun).await?;
     }
-    let mut held = None;
+    let (end, mut held) = (wanted.end, None);
+    let mut batch = Batch::read(wanted, at, &mut held).await?;
     loop {
-        ensure!(
-            at <= wanted.end,
-            "it has transactions up to {at} here, and had {} then: begin again with empty nodes",
-            wanted.end
-        );
-        let previous = match at.id() {
-            Some(id) => with(wanted, id, &mut held).await?.and_then(|(piece, _)| piece.attempt(id)),
-            None => None,
-        };
-        let mut records = Bytes::new();
-        if at < wanted.end {
-            let (next, end) = (at.next(), wanted.end);
-            let found = with(wanted, next, &mut held).await?;
-            let (piece, last) =
-                found.with_context(|| format!("the archive lacks transaction {next}"))?;
-            let run = piece.records(next, end.min(*last), BATCH_BYTES).expect("the piece has it");
-            // A copy takes plain records, as the last version without bundles has them.
-            records = known_to(Version::LABELS, &run);
-        }
-        let count = parse(&records).count() as u64;
-        match send(asker, partition, (at, previous), records).await? {
-            Some(elsewhere) => at = elsewhere,
+        let Batch { after, previous, records, last } = batch;
+        // The next batch is read while the cluster commits this one.
+        let sent = send(asker, partition, (after, previous), records);
+        let (sent, next) = join(sent, Batch::read(wanted, last, &mut held)).await;
+        batch = match sent? {
+            Some(elsewhere) => Batch::read(wanted, elsewhere, &mut held).await?,
             None => {
-                at = Mark::before(TransactionId(at.count() + count));
-                tally.add(count);
-                if at == wanted.end {
+                tally.add(last.count() - after.count());
+                if last == end {
                     return Ok(true);
                 }
+                next?
             }
-        }
+        };
     }
+}
+
+/// The records of one request.
+struct Batch {
+    after: Mark,
+    /// The request that appended the original's record at `after`.
+    previous: Option<ReqId>,
+    records: Bytes,
+    last: Mark,
+}
+
+impl Batch {
+    /// Reads the records that follow a mark. At the partition's end the batch is empty.
+    async fn read(
+        wanted: &mut StatePartition,
+        after: Mark,
+        held: &mut Option<(SoundPiece, Mark)>,
+    ) -> anyhow::Result<Self> {
+        let (next, end) = (after.next(), wanted.end);
+        ensure!(
+            after <= end,
+            "it has transactions up to {after} here, and had {end} then: {AHEAD}"
+        );
+        let previous = match after.id() {
+            Some(id) => with(wanted, id, held).await?.and_then(|(piece, _)| piece.attempt(id)),
+            None => None,
+        };
+        if after == end {
+            return Ok(Self { after, previous, records: Bytes::new(), last: after });
+        }
+        let found = with(wanted, next, held).await?;
+        let (piece, last) =
+            found.with_context(|| format!("the archive lacks transaction {next}"))?;
+        let (records, last) = plain_records(piece, next, end.min(*last));
+        Ok(Self { after, previous, records, last })
+    }
+}
+
+/// One batch of an object's records, and the last of them. A copy takes no bundles.
+fn plain_records(object: &SoundPiece, first: TransactionId, to: Mark) -> (Bytes, Mark) {
+    let run = object.records(first, to, BATCH_BYTES).expect("the object has the first record");
+    let (mut rest, mut next) = (&run[..], first);
+    while let Some((length, count)) = said_extent(rest) {
+        (rest, next) = (&rest[length..], TransactionId(next.0 + u64::from(count)));
+    }
+    (known_to(Version::LABELS, &run), Mark::before(next))
 }
 
 /// Where a partition of the copy ends.

@@ -16,16 +16,18 @@ use waltz_runtime::Clock;
 use super::logs;
 use super::records::{self, Tally};
 use crate::census::Census;
+use crate::polling::{PAUSE, retry_for};
 use crate::{Archive, Progress, State};
 
 /// So many partitions are copied at a time, each with one piece in memory.
 const AT_ONCE: usize = 8;
 /// So many requests that bring no records are under way at a time.
 const REQUESTS_AT_ONCE: usize = 32;
-/// The pause before the cluster is asked again.
-const PAUSE: Duration = Duration::from_millis(20);
 /// Each request leaves a line in the log of a node.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// The advice for a cluster that has more than the state which it is to get.
+pub(super) const AHEAD: &str = "begin again with empty nodes, or keep what the cluster has with `waltz \
+                                restore --take-over --without-archive`";
 const NO_CLUSTER: &str =
     "the nodes have made no cluster yet: start all of them, with --partitions 1";
 
@@ -39,6 +41,7 @@ pub(super) struct Target {
     /// The logs that this run has kept from being trimmed.
     held: BTreeSet<LogId>,
     copied: u64,
+    pub(super) is_following: bool,
 }
 
 /// Asks the cluster, by a client of all logs.
@@ -72,23 +75,24 @@ impl Asker {
     /// Looks until something is found. The last failure ends that once the time is over.
     pub(super) async fn until<T>(
         &self,
-        mut look: impl AsyncFnMut() -> anyhow::Result<T>,
+        look: impl AsyncFnMut() -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
-        let clock = self.client.clock();
-        let end = clock.now() + self.timeout;
-        loop {
-            match look().await {
-                Err(_) if clock.now() < end => clock.sleep(PAUSE).await,
-                found => return found,
-            }
-        }
+        retry_for(self.client.clock(), self.timeout, look).await
     }
 }
 
 impl Target {
     pub(super) fn new(client: Client, timeout: Duration) -> Self {
         let (ends, originals, consumers, held) = Default::default();
-        Self { asker: Asker { client, timeout }, ends, originals, consumers, held, copied: 0 }
+        Self {
+            asker: Asker { client, timeout },
+            ends,
+            originals,
+            consumers,
+            held,
+            copied: 0,
+            is_following: false,
+        }
     }
 
     pub(super) fn clock(&self) -> &Clock {
@@ -171,8 +175,11 @@ impl Target {
         if !archive.planted.has(PlantedBug::TrimRestored) {
             self.hold(state).await?;
         }
-        // A step that is sent again, as its answer got lost, is refused.
-        self.asker.until(async || logs::make(&self.asker, &state.logs).await).await?;
+        logs::delete_others(&self.asker, archive, state).await?;
+        // A step that is sent again, as its answer got lost, is refused. A follower tries again in its next round
+        // instead, so that it does not keep undoing the work of another follower with an outdated state.
+        let limit = if self.is_following { Duration::ZERO } else { self.asker.timeout };
+        retry_for(self.clock(), limit, async || logs::make(&self.asker, &state.logs).await).await?;
         let partitions: BTreeSet<_> = state.partitions().map(|one| one.id).collect();
         self.ends.retain(|partition, _| partitions.contains(partition));
         self.consumers.retain(|(partition, _), _| partitions.contains(partition));

@@ -301,11 +301,16 @@ impl Archive {
 
     /// An object beside the logs, if it is there.
     pub(crate) async fn note(&self, name: &str) -> Result<Option<Bytes>, ArchiveError> {
-        match self.fetch(&self.beside(name), Some(0..LONGEST_NOTE)).await {
+        match self.required_note(name).await {
             Ok(bytes) => Ok(Some(bytes)),
             Err(ArchiveError::Missing { .. }) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// An object beside the logs that has to be there.
+    pub(crate) async fn required_note(&self, name: &str) -> Result<Bytes, ArchiveError> {
+        self.fetch(&self.beside(name), Some(0..LONGEST_NOTE)).await
     }
 
     /// Writes an object beside the logs, in place of a former one.

@@ -3,8 +3,9 @@
 //! - Between the first and the last object of a partition, no transaction may be missing.
 //! - A partition begins with transaction 0, unless it was trimmed before the first manifest, or was restored without
 //!   its oldest transactions.
-//! - A partition reaches at least as far as `newest.catalog` says. Other manifests are written before their
+//! - A partition reaches at least as far as its last restore point says. Other manifests are written before their
 //!   transactions are archived, so they don't prove that an object ever existed.
+//! - The predecessor that a manifest names exists.
 //!
 //! Commands write no manifests, so only the first rule applies to their archives.
 
@@ -41,6 +42,10 @@ pub(crate) struct Manifests {
     restore_point: Option<WallTime>,
     /// Whether no manifest before `newest.catalog` has the same logs and settings.
     lacks_predecessor: bool,
+    /// The times of the timestamped manifests.
+    stored: BTreeSet<WallTime>,
+    /// The times that manifests name as their predecessors.
+    named: BTreeSet<WallTime>,
 }
 
 /// What the manifests say about one partition between two forks. Its objects are in one folder.
@@ -51,7 +56,7 @@ struct Timeline {
     lineage: Lineage,
     /// The transactions up to this mark were never meant to be archived. `None`: not known yet.
     start: Option<Mark>,
-    /// The transactions up to this mark were archived, according to `newest.catalog`.
+    /// The transactions up to this mark were archived, according to a restore point.
     archived: Mark,
     /// The transactions up to this mark were committed at a time that can be restored.
     committed: Mark,
@@ -86,6 +91,7 @@ impl ManifestsBuilder {
         if self.newest.as_ref().is_some_and(|newest| newest.is_like(&catalog)) {
             self.manifests.lacks_predecessor = false;
         }
+        self.manifests.stored.insert(catalog.time);
         self.manifests.add(catalog, false);
     }
 
@@ -99,6 +105,7 @@ impl ManifestsBuilder {
 
 impl Manifests {
     fn add(&mut self, catalog: Catalog, is_newest: bool) {
+        self.named.extend(catalog.previous);
         // Another cluster may have written to this folder before.
         let is_first = self.last.as_ref().is_none_or(|last| !is_same_cluster(last, &catalog));
         let is_restorable = Some(catalog.time) <= self.restore_point;
@@ -114,7 +121,7 @@ impl Manifests {
                 (timeline.is_excluded, timeline.ended) = (log.is_exempt, None);
                 timeline.name.clone_from(&log.name);
                 timeline.lineage.clone_from(&partition.lineage);
-                if partition.after > Mark::NONE {
+                if partition.after > Mark::NONE || has_former_names(&partition.lineage) {
                     // A fork inherits its start, so former names mean a restore here.
                     let began_trimmed = is_first || has_former_names(&partition.lineage);
                     let start = if began_trimmed { partition.start } else { Mark::NONE };
@@ -123,8 +130,8 @@ impl Manifests {
                 if is_restorable {
                     timeline.committed = timeline.committed.max(partition.before);
                 }
-                if is_newest {
-                    timeline.archived = partition.after;
+                if is_newest || catalog.is_kept_point {
+                    timeline.archived = timeline.archived.max(partition.after);
                 }
             }
         }
@@ -191,6 +198,11 @@ impl Manifests {
             (Some(_), None) => Some(Finding::NoRestorePoint),
             (Some(_), Some(_)) => self.lacks_predecessor.then_some(Finding::ManifestMissing),
         }
+    }
+
+    /// The manifests that are named as predecessors and don't exist.
+    pub(crate) fn lost(&self) -> impl Iterator<Item = Finding> {
+        self.named.difference(&self.stored).copied().map(Finding::ManifestLost)
     }
 
     /// Whether a partition that is still archived ends before the first manifest says.

@@ -41,7 +41,7 @@ fn excluded(id: u32, creation: u64) -> CatalogLog {
 
 /// The timestamped manifests are of the times 10, 20 and so on, and `newest.catalog` is of the given time.
 fn manifests(timed: &[&[CatalogLog]], newest: Option<(u64, &[CatalogLog])>) -> Manifests {
-    let catalog = |time, logs: &[CatalogLog]| Catalog { time: WallTime(time), logs: logs.to_vec() };
+    let catalog = |time, logs: &[CatalogLog]| Catalog::new(WallTime(time), logs.to_vec());
     let mut builder = ManifestsBuilder::new(newest.map(|(time, logs)| catalog(time, logs)));
     (1..).zip(timed).for_each(|(index, logs)| builder.add(catalog(10 * index, logs)));
     builder.finish()

@@ -3,8 +3,10 @@
 use std::fmt;
 
 use waltz_core::id::IdRange;
+use waltz_core::time::WallTime;
 
 use crate::format::piece::LogName;
+use crate::manifest::name_of;
 
 /// Something that is wrong with an archive, or that its operator should know.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +27,8 @@ pub enum Finding {
     FirstUpload,
     /// No earlier manifest has the logs and settings that `newest.catalog` has.
     ManifestMissing,
+    /// The manifest of this time is missing, and a later one names it as its predecessor.
+    ManifestLost(WallTime),
 }
 
 /// A range of transactions that no object holds.
@@ -56,6 +60,7 @@ impl Finding {
     pub fn is_failure(&self, accept_gaps: bool) -> bool {
         match self {
             Self::Gap(gap) => gap.cause == GapCause::Lost && !accept_gaps,
+            Self::ManifestLost(_) => !accept_gaps,
             Self::FirstUpload => false,
             _ => true,
         }
@@ -66,6 +71,14 @@ impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Gap(gap) => return gap.fmt(f),
+            Self::ManifestLost(time) => {
+                return write!(
+                    f,
+                    "the manifest {} is missing, so the times between its neighbours can't be restored: \
+                     put it back. If it is gone for good, --accept-gap makes this a warning",
+                    name_of(*time)
+                );
+            }
             Self::Unreadable(error) => error,
             Self::NoArchive => {
                 "there is no archive here, neither an `archive-id` nor any transactions: check the \

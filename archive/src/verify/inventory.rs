@@ -96,6 +96,7 @@ impl Inventory {
         let mut findings: Vec<_> = errors.map(|it| Finding::Unreadable(it.to_string())).collect();
         if self.unreadable.is_empty() {
             findings.extend(self.manifests.missing(self.has_owner, &self.logs));
+            findings.extend(self.manifests.lost());
         }
         findings.extend(self.check_identity(archive).await?);
         findings.extend(self.gaps.iter().cloned().map(Finding::Gap));

@@ -1,0 +1,285 @@
+//! Reads the manifests around a time, and finds from them and from the objects where each partition ended then.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use waltz_core::id::{LogId, Mark, PartitionId};
+use waltz_core::lineage::Lineage;
+use waltz_core::planted::PlantedBug;
+use waltz_core::time::WallTime;
+
+use super::point::{AT_ONCE, Moment, MomentError, StateLog, StatePartition};
+use crate::error::ArchiveError;
+use crate::manifest::{Catalog, CatalogLog, CatalogPartition};
+use crate::read::chain::{Chain, first_time};
+use crate::store::Archive;
+use crate::{BACKUP_CONSUMER, LogName};
+
+/// The catalogs that tell of a moment.
+pub(super) struct Around<'a> {
+    archive: &'a Archive,
+    pub(super) time: WallTime,
+    /// The last one up to the moment.
+    pub(super) then: Option<Catalog>,
+    /// The first one after it, unless `then` is of that very time.
+    pub(super) next: Option<Catalog>,
+    /// The archive has every transaction of this one, which is not before the moment.
+    complete: Option<Catalog>,
+    /// The times of the catalogs beside the newest one. They are not listed for the newest state.
+    times: BTreeSet<WallTime>,
+    copied: &'a BTreeMap<PartitionId, Mark>,
+}
+
+impl<'a> Around<'a> {
+    /// Also tells which logs were pruned.
+    pub(super) async fn read(
+        archive: &'a Archive,
+        moment: Moment,
+        copied: &'a BTreeMap<PartitionId, Mark>,
+    ) -> Result<(Self, Vec<LogId>), MomentError> {
+        let (newest, is_damaged) = match archive.newest_catalog().await {
+            Err(error @ ArchiveError::Damaged { .. }) if moment != Moment::Newest => {
+                tracing::warn!(
+                    "{error}; the other manifests are used. They don't say how far the archive is \
+                     complete, so the latest transactions may be missing without notice"
+                );
+                (None, true)
+            }
+            read => (read?, false),
+        };
+        let time = match (moment, &newest) {
+            (Moment::Everything, _) => WallTime(u64::MAX),
+            (Moment::At(time), None) if is_damaged => time,
+            (_, None) => return Err(MomentError::NoCatalog),
+            (Moment::Newest, Some(newest)) => newest.time,
+            (Moment::At(time), Some(newest)) if time <= newest.time => time,
+            (Moment::At(_), Some(newest)) => {
+                return Err(MomentError::TooLate { newest: newest.time });
+            }
+        };
+        let complete = newest.clone().filter(|newest| newest.time >= time);
+        let times = BTreeSet::new();
+        let mut around = Self { archive, time, then: None, next: None, complete, times, copied };
+        if moment == Moment::Newest {
+            return Ok((Self { then: newest, ..around }, Vec::new()));
+        }
+        let mut catalogs = archive.catalogs().await?;
+        around.times.clone_from(&catalogs.times);
+        catalogs.times.extend(newest.as_ref().map(|newest| newest.time));
+        let read = async |time: Option<&WallTime>| match (time, &newest) {
+            (Some(time), Some(newest)) if *time == newest.time => Ok(Some(newest.clone())),
+            (Some(time), _) => archive.catalog(*time).await.map(Some),
+            (None, _) => Ok(None),
+        };
+        around.then = read(catalogs.times.range(..=time).next_back()).await?;
+        let then = around.then.as_ref().map(|then| then.time);
+        let mut next =
+            catalogs.times.iter().copied().find(|other| *other > time && then != Some(time));
+        // Each manifest names its predecessor. One that is not listed is read by its name, which fails if it is lost.
+        while let Some(found) = read(next.as_ref()).await? {
+            let is_unlisted =
+                |previous: &WallTime| then < Some(*previous) && Some(*previous) < next;
+            next = found
+                .previous
+                .filter(is_unlisted)
+                .filter(|_| !archive.planted.has(PlantedBug::SkipLostManifest));
+            if found.time <= time {
+                around.then = Some(found);
+                break;
+            }
+            around.next = Some(found);
+        }
+        if around.then.is_none() && around.next.is_none() {
+            return Err(MomentError::NoCatalog);
+        }
+        Ok((around, catalogs.pruned.into_iter().collect()))
+    }
+
+    /// Nodes write catalogs of the empty cluster that a restore begins with, and none during the restore. These say
+    /// nothing about the logs of their time, although the restored transactions are that old.
+    pub(super) async fn check_not_before_restore(&self) -> Result<(), MomentError> {
+        let Some(empty) = self.then.as_ref().or(self.next.as_ref()).filter(|it| is_empty(it))
+        else {
+            return Ok(());
+        };
+        let own = &empty.logs[0].partitions[0].lineage;
+        for time in self.times.iter().filter(|time| **time > empty.time) {
+            let later = self.archive.catalog(*time).await?;
+            if !is_empty(&later) {
+                // A restore gives a log former names. A fork gives it a new one, too.
+                let lineage = &later.logs[0].partitions[0].lineage;
+                return match has_past(lineage) && lineage.log() == own.log() {
+                    true => Err(MomentError::BeforeRestore { first: later.time }),
+                    false => Ok(()),
+                };
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the marker `pruned-N` of a log's number means this log. A cluster that goes on in the folder of another
+    /// one gives the same numbers to other logs.
+    pub(super) async fn is_pruned(
+        &self,
+        log: &CatalogLog,
+        found: Option<&StateLog>,
+    ) -> Result<bool, ArchiveError> {
+        let latest = self.complete.as_ref().or(self.then.as_ref());
+        if latest.and_then(|it| it.log(log.id)).is_some_and(|latest| is_same_log(latest, log)) {
+            return Ok(false);
+        }
+        let partitions = found.map_or(&[][..], |found| &found.partitions);
+        if partitions.iter().all(|one| one.chain.objects.end() == Mark::NONE)
+            || partitions.iter().any(|one| one.lacks.is_some())
+        {
+            return Ok(true);
+        }
+        // It has objects. An interrupted prune has left them, unless another log has had the number.
+        for time in &self.times {
+            let catalog = self.archive.catalog(*time).await?;
+            if catalog.log(log.id).is_some_and(|other| !is_same_log(other, log)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The folders whose first transaction came between `then` and the time, and that neither manifest names.
+    pub(super) async fn unlisted(&self) -> Result<Vec<LogName>, ArchiveError> {
+        let Some(then) = self.then.as_ref().filter(|then| then.time < self.time) else {
+            return Ok(Vec::new());
+        };
+        let (mut folders, mut unlisted) = (self.archive.logs().await?, Vec::new());
+        for (id, one) in self.next.iter().chain([then]).flat_map(Catalog::partitions) {
+            for (creation, _) in one.lineage.names() {
+                folders.remove(&LogName { partition: id.within_log(), creation });
+            }
+        }
+        for (folder, objects) in folders {
+            let Some(first) = objects.into_keys().next() else { continue };
+            let begun = match first_time(self.archive, folder, first).await {
+                Err(error) if error.is_of_object() => continue,
+                begun => begun?,
+            };
+            if begun.is_some_and(|begun| (then.time..=self.time).contains(&begun)) {
+                unlisted.push(folder);
+            }
+        }
+        Ok(unlisted)
+    }
+
+    /// What was made between two catalogs is there if it has a record by then.
+    pub(super) async fn log(&self, log: &CatalogLog) -> Result<Option<StateLog>, ArchiveError> {
+        let count =
+            |catalog: &Option<Catalog>| Some(catalog.as_ref()?.log(log.id)?.partitions.len());
+        let (then, next) = (count(&self.then), count(&self.next));
+        let ids = (0..then.max(next).unwrap_or(0) as u32).map(|it| PartitionId::of(log.id, it));
+        let looked_up = stream::iter(ids).map(|id| self.partition(id)).buffered(AT_ONCE);
+        let mut partitions: Vec<_> = looked_up.try_collect().await?;
+        let certain = then.or(next.filter(|_| log.id == LogId::DEFAULT)).unwrap_or(0);
+        if partitions[certain..].iter().all(|one| one.end == Mark::NONE && one.lacks.is_none()) {
+            partitions.truncate(certain);
+        }
+        let (id, name, settings) = (log.id, log.name.clone(), log.settings.clone());
+        let is_exempt = log.is_exempt;
+        Ok((!partitions.is_empty()).then_some(StateLog {
+            id,
+            name,
+            settings,
+            is_exempt,
+            partitions,
+        }))
+    }
+
+    /// Where the log has forked between two catalogs, the one with the later record was the log at the moment.
+    async fn partition(&self, id: PartitionId) -> Result<StatePartition, ArchiveError> {
+        let [then, next] = [&self.then, &self.next].map(|it| it.as_ref()?.partition(id));
+        let newer = next.or(then).expect("one of the catalogs has it");
+        let (state, time) = self.as_named(id, newer, then).await?;
+        let Some(older) = then.filter(|then| then.lineage.log() != newer.lineage.log()) else {
+            return Ok(state);
+        };
+        let (former, former_time) = self.as_named(id, older, then).await?;
+        if former_time >= time && former.lacks.is_none() {
+            return Ok(former);
+        }
+        // The time may be before the fork, when the log had transactions that were lost without being archived.
+        Ok(StatePartition { is_end_unproven: true, ..state })
+    }
+
+    /// A partition under the names that one catalog has for it, and the time of its last record if that was read.
+    async fn as_named(
+        &self,
+        id: PartitionId,
+        named: &CatalogPartition,
+        then: Option<&CatalogPartition>,
+    ) -> Result<(StatePartition, Option<WallTime>), ArchiveError> {
+        let lineage = &named.lineage;
+        let known = |then: &CatalogPartition, mark| lineage.translated(then.lineage.log(), mark);
+        let least = then.map_or(Mark::NONE, |then| known(then, then.before));
+        // A log that was left out of the archive later has no end there.
+        let is_exempt = |catalog: &Catalog| catalog.log(id.log()).is_some_and(|log| log.is_exempt);
+        let was_exempt = self.then.iter().chain(&self.next).find(|it| it.log(id.log()).is_some());
+        let was_exempt = was_exempt.is_some_and(is_exempt);
+        let end_in = |catalog: &Catalog| {
+            let listed = catalog.partition(id).filter(|_| was_exempt || !is_exempt(catalog))?;
+            (listed.lineage.log() == lineage.log() && listed.after >= least).then_some(listed.after)
+        };
+        let most = self.complete.as_ref().and_then(end_in);
+        // Any manifest from the time on bounds what was committed by then, also that of a log that was deleted later.
+        let nearest = self.then.iter().chain(&self.next).find(|it| it.time >= self.time);
+        // Manifests without a predecessor leave open for how long before them a new partition did not exist.
+        let nearest = nearest.filter(|it| then.is_some() || it.previous.is_some());
+        let bound = nearest.and_then(end_in).into_iter().chain(most).min();
+        let copied = self.copied.get(&id).copied().unwrap_or(Mark::NONE);
+        let mut chain = Chain::new(self.archive, id, lineage);
+        let is_known = most == Some(least);
+        if !is_known || least > copied {
+            chain.list(copied.next()).await?;
+        }
+        let (found, time) = if is_known { (least, None) } else { chain.last_by(self.time).await? };
+        let end = found.max(least).min(most.unwrap_or(found.max(least)));
+        let start = if end <= copied { end } else { chain.objects.whole_after(end) };
+        // Only the next record can tell that it is after the moment.
+        let has_next = chain.objects.has(end.next());
+        let may_go_on = end < bound.unwrap_or(chain.objects.end()) && !has_next;
+        let is_end_unproven = bound.is_none() && !has_next && !was_exempt && self.next.is_some();
+        let lacks =
+            if may_go_on { Some(end.next()) } else { start.id().filter(|_| start > copied) };
+        let consumers = then.into_iter().flat_map(|then| {
+            then.consumers
+                .iter()
+                .filter(|(name, _)| *name != BACKUP_CONSUMER)
+                .map(move |(name, mark)| (name.clone(), known(then, *mark).min(end)))
+        });
+        Ok((
+            StatePartition {
+                id,
+                chain,
+                start,
+                end,
+                lacks,
+                is_end_unproven,
+                consumers: consumers.collect(),
+            },
+            time,
+        ))
+    }
+}
+
+/// Whether a log has forked, or was restored.
+pub(super) fn has_past(lineage: &Lineage) -> bool {
+    lineage.names().count() > 1
+}
+
+/// Whether a cluster is as a restore needs it: new, and without logs or transactions.
+fn is_empty(catalog: &Catalog) -> bool {
+    catalog.logs.len() == 1
+        && catalog.partitions().all(|(_, one)| one.after == Mark::NONE && !has_past(&one.lineage))
+}
+
+/// Whether two logs of one number are the same log, or one has forked or was restored from the other.
+fn is_same_log(one: &CatalogLog, other: &CatalogLog) -> bool {
+    let [one, other] = [one, other].map(|log| &log.partitions[0].lineage);
+    one.names().any(|(name, _)| other.names().any(|(known, _)| known == name))
+}
