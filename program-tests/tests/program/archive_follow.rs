@@ -261,3 +261,33 @@ fn wrong_usage_is_refused() {
     assert_fails(&waltz(["archive", "follow", "/tmp", "--partition=x"]), 2, "write partitions");
     assert_fails(&waltz(["archive", "follow", "/tmp", nowhere[0], nowhere[1]]), 1, "connect");
 }
+
+#[test]
+fn an_object_that_a_copy_of_the_cluster_wrote_does_not_count_as_archived() {
+    let site = super::restore::Site::new();
+    let (mut original, archive) = (site.plain("original"), site.archive("original"));
+    append(&original, 0, 5);
+    assert_eq!(original.stop(), Some(0));
+    let copied =
+        Command::new("cp").arg("-R").args([site.path("original"), site.path("copy")]).status();
+    assert!(copied.unwrap().success());
+    let archive_and_trim = |name| {
+        let node = site.plain(name);
+        append(&node, 0, 5);
+        let trimmed = node.run([
+            "admin",
+            "partition",
+            "trim",
+            "--partition=0",
+            "--to=9",
+            "--yes",
+            "--archive",
+            &archive,
+        ]);
+        (trimmed, bounds(&node, 0))
+    };
+    assert!(archive_and_trim("copy").0.status.success());
+    let (refused, kept) = archive_and_trim("original");
+    assert_fails(&refused, 1, "it has another transaction 9");
+    assert_eq!(kept, (0, 10));
+}

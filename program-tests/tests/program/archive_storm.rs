@@ -117,11 +117,16 @@ async fn a_directory_has_each_transaction_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn seaweedfs_behind_tls_has_each_transaction_once() {
+    let Some((store, _authority)) = seaweed() else { return };
+    weather("s3://backups/waltz", store.variables(), |is_away| store.hang(is_away).unwrap()).await;
+}
+
+/// SeaweedFS with TLS and the bucket `backups`, if it is installed. Its certificates last as long as the authority.
+pub(crate) fn seaweed() -> Option<(Seaweed, Authority)> {
     let authority = Authority::new("stores");
     authority.flags("store");
     let [authorities, certificate, key] =
         ["ca.pem", "store.pem", "store.key"].map(|name| authority.path().join(name));
     let tls = ServerTls { authorities, certificate, key };
-    let Some(store) = Seaweed::start("backups", &tls).unwrap() else { return };
-    weather("s3://backups/waltz", store.variables(), |is_away| store.hang(is_away).unwrap()).await;
+    Some((Seaweed::start("backups", &tls).unwrap()?, authority))
 }

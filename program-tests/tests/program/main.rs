@@ -23,6 +23,7 @@ mod day;
 mod dead_addresses;
 mod demo;
 mod disk;
+mod drill;
 mod failover;
 mod feeds;
 #[path = "../shared/first_release.rs"]

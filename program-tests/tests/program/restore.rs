@@ -172,7 +172,12 @@ pub(crate) struct Follower(Child);
 
 impl Follower {
     pub(crate) fn start(node: &Node, archive: &str) -> Self {
+        Self::start_in(&[], node, archive)
+    }
+
+    pub(crate) fn start_in(variables: &[(String, String)], node: &Node, archive: &str) -> Self {
         let mut program = Command::new(WALTZ);
+        program.envs(variables.iter().cloned());
         program.args(["restore", archive, "--follow", "--every=20ms", "--server", &node.address]);
         Self(program.stdin(Stdio::null()).stdout(Stdio::null()).spawn().unwrap())
     }

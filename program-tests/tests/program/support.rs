@@ -22,7 +22,7 @@ pub(crate) fn archiving_prefix(variables: &[(String, String)]) -> Vec<String> {
 
 /// The program, stopped after five minutes with exit code 124, so that a hanging command fails its test instead of
 /// blocking the whole run.
-fn bounded_command() -> Command {
+pub(crate) fn bounded_command() -> Command {
     let mut command = Command::new("timeout");
     command.args(["--foreground", "--verbose", "--kill-after=10", "300", WALTZ]);
     command

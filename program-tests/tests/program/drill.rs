@@ -1,0 +1,80 @@
+//! A disaster drill against SeaweedFS: a log is deleted by mistake, a standby replaces the lost cluster, and the first
+//! region takes over again.
+
+use std::process::{Output, Stdio};
+
+use super::archive_follow::{append, log, wait_until};
+use super::archive_storm::seaweed;
+use super::restore::{Follower, Site, done, now, order, orders};
+use super::support::{Node, assert_fails, bounded_command, json_lines};
+
+struct Drill {
+    site: Site,
+    /// The store's address and keys.
+    variables: Vec<(String, String)>,
+}
+
+impl Drill {
+    fn archiving(&self, name: &str, archive: &str) -> Node {
+        let args =
+            ["--archive", archive, "--partitions=1", "--archive-keep=all", "--archive-lag=400ms"];
+        Node::start_in(&self.variables, &self.site.path(name), &args, Stdio::null())
+    }
+
+    fn run(&self, args: &[&str]) -> Output {
+        let mut command = bounded_command();
+        command.args(args).envs(self.variables.clone()).stdin(Stdio::null()).output().unwrap()
+    }
+
+    fn restore(&self, archive: &str, how: &str, node: &Node) -> Output {
+        self.run(&["restore", archive, how, "--server", &node.address])
+    }
+
+    fn until_restorable(&self, archive: &str, logs: u64, transactions: u64) {
+        let newest = || json_lines(&self.run(&["backup", "verify", archive, "--json"])).pop();
+        let is_there =
+            || newest().is_some_and(|it| it["logs"] == logs && it["records"] == transactions);
+        wait_until(is_there, &format!("{archive} has {transactions} transactions in {logs} logs"));
+    }
+}
+
+#[test]
+fn a_deleted_log_is_restored_and_a_lost_cluster_fails_over_and_back() {
+    let Some((store, _authority)) = seaweed() else { return };
+    let drill = Drill { site: Site::new(), variables: store.variables().to_vec() };
+    let [east, west, east_again] =
+        ["s3://backups/east", "s3://backups/west", "s3://backups/east-2"];
+    let (primary, standby) = (drill.archiving("east", east), drill.archiving("west", west));
+    done(primary.run(["admin", "log", "create", "orders", "--partitions=2"]));
+    append(&primary, 0, 100);
+    drill.until_restorable(east, 2, 100);
+    let _follower = Follower::start_in(&drill.variables, &standby, east);
+
+    order(&primary, "orders", "the last order");
+    let (deleted, before_mistake) = (orders(&primary, "orders"), now());
+    done(primary.run(["admin", "log", "delete", "orders", "--yes"]));
+    drill.until_restorable(east, 1, 100);
+    let rescue = drill.site.plain("rescue");
+    done(drill.restore(east, &before_mistake, &rescue));
+    assert_eq!((deleted.len(), orders(&rescue, "orders")), (1, deleted));
+
+    // That restore has left the original's archiving alone.
+    append(&primary, 0, 50);
+    wait_until(|| log(&standby, 0).len() == 150, "the standby follows");
+    let history = log(&primary, 0);
+    drop(primary);
+    done(drill.restore(east, "--take-over", &standby));
+    assert_eq!(log(&standby, 0), history);
+    append(&standby, 0, 25);
+
+    drill.until_restorable(west, 1, 175);
+    let rebuilt = drill.archiving("east-2", east_again);
+    assert_fails(&drill.restore(east, "--take-over", &rebuilt), 1, "has already taken over");
+    done(drill.restore(west, "--take-over", &rebuilt));
+    assert_eq!(log(&rebuilt, 0), log(&standby, 0));
+    append(&rebuilt, 0, 1);
+    drill.until_restorable(east_again, 1, 176);
+    for archive in [east, west, east_again] {
+        done(drill.run(&["archive", "verify", archive]));
+    }
+}
