@@ -14,6 +14,8 @@ use waltz_runtime::Timer;
 
 use crate::alarm::{Alarm, VirtualTime};
 
+/// The true date when a run begins, in microseconds since 1970.
+const BEGINNING: u64 = 1_800_000_000_000_000;
 const MILLION: i128 = 1_000_000;
 /// A clock still runs at a hundredth of true time at its slowest: every alarm comes.
 const SLOWEST_PPM: i32 = -990_000;
@@ -49,7 +51,6 @@ impl Clock {
 /// What a host's calendar shows at the beginning, by the origin of its clock: about the same on most
 /// hosts, and a year earlier or later on some.
 fn calendar(origin: Duration) -> WallTime {
-    const BEGINNING: u64 = 1_800_000_000_000_000;
     const YEAR: u64 = 365 * 24 * 3600 * 1_000_000;
     let about = BEGINNING + u64::from(origin.subsec_micros()) / 50;
     WallTime(match origin.as_secs() % 10 {
@@ -73,6 +74,8 @@ struct State {
     random: Random,
     hosts: BTreeMap<Address, HostClock>,
     timers: u64,
+    /// Whether hosts boot with the true date.
+    is_synchronized: bool,
 }
 
 /// The clocks of all hosts; clones share them.
@@ -84,7 +87,7 @@ pub struct Clocks {
 
 impl Clocks {
     pub(crate) fn new(time: VirtualTime, random: Random) -> Self {
-        let state = State { random, hosts: BTreeMap::new(), timers: 0 };
+        let state = State { random, hosts: BTreeMap::new(), timers: 0, is_synchronized: false };
         Self { time, state: Arc::new(Mutex::new(state)) }
     }
 
@@ -95,8 +98,13 @@ impl Clocks {
         let origin = state.random.between(Duration::from_secs(1), Duration::from_secs(1_000_000));
         let drift_ppm = state.hosts.get(host).map_or(0, |old| old.clock.drift_ppm);
         let clock = Clock { anchor_true: now, anchor_local: Time::ZERO + origin, drift_ppm };
-        let calendar = calendar(origin);
+        let calendar = if state.is_synchronized { WallTime(BEGINNING) } else { calendar(origin) };
         state.hosts.insert(host.clone(), HostClock { clock, calendar, sleepers: BTreeMap::new() });
+    }
+
+    /// Hosts that boot from now on agree on the date and time, as with a perfect NTP.
+    pub fn synchronize(&self) {
+        self.lock().is_synchronized = true;
     }
 
     /// From now on this host's clock is faster (or slower) than true time by so many parts per

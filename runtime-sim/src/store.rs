@@ -132,6 +132,20 @@ impl SimStore {
         outcome
     }
 
+    /// Writes an object unless one of this name exists. Returns whether it was written.
+    ///
+    /// # Errors
+    /// When the store is away or fails.
+    pub async fn create(&self, name: &str, bytes: Bytes) -> Result<bool, StoreError> {
+        self.request().await?;
+        let mut state = self.lock();
+        let is_new = !state.objects.contains_key(name);
+        if is_new {
+            self.store(&mut state, name, (bytes, self.time.now()));
+        }
+        Ok(is_new)
+    }
+
     fn store(&self, state: &mut State, name: &str, object: (Bytes, Time)) {
         let text = format_args!("{name} is stored, {} bytes", object.0.len());
         self.trace.record(self.time.now(), Event::world(text));

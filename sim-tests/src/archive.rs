@@ -61,24 +61,22 @@ impl fmt::Display for ArchiveUse {
 #[derive(Debug, Clone)]
 pub(crate) struct Archive {
     store: SimStore,
-    used: Arc<Mutex<ArchiveUse>>,
+    used: Usage,
 }
 
 impl Archive {
     pub(crate) fn new(store: SimStore) -> Self {
-        Self { store, used: Arc::default() }
+        Self { store, used: Usage::default() }
     }
 
     /// What it was used for so far.
     pub(crate) fn used(&self) -> ArchiveUse {
-        *self.lock()
+        *self.used.lock()
     }
 
     /// How a node that is booted reads it.
-    pub(crate) fn port(&self) -> SimArchivePort {
-        let (answers, answered) = unbounded_channel();
-        let reader = Arc::new(ArchiveReader::new(self.clone()));
-        SimArchivePort { archive: self.clone(), reader, answers, answered }
+    pub(crate) fn port(&self) -> SimArchivePort<Self> {
+        SimArchivePort::new(self.clone(), self.used.clone())
     }
 
     /// Writes a piece, then reads it back and verifies it.
@@ -89,7 +87,13 @@ impl Archive {
         let Some((piece, bytes)) = writer.end() else { return Ok(()) };
         self.write(log, piece, bytes).await.map_err(|error| error.to_string())
     }
+}
 
+/// Counts the uses of an archive; clones share the counts.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Usage(Arc<Mutex<ArchiveUse>>);
+
+impl Usage {
     fn count(&self, result: &Result<Bytes, ArchiveFailure>) {
         let mut used = self.lock();
         used.unanswered -= 1;
@@ -101,7 +105,7 @@ impl Archive {
     }
 
     fn lock(&self) -> MutexGuard<'_, ArchiveUse> {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -145,13 +149,13 @@ impl PieceStore for Archive {
 
     async fn put(&self, log: LogName, piece: Piece, bytes: Bytes) -> Result<(), PieceError> {
         self.store.put(&object(log, piece), bytes).await.map_err(PieceError::Store)?;
-        self.lock().pieces += 1;
+        self.used.lock().pieces += 1;
         Ok(())
     }
 
     async fn remove(&self, log: LogName, piece: Piece) -> Result<(), PieceError> {
         self.store.remove(&object(log, piece)).await.map_err(PieceError::Store)?;
-        self.lock().removed += 1;
+        self.used.lock().removed += 1;
         Ok(())
     }
 
@@ -184,25 +188,32 @@ fn records(bytes: &[u8]) -> u64 {
 
 /// How a node reads the archive. Its reads end with its process.
 #[derive(Debug)]
-pub(crate) struct SimArchivePort {
-    archive: Archive,
-    reader: Arc<ArchiveReader<Archive>>,
+pub(crate) struct SimArchivePort<S> {
+    used: Usage,
+    reader: Arc<ArchiveReader<S>>,
     answers: UnboundedSender<ArchiveEvent>,
     answered: UnboundedReceiver<ArchiveEvent>,
 }
 
-impl ArchivePort for SimArchivePort {
+impl<S: PieceStore> SimArchivePort<S> {
+    pub(crate) fn new(store: S, used: Usage) -> Self {
+        let (answers, answered) = unbounded_channel();
+        Self { used, reader: Arc::new(ArchiveReader::new(store)), answers, answered }
+    }
+}
+
+impl<S: PieceStore + fmt::Debug> ArchivePort for SimArchivePort<S> {
     fn read(&mut self, ticket: ArchiveTicket, read: ArchiveRead) {
-        let (archive, reader) = (self.archive.clone(), self.reader.clone());
+        let (used, reader) = (self.used.clone(), self.reader.clone());
         let answers = self.answers.clone();
         {
-            let mut used = archive.lock();
+            let mut used = used.lock();
             used.reads += 1;
             used.unanswered += 1;
         }
         drop(madsim::task::spawn(async move {
             let result = reader.answer(ticket.partition, read).await;
-            archive.count(&result);
+            used.count(&result);
             // A node that is gone needs no answer.
             let _ = answers.send(ArchiveEvent { ticket, result });
             reader.read_ahead(ticket.partition, read).await;

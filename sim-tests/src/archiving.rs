@@ -17,6 +17,7 @@ use waltz_core::id::{NodeId, TransactionId};
 use waltz_core::io::{Address, Report};
 use waltz_core::membership::ALL_LOGS;
 use waltz_core::partition::retention::RetentionConfig;
+use waltz_core::planted::Planted;
 use waltz_core::words::LogNames;
 use waltz_runtime::Runtime;
 
@@ -43,10 +44,10 @@ pub(crate) fn prepare(plan: &mut Plan) {
 }
 
 /// The settings of a node's archiver: pieces are so small that a run has full ones, and joins others.
-pub(crate) fn config(plan: &Plan, node: NodeId) -> ArchiverConfig {
+pub(crate) fn config(planted: Planted, node: NodeId) -> ArchiverConfig {
     let sizes = PieceSizes { bytes: 4 << 10, joined: 3 };
     let config = ArchiverConfig::new(node, Duration::from_secs(1));
-    ArchiverConfig { sizes, planted: plan.planted, ..config }
+    ArchiverConfig { sizes, planted, ..config }
 }
 
 /// The archiver of a node at this address. It ends with the node's process.

@@ -419,16 +419,10 @@ impl Cluster {
             access: None,
             observer: Some(Box::new(self.auditor(index))),
         };
-        let (trace, sim) = (self.world.trace().clone(), self.world.clone());
-        let name = host.address().clone();
-        let report = move |Report { level, partition, text, .. }: Report, _: &LogNames| {
-            let text = format_args!("{level:?}: {text}");
-            let event = Event::on(&name, text);
-            let event = partition.map_or(event, |partition| event.of(partition));
-            trace.record(sim.now(), event);
-        };
+        let report = reporter(&self.world, host);
         if let Some(store) = self.archive.clone().filter(|_| self.plan.archiving) {
-            let (config, report) = (archiving::config(&self.plan, disk.node), report.clone());
+            let (config, report) =
+                (archiving::config(self.plan.planted, disk.node), report.clone());
             let archiver = archiving::work(config, host.runtime(), address(index), store, report);
             drop(madsim::task::spawn(archiver));
         }
@@ -439,6 +433,21 @@ impl Cluster {
     fn opened(&self, index: u32, disk: Member, opened: &Opened) -> Result<(), String> {
         self.lock().disks.insert(index, disk);
         self.history.recovered(disk, opened)
+    }
+}
+
+/// Writes the reports of a host's node to the trace.
+pub(crate) fn reporter(
+    world: &SimWorld,
+    host: &SimHost,
+) -> impl Fn(Report, &LogNames) + Clone + Send + Sync + use<> {
+    let (trace, sim) = (world.trace().clone(), world.clone());
+    let name = host.address().clone();
+    move |Report { level, partition, text, .. }: Report, _: &LogNames| {
+        let text = format_args!("{level:?}: {text}");
+        let event = Event::on(&name, text);
+        let event = partition.map_or(event, |partition| event.of(partition));
+        trace.record(sim.now(), event);
     }
 }
 

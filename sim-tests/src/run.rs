@@ -29,7 +29,7 @@ use crate::upheaval::Pace;
 use crate::witness::Witness;
 use crate::workloads::followers::Followers;
 use crate::workloads::{self, Stage};
-use crate::{copying, shards, upheaval};
+use crate::{copying, restores, shards, upheaval};
 
 /// No run takes this long of virtual time beside the hours that it is to last; a live-lock ends here.
 const LIMIT: Duration = Duration::from_secs(900);
@@ -115,10 +115,10 @@ pub struct Summary {
 
 impl Summary {
     /// How long a run took, and what its nodes did.
-    fn of(world: &SimWorld, cluster: &Cluster) -> Self {
+    pub(crate) fn of(world: &SimWorld, boots: u64) -> Self {
         let trace = world.trace();
         Self {
-            boots: cluster.boots(),
+            boots,
             virtual_ms: world.now().0 / 1_000_000,
             events: trace.events(),
             trace: trace.hash(),
@@ -195,6 +195,9 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         world.trace().keep_notes();
     }
     remains.trace.get_or_init(|| world.trace().clone());
+    if request.overrides.restores.is_some_and(|restores| restores != 0) {
+        return restores::perform(&world, plan.planted).await;
+    }
     let history = History::default();
     let cluster = Cluster::new(world.clone(), plan.clone(), history.clone(), remains.clone());
     for index in 0..plan.shape.nodes {
@@ -207,7 +210,8 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         violations.extend(aftermath.violations);
         let (committed, operations) = (aftermath.acknowledged, aftermath.acknowledged);
         let archive = cluster.archive().map(Archive::used).unwrap_or_default();
-        let summary = Summary { committed, operations, archive, ..Summary::of(&world, &cluster) };
+        let summary =
+            Summary { committed, operations, archive, ..Summary::of(&world, cluster.boots()) };
         remains.recordings.gather().await;
         return (summary, violations);
     }
@@ -263,7 +267,7 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         violations.extend(cluster.violations());
         violations.extend(history.violations());
         remains.recordings.gather().await;
-        return (Summary { committed, ..Summary::of(&world, &cluster) }, violations);
+        return (Summary { committed, ..Summary::of(&world, cluster.boots()) }, violations);
     }
     let retains = plan.forgets() && !plan.trims() && !plan.archiving;
     if retains {
@@ -327,7 +331,7 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         doubts: evidence.clients.doubts,
         archive: evidence.archive.unwrap_or_default(),
         trimmed,
-        ..Summary::of(&world, &cluster)
+        ..Summary::of(&world, cluster.boots())
     };
     remains.recordings.gather().await;
     (summary, violations)

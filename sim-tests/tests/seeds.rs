@@ -7,8 +7,8 @@ use waltz_core::explorer::Simulation;
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::planted::{Planted, PlantedBug};
 use waltz_sim_tests::{
-    ArchiveUse, FaultKind, Outcome, Overrides, PINNED, Request, WorkloadKind, assert_all_hold, run,
-    sweep,
+    ArchiveUse, FaultKind, Outcome, Overrides, PINNED, RESTORE_BUGS, Request, WorkloadKind,
+    assert_all_hold, run, sweep,
 };
 
 /// Seeds that found a bug, put back for the purpose, when they were kept; and which.
@@ -123,7 +123,10 @@ fn rules_without_a_smaller_simulation_show_in_clusters() {
         PlantedBug::CopyAfterAnything,
     ];
     let shown = |bug: &PlantedBug| {
-        Simulation::of(*bug).is_none() && !elsewhere.contains(bug) && !OF_DATABASES.contains(bug)
+        Simulation::of(*bug).is_none()
+            && !elsewhere.contains(bug)
+            && !OF_DATABASES.contains(bug)
+            && !RESTORE_BUGS.contains(bug)
     };
     for bug in PlantedBug::ALL.into_iter().filter(shown) {
         assert_caught(bug, 200, Request::new);
@@ -160,6 +163,17 @@ fn servers_archive_each_record_once_before_they_trim_it() {
 fn a_copy_is_one_original_record_for_record() {
     assert_all_hold(0..100, with("copying=1"));
     assert_caught(PlantedBug::CopyAfterAnything, 20, with("copying=1"));
+}
+
+#[test]
+fn every_restore_point_restores() {
+    let outcomes = assert_all_hold(0..80, with("restores=1"));
+    let committed: u64 = outcomes.values().map(|outcome| outcome.summary.committed).sum();
+    assert!(committed > 8_000, "only {committed} transactions were committed");
+    assert_eq!(run(with("restores=1")(0)), outcomes[&0], "a seed repeats its run");
+    for bug in RESTORE_BUGS {
+        assert_caught(bug, 300, with("restores=1"));
+    }
 }
 
 #[test]

@@ -21,7 +21,9 @@ pub(super) async fn delete_others(
     archive: &Archive,
     state: &State,
 ) -> anyhow::Result<()> {
-    let is_blind = archive.planted.has(PlantedBug::RewindFollower);
+    let is_blind = archive.planted.has(PlantedBug::RewindFollower)
+        || archive.planted.has(PlantedBug::FollowAfterTakeover)
+            && asker.client.lineages(None).await?.source.is_none();
     for (id, Log { name, .. }) in asker.client.logs().await? {
         if state.logs.iter().any(|wanted| wanted.id == id) {
             continue;

@@ -61,6 +61,8 @@ pub struct Overrides {
     pub copying: Option<u32>,
     /// Instances that share a SQL database take the place of the workload: 1 or 0.
     pub databases: Option<u32>,
+    /// Clusters are archived, followed, backed up and restored, in place of the workload: 1 or 0.
+    pub restores: Option<u32>,
     /// Whether servers trim the logs, in seeds in which they do: 1 or 0.
     pub retention: Option<u32>,
     /// Whether nothing fails: 0 for a storm, 1 for clients that do as in a storm, 2 for some that never
@@ -161,7 +163,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 24] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 25] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -178,6 +180,7 @@ impl Overrides {
             ("archiving", self.archiving),
             ("copying", self.copying),
             ("databases", self.databases),
+            ("restores", self.restores),
             ("retention", self.retention),
             ("calm", self.calm),
             ("logs", self.logs),
@@ -207,6 +210,7 @@ impl Overrides {
             "archiving" => Some(&mut self.archiving),
             "copying" => Some(&mut self.copying),
             "databases" => Some(&mut self.databases),
+            "restores" => Some(&mut self.restores),
             "retention" => Some(&mut self.retention),
             "calm" => Some(&mut self.calm),
             "logs" => Some(&mut self.logs),

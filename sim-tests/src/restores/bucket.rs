@@ -1,0 +1,163 @@
+//! The simulated store as an [`ObjectStore`], so that the production [`Archive`] runs on it.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::{Arc, Mutex};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
+use object_store::path::Path;
+use object_store::{
+    CopyOptions, Error, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload,
+    ObjectMeta, ObjectStore, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult,
+    Result,
+};
+use waltz_archive::Archive;
+use waltz_core::time::WallTime;
+use waltz_runtime_sim::{SimStore, StoreError};
+
+use super::Scene;
+
+/// An archive in the simulated store.
+#[derive(Debug, Clone)]
+pub(super) struct Folder {
+    pub(super) archive: Archive,
+    bucket: Arc<Bucket>,
+}
+
+impl Folder {
+    pub(super) fn new(scene: &Scene, name: &str) -> Self {
+        let (store, has_conditions) = (scene.world.store().clone(), scene.one_in(2));
+        let bucket = Arc::new(Bucket { store, has_conditions, published: Mutex::default() });
+        let archive = Archive::in_store(bucket.clone(), name.into(), madsim::rand::random);
+        Self { archive: archive.with_planted(scene.planted), bucket }
+    }
+
+    /// A delayed write may have put an older `newest.catalog` back just before the cluster was lost. Restores to later
+    /// times are then refused, so those points no longer count as published.
+    pub(super) async fn forget_withdrawn_points(&self) -> anyhow::Result<()> {
+        let newest = self.archive.newest_catalog().await?.map(|newest| newest.time);
+        self.bucket
+            .published
+            .lock()
+            .expect("a panic ends the run")
+            .retain(|time| Some(*time) <= newest);
+        Ok(())
+    }
+
+    /// All restore points that were ever published here.
+    pub(super) fn published(&self) -> BTreeSet<WallTime> {
+        self.bucket.published.lock().expect("a panic ends the run").clone()
+    }
+}
+
+#[derive(Debug)]
+struct Bucket {
+    store: SimStore,
+    /// Whether it supports conditional writes.
+    has_conditions: bool,
+    published: Mutex<BTreeSet<WallTime>>,
+}
+
+impl fmt::Display for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the simulated store")
+    }
+}
+
+#[async_trait]
+impl ObjectStore for Bucket {
+    async fn put_opts(
+        &self,
+        path: &Path,
+        payload: PutPayload,
+        options: PutOptions,
+    ) -> Result<PutResult> {
+        let (name, bytes) = (path.as_ref(), Bytes::from(payload));
+        if options.mode == PutMode::Overwrite {
+            self.store.put(name, bytes.clone()).await.map_err(failed)?;
+        } else if !self.has_conditions {
+            return unsupported();
+        } else if !self.store.create(name, bytes.clone()).await.map_err(failed)? {
+            return Err(Error::AlreadyExists { path: name.to_owned(), source: "it exists".into() });
+        }
+        if path.filename() == Some("newest.catalog") {
+            let time = time_of(&bytes).expect("a manifest begins with its time");
+            self.published.lock().expect("a panic ends the run").insert(time);
+        }
+        Ok(PutResult { e_tag: None, version: None, extensions: <_>::default() })
+    }
+
+    async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
+        let bytes = self.store.get(path.as_ref()).await.map_err(failed)?;
+        let length = bytes.len() as u64;
+        let range = options.range.map_or(Ok(0..length), |range| range.as_range(length));
+        let range = range.map_err(|error| Error::Generic { store: "sim", source: error.into() })?;
+        let part = bytes.slice(range.start as usize..range.end as usize);
+        let payload = GetResultPayload::Stream(stream::iter([Ok(part)]).boxed());
+        let (attributes, extensions) = Default::default();
+        Ok(GetResult { payload, meta: meta(path.clone()), range, attributes, extensions })
+    }
+
+    fn delete_stream(
+        &self,
+        paths: BoxStream<'static, Result<Path>>,
+    ) -> BoxStream<'static, Result<Path>> {
+        let store = self.store.clone();
+        let remove = move |path: Path| {
+            let store = store.clone();
+            async move { store.remove(path.as_ref()).await.map(|()| path).map_err(failed) }
+        };
+        paths.and_then(remove).boxed()
+    }
+
+    fn list(&self, folder: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        let (store, prefix) = (self.store.clone(), folder.map(|folder| format!("{folder}/")));
+        let listed = async move {
+            let names = store.list(&prefix.unwrap_or_default()).await.map_err(failed)?;
+            Ok(stream::iter(names).map(|name| Ok(meta(Path::parse(name)?))))
+        };
+        listed.try_flatten_stream().boxed()
+    }
+
+    async fn put_multipart_opts(
+        &self,
+        _: &Path,
+        _: PutMultipartOptions,
+    ) -> Result<Box<dyn MultipartUpload>> {
+        unsupported()
+    }
+
+    async fn list_with_delimiter(&self, _: Option<&Path>) -> Result<ListResult> {
+        unsupported()
+    }
+
+    async fn copy_opts(&self, _: &Path, _: &Path, _: CopyOptions) -> Result<()> {
+        unsupported()
+    }
+}
+
+fn time_of(manifest: &[u8]) -> Option<WallTime> {
+    let (_, rest) = std::str::from_utf8(manifest).ok()?.split_once(r#"{"time":"#)?;
+    rest.split_once(',')?.0.parse().ok().map(WallTime)
+}
+
+/// The archive only prints the sizes of objects, so they are left out.
+fn meta(location: Path) -> ObjectMeta {
+    ObjectMeta { location, last_modified: <_>::default(), size: 0, e_tag: None, version: None }
+}
+
+fn failed(error: StoreError) -> Error {
+    match error {
+        StoreError::Absent => Error::NotFound { path: String::new(), source: error.into() },
+        StoreError::Away | StoreError::Failed => {
+            Error::Generic { store: "sim", source: error.into() }
+        }
+    }
+}
+
+fn unsupported<T>() -> Result<T> {
+    Err(Error::NotSupported { source: "the simulated store has no such request".into() })
+}

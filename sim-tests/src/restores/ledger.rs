@@ -1,0 +1,210 @@
+//! The simulator's own history of a cluster, and the check of promise 11 against it.
+//!
+//! The ledger knows only what clients did and were told. Each request took effect at some time between its beginning
+//! and its answer, so a restore to a time in between may have it or not.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use anyhow::{Context, ensure};
+use waltz_client::{LogId, Mark, PartitionId, TransactionId};
+use waltz_core::time::WallTime;
+
+use super::image::{Entry, Image, LogImage, PartitionImage, Shape};
+
+pub(super) const NEVER: WallTime = WallTime(u64::MAX);
+
+/// From the beginning of a request to its answer.
+pub(super) type Span = RangeInclusive<WallTime>;
+
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    pub(super) logs: BTreeMap<LogId, LogHistory>,
+    /// All appends, by the serial number that is their data.
+    pub(super) appends: BTreeMap<u64, Append>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct LogHistory {
+    /// Its creation, changes and deletion, in order.
+    pub(super) changes: Vec<(Span, Option<Shape>)>,
+    /// Whether the operator has trimmed it by command or excluded it, so that the archive may lack transactions.
+    pub(super) may_have_gaps: bool,
+    pub(super) has_forked: bool,
+    pub(super) is_pruned: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Append {
+    pub(super) partition: PartitionId,
+    pub(super) span: Span,
+    /// Its id, if it was acknowledged.
+    pub(super) id: Option<TransactionId>,
+    /// The unsafe recovery that gave it up.
+    pub(super) given_up: Option<Span>,
+}
+
+/// The times that a restore may reflect.
+#[derive(Debug, Clone)]
+pub(super) struct Expected {
+    pub(super) transactions: Span,
+    /// Between two restore points, names, settings and forks are only known as of those points.
+    pub(super) metadata: Span,
+    /// Whether the store has lost or damaged an object, so that a restore may report a gap in any log.
+    pub(super) is_damaged: bool,
+}
+
+impl Expected {
+    pub(super) fn is_between_points(&self) -> bool {
+        self.metadata != self.transactions
+    }
+
+    pub(super) fn within(span: Span) -> Self {
+        Self { transactions: span.clone(), metadata: span, is_damaged: false }
+    }
+}
+
+impl Ledger {
+    /// The history of a cluster that began with this image.
+    pub(super) fn beginning_with(image: &Image) -> Self {
+        let mut ledger = Self::default();
+        for (log, LogImage { shape, partitions }) in &image.logs {
+            ledger.change(*log, WallTime(0)..=WallTime(0), Some(shape.clone()));
+            for (number, one) in (0..).zip(partitions) {
+                let partition = PartitionId::of(*log, number);
+                for Entry { id, time, serial } in one.entries.iter().copied() {
+                    let append =
+                        Append { partition, span: time..=time, id: Some(id), given_up: None };
+                    ledger.appends.insert(serial, append);
+                }
+            }
+        }
+        ledger
+    }
+
+    pub(super) fn log(&mut self, log: LogId) -> &mut LogHistory {
+        self.logs.entry(log).or_default()
+    }
+
+    pub(super) fn change(&mut self, log: LogId, span: Span, shape: Option<Shape>) {
+        self.log(log).may_have_gaps |= shape.as_ref().is_some_and(|shape| shape.is_excluded);
+        self.log(log).changes.push((span, shape));
+    }
+
+    /// An unsafe recovery has kept a partition only up to a mark.
+    pub(super) fn fork(&mut self, partition: PartitionId, kept: Mark, span: &Span) {
+        self.log(partition.log()).has_forked = true;
+        for append in self.appends.values_mut().filter(|append| append.partition == partition) {
+            if append.id.is_some_and(|id| !kept.includes(id)) {
+                append.given_up.get_or_insert(span.clone());
+            }
+        }
+    }
+
+    /// The logs that exist now.
+    pub(super) fn current(&self) -> Vec<(LogId, Shape)> {
+        self.logs
+            .iter()
+            .filter_map(|(id, log)| Some((*id, log.changes.last()?.1.clone()?)))
+            .collect()
+    }
+
+    pub(super) fn may_have_gaps(&self) -> bool {
+        self.logs.values().any(|log| log.may_have_gaps)
+    }
+
+    /// Checks that an image has exactly the logs and transactions of the expected time.
+    pub(super) fn check(&self, image: &Image, expected: &Expected) -> anyhow::Result<()> {
+        ensure!(image.logs.keys().all(|id| self.logs.contains_key(id)), "it has an unknown log");
+        for (id, history) in &self.logs {
+            if image.logs.contains_key(id) || !(history.is_pruned && image.reports_pruned) {
+                self.check_log(*id, image, expected).with_context(|| format!("log {}", id.0))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_log(&self, log: LogId, image: &Image, expected: &Expected) -> anyhow::Result<()> {
+        let (history, found) = (&self.logs[&log], image.logs.get(&log));
+        let partitions = found.map_or(&[][..], |log| &log.partitions);
+        // Between restore points, an unsafe recovery may have lost transactions before they were archived.
+        let may_lack = history.may_have_gaps
+            || expected.is_damaged
+            || history.has_forked && expected.is_between_points();
+        ensure!(
+            may_lack || partitions.iter().all(|one| !one.reports_gap),
+            "it is reported to have a gap"
+        );
+        // Without its first transaction, the archive can't tell whether a partition existed yet. It reports a gap.
+        let is_undated = partitions.iter().any(|one| one.reports_gap && one.entries.is_empty());
+        let (shape, possible) = (found.map(|log| &log.shape), history.shapes(&expected.metadata));
+        ensure!(
+            is_undated || Shape::is_among(shape, &possible),
+            "it is {shape:?}, and was one of {possible:?}"
+        );
+        for (number, one) in (0..).zip(partitions) {
+            self.check_entries(PartitionId::of(log, number), one, expected)?;
+        }
+        let may_be_gone = history.shapes(&expected.transactions).contains(&None);
+        if may_be_gone || !image.is_backup && shape.is_some_and(|shape| shape.is_excluded) {
+            return Ok(());
+        }
+        let own = self.appends.iter().filter(|(_, append)| append.partition.log() == log);
+        for (serial, append) in own.filter(|(_, append)| append.is_required(&expected.transactions))
+        {
+            let is_accounted_for = match partitions.get(append.partition.within_log().0 as usize) {
+                Some(one) => {
+                    one.entries.iter().any(|entry| entry.serial == *serial)
+                        || append.id.is_some_and(|id| one.left_out.includes(id))
+                        || one.reports_gap
+                        || one.reports_unproven_end && may_lack && expected.is_between_points()
+                }
+                // A partition that no restore point has may have left no trace in the archive.
+                None => expected.is_between_points() && (image.reports_unlisted || may_lack),
+            };
+            ensure!(is_accounted_for, "it lacks {append:?}");
+        }
+        Ok(())
+    }
+
+    /// Checks that each transaction is one that the partition had, with its own id and time.
+    fn check_entries(
+        &self,
+        partition: PartitionId,
+        found: &PartitionImage,
+        expected: &Expected,
+    ) -> anyhow::Result<()> {
+        let is_dense = found.entries.is_sorted_by(|one, next| one.id.next() == next.id);
+        ensure!(is_dense, "the ids of {partition} are not dense");
+        for entry in &found.entries {
+            let append = self.appends.get(&entry.serial);
+            let append = append.with_context(|| format!("nobody appended {entry:?}"))?;
+            let is_same = append.partition == partition
+                && append.id.is_none_or(|id| id == entry.id)
+                && entry.time <= *append.span.end();
+            ensure!(is_same, "{partition} has {entry:?} for {append:?}");
+            let is_lost =
+                append.given_up.as_ref().is_some_and(|at| at.end() < expected.metadata.start());
+            let is_later = append.span.start() > expected.transactions.end();
+            ensure!(!is_lost && !is_later, "it must not have {append:?}");
+        }
+        Ok(())
+    }
+}
+
+impl Append {
+    fn is_required(&self, at: &Span) -> bool {
+        self.span.end() <= at.start()
+            && self.given_up.as_ref().is_none_or(|recovery| recovery.start() > at.end())
+    }
+}
+
+impl LogHistory {
+    /// The shapes that the log may have had within a span. `None` means that it did not exist.
+    fn shapes(&self, span: &Span) -> Vec<Option<&Shape>> {
+        let done = self.changes.partition_point(|(change, _)| change.end() <= span.start());
+        let begun = self.changes.partition_point(|(change, _)| change.start() <= span.end());
+        let all = [None].into_iter().chain(self.changes.iter().map(|(_, shape)| shape.as_ref()));
+        all.take(begun + 1).skip(done).collect()
+    }
+}

@@ -1,0 +1,126 @@
+//! One of the clusters of a run. Its nodes run the production [`ArchiveService`] if it has an archive.
+
+use std::sync::Arc;
+
+use anyhow::{Context, ensure};
+use waltz_archive::{ArchiveService, Packer};
+use waltz_client::tools::survey::Survey;
+use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
+use waltz_core::id::{ClusterKey, NodeId};
+use waltz_core::io::Address;
+use waltz_core::membership::{ALL_LOGS, ControllerConfig};
+use waltz_core::node::{CoordinatorAt, Node, NodeConfig, Recovered};
+use waltz_runtime::ArchivePort;
+use waltz_runtime::journal::JournalConfig;
+use waltz_runtime::node::{World, run_node};
+use waltz_runtime_sim::{Crash, SimHost, SimWorld};
+
+use super::bucket::Folder;
+use super::{Scene, TIMEOUT, retry};
+use crate::archive::{SimArchivePort, Usage};
+use crate::archiving;
+use crate::cluster::{LIMITS, reporter};
+
+const CLUSTER: ClusterKey = ClusterKey(1);
+
+#[derive(Clone)]
+pub(super) struct Site {
+    scene: Scene,
+    pub(super) name: String,
+    pub(super) hosts: Vec<Address>,
+    pub(super) folder: Option<Folder>,
+}
+
+impl Site {
+    /// Boots empty nodes, and waits until they serve one partition.
+    pub(super) async fn start(scene: &Scene, nodes: u32, archives: bool) -> anyhow::Result<Self> {
+        let name = scene.unique("site");
+        let hosts = (1..=nodes).map(|node| Address(format!("{name}-n{node}"))).collect();
+        let folder = archives.then(|| Folder::new(scene, &name));
+        let site = Self { scene: scene.clone(), name, hosts, folder };
+        site.boot_all();
+        site.wait_until_served().await?;
+        Ok(site)
+    }
+
+    pub(super) fn boot_all(&self) {
+        (0..self.hosts.len()).for_each(|index| self.boot(index));
+    }
+
+    /// Boots a node. If it runs, it is killed first.
+    pub(super) fn boot(&self, index: usize) {
+        let (nodes, host) = (self.hosts.len() as u32, &self.hosts[index]);
+        let coordinator = match index {
+            0 => CoordinatorAt::Here(ControllerConfig::new(1, nodes, nodes).expect("it is valid")),
+            _ => CoordinatorAt::Remote(vec![self.hosts[0].clone()]),
+        };
+        let config = NodeConfig::new(NodeId(index as u32 + 1), CLUSTER, host.clone(), coordinator);
+        let mut config = config.with_limits(LIMITS).with_planted(self.scene.planted);
+        config.archives = self.folder.is_some();
+        let mounts = Arc::make_mut(&mut config.partition.mounts);
+        mounts.archive_reads = usize::from(config.archives);
+        // A server would otherwise feed all trimmed transactions of a run from its memory.
+        (mounts.tail_bytes, mounts.header_tail_bytes) = (256, 256);
+        let service = self.folder.as_ref().map(|folder| ArchiveService {
+            config: archiving::config(config.planted, config.node),
+            client: ClientConfig::new([&host.0]).partitions(Partitions::none()).log(ALL_LOGS),
+            archive: folder.archive.clone(),
+            cluster: self.name.clone(),
+            speaks: config.newest,
+            packer: Packer::default(),
+            statistics: Arc::default(),
+        });
+        self.scene.boots.update(|boots| boots + 1);
+        let world = self.scene.world.clone();
+        drop(self.scene.world.start(host, |host| serve(world, host, config, service)));
+    }
+
+    /// All nodes lose their power.
+    pub(super) fn crash(&self) {
+        self.hosts.iter().for_each(|host| self.scene.world.crash(host, Crash::Power));
+    }
+
+    /// The settings of a client that mounts no partition.
+    pub(super) fn config(&self, log: &str) -> ClientConfig {
+        let config = ClientConfig::new(self.hosts.iter().map(|host| &host.0)).log(log);
+        config.partitions(Partitions::none()).request_timeout(TIMEOUT)
+    }
+
+    pub(super) async fn connect(&self, log: &str) -> anyhow::Result<Client> {
+        Ok(Client::connect_on(self.scene.runtime.clone(), self.config(log), NoDatabase::newest())
+            .await?)
+    }
+
+    pub(super) async fn wait_until_served(&self) -> anyhow::Result<()> {
+        let client = self.connect(ALL_LOGS).await?;
+        let is_served = async || {
+            let survey = Survey::take(&client).await?;
+            let open = survey.served().values().filter(|status| status.open).count();
+            ensure!(open > 0 && open == survey.view.partitions.len(), "{open} are open");
+            Ok(())
+        };
+        retry(is_served)
+            .await
+            .with_context(|| format!("{} does not serve all partitions", self.name))
+    }
+}
+
+async fn serve(sim: SimWorld, host: SimHost, config: NodeConfig, service: Option<ArchiveService>) {
+    let NodeConfig { node, limits, planted, .. } = config;
+    let (segment_bytes, version) = (256 << 10, config.journal_version());
+    let journal = JournalConfig { cluster: CLUSTER, node, segment_bytes, limits, planted, version };
+    let mut recovered = Recovered::new(limits, planted);
+    let (journal, recovery) = host.journal(journal, &mut recovered).expect("no disk fails here");
+    let node = Node::new(config, recovered, recovery.storage, host.random().bits());
+    let report = reporter(&sim, &host);
+    let mut archive: Option<Box<dyn ArchivePort>> = None;
+    if let Some(service) = service {
+        archive = Some(Box::new(SimArchivePort::new(service.archive.clone(), Usage::default())));
+        drop(madsim::task::spawn_local(service.run(host.runtime(), report.clone())));
+    }
+    let (net, timer) = (host.listener(), host.timer());
+    let world =
+        World { net, journal, timer, coordinator: None, archive, access: None, observer: None };
+    let reason = run_node(node, world, Box::new(report), std::future::pending()).await;
+    panic!("{} has stopped: {reason}", host.address());
+}
