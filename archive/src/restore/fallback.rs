@@ -1,4 +1,4 @@
-//! What a restore does when `newest.catalog` is damaged or `archive-id` is lost.
+//! The fallbacks of a restore when `newest.catalog` is damaged or `archive-id` is lost.
 
 use waltz_core::id::ArchiveId;
 

@@ -1,4 +1,4 @@
-//! What a restore point leaves out, and how much of a partition is restored when the archive has a gap.
+//! Counts the transactions that a restore point leaves out, and shortens partitions that have a gap in the archive.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! How long a request to an object store may take before it counts as stalled and is sent again. No I/O.
+//! The timeouts after which a request to an object store counts as stalled and is sent again. No I/O.
 //!
 //! A client can't see how far an upload has got, so a slow link looks like a stalled request. The first attempt
 //! assumes a fast link, and each retry a slower one. The speed that a large upload had is remembered for the next.

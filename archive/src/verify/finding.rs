@@ -1,4 +1,4 @@
-//! What the verification of an archive finds, and which findings make it fail.
+//! The findings of an archive's verification, divided into failures and warnings.
 
 use std::fmt;
 
