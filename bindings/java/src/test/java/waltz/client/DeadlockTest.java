@@ -160,7 +160,13 @@ class DeadlockTest extends OnCluster {
 
     @Test
     void theThreadThatCompletesAppendsCannotWaitForOne() throws Exception {
-        failure(IllegalStateException.class, after(() -> appendTo(0), id -> appendTo(1).join()));
+        failure(IllegalStateException.class, after(() -> appendTo(0), id -> {
+            // An append that commits before its call returns is complete without this thread.
+            cluster.suspendFeeds();
+            CompletableFuture<Long> pending = appendTo(1);
+            cluster.resumeFeeds();
+            return pending.join();
+        }));
     }
 
     @Test
