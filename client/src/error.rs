@@ -496,7 +496,7 @@ pub enum FeedError {
     },
     /// The application's database, or the feed's mark, is of another log than the one that answered.
     #[error(
-        "partition {partition}: its database, or the mark that the feed follows, is of log {client}, and log {log} answered: it is another cluster's, or was made anew; connect to the former, begin with an empty database, or, if it was restored from a backup, clear the log that is stored with the mark"
+        "partition {partition}: its database, or the mark that the feed follows, is of log {client}, and log {log} answered: it forked before that mark (the client's log then says where), is another cluster's, or was made anew; connect to the former, begin with an empty database, or, if it was restored from a backup, clear the log that is stored with the mark"
     )]
     OtherLog {
         /// The partition.

@@ -58,19 +58,20 @@ impl Simulation {
     /// The one that is to notice when this rule is broken. Rules without one show in whole clusters.
     pub fn of(bug: PlantedBug) -> Option<Self> {
         use PlantedBug::{
-            AcceptStaleMount, AcknowledgeBeforeSync, AnswerUnrecorded, ArchiveIgnoresFork,
-            BackupWithoutHold, ChangeBeforeCommitted, ChooseByLength, ClaimAnyMark,
-            ConditionSeesNewest, ConsumerMovesHold, CopyAfterAnything, CopyAsOwn, CountBeforeJoin,
-            CountLearner, CutToLowWater, DeleteUnarchived, DropDonor, DuplicateRequest,
-            ExclusionStopsFollower, FailedIsLacking, FeedGap, FeedUncommitted, FollowAfterTakeover,
-            ForgetLocks, ForgetRestorePoint, ForgetUnarchived, FoundAgain, GiveUpBusy, GiveUpHeld,
-            GiveWayForEver, HistoryOutlivesSession, IgnoreCaughtDeadlock, IgnoreInFlightLocks,
-            IgnoreLockFloor, IndexSurvivesCut, IndexSurvivesReset, JoinAnywhere, JoinBeforeSync,
-            JoinStrangers, KeepDoubles, KeepLogName, KeepLongerTail, KeepTakeover, LeaseForEver,
-            MarkBeforeApply, NeverHeal, OldBytesRevive, OpenBeforeInFlight, PromiseBeforeSync,
-            QuorumMinusOne, ReadyWithoutDrain, ReadyWithoutRound, RepairUnchecked,
-            ReplaceInOneStep, ResolveUndecided, RestoreBeforeArchive, ResumeAtLogEnd,
-            ResumeBlindly, ReturnAlone, ReuseLogName, ReuseSession, RewindFollower,
+            AcceptStaleMount, AcknowledgeBeforeSync, AnswerUnrecorded, AppendWhileSealed,
+            ArchiveIgnoresFork, BackupWithoutHold, ChangeBeforeCommitted, ChooseByLength,
+            ClaimAnyMark, ConditionSeesNewest, ConsumerMovesHold, CopyAfterAnything, CopyAsOwn,
+            CountBeforeJoin, CountLearner, CutToLowWater, DeleteUnarchived, DropBatchEarly,
+            DropDonor, DuplicateRequest, ExclusionStopsFollower, FailedIsLacking, FeedGap,
+            FeedUncommitted, FollowAfterTakeover, ForgetLocks, ForgetRestorePoint,
+            ForgetUnarchived, FoundAgain, GiveUpBusy, GiveUpHeld, GiveWayForEver,
+            HistoryOutlivesSession, IgnoreCaughtDeadlock, IgnoreInFlightLocks, IgnoreLockFloor,
+            IndexSurvivesCut, IndexSurvivesReset, JoinAnywhere, JoinBeforeSync, JoinStrangers,
+            KeepDoubles, KeepLogName, KeepLongerTail, KeepTakeover, LeaseForEver, MarkBeforeApply,
+            MoveWithoutFence, NeverHeal, OldBytesRevive, OpenBeforeInFlight, PromiseBeforeSync,
+            PruneSharedFolder, QuorumMinusOne, ReadyWithoutDrain, ReadyWithoutRound,
+            RepairUnchecked, ReplaceInOneStep, ResolveUndecided, RestoreBeforeArchive,
+            ResumeAtLogEnd, ResumeBlindly, ReturnAlone, ReuseLogName, ReuseSession, RewindFollower,
             SearchSkipsDamage, SearchSkipsTrimmed, SearchWithoutRound, ShareProcess,
             SkipLostManifest, SkipPromiseCheck, SkipSavepointCheck, SkipUnarchived,
             StaleCompletion, SuspectVotes, TrimBeforeArchive, TrimRestored, TrimUnarchived,
@@ -152,7 +153,11 @@ impl Simulation {
             | ExclusionStopsFollower
             | RewindFollower
             | ForgetRestorePoint
-            | SkipLostManifest => None,
+            | SkipLostManifest
+            | AppendWhileSealed
+            | DropBatchEarly
+            | PruneSharedFolder
+            | MoveWithoutFence => None,
         }
     }
 

@@ -183,11 +183,19 @@ pub enum PlantedBug {
     ForgetRestorePoint,
     /// A restore does not notice that a manifest is lost, and uses the one before it.
     SkipLostManifest,
+    /// A sealed cluster goes on taking appends.
+    AppendWhileSealed,
+    /// Compaction removes batches without waiting until the objects that replace them are written.
+    DropBatchEarly,
+    /// Pruning a restored log also removes the objects of the log that it was restored from.
+    PruneSharedFolder,
+    /// A move copies an archive while the nodes go on writing to the old place.
+    MoveWithoutFence,
 }
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 82] = [
+    pub const ALL: [Self; 86] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -270,6 +278,10 @@ impl PlantedBug {
         Self::RewindFollower,
         Self::ForgetRestorePoint,
         Self::SkipLostManifest,
+        Self::AppendWhileSealed,
+        Self::DropBatchEarly,
+        Self::PruneSharedFolder,
+        Self::MoveWithoutFence,
     ];
 }
 

@@ -48,7 +48,8 @@ impl Version {
     pub const STANDING: Self = Self(12);
     /// Also searches by locks and events, records with conditions, a node's last hour, and copies of archives.
     pub const QUERIES: Self = Self(13);
-    /// Also retention holds that belong to the nodes, apart from the consumers of applications.
+    /// Also retention holds that belong to the nodes, apart from the consumers of applications; staging logs, sealed
+    /// clusters, and archives with batches.
     pub const HOLDS: Self = Self(14);
     /// The oldest version this program speaks.
     pub const OLDEST: Self = Self::RELEASED;

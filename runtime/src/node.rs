@@ -6,7 +6,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use waltz_core::io::{Effect, Input, Level, Report};
-use waltz_core::node::Node;
+use waltz_core::node::{Node, STOPS_TO_UPGRADE};
 use waltz_core::time::Time;
 use waltz_core::words::LogNames;
 
@@ -172,6 +172,7 @@ fn stopped(
     asked_to_stop: bool,
     report: &mut Reporter,
 ) -> String {
+    let asked_to_stop = asked_to_stop || reason == STOPS_TO_UPGRADE;
     let level = if asked_to_stop { Level::Info } else { Level::Error };
     if !asked_to_stop {
         node.failed();

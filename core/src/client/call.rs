@@ -227,7 +227,7 @@ pub enum Failure {
     },
     /// The application has applied what its log no longer has.
     #[error(
-        "its database follows log {}, which was recovered by force and goes on as log {} after {}; it has applied more than that, which may be lost",
+        "its database follows log {}, which was recovered by force or restored, and goes on as log {} after {}; it has applied more than that, which may be lost",
         .0.former, .0.log, .0.shared
     )]
     Forked(LogFork),

@@ -363,6 +363,7 @@ impl What {
     fn is_for_anyone(&self) -> bool {
         match self {
             Self::AskNode { node, .. } => node.is_none(),
+            Self::Operate { request: OperatorRequest::Upgrade { .. }, .. } => false,
             Self::Operate { request, .. } => request.served().is_none(),
             Self::Fetch { .. } | Self::Search { .. } | Self::Mark { .. } => false,
         }
@@ -375,6 +376,7 @@ impl What {
             | Self::Search { partition, .. }
             | Self::Mark { partition, .. } => cluster.owner(*partition).map(|(node, _)| node),
             Self::AskNode { node, .. } => *node,
+            Self::Operate { request: OperatorRequest::Upgrade { node, .. }, .. } => Some(*node),
             Self::Operate { request, .. } => cluster.owner(request.served()?).map(|(node, _)| node),
         }
     }

@@ -27,6 +27,12 @@ impl Council {
             return;
         }
         let text = match &self.seats {
+            Some(_) if self.awaits_seed() => format!(
+                "this node's data directory has a cluster of its own, and no node answers at {}, which may \
+                 belong to another cluster. It serves nothing until one answers; to run it alone, start \
+                 it without --coordinator",
+                listed(self.search.known())
+            ),
             Some(seats) => format!(
                 "nobody coordinates the cluster: its record is kept by {}, and a majority of them has to \
                  be up; until then partitions are served as before, and nothing can be changed",

@@ -53,7 +53,7 @@ use absence::Absence;
 use entries::Fold;
 pub use entries::{EntryError, changes_in};
 use hosting::Hosting;
-use notes::noted_recollection;
+pub(crate) use notes::noted_recollection;
 pub use notes::noted_stamps;
 pub use recovery::{kept_outside, needless};
 use search::{Search, Step};
@@ -147,6 +147,8 @@ pub struct Council {
     notes: Coordinator,
     /// Which logs the record had when this node saw them last, as noted there.
     recollection: Option<Recollection>,
+    /// Whether a node has answered this one's search for the coordinator since it started.
+    is_answered: bool,
 }
 
 impl Council {
@@ -181,6 +183,7 @@ impl Council {
             highest,
             lost: None,
             recollection: noted_recollection(&notes),
+            is_answered: false,
             notes,
         }
     }
@@ -299,6 +302,7 @@ impl Council {
         if self.is_hosting() {
             return;
         }
+        self.is_answered = true;
         let step = self.search.on_elsewhere(cx.now, cx.random, address);
         self.take_step(cx, step, out);
     }
@@ -319,6 +323,23 @@ impl Council {
             out.push(CouncilOutput::Reach { node });
         }
         self.addresses.insert(node, address);
+        self.locate_members();
+    }
+
+    /// The voters that have reported another address than the metadata has for them.
+    pub fn moved_members(&self) -> impl Iterator<Item = (NodeId, &Address)> {
+        self.seats.iter().flat_map(|seats| &seats.members).filter_map(|seat| {
+            let told = self.addresses.get(&seat.member.node)?;
+            (seat.address.as_ref() != Some(told)).then_some((seat.member.node, told))
+        })
+    }
+
+    /// Has the search ask each voter at its recorded address, and at the one that it has reported.
+    fn locate_members(&mut self) {
+        let recorded = self.seats.iter().flat_map(Seats::addresses);
+        let all: Vec<_> =
+            recorded.chain(self.moved_members().map(|(_, told)| told)).cloned().collect();
+        self.search.set_members(all.iter());
     }
 
     /// Another node says who keeps the record, which this one may have missed or never known.
@@ -439,6 +460,7 @@ impl Council {
                 let rank = self.seats.as_ref().and_then(|seats| seats.rank(self.config.member));
                 if let Some(rank) = rank.filter(|_| self.role == Role::Follower)
                     && self.stands_at.is_none()
+                    && !self.awaits_seed()
                 {
                     // Who would be alone in the council waits for nobody.
                     let others = self.seats.iter().any(|seats| seats.members.len() > 1);
@@ -452,12 +474,12 @@ impl Council {
 
     /// Keeps in mind who keeps the record, beyond this life of the node.
     fn take_seats(&mut self, cx: &mut Context<'_>, seats: Seats) {
-        self.search.set_members(seats.addresses());
         if self.config.writes {
             let value = Fact::Council(seats.clone()).value();
             self.notes.put(Name::Council.key(), Some(value));
             self.write_notes(cx);
         }
         self.seats = Some(seats);
+        self.locate_members();
     }
 }

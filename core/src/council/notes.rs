@@ -29,7 +29,7 @@ pub fn noted_stamps(notes: &Coordinator) -> Option<Vec<DiskStamp>> {
 }
 
 /// Which logs the record had when this node saw them last, as its journal has noted.
-pub(super) fn noted_recollection(notes: &Coordinator) -> Option<Recollection> {
+pub(crate) fn noted_recollection(notes: &Coordinator) -> Option<Recollection> {
     postcard::from_bytes(&notes.value(RECOLLECTION)?.value).ok()
 }
 

@@ -11,6 +11,7 @@
 use super::{Council, CouncilOutput, CouncilOutputs};
 use crate::address::Address;
 use crate::coordinator::{Key, Versioned};
+use crate::id::SetVersion;
 use crate::membership::{Fact, Name, Seats};
 use crate::planted::PlantedBug;
 
@@ -86,6 +87,15 @@ impl Council {
             }
         };
         out.push(CouncilOutput::Stop(reason));
+    }
+
+    /// Whether this node has founded a cluster by itself, is now told to join other nodes, and has not reached them.
+    /// They may be another cluster. If it served meanwhile, that cluster's clients would append to the wrong logs.
+    pub(super) fn awaits_seed(&self) -> bool {
+        let joins_others = !self.config.seeds.is_empty() && !self.is_seed(&self.config.address);
+        let was_always_alone =
+            self.seats.as_ref().is_some_and(|own| own.version == SetVersion::FIRST);
+        joins_others && was_always_alone && self.keeps_record_alone() && !self.is_answered
     }
 
     /// Whether the record is on this node's disk and on no other.

@@ -41,6 +41,7 @@ use bytes::{Buf, BufMut, Bytes};
 
 use crate::crc::crc32c;
 use crate::id::{ClusterKey, Incarnation, NodeId, StorageId};
+use crate::version::Version;
 
 use super::header_error::HeaderError;
 use super::layout::{BLOCK_BYTES, Layout};
@@ -52,7 +53,7 @@ const CHECKSUM_BYTES: usize = 4;
 
 /// How a header is encoded. Its checksum starts every other one of the segment, so that a segment
 /// keeps the version it was begun with.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum HeaderVersion {
     /// Records have no times: written while a former release may still have to read it.
     Three,
@@ -66,6 +67,19 @@ pub enum HeaderVersion {
 }
 
 impl HeaderVersion {
+    /// The format that a node writes while it speaks this protocol version.
+    pub fn of_protocol(version: Version) -> Self {
+        if version >= Version::BUNDLES {
+            Self::Six
+        } else if version >= Version::LABELS {
+            Self::Five
+        } else if version >= Version::HISTORY {
+            Self::Four
+        } else {
+            Self::Three
+        }
+    }
+
     fn decode(number: u32) -> Result<Self, HeaderError> {
         match number {
             3 => Ok(Self::Three),

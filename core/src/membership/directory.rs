@@ -13,9 +13,9 @@ use crate::lineage::{Descent, Lineage};
 use crate::membership::heirs::{Claim, Lost};
 use crate::membership::schema::{Facts, Loads};
 use crate::membership::{
-    ALL_LOGS, ALL_LOGS_OF_COPY, Cluster, ClusterView, Consumers, DEFAULT_LOG, Locality, LogRefusal,
-    Logs, NodeRecord, NodeView, Operations, PartitionMeta, PartitionView, PlacementStorage,
-    Processes, Scope, Seats, StorageRecord, Target, Terms,
+    ALL_LOGS, ALL_LOGS_OF_COPY, Cluster, ClusterView, Consumers, DEFAULT_LOG, Locality, Log,
+    LogRefusal, Logs, NodeRecord, NodeView, Operations, PartitionMeta, PartitionView,
+    PlacementStorage, Processes, Scope, Seats, StorageRecord, Target, Terms,
 };
 
 /// Where the record says nothing of logs.
@@ -167,6 +167,16 @@ impl Directory {
     /// The archive that the cluster is being copied from.
     pub fn source(&self) -> Option<ArchiveId> {
         self.facts.source.get(&()).copied()
+    }
+
+    /// Whether a restore is filling this log alone.
+    pub fn is_staging(&self, log: LogId) -> bool {
+        self.logs().get(log).is_some_and(Log::is_staging)
+    }
+
+    /// Whether an operator has stopped all appends.
+    pub fn is_sealed(&self) -> bool {
+        self.facts.sealed.get(&()) == Some(&true)
     }
 
     /// The log that a registered consumer's mark is of, if it is another one than the partition's.

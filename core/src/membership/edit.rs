@@ -9,6 +9,7 @@ use crate::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use crate::id::{ArchiveId, CreationId, LogId, Mark, NodeId, PartitionId, ReplicaSet, SetVersion};
 use crate::lineage::{Descent, ForkPoint, Lineage};
 use crate::membership::OperatorRefusal;
+use crate::membership::logs::Rename;
 use crate::membership::schema::Facts;
 use crate::membership::{
     Cluster, Fact, Log, LogChange, Logs, Name, Operations, PartitionMeta, Target, Terms,
@@ -126,6 +127,12 @@ pub enum Edit {
     MoveHoldLog { partition: PartitionId },
     /// The claims of the archive move in the same way.
     MoveHoldClaims,
+    /// A staging log is created.
+    StageLog(Log),
+    /// Renames that an unsafe recovery has lost are made again.
+    RepeatRenames(Vec<Rename>),
+    /// Appends are stopped, or admitted again.
+    Seal(bool),
 }
 
 /// An operator's setting of a node.
@@ -159,11 +166,14 @@ impl Edit {
             Self::Region { partition, .. } => Name::Region(*partition),
             Self::Loads(_) => Name::Loads,
             Self::Source(_) => Name::Source,
+            Self::Seal(_) => Name::Sealed,
             Self::Descend { partition, .. } | Self::Copied { partition, .. } => {
                 Name::Descent(*partition)
             }
             Self::CreateLog(_)
             | Self::CopyLog { .. }
+            | Self::StageLog(_)
+            | Self::RepeatRenames(_)
             | Self::AlterLog { .. }
             | Self::DeleteLog { .. }
             | Self::RestoreLogs(_)
@@ -283,6 +293,11 @@ impl Edit {
             }
             Self::WhileCopying(edit) => edit.apply(facts)?,
             Self::Fence(_) => {}
+            Self::StageLog(log) => {
+                facts.logs.entry(()).or_default().stage(log.clone())?;
+            }
+            Self::RepeatRenames(renames) => facts.logs.entry(()).or_default().rename_all(renames),
+            Self::Seal(is_sealed) => facts.put(Fact::Sealed(*is_sealed)),
             Self::Delete(name) => facts.remove(*name),
             Self::Restore(fact) if facts.is_newer_than(fact) => {}
             Self::Restore(fact) => facts.put(fact.clone()),
@@ -334,6 +349,7 @@ impl Facts {
                 now.is_some_and(|now| now.generation > then.generation)
             }
             Fact::Epoch(partition, then) => self.epochs.get(partition) > Some(then),
+            Fact::Survived(then) => self.survived.get(&()) > Some(then),
             _ => false,
         }
     }

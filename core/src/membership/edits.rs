@@ -95,6 +95,11 @@ impl Edits {
         Ok(id)
     }
 
+    /// Whether this very edit is waiting.
+    pub(super) fn has(&self, edit: &Edit) -> bool {
+        self.waiting.values().any(|waiting| waiting.edit == *edit)
+    }
+
     /// The keys that are to be changed.
     pub(super) fn names(&self) -> BTreeSet<Name> {
         self.waiting.values().map(|waiting| waiting.edit.name()).collect()

@@ -1,10 +1,10 @@
 //! The leap of a record that was recovered by force. Its newest changes may be lost, and with them numbers
 //! that were given out.
 
-use crate::coordinator::{Key, Versioned};
+use crate::coordinator::{Key, Revision, Versioned};
 use crate::id::{Epoch, Fork, Generation, LogId};
 use crate::membership::orders::RESTORED;
-use crate::membership::{Assignment, Fact, Logs, Name, Terms, TermsChange};
+use crate::membership::{Assignment, Fact, Logs, Name, Survived, Terms, TermsChange};
 
 /// The facts that follow from those that are left, unless they take note of this fork of the record's log
 /// already: all numbers go on far above, so that none is given out twice, and nothing of a log is trimmed by
@@ -14,8 +14,11 @@ pub(crate) fn leap<'a>(
     fork: Fork,
 ) -> Vec<Fact> {
     let (mut facts, mut logs, mut terms) = (Vec::new(), Logs::default(), Terms::default());
-    let left = left.filter_map(|(key, now)| Fact::decode(Name::parse(key)?, &now.value).ok());
-    for fact in left {
+    let mut logs_revision = Revision::default();
+    let left = left.filter_map(|(key, now)| {
+        Some((Fact::decode(Name::parse(key)?, &now.value).ok()?, now.revision))
+    });
+    for (fact, revision) in left {
         match fact {
             Fact::Epoch(partition, Epoch(last)) => {
                 facts.push(Fact::Epoch(partition, Epoch(last.saturating_add(RESTORED))));
@@ -24,12 +27,13 @@ pub(crate) fn leap<'a>(
                 let generation = Generation(generation.0.saturating_add(RESTORED));
                 facts.push(Fact::Assignment(partition, Assignment { server, generation }));
             }
-            Fact::Logs(known) => logs = known,
+            Fact::Logs(known) => (logs, logs_revision) = (known, revision),
             Fact::Terms(known) => terms = known,
             _ => {}
         }
     }
     let held = logs.iter().map(|(log, _)| log).chain([LogId::DEFAULT]).collect();
+    facts.push(Fact::Survived(Survived { fork: terms.metadata_fork(), revision: logs_revision }));
     if !terms.follow_record(fork) {
         return Vec::new();
     }
@@ -47,7 +51,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::coordinator::Revision;
+
     use crate::id::{NodeId, PartitionId};
     use crate::membership::{Log, LogSettings};
 
@@ -76,7 +80,7 @@ mod tests {
         let left = left.each_ref().map(entry);
         assert_eq!(leap(left.iter().map(|(key, value)| (key, value)), Fork::NONE), []);
         let facts = leap(left.iter().map(|(key, value)| (key, value)), Fork(7));
-        assert_eq!(facts.len(), 4, "{facts:?}");
+        assert_eq!(facts.len(), 5, "{facts:?}");
         for fact in facts {
             match fact {
                 Fact::Epoch(_, epoch) => assert!(epoch > Epoch(1 << 30)),
@@ -90,6 +94,7 @@ mod tests {
                     let is_held = |log| terms.of(log).is_some_and(|terms| terms.is_held);
                     assert!(is_held(orders) && is_held(LogId::DEFAULT));
                 }
+                Fact::Survived(survived) => assert_eq!(survived.revision, Revision(1)),
                 other => panic!("{other:?}"),
             }
         }

@@ -27,6 +27,9 @@ pub const DEFAULT_LOG: &str = "default";
 pub const ALL_LOGS: &str = "*";
 /// The same for a restore: nodes refuse its admin requests once the cluster has stopped being a copy of an archive.
 pub const ALL_LOGS_OF_COPY: &str = "*copy";
+/// The names of staging logs begin with this, which no other name can. A restore of one log fills a staging log, which
+/// takes no appends, and then renames it. So applications never see a partly restored log.
+pub const STAGING_PREFIX: &str = "restoring~";
 /// What a client puts before the name of a log that it wants only while the log is called so.
 pub const WHILE_NAMED: char = '=';
 
@@ -41,6 +44,13 @@ pub struct Log {
     pub replicas: u32,
     /// What is kept and where it is served.
     pub settings: LogSettings,
+}
+
+impl Log {
+    /// Whether a restore is still filling it.
+    pub fn is_staging(&self) -> bool {
+        self.name.starts_with(STAGING_PREFIX)
+    }
 }
 
 /// The settings that operators may change of a log. What they leave out is as the nodes are
@@ -66,6 +76,14 @@ pub struct LogChange {
     pub partitions: Option<u32>,
     /// Other settings, instead of all that it had.
     pub settings: Option<LogSettings>,
+}
+
+/// A rename that an unsafe recovery of the cluster metadata has lost.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rename {
+    pub(super) log: LogId,
+    pub(super) from: String,
+    pub(super) to: String,
 }
 
 /// Why a client can't use the log that it named.
@@ -146,6 +164,19 @@ impl Logs {
     /// When it can't be, or there is one of its name.
     pub fn create(&mut self, log: Log) -> Result<LogId, OperatorRefusal> {
         self.check_name(&log.name)?;
+        self.insert(log)
+    }
+
+    /// Adds a staging log.
+    pub(super) fn stage(&mut self, log: Log) -> Result<LogId, OperatorRefusal> {
+        if !log.name.strip_prefix(STAGING_PREFIX).is_some_and(is_log_name) {
+            return Err(OperatorRefusal::LogName { most: MAX_LOG_NAME as u32 });
+        }
+        self.check_free(&log.name)?;
+        self.insert(log)
+    }
+
+    fn insert(&mut self, log: Log) -> Result<LogId, OperatorRefusal> {
         if self.last >= LogId::LAST {
             return Err(OperatorRefusal::TooManyLogs { most: LogId::LAST.0 });
         }
@@ -220,6 +251,10 @@ impl Logs {
         }
         self.deleted.extend(&remembered.deleted);
         self.join_deleted();
+        // Deleted logs go first, because a newer log may have one of their names.
+        let deleted = std::mem::take(&mut self.deleted);
+        self.logs.retain(|id, _| !deleted.iter().any(|(first, last)| (first..=last).contains(&id)));
+        self.deleted = deleted;
         for (id, log) in &remembered.logs {
             if self.is_deleted(*id) {
                 continue;
@@ -236,9 +271,23 @@ impl Logs {
             }
             known.partitions = partitions;
         }
-        let deleted = std::mem::take(&mut self.deleted);
-        self.logs.retain(|id, _| !deleted.iter().any(|(first, last)| (first..=last).contains(&id)));
-        self.deleted = deleted;
+    }
+
+    /// Renames logs all at once, so that they can exchange names. A rename applies only if the log still has the name
+    /// that it starts from, and no log keeps the name that it leads to.
+    pub(super) fn rename_all(&mut self, renames: &[Rename]) {
+        let is_current = |one: &&Rename| self.get(one.log).is_some_and(|log| log.name == one.from);
+        let mut possible: Vec<_> = renames.iter().filter(is_current).collect();
+        while let Some(blocked) = possible.iter().position(|one| {
+            self.find(&one.to)
+                .is_some_and(|(holder, _)| possible.iter().all(|other| other.log != holder))
+        }) {
+            possible.swap_remove(blocked);
+        }
+        for Rename { log, from, to } in possible {
+            self.former.insert(from.clone());
+            self.logs.entry(*log).and_modify(|log| log.name.clone_from(to));
+        }
     }
 
     /// Adds the logs of `other` that are neither here nor deleted. One whose name is taken gets a placeholder.
@@ -302,6 +351,10 @@ impl Logs {
         if !is_log_name(name) {
             return Err(OperatorRefusal::LogName { most: MAX_LOG_NAME as u32 });
         }
+        self.check_free(name)
+    }
+
+    fn check_free(&self, name: &str) -> Result<(), OperatorRefusal> {
         if self.find(name).is_some() {
             return Err(OperatorRefusal::LogExists { name: name.to_owned() });
         }
@@ -313,7 +366,7 @@ impl Logs {
 }
 
 /// What a log is called whose name nobody knows.
-fn placeholder(id: LogId) -> String {
+pub(super) fn placeholder(id: LogId) -> String {
     format!("restored-{}", id.0)
 }
 

@@ -59,7 +59,7 @@ pub use holds::{SYSTEM_PREFIX, is_system_consumer, listed_archive_hold};
 pub(crate) use leap::leap;
 pub use logs::{
     ALL_LOGS, ALL_LOGS_OF_COPY, DEFAULT_LOG, Log, LogChange, LogRefusal, LogSettings, Logs,
-    MAX_LOG_NAME, MAX_LOGS, WHILE_NAMED, is_log_name,
+    MAX_LOG_NAME, MAX_LOGS, STAGING_PREFIX, WHILE_NAMED, is_log_name,
 };
 pub use operations::{Locality, LocalityError, MAX_LOCALITY_NAME, Operations, is_locality_name};
 pub(crate) use orders::edits_of_restore;
@@ -72,7 +72,7 @@ pub use requests::{KnownPartition, OperatorRequest};
 pub use restoration::{Restoration, RestorationError, lacking, restoration};
 pub use schema::{
     Assignment, Cluster, DiskRecord, DiskStamp, Fact, MAX_PARTITIONS, MAX_REPLICAS, Name,
-    NodeRecord, PartitionMeta, SchemaError, StorageRecord, Target,
+    NodeRecord, PartitionMeta, SchemaError, StorageRecord, Survived, Target,
 };
 pub(crate) use seats::seating;
 pub use seats::{Seat, Seats};

@@ -5,6 +5,7 @@ mod consumers;
 mod copying;
 mod logs;
 mod nodes;
+mod staging;
 
 pub(super) use cluster::RESTORED;
 pub use copying::CopyStep;
@@ -103,8 +104,11 @@ pub fn edits_of(
             return consumers::change_terms(directory, change);
         }
         OperatorRequest::Copy { step } => return copying::steps(directory, step),
-        // That was done already, or is under way.
-        OperatorRequest::RecoverCluster { .. } => return Ok(Vec::new()),
+        OperatorRequest::Seal { sealed } => Edit::Seal(sealed),
+        // The node does these itself, without a metadata write.
+        OperatorRequest::RecoverCluster { .. } | OperatorRequest::Upgrade { .. } => {
+            return Ok(Vec::new());
+        }
     };
     Ok(vec![vec![edit]])
 }

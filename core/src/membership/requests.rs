@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{CopyStep, Log, LogChange, PartitionMeta, Recollection, Scope, TermsChange};
 use crate::id::{CreationId, Generation, LogId, Mark, NodeId, PartitionId, SetVersion};
+use crate::version::Version;
 
 /// Something an operator wants. Any node answers but for [`Self::Trim`], [`Self::SetConsumer`] and
 /// [`CopyStep::Records`], which the partition's server does.
@@ -179,6 +180,21 @@ pub enum OperatorRequest {
         /// The next step of that.
         step: CopyStep,
     },
+    /// Refuses all appends from now on, or admits them again. Reads and archiving go on.
+    Seal {
+        /// Whether appends are refused.
+        sealed: bool,
+    },
+    /// Restarts a node that still speaks the protocol version of an older release. A node that speaks `to` already
+    /// answers [`Unchanged`](super::OperatorRefusal::Unchanged). Releases before 0.2.0 close the connection.
+    Upgrade {
+        /// The node, which answers this itself.
+        node: NodeId,
+        /// The version that it is to speak at least.
+        to: Version,
+        /// Without this, the node only says whether it would restart.
+        restart: bool,
+    },
 }
 
 /// A partition as disks know it, when the coordinator lost its record.
@@ -215,6 +231,8 @@ impl OperatorRequest {
             | Self::SetLoads { .. }
             | Self::DeleteCluster
             | Self::RecoverCluster { .. }
+            | Self::Seal { .. }
+            | Self::Upgrade { .. }
             | Self::CreateLog { .. }
             | Self::AlterLog { .. }
             | Self::DeleteLog { .. }
@@ -307,6 +325,8 @@ impl OperatorRequest {
             | Self::RestoreCluster { .. }
             | Self::DeleteCluster
             | Self::RecoverCluster { .. }
+            | Self::Seal { .. }
+            | Self::Upgrade { .. }
             | Self::CreateLog { .. }
             | Self::AlterLog { .. }
             | Self::DeleteLog { .. }

@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 pub use self::declare::SchemaError;
 use self::declare::{Subject, about, declare_record, decode, encode};
 use crate::address::Address;
-use crate::coordinator::Key;
+use crate::coordinator::{Key, Revision};
 use crate::id::{
-    ArchiveId, CreationId, Epoch, Generation, NodeId, PartitionId, ReplicaSet, SetVersion,
+    ArchiveId, CreationId, Epoch, Fork, Generation, NodeId, PartitionId, ReplicaSet, SetVersion,
     StorageId,
 };
 use crate::lineage::Descent;
@@ -69,6 +69,10 @@ declare_record! {
     Source                        = source:        ArchiveId,     [Shown Deleted];
     /// Which log a partition is a copy of.
     Descent(of: PartitionId)      = descents:      Descent,       [Obeyed Deleted];
+    /// Whether the cluster refuses all appends, because another cluster replaces it.
+    Sealed                        = sealed:        bool,          [Shown Deleted];
+    /// Which version of the named logs survived the last unsafe recovery of the metadata.
+    Survived                      = survived:      Survived,      [Deleted];
 }
 
 /// What the values of a key are to the nodes.
@@ -104,6 +108,15 @@ impl Fact {
             fact => Ok(fact),
         }
     }
+}
+
+/// A version of the key `logs` from before an unsafe recovery. The recovered metadata has all renames up to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Survived {
+    /// The fork of the metadata log that was recovered.
+    pub fork: Fork,
+    /// The key's revision in that fork.
+    pub revision: Revision,
 }
 
 /// How busy each partition is.
@@ -307,6 +320,8 @@ mod tests {
                     end: Some(mark(6)),
                 },
             ),
+            Fact::Sealed(true),
+            Fact::Survived(Survived { fork: Fork(2), revision: Revision(9) }),
         ]
     }
 
@@ -322,7 +337,7 @@ mod tests {
     /// Whoever changes an encoding adds a version, and reads this one as well.
     #[test]
     fn facts_are_recorded_as_former_releases_do() {
-        let recorded: [(&str, &[u8]); 21] = [
+        let recorded: [(&str, &[u8]); 23] = [
             ("cluster", b"\x01\x04\x03"),
             ("nodes/3", b"\x01\x01\x06host:1\x00\x01\x01\x07"),
             ("storages/3", b"\x01\x05\x00\x01"),
@@ -349,6 +364,8 @@ mod tests {
             ("growths/7", b"\x01\x03"),
             ("source", b"\x01\x05"),
             ("descents/7", b"\x01\t\x01\x08\x04\x02\x01\x07"),
+            ("sealed", b"\x01\x01"),
+            ("survived", b"\x01\x02\t"),
         ];
         assert_eq!(facts().len(), recorded.len(), "every key has its row");
         for (fact, (key, value)) in facts().into_iter().zip(recorded) {

@@ -250,6 +250,16 @@ impl Terms {
         }
     }
 
+    /// The fork of the metadata log that these terms were recorded in.
+    pub(super) fn metadata_fork(&self) -> Fork {
+        self.fork
+    }
+
+    /// Whether a log may have had this name and given it up.
+    pub(super) fn has_given_up(&self, log: LogId, name: &str) -> bool {
+        self.names.get(&hash(name)).is_some_and(|former| former.is_none_or(|former| former == log))
+    }
+
     /// The record's log has forked. False: that is known.
     pub(super) fn follow_record(&mut self, fork: Fork) -> bool {
         std::mem::replace(&mut self.fork, fork) != fork

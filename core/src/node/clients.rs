@@ -124,6 +124,12 @@ impl Body {
                     | OperatorRequest::Copy { step: CopyStep::Records { partition, .. } },
                 ..
             } => *partition,
+            &ClientRequest::Operate {
+                call,
+                request: OperatorRequest::Upgrade { node, to, restart },
+            } => {
+                return self.on_upgrade(cx, (conn, call), (node, to), restart);
+            }
             ClientRequest::Operate { call, request } => {
                 let (call, request) = (*call, request.clone());
                 return match self.check_hold(&request).and_then(|()| self.check_consumer(&request))

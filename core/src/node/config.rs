@@ -84,6 +84,8 @@ pub struct NodeConfig {
     /// The newest version of the protocol to speak, one [that is spoken](Version::is_spoken). It
     /// is held back while a cluster is upgraded, so that the former release can still come back.
     pub newest: Version,
+    /// Whether an admin may have the node restarted with the newest version, because no setting holds it back.
+    pub awaits_upgrade: bool,
     /// How connections are kept.
     pub links: LinkConfig,
     /// Who may do what.
@@ -125,6 +127,7 @@ impl NodeConfig {
             archives: false,
             kept_bytes: None,
             newest: Version::NEWEST,
+            awaits_upgrade: false,
             links: LinkConfig::default(),
             access: AccessConfig::default(),
             partition: PartitionConfig {
@@ -149,15 +152,7 @@ impl NodeConfig {
     /// How new segments of its journal are written: as a former release reads them, while it is held back
     /// to a version of the protocol that such a release speaks.
     pub fn journal_version(&self) -> HeaderVersion {
-        if self.newest >= Version::BUNDLES {
-            HeaderVersion::Six
-        } else if self.newest >= Version::LABELS {
-            HeaderVersion::Five
-        } else if self.newest >= Version::HISTORY {
-            HeaderVersion::Four
-        } else {
-            HeaderVersion::Three
-        }
+        HeaderVersion::of_protocol(self.newest)
     }
 
     /// Applies other limits everywhere.

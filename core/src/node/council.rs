@@ -131,6 +131,26 @@ impl Body {
         }
     }
 
+    /// While nobody coordinates, tells a node that has dialled this one where voters have moved. If all voters have
+    /// moved, this may be the only node that they can find.
+    pub(super) fn relay_addresses(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnectionId,
+        dialler: NodeId,
+    ) {
+        if self.agent.is_synced() {
+            return;
+        }
+        for (node, address) in self.council.moved_members().filter(|(node, _)| *node != dialler) {
+            self.links.send(
+                cx,
+                conn,
+                &Message::Council { node, address: address.clone(), seats: None },
+            );
+        }
+    }
+
     /// A node of another cluster has dialled this one: both are to know whom they met.
     pub(super) fn answer_stranger(
         &mut self,

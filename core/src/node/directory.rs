@@ -118,7 +118,9 @@ impl Body {
             fork: hint.version.fork(),
             forks: directory.terms().forks(partition).cloned().unwrap_or_default(),
             descent: directory.descent(partition).cloned(),
-            is_copy: directory.source().is_some(),
+            is_copy: directory.source().is_some() || directory.is_staging(partition.log()),
+            is_sealed: directory.is_sealed()
+                && !self.config.planted.has(PlantedBug::AppendWhileSealed),
             target: directory.target(partition).cloned(),
             kept_for: directory
                 .kept_for(partition, archives.then(|| directory.terms().archive_hold())),

@@ -1,7 +1,7 @@
 //! The node's answers to an operator's tools.
 
 use super::Body;
-use crate::id::{NodeId, PartitionId, ReplicaSet};
+use crate::id::{Member, NodeId, PartitionId, ReplicaSet};
 use crate::membership::{Seats, seating};
 use crate::storage::Replica;
 use crate::wire::{NodeInspection, NodeRegistration, NodeStanding, ReplicaInspection};
@@ -35,9 +35,16 @@ impl Body {
         let current = directory.council().map(Seats::replicas);
         let next = current.as_ref().filter(|_| self.may_move_record());
         let next = next.and_then(|current| seating(directory, current, &self.removed_keepers()));
+        // A node that has started without a metadata quorum knows the voters only from its disk. If that disk is a new
+        // one, the node's former seat is left out.
+        let on_disk = self.council.seats().map(|seats| {
+            let is_former =
+                |one: &Member| self.is_here(one.node) && self.storage.identity() != Some(*one);
+            ReplicaSet(seats.replicas().0.into_iter().filter(|one| !is_former(one)).collect())
+        });
         NodeStanding {
             release: env!("CARGO_PKG_VERSION").to_owned(),
-            keepers: current.iter().flat_map(ReplicaSet::nodes).collect(),
+            keepers: current.or(on_disk).iter().flat_map(ReplicaSet::nodes).collect(),
             next_keepers: next.map(|next| next.nodes().collect()),
         }
     }

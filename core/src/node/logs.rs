@@ -74,6 +74,9 @@ impl Body {
     /// Notes on the disk which logs there are, should the record be lost.
     pub(super) fn remember_logs(&mut self, cx: &mut Context<'_>) {
         let known = self.council.recollection();
+        if known.is_some_and(|known| self.agent.repeat_lost_renames(known)) {
+            return;
+        }
         if let Some(recollection) = self.agent.recollection(known) {
             self.council.remember(cx, recollection);
         }
@@ -139,7 +142,11 @@ impl Body {
         let oldest = self.links.oldest_node().into_iter().chain([self.config.newest]).min();
         match oldest.filter(|oldest| needed == Version::LOGS && *oldest < needed) {
             Some(spoken) => Err(OperatorRefusal::NodeTooOld { needed, spoken }),
-            None if matches!(request, OperatorRequest::Copy { .. }) && oldest < Some(needed) => {
+            None if matches!(
+                request,
+                OperatorRequest::Copy { .. } | OperatorRequest::Seal { .. }
+            ) && oldest < Some(needed) =>
+            {
                 let reason = format!(
                     "some node does not speak version {needed} of the protocol: upgrade it first"
                 );

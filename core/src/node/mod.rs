@@ -34,6 +34,7 @@ mod stamps;
 mod standstill;
 mod tasks;
 mod timers;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -66,6 +67,7 @@ use returned::Returned;
 use standstill::Standstill;
 use tasks::Task;
 use timers::{Alarm, Timers};
+pub use upgrade::STOPS_TO_UPGRADE;
 
 /// For how many tasks there is room between turns; what a burst took beside is given back.
 const KEPT_TASKS: usize = 256;
@@ -296,7 +298,7 @@ impl Body {
             Input::Clock { time } => self.links.on_clock(cx, time),
             Input::Timer => self.on_timer(cx),
             Input::EndOfTurn => self.on_end_of_turn(cx),
-            Input::Shutdown => self.on_shutdown(cx),
+            Input::Shutdown => self.shut_down(cx, "asked to stop"),
         }
         self.run_tasks(cx);
     }
@@ -326,7 +328,7 @@ impl Body {
         cx.effects.push(Effect::Stop { reason });
     }
 
-    fn on_shutdown(&mut self, cx: &mut Context<'_>) {
+    fn shut_down(&mut self, cx: &mut Context<'_>, reason: &str) {
         self.links.take_leave(cx);
         let mut out = Vec::new();
         self.agent.release(&mut out);
@@ -337,7 +339,7 @@ impl Body {
         }
         self.run_tasks(cx);
         self.stopped = true;
-        cx.effects.push(Effect::Stop { reason: "asked to stop".to_owned() });
+        cx.effects.push(Effect::Stop { reason: reason.to_owned() });
     }
 
     fn on_timer(&mut self, cx: &mut Context<'_>) {

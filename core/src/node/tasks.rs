@@ -284,6 +284,7 @@ impl Body {
                             let introduction = self.introduction();
                             self.links.send(cx, conn, &introduction);
                         }
+                        self.relay_addresses(cx, conn, node);
                         self.on_introduced(cx, node, address, seats.as_ref());
                     }
                 }

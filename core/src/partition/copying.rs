@@ -3,8 +3,11 @@
 //! Invariant: copied records follow only the very record that they follow in the original. Two logs that have the
 //! same attempt under one id agree on all that precedes it, so a copy never mixes two histories.
 
+use std::collections::VecDeque;
+
 use serde::{Deserialize, Serialize};
 
+use super::instructions::Instructions;
 use super::server::PartitionOutputs;
 use super::serving::Serving;
 use crate::id::{Mark, ReqId};
@@ -16,35 +19,53 @@ use crate::sequencer::SequencerOutputs;
 use crate::wire::{OperatorRefusal, ServerReply, Version};
 
 /// What clients are told who append to a copy.
-pub(super) const READ_ONLY: &str =
+const READ_ONLY: &str =
     "the cluster is a copy of an archive, and takes no appends until `waltz restore` has ended";
+const SEALED: &str = "the cluster is sealed, because another cluster replaces it: append there, or run \
+    `waltz admin cluster seal --undo`";
+
+/// How many batches of a copy may be in flight.
+const MOST_WAITING: usize = 16;
 
 /// A partition's part in a copy.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Copying {
-    /// Whether the cluster is being copied from an archive.
-    pub(super) is_on: bool,
+    /// Whether the log is being copied from an archive.
+    is_on: bool,
+    /// A sealed partition takes no records. It answers an empty batch, which tells a takeover where the log ends.
+    is_sealed: bool,
     /// The attempt of the log's last record, unless that was trimmed before the session.
     pub(super) last: Option<ReqId>,
-    /// Who is answered once the log is committed up to a mark. One batch is under way at most.
-    waiting: Option<(ConnectionId, u64, Mark)>,
+    /// Who is answered once the log is committed up to a mark, in the order of these marks.
+    waiting: VecDeque<(ConnectionId, u64, Mark)>,
 }
 
 impl Copying {
-    pub(super) fn new(is_on: bool, last: Option<ReqId>) -> Self {
-        Self { is_on, last, waiting: None }
+    pub(super) fn new(instructions: &Instructions, last: Option<ReqId>) -> Self {
+        let mut copying = Self { last, ..Self::default() };
+        copying.obey(instructions);
+        copying
+    }
+
+    pub(super) fn obey(&mut self, instructions: &Instructions) {
+        (self.is_on, self.is_sealed) = (instructions.is_copy, instructions.is_sealed);
+    }
+
+    /// Why appends are refused, if they are.
+    pub(super) fn refusal(&self) -> Option<&'static str> {
+        self.is_on.then_some(READ_ONLY).or(self.is_sealed.then_some(SEALED))
     }
 
     /// Answers who waits for no more than this.
     pub(super) fn committed(&mut self, committed: Mark, outputs: &mut PartitionOutputs) {
-        if let Some((conn, call, _)) = self.waiting.take_if(|(.., end)| *end <= committed) {
+        while let Some((conn, call, _)) = self.waiting.pop_front_if(|(.., end)| *end <= committed) {
             answer((conn, call), Ok(()), outputs);
         }
     }
 
     /// The session is over: who waits asks the next one.
     pub(super) fn end(self, outputs: &mut PartitionOutputs) {
-        if let Some((conn, call, _)) = self.waiting {
+        for (conn, call, _) in self.waiting {
             answer((conn, call), Err(OperatorRefusal::NotOwner), outputs);
         }
     }
@@ -73,7 +94,7 @@ impl Serving {
             self.copying.last = Some(record.req_id());
         }
         self.counts.appended += records.len() as u64;
-        self.copying.waiting = Some((conn, call, self.sequencer.sequenced()));
+        self.copying.waiting.push_back((conn, call, self.sequencer.sequenced()));
         self.copying.committed(self.sequencer.committed(), outputs);
     }
 
@@ -81,7 +102,11 @@ impl Serving {
         let (end, last) = (self.sequencer.sequenced(), self.copying.last);
         let is_blind = self.planted.has(PlantedBug::CopyAfterAnything);
         let refused = |reason: &str| Err(OperatorRefusal::Refused { reason: reason.to_owned() });
-        if !self.copying.is_on || self.copying.waiting.is_some() {
+        // Only the very next batch can follow uncommitted ones. Any other is judged once they are committed.
+        let follows = (after, previous) == (end, last)
+            && self.copying.waiting.len() < MOST_WAITING
+            && self.sequencer.has_room();
+        if self.copying.refusal().is_none() || !(self.copying.waiting.is_empty() || follows) {
             // This server may not have heard of the copy yet. The client asks again.
             Err(OperatorRefusal::NotOwner)
         } else if after != end {
@@ -104,6 +129,9 @@ impl Serving {
         bytes: &'a [u8],
     ) -> Result<Vec<RecordView<'a>>, OperatorRefusal> {
         let refused = |reason| OperatorRefusal::Refused { reason };
+        if self.copying.is_sealed && !bytes.is_empty() {
+            return Err(refused(SEALED.to_owned()));
+        }
         let (mut records, mut rest, mut next) = (Vec::new(), bytes, after.next());
         while !rest.is_empty() {
             let (record, left) = RecordView::parse(rest)

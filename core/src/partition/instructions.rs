@@ -29,8 +29,10 @@ pub struct Instructions {
     pub forks: Forks,
     /// Which log it is a copy of, if it is one.
     pub descent: Option<Descent>,
-    /// Whether the cluster is being copied from an archive.
+    /// Whether its log is being copied from an archive.
     pub is_copy: bool,
+    /// Whether an operator has stopped all appends.
+    pub is_sealed: bool,
     /// The replicas that an operator wants, if one has said so.
     pub target: Option<Target>,
     /// Up to where those have the log for whom it is kept: only commands trim more.
@@ -76,7 +78,7 @@ impl PartitionServer {
             lineage.into_iter().for_each(|lineage| serving.mounts.learn(lineage));
             serving.expect_consumers(&self.instructions.kept_for);
             serving.retention.configure(retention, cx.now);
-            serving.copying.is_on = self.instructions.is_copy;
+            serving.copying.obey(&self.instructions);
         }
         let start = self.instructions.start();
         if self.sequencer_mut().is_some_and(|sequencer| !sequencer.begin_after(start)) {

@@ -98,7 +98,7 @@ impl PartitionServer {
             retention,
             waiting: Waiting::default(),
             times,
-            copying: Copying::new(self.instructions.is_copy, last),
+            copying: Copying::new(&self.instructions, last),
             admissions: Admissions::default(),
             counts: self.counts.take().unwrap_or_default(),
             retry_at: None,

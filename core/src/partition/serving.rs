@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::archive::Archive;
-use super::copying::{Copying, READ_ONLY};
+use super::copying::Copying;
 use super::counting::Admissions;
 use super::mounts::{MountName, Mounts, MountsOutput, MountsOutputs};
 use super::retention::Retention;
@@ -246,8 +246,8 @@ impl Serving {
             }
             let refusal = if !admitted || req_id.generation != generation {
                 Some(AppendRefusal::Stale)
-            } else if self.copying.is_on {
-                Some(AppendRefusal::Limit(READ_ONLY.to_owned()))
+            } else if let Some(reason) = self.copying.refusal() {
+                Some(AppendRefusal::Limit(reason.to_owned()))
             } else if record.is_labelled() && !self.sequencer.speaks(Version::LABELS) {
                 let reason = "a replica's node keeps no labels yet; upgrade it first";
                 Some(AppendRefusal::Limit(reason.to_owned()))

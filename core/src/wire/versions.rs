@@ -3,7 +3,7 @@
 //!
 //! Invariant: the messages of a version stay as they are. A new version adds messages, at the end of their kind,
 //! which are named here. A peer that sends a newer message than the agreed version has is told `Refused`, and its
-//! connection is closed.
+//! connection is closed. The one exception is [`OperatorRequest::Upgrade`], which a node accepts in every version.
 
 use std::borrow::Cow;
 
@@ -14,7 +14,7 @@ use super::{
     OperatorRefusal, OperatorRequest, ReplicaAnswer, ReplicaRequest, ServerReply, ToReplica,
     Version,
 };
-use crate::membership::{LogRefusal, TermsChange, is_system_consumer};
+use crate::membership::{CopyStep, LogRefusal, TermsChange, is_system_consumer};
 use crate::record::known_to;
 
 impl Message {
@@ -137,6 +137,12 @@ impl OperatorRequest {
             Self::RecoverCluster { .. } => Version::COUNCIL,
             Self::CreateLog { .. } | Self::AlterLog { .. } | Self::DeleteLog { .. } => {
                 Version::LOGS
+            }
+            // It has to reach nodes that are held at any older version.
+            Self::Upgrade { .. } => Version::OLDEST,
+            Self::Seal { .. }
+            | Self::Copy { step: CopyStep::Stage { .. } | CopyStep::Publish { .. } } => {
+                Version::HOLDS
             }
             Self::Copy { .. } | Self::ChangeTerms { change: TermsChange::Exempt { .. } } => {
                 Version::QUERIES

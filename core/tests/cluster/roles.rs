@@ -44,10 +44,10 @@ const RULES: [(Rule, &str); 6] = [
         Rule::InCluster(Role::Admin),
         "SetReplicas Recover Trim AddPartitions DrainServer DrainStorage Prefer PreferRegion \
          CreateCluster ForgetNode RestoreCluster SetLoads DeleteCluster RecoverCluster CreateLog \
-         AlterLog DeleteLog Recall \
+         AlterLog DeleteLog Recall Seal Upgrade \
          ChangeTerms.GiveUpName ChangeTerms.ArchiveNewLogs ChangeTerms.NoArchive ChangeTerms.Hold \
          ChangeTerms.Recall ChangeTerms.Confirm ChangeTerms.Forget ChangeTerms.Exempt \
-         Copy.Begin Copy.Log Copy.Partition Copy.Records Copy.End \
+         Copy.Begin Copy.Log Copy.Partition Copy.Records Copy.End Copy.Stage Copy.Publish \
          AdvanceConsumer.system SetConsumer.system RemoveConsumer.system",
     ),
 ];

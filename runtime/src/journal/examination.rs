@@ -9,6 +9,7 @@ use crate::disk::ReadDisk;
 use super::chain::follow;
 use super::error::JournalError;
 use super::recovery::{Recovery, list, recover};
+use super::replay::replay;
 
 /// What there is of a journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +58,24 @@ pub fn examine<D: ReadDisk, E: Examiner>(
     recover(disk, (&chain, 0), Planted::NONE, &mut recovery, visit)?;
     let (is_released, spares) = (chain.is_released, spares.len());
     Ok(Examination { segments: chain.headers, is_released, spares, recovery })
+}
+
+/// Returns the header of the newest segment, and replays the journal from its last checkpoints into `fold` if one is
+/// given. It changes nothing.
+///
+/// # Errors
+/// As [`super::Journal::open`].
+pub fn peek<D: ReadDisk>(
+    disk: &mut D,
+    fold: Option<&mut dyn Fold>,
+) -> Result<Option<SegmentHeader>, JournalError> {
+    let (segments, _) = list(disk)?;
+    let mut chain = follow(disk, None, &segments)?;
+    if let Some(fold) = fold {
+        let mut recovery = Recovery::of(&mut chain, || StorageId(0));
+        replay(disk, &chain, Planted::NONE, &mut recovery, fold)?;
+    }
+    Ok(chain.newest)
 }
 
 /// Takes a batch's entries through a fold.

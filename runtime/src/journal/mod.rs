@@ -55,7 +55,7 @@ use spare::{RESERVED, Spares};
 use tail::Tail;
 
 pub use error::JournalError;
-pub use examination::{Examination, Examiner, examine, fold_batch};
+pub use examination::{Examination, Examiner, examine, fold_batch, peek};
 pub use reader::Reader;
 pub use recovery::{Abandoned, Recovery};
 pub use release::Released;

@@ -250,7 +250,11 @@ impl ClientMachine {
                 }
             }
             ClientInput::AskNode { call, node, question } => match node {
-                Some(node) if self.cluster.is_known() && !self.cluster.has_node(node) => {
+                Some(node)
+                    if self.cluster.is_known()
+                        && !self.cluster.has_node(node)
+                        && self.links.to(node).is_none() =>
+                {
                     base.answer(call, Err(Unanswered::UnknownNode(node)));
                 }
                 node => {

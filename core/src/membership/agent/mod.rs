@@ -16,6 +16,7 @@ mod epochs;
 mod namesake;
 mod pending;
 mod prolonged;
+mod renames;
 mod stamps;
 mod wanted;
 

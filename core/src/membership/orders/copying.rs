@@ -11,7 +11,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{edits_of, logs, meta};
+use super::{edits_of, logs, meta, staging};
 use crate::id::{ArchiveId, LogId, Mark, PartitionId, ReqId};
 use crate::lineage::Lineage;
 use crate::membership::{
@@ -61,6 +61,24 @@ pub enum CopyStep {
         /// Where each partition ends.
         ends: Vec<(PartitionId, Mark)>,
     },
+    /// Creates a staging log in a running cluster. [`Self::Partition`] and [`Self::Records`] then fill it.
+    Stage {
+        /// Its name, which begins with [`STAGING_PREFIX`](crate::membership::STAGING_PREFIX).
+        name: String,
+        /// How many partitions it has.
+        partitions: u32,
+    },
+    /// A staging log is complete: it forks from its original, gets its name and settings, and takes appends.
+    Publish {
+        /// The staging log.
+        log: LogId,
+        /// Its new name.
+        name: String,
+        /// Its settings.
+        settings: LogSettings,
+        /// Where each of its partitions ends.
+        ends: Vec<Mark>,
+    },
 }
 
 impl CopyStep {
@@ -68,7 +86,11 @@ impl CopyStep {
     pub fn partition(&self) -> Option<PartitionId> {
         match self {
             Self::Partition { partition, .. } | Self::Records { partition, .. } => Some(*partition),
-            Self::Begin { .. } | Self::Log { .. } | Self::End { .. } => None,
+            Self::Begin { .. }
+            | Self::Log { .. }
+            | Self::End { .. }
+            | Self::Stage { .. }
+            | Self::Publish { .. } => None,
         }
     }
 
@@ -77,7 +99,9 @@ impl CopyStep {
         match self {
             Self::Partition { partition, .. } | Self::Records { partition, .. } => vec![partition],
             Self::End { ends } => ends.iter_mut().map(|(partition, _)| partition).collect(),
-            Self::Begin { .. } | Self::Log { .. } => Vec::new(),
+            Self::Begin { .. } | Self::Log { .. } | Self::Stage { .. } | Self::Publish { .. } => {
+                Vec::new()
+            }
         }
     }
 }
@@ -107,12 +131,29 @@ pub(super) fn steps(
     step: CopyStep,
 ) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
     let cluster = directory.cluster().ok_or(OperatorRefusal::NoCluster)?;
+    let empty_log = |name, partitions| Log {
+        name,
+        partitions,
+        replicas: cluster.replicas,
+        settings: LogSettings::default(),
+    };
     let edit = match step {
         CopyStep::Begin { archive } => return begin(directory, archive),
+        CopyStep::Stage { name, partitions } => {
+            return staging::stage(directory, empty_log(name, partitions));
+        }
+        CopyStep::Publish { log, name, settings, ends } => {
+            return staging::publish(directory, log, (name, settings), ends);
+        }
+        CopyStep::Partition { partition, original, start }
+            if directory.is_staging(partition.log()) =>
+        {
+            meta(directory, partition)?;
+            return Ok(vec![vec![Edit::Descend { partition, original, start }]]);
+        }
         _ if directory.source().is_none() => return Err(OperatorRefusal::NoCopy),
         CopyStep::Log { id, name, partitions } => {
-            let settings = LogSettings::default();
-            let log = Log { name, partitions, replicas: cluster.replicas, settings };
+            let log = empty_log(name, partitions);
             logs::create(directory, log.clone())?;
             Edit::CopyLog { id, log }
         }

@@ -30,6 +30,11 @@ pub(super) fn alter(
 ) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
     let cluster = directory.cluster().ok_or(OperatorRefusal::NoCluster)?;
     let (id, log) = directory.logs().find(&name).ok_or_else(|| unknown(&name))?;
+    if log.is_staging() {
+        let reason =
+            "the log is only partly restored: run `waltz restore --log` again, or delete the log";
+        return Err(OperatorRefusal::Refused { reason: reason.to_owned() });
+    }
     let others = cluster.partitions + directory.logs().partitions() - log.partitions;
     check_size(change.partitions.unwrap_or(log.partitions), log.replicas, others)?;
     directory.logs().clone().alter(&name, &change)?;

@@ -155,7 +155,17 @@ impl OperatorRequest {
                     )
                 }
                 CopyStep::End { .. } => "cluster: its copy ends, and it takes appends".to_owned(),
+                CopyStep::Stage { name, .. } => {
+                    format!("log {}: created for a restore", Quoted(name))
+                }
+                CopyStep::Publish { name, .. } => format!("log {}: restored", Quoted(name)),
             },
+            Self::Seal { sealed: true } => "cluster: refuses appends".to_owned(),
+            Self::Seal { sealed: false } => "cluster: takes appends again".to_owned(),
+            Self::Upgrade { node, to, restart } => {
+                let action = if *restart { "restarts with" } else { "is checked for" };
+                format!("node {}: {action} protocol version {to}", node.0)
+            }
             Self::RecoverCluster { survivors } => {
                 format!("cluster: its record goes on as node {} has it", words::nodes(survivors))
             }
