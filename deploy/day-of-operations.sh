@@ -303,7 +303,7 @@ step 'move replicas' move
 step 'drain a node, and take it back' drain
 step 'replace a node that lost its disk' replace_wiped
 step 'rotate certificates and their authority' rotate_certificates
-step 'roll back to the former version of the protocol' roll_version 2
+step 'roll back to the former version of the protocol' roll_version 13
 step 'roll forward again' roll_version ''
 step 'trim a log' trim
 step 'recover from a lost coordinator' lose_coordinator

@@ -56,6 +56,16 @@ pub enum ArchiveError {
         /// When that was.
         when: String,
     },
+    /// The archive was moved, and gets nothing more at this address.
+    #[error(
+        "the archive {url} has moved to {to}: name that address instead. If `waltz archive move` was interrupted, run it again first"
+    )]
+    Moved {
+        /// Where it was.
+        url: String,
+        /// Where it is now.
+        to: String,
+    },
     /// The bucket does not exist. It is not made either.
     #[error(
         "can't {action} {object}: the store has no such bucket: {source}; make it, or name another \

@@ -10,16 +10,18 @@
 //! | folder | subject |
 //! |---|---|
 //! | `format/` | the bytes of archive objects |
-//! | `store/` | directories and S3, with timeouts and the archive's id |
-//! | `write/` | the writer of objects, and its users: the nodes' archiver and commands |
+//! | `store/` | directories and S3, with timeouts, the archive's id, and moves between them |
+//! | `write/` | the writer of objects, and its users: the nodes' archiver, compaction and commands |
 //! | `manifest/` | manifests, and when nodes publish a restore point |
 //! | `read/` | the resolver, which maps transactions to objects, and readers |
 //! | `restore/` | restore, follow and takeover |
 //! | `verify/` | the comparison of objects with manifests |
-//! | `backup/`, `prune.rs` | backups of a whole cluster, and the removal of deleted logs |
+//! | `backup/` | backups of a whole cluster |
+//! | `prune.rs`, `expiry.rs` | the removal of deleted logs, and of old restore points and transactions |
 
 pub mod backup;
 mod error;
+mod expiry;
 mod format;
 mod manifest;
 mod polling;
@@ -35,6 +37,7 @@ mod write;
 
 pub use backup::BACKUP_CONSUMER;
 pub use error::ArchiveError;
+pub use expiry::{Expiry, Shortened};
 pub use format::packer::Packer;
 pub use format::piece::{LogName, PIECE_BYTES, Piece, PieceFormat, PieceWriter};
 pub use format::sound::SoundPiece;
@@ -46,6 +49,7 @@ pub use read::chain::Chain;
 pub use read::port::StorePort;
 pub use read::reader::ArchiveReader;
 pub use restore::gaps::{Omitted, RestoreGap};
+pub use restore::one_log::LogRestore;
 pub use restore::point::{Moment, MomentError, State, StateLog, StatePartition};
 pub use restore::takeover::TakeoverError;
 pub use restore::{FollowRound, Restore, RestoreOptions, Restored};

@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Context;
-use waltz_core::id::{LogId, PartitionId};
+use waltz_core::id::{LogId, Mark, PartitionId};
+use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
+use waltz_runtime::Clock;
 
-use crate::{Archive, ArchiveError, LogName, Piece, PieceStore};
+use crate::write::compaction::split_all;
+use crate::{Archive, LogName, Piece, PieceStore};
 
 /// A deleted log that still has objects in the archive.
 #[derive(Debug)]
@@ -64,10 +67,35 @@ impl Archive {
     ///
     /// # Errors
     /// When the store fails. The call can be repeated.
-    pub async fn prune(&self, log: &DeletedLog) -> Result<(), ArchiveError> {
+    pub async fn prune(&self, log: &DeletedLog, clock: &Clock) -> anyhow::Result<()> {
         self.give_up(log.id).await?;
-        for (folder, piece) in log.objects.keys() {
-            self.remove(*folder, *piece).await?;
+        self.remove_up_to(&log.objects.keys().map(|(folder, _)| (*folder, None)).collect(), clock)
+            .await
+    }
+
+    /// Removes the objects of each folder that end at a mark or before it, oldest first. Without a mark, all go.
+    pub(crate) async fn remove_up_to(
+        &self,
+        ends: &BTreeMap<LogName, Option<Mark>>,
+        clock: &Clock,
+    ) -> anyhow::Result<()> {
+        let is_due = |folder, piece: Piece| {
+            ends.get(&folder).is_some_and(|end| end.is_none_or(|end| end.includes(piece.last)))
+        };
+        let batches = self.list_batches().await?.batches;
+        if batches.iter().flat_map(|batch| &batch.sections).any(|one| is_due(one.log, one.piece)) {
+            split_all(self, clock).await?;
+        }
+        for folder in ends.keys() {
+            for piece in self
+                .without_batches()
+                .pieces(*folder)
+                .await?
+                .into_keys()
+                .filter(|piece| is_due(*folder, *piece))
+            {
+                self.remove(*folder, piece).await?;
+            }
         }
         Ok(())
     }
@@ -80,7 +108,7 @@ async fn known_logs(archive: &Archive) -> anyhow::Result<BTreeMap<LogId, Known>>
         || format!("{} has no catalog, so nobody knows which logs were deleted", archive.url());
     let last = archive.catalog(*times.last().with_context(none)?).await?;
     let own = &last.logs[0].partitions[0].lineage;
-    let mut known = BTreeMap::<LogId, Known>::new();
+    let (mut known, mut owned) = (BTreeMap::<LogId, Known>::new(), BTreeSet::new());
     for time in times {
         let catalog = archive.catalog(time).await?;
         if own.names().all(|(name, _)| name != catalog.logs[0].partitions[0].lineage.log()) {
@@ -93,9 +121,14 @@ async fn known_logs(archive: &Archive) -> anyhow::Result<BTreeMap<LogId, Known>>
             let known = known.entry(log.id).or_default();
             (known.name, known.deleted) = (log.name, None);
             for (partition, one) in (0..).map(PartitionId).zip(log.partitions) {
-                known.names.extend(
-                    one.lineage.names().map(|(creation, _)| LogName { partition, creation }),
-                );
+                for folder in
+                    one.lineage.names().map(|(creation, _)| LogName { partition, creation })
+                {
+                    // A restored log also names the folders of its original, which may still exist.
+                    if owned.insert(folder) || archive.planted.has(PlantedBug::PruneSharedFolder) {
+                        known.names.insert(folder);
+                    }
+                }
             }
         }
     }

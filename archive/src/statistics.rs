@@ -14,6 +14,8 @@ pub struct ArchiveStatistics {
     written_bytes: AtomicU64,
     failed_writes: AtomicU64,
     stalled_requests: AtomicU64,
+    write_requests: AtomicU64,
+    read_requests: AtomicU64,
 }
 
 impl ArchiveStatistics {
@@ -60,6 +62,24 @@ impl ArchiveStatistics {
     /// Requests that the store did not answer before their deadline.
     pub fn stalled_requests(&self) -> u64 {
         self.stalled_requests.load(Relaxed)
+    }
+
+    /// PUT and LIST requests, which stores bill alike. A listing counts once, however many pages it has.
+    pub fn write_requests(&self) -> u64 {
+        self.write_requests.load(Relaxed)
+    }
+
+    /// GET requests.
+    pub fn read_requests(&self) -> u64 {
+        self.read_requests.load(Relaxed)
+    }
+
+    pub(crate) fn requested(&self, action: &str) {
+        match action {
+            "write" | "list" => _ = self.write_requests.fetch_add(1, Relaxed),
+            "read" => _ = self.read_requests.fetch_add(1, Relaxed),
+            _ => {}
+        }
     }
 
     pub(crate) fn stalled(&self) {

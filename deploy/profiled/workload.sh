@@ -31,7 +31,7 @@ bench append --duration 1s --in-flight 1000 --archive
 bench feed --duration 1s
 bench history --duration 1s --events 100000
 bench restart --sizes 256M --payload 100
-bench archive --history 400M --keep 300M
+bench archive --history 400M --keep 300M --trickle 0
 
 echo 'the HTTP interface'
 mkfifo ready

@@ -15,7 +15,8 @@
 //!   and nobody changes it. An archive that only the first release has written to has none, and is still read.
 //! - `PREFIX/archive-owner` has the name of the cluster whose nodes write the archive, if those of any do.
 //! - `PREFIX/archive-successor` says that another cluster has taken over from that one, and when.
-//! - `PREFIX/cluster/` has the catalogs of the cluster (`catalog.rs`).
+//! - `PREFIX/cluster/` has the manifests of the cluster (`manifest/mod.rs`).
+//! - `PREFIX/batches/` has recent pieces of many partitions in shared objects (`batch.rs`).
 //!
 //! `blocks.rs` has the format of pieces. One of the first format is a stream of records (`stream.rs`) with these
 //! fields. In both formats they have to agree with its name.
@@ -92,6 +93,10 @@ impl Piece {
     /// Whether it holds this record.
     pub fn contains(&self, id: TransactionId) -> bool {
         (self.first..=self.last).contains(&id)
+    }
+
+    pub(crate) fn overlaps(&self, other: Self) -> bool {
+        self.first <= other.last && other.first <= self.last
     }
 
     /// Its last record that a fork of the log has too, if the fork shares the records up to `shared`.

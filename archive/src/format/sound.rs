@@ -108,6 +108,19 @@ impl SoundPiece {
         Some(self.views(id).next()?.req_id())
     }
 
+    /// Fails if another piece of the same log has a different transaction under the last id that both have.
+    pub(crate) fn check_agrees(&self, other: &Self) -> Result<(), StreamError> {
+        let id = self.piece.last.min(other.piece.last);
+        if self.attempt(id).zip(other.attempt(id)).is_none_or(|(own, other)| own == other) {
+            return Ok(());
+        }
+        let reason = format!(
+            "{} has another transaction {id}, so a copy of the cluster has written to this archive too",
+            other.piece
+        );
+        Err(StreamError::Damaged { offset: 0, reason })
+    }
+
     /// When a record was committed, if it holds that and it says so.
     pub fn time(&self, id: TransactionId) -> Option<WallTime> {
         self.views(id).next()?.time()

@@ -66,7 +66,8 @@ impl Census {
         };
         let count = lineages.keys().filter(|id| id.log() == LogId::DEFAULT).count().max(1) as u32;
         let default = (LogId::DEFAULT, DEFAULT_LOG.to_owned(), LogSettings::default(), count);
-        let named = named.into_iter().map(|(id, log)| (id, log.name, log.settings, log.partitions));
+        let named = named.into_iter().filter(|(_, log)| !log.is_staging());
+        let named = named.map(|(id, log)| (id, log.name, log.settings, log.partitions));
         let mut logs = Vec::new();
         for (id, name, settings, count) in [default].into_iter().chain(named) {
             let partitions = (0..count).map(|number| {

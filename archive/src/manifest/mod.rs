@@ -4,6 +4,7 @@
 //! PREFIX/cluster/00001798270000000000.catalog   written when logs, settings or consumers change (`publisher.rs`)
 //! PREFIX/cluster/newest.catalog                 the last moment of which the archive has every transaction
 //! PREFIX/cluster/pruned-7                       the pieces of the deleted log 7 were removed
+//! PREFIX/cluster/horizon-00001798270000000000   the archive begins with the manifest of this time (`expiry.rs`)
 //! ```
 //!
 //! The number is the moment, in microseconds since 1970. The first line of a catalog is `waltz catalog 1` and the
@@ -29,7 +30,7 @@ use crate::format::stream::StreamError;
 use crate::store::Archive;
 
 const FOLDER: &str = "cluster";
-const NEWEST: &str = "cluster/newest.catalog";
+pub(crate) const NEWEST: &str = "cluster/newest.catalog";
 const MAGIC: &str = "waltz catalog ";
 const VERSION: u32 = 1;
 
@@ -163,6 +164,8 @@ pub struct Catalogs {
     pub times: BTreeSet<WallTime>,
     /// The deleted logs whose pieces were removed.
     pub pruned: BTreeSet<LogId>,
+    /// The time of the first manifest, if older restore points have expired.
+    pub horizon: Option<WallTime>,
 }
 
 impl Archive {
@@ -171,11 +174,39 @@ impl Archive {
     /// # Errors
     /// When the store can't tell.
     pub async fn catalogs(&self) -> Result<Catalogs, ArchiveError> {
+        let mut all = self.stored_catalogs().await?;
+        if let Some(horizon) = all.horizon {
+            all.times = all.times.split_off(&horizon);
+            // If that manifest is lost, reading it fails.
+            all.times.insert(horizon);
+        }
+        Ok(all)
+    }
+
+    /// Makes a manifest the archive's first one, and removes those before it.
+    pub(crate) async fn begin_with(&self, first: &Catalog) -> Result<(), ArchiveError> {
+        self.add_catalog(first).await?;
+        self.catalog(first.time).await?;
+        self.put_note(&format!("{FOLDER}/horizon-{:020}", first.time.0), Bytes::from_static(b"\n"))
+            .await?;
+        for time in self.stored_catalogs().await?.times.range(..first.time) {
+            self.remove_note(&name_of(*time)).await?;
+        }
+        Ok(())
+    }
+
+    /// Also lists the expired manifests that an interrupted command has left.
+    async fn stored_catalogs(&self) -> Result<Catalogs, ArchiveError> {
         let names = self.notes(FOLDER).await?;
         let time = |name: &String| name.strip_suffix(".catalog")?.parse().ok().map(WallTime);
         let log = |name: &String| name.strip_prefix("pruned-")?.parse().ok().map(LogId);
         let times = names.iter().filter_map(time).collect();
-        Ok(Catalogs { times, pruned: names.iter().filter_map(log).collect() })
+        let horizon = names
+            .iter()
+            .filter_map(|name| name.strip_prefix("horizon-")?.parse().ok())
+            .max()
+            .map(WallTime);
+        Ok(Catalogs { times, horizon, pruned: names.iter().filter_map(log).collect() })
     }
 
     /// The catalog of one of those moments.

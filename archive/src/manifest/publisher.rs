@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use waltz_client::tools::explain;
-use waltz_client::{Client, Mark, NodeId, PartitionId, TransactionId};
+use waltz_client::{Client, Lineage, Mark, NodeId, PartitionId, TransactionId};
 use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
@@ -65,10 +65,8 @@ pub(crate) async fn run(
     let clock = client.clock();
     let (mut written, mut report_at) = (Written::default(), None);
     loop {
-        let view = client.cluster().await.unwrap_or_default();
-        let first = view.partitions.first().filter(|it| it.partition == PartitionId(0));
         let mut pause = (lag / WITHIN_LAG).min(LONGEST_PAUSE);
-        if first.is_none_or(|first| first.owner != Some(node)) {
+        if !serves_first_partition(&client, node).await {
             (written, report_at) = (Written::default(), None);
         } else if let Err(error) = written.renew(&client, &archive, lag).await {
             // For a moment that is part of every failover.
@@ -86,6 +84,13 @@ pub(crate) async fn run(
         }
         clock.sleep(pause).await;
     }
+}
+
+pub(crate) async fn serves_first_partition(client: &Client, node: NodeId) -> bool {
+    let view = client.cluster().await.unwrap_or_default();
+    view.partitions
+        .first()
+        .is_some_and(|first| first.partition == PartitionId(0) && first.owner == Some(node))
 }
 
 /// Leaves the reason why there is no newer restore point in the archive.
@@ -205,7 +210,10 @@ async fn find_starts(
         {
             let known = earlier.and_then(|earlier| earlier.partition(id));
             if one.start > Mark::NONE && known.is_none_or(|known| known.lineage != one.lineage) {
-                let mut chain = Chain::new(archive, id, &one.lineage);
+                // A restored log may begin later than its original, whose objects are in this archive too.
+                let own = Lineage::unforked(one.lineage.log());
+                let mut chain =
+                    Chain::new(archive, id, if known.is_some() { &one.lineage } else { &own });
                 chain.list(TransactionId::FIRST).await?;
                 one.start = one.start.min(chain.objects.start().unwrap_or(one.start));
             }

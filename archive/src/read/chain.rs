@@ -1,5 +1,6 @@
 //! The pieces that hold one partition's log, under all names that it has had.
 
+use bytes::Bytes;
 use waltz_core::id::{IdRange, Mark, PartitionId, TransactionId};
 use waltz_core::lineage::Lineage;
 use waltz_core::time::WallTime;
@@ -17,6 +18,26 @@ const MOST_RECORDS: u64 = 1 << 20;
 
 /// An object that could not be read, and why.
 type Unreadable = (Link, ArchiveError);
+
+/// An object that was downloaded, and is not verified yet.
+#[derive(Debug)]
+pub(crate) struct Packed {
+    link: Link,
+    bytes: Bytes,
+}
+
+impl Packed {
+    /// Returns `None` if it is damaged. An object of the first format has no blocks, and is returned whole.
+    fn unpack(&self, id: TransactionId, bytes: usize) -> Option<SoundPiece> {
+        let Link { log, piece, .. } = self.link;
+        let Some(index) = Index::parse(log, piece, &self.bytes).ok()? else {
+            return SoundPiece::verify(log, piece, self.bytes.clone()).ok();
+        };
+        let blocks = index.from(id, bytes);
+        let place = index.place(&blocks);
+        index.unpack(blocks, self.bytes.get(place.start as usize..place.end as usize)?).ok()
+    }
+}
 
 /// The pieces of a log as they were listed.
 #[derive(Debug, Clone)]
@@ -47,6 +68,16 @@ impl Chain {
             self.list_from(TransactionId::FIRST).await?;
         }
         Ok(())
+    }
+
+    /// Takes the pieces from the known batches, without a request. Returns whether they hold all of a range.
+    pub(crate) fn find_in_batches(&mut self, after: Mark, to: Mark) -> bool {
+        let log = LogName { partition: self.partition, creation: self.lineage.log() };
+        self.objects = Resolver::of(
+            log,
+            self.archive.known_sections(log).into_iter().map(|(_, one)| one.piece),
+        );
+        self.objects.whole_up_to(after) >= to
     }
 
     async fn list_from(&mut self, from: TransactionId) -> Result<(), ArchiveError> {
@@ -93,17 +124,58 @@ impl Chain {
         }
     }
 
+    /// As [`Self::read`], but unpacks only about `bytes` of a large object, which stays in `packed` for the next call.
+    pub(crate) async fn read_part(
+        &mut self,
+        id: TransactionId,
+        bytes: usize,
+        packed: &mut Option<Packed>,
+    ) -> Result<Option<(SoundPiece, Mark)>, ArchiveError> {
+        // Objects that overlap are compared whole, and may stand in for each other.
+        if let Some(link) =
+            self.objects.link(id).filter(|link| self.objects.overlapping(*link).is_empty())
+        {
+            if packed.as_ref().is_none_or(|packed| packed.link != link) {
+                *packed = match self.archive.get(link.log, link.piece, None).await {
+                    Err(error) if error.is_of_object() => None,
+                    read => Some(Packed { link, bytes: read? }),
+                };
+            }
+            if let Some(part) = packed.as_ref().and_then(|packed| packed.unpack(id, bytes)) {
+                let last = part.piece().last.min(link.last);
+                return Ok(Some((part, last.mark())));
+            }
+        }
+        self.read(id).await
+    }
+
     async fn read_listed(
         &mut self,
         id: TransactionId,
     ) -> Result<Option<(SoundPiece, Mark)>, ArchiveError> {
         while let Some(link) = self.objects.link(id) {
             match self.archive.read(link.log, link.piece).await {
-                Ok(piece) => return Ok(Some((piece, link.last.mark()))),
+                Ok(piece) => {
+                    self.check_overlaps(link, &piece).await?;
+                    return Ok(Some((piece, link.last.mark())));
+                }
                 Err(error) => self.bypass((link, error), IdRange { first: id, last: id })?,
             }
         }
         Ok(None)
+    }
+
+    /// Fails if two objects have different transactions under one id. Nothing says which of them is the log's.
+    async fn check_overlaps(&self, link: Link, object: &SoundPiece) -> Result<(), ArchiveError> {
+        for piece in self.objects.overlapping(link) {
+            match self.archive.read(link.log, piece).await {
+                Err(error) if error.is_of_object() => {}
+                other => object
+                    .check_agrees(&other?)
+                    .map_err(|source| self.archive.damaged(link.log, link.piece, source))?,
+            }
+        }
+        Ok(())
     }
 
     /// Its last record that is not after a moment, and when that was committed. Records without a time are before

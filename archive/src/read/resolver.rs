@@ -85,6 +85,20 @@ impl Resolver {
         holding.into_iter().map(|link| link.piece).collect()
     }
 
+    /// The other objects of the same folder that have some of an object's ids.
+    pub(crate) fn overlapping(&self, link: Link) -> Vec<Piece> {
+        // An object that overlaps this one lies within a link that does.
+        let earliest = self.links.partition_point(|other| other.last < link.piece.first);
+        let from = self.links.get(earliest).map_or(link.piece.first, |other| other.piece.first);
+        let later = &self.listed[self.listed.partition_point(|other| other.piece.first < from)..];
+        let near = later.iter().take_while(|other| other.piece.first <= link.last);
+        near.filter(|other| {
+            other.log == link.log && **other != link && other.piece.overlaps(link.piece)
+        })
+        .map(|other| other.piece)
+        .collect()
+    }
+
     pub(crate) fn has(&self, id: TransactionId) -> bool {
         self.link(id).is_some()
     }

@@ -32,17 +32,21 @@ pub(super) async fn delete_others(
             is_blind || existed_before(archive, id, state.time).await?,
             "the cluster has log {name}, which the original did not have yet: {AHEAD}"
         );
-        // A request that is sent again, because its answer got lost, is refused.
-        let delete = async || {
-            let Some((_, log)) = asker.client.logs().await?.into_iter().find(|(own, _)| *own == id)
-            else {
-                return Ok(());
-            };
-            Ok(asker.client.operate(OperatorRequest::DeleteLog { name: log.name, id }).await?)
-        };
-        asker.until(delete).await?;
+        delete(asker, id).await?;
     }
     Ok(())
+}
+
+pub(super) async fn delete(asker: &Asker, id: LogId) -> anyhow::Result<()> {
+    // A request that is sent again, because its answer got lost, is refused.
+    let delete = async || {
+        let Some((_, log)) = asker.client.logs().await?.into_iter().find(|(own, _)| *own == id)
+        else {
+            return Ok(());
+        };
+        Ok(asker.client.operate(OperatorRequest::DeleteLog { name: log.name, id }).await?)
+    };
+    asker.until(delete).await
 }
 
 /// Whether a manifest up to this time has the log.

@@ -13,7 +13,7 @@ use crate::error::ArchiveError;
 use crate::manifest::{Catalog, CatalogLog, CatalogPartition};
 use crate::read::chain::{Chain, first_time};
 use crate::store::Archive;
-use crate::{BACKUP_CONSUMER, LogName};
+use crate::{BACKUP_CONSUMER, LogName, Piece, PieceStore};
 
 /// The catalogs that tell of a moment.
 pub(super) struct Around<'a> {
@@ -27,7 +27,7 @@ pub(super) struct Around<'a> {
     complete: Option<Catalog>,
     /// The times of the catalogs beside the newest one. They are not listed for the newest state.
     times: BTreeSet<WallTime>,
-    copied: &'a BTreeMap<PartitionId, Mark>,
+    pub(super) copied: &'a BTreeMap<PartitionId, Mark>,
 }
 
 impl<'a> Around<'a> {
@@ -64,6 +64,9 @@ impl<'a> Around<'a> {
             return Ok((Self { then: newest, ..around }, Vec::new()));
         }
         let mut catalogs = archive.catalogs().await?;
+        if let Some(first) = catalogs.horizon.filter(|first| time < *first) {
+            return Err(MomentError::TooEarly { first });
+        }
         around.times.clone_from(&catalogs.times);
         catalogs.times.extend(newest.as_ref().map(|newest| newest.time));
         let read = async |time: Option<&WallTime>| match (time, &newest) {
@@ -93,6 +96,23 @@ impl<'a> Around<'a> {
             return Err(MomentError::NoCatalog);
         }
         Ok((around, catalogs.pruned.into_iter().collect()))
+    }
+
+    /// For all transactions that the archive has of a manifest's logs.
+    pub(super) fn after(
+        archive: &'a Archive,
+        last: Catalog,
+        copied: &'a BTreeMap<PartitionId, Mark>,
+    ) -> Self {
+        Self {
+            archive,
+            time: WallTime(u64::MAX),
+            then: Some(last),
+            next: None,
+            complete: None,
+            times: BTreeSet::new(),
+            copied,
+        }
     }
 
     /// Nodes write catalogs of the empty cluster that a restore begins with, and none during the restore. These say
@@ -144,28 +164,57 @@ impl<'a> Around<'a> {
         Ok(true)
     }
 
-    /// The folders whose first transaction came between `then` and the time, and that neither manifest names.
+    /// The folders that may have been in use at the time, and that neither manifest names.
     pub(super) async fn unlisted(&self) -> Result<Vec<LogName>, ArchiveError> {
         let Some(then) = self.then.as_ref().filter(|then| then.time < self.time) else {
             return Ok(Vec::new());
         };
         let (mut folders, mut unlisted) = (self.archive.logs().await?, Vec::new());
-        for (id, one) in self.next.iter().chain([then]).flat_map(Catalog::partitions) {
+        for (id, one) in
+            self.next.iter().chain(&self.complete).chain([then]).flat_map(Catalog::partitions)
+        {
             for (creation, _) in one.lineage.names() {
                 folders.remove(&LogName { partition: id.within_log(), creation });
             }
         }
         for (folder, objects) in folders {
-            let Some(first) = objects.into_keys().next() else { continue };
-            let begun = match first_time(self.archive, folder, first).await {
-                Err(error) if error.is_of_object() => continue,
-                begun => begun?,
+            let (Some(first), Some(last)) = (objects.keys().next(), objects.keys().next_back())
+            else {
+                continue;
             };
-            if begun.is_some_and(|begun| (then.time..=self.time).contains(&begun)) {
-                unlisted.push(folder);
+            match self.was_in_use(then.time, folder, (*first, *last)).await {
+                Err(error) if error.is_of_object() => {}
+                was_in_use => unlisted.extend(was_in_use?.then_some(folder)),
             }
         }
         Ok(unlisted)
+    }
+
+    /// The folders of partitions that were added after `then`, and were gone again by the next manifest.
+    pub(super) async fn unlisted_until_next(mut self) -> Result<Vec<LogName>, ArchiveError> {
+        let then = self.then.as_ref().map(|then| then.time);
+        if let Some(next) =
+            self.archive.catalogs().await?.times.into_iter().find(|time| Some(*time) > then)
+        {
+            (self.time, self.next) = (next, Some(self.archive.catalog(next).await?));
+        }
+        self.unlisted().await
+    }
+
+    /// Whether a folder has a transaction up to the time, and one between the two manifests.
+    async fn was_in_use(
+        &self,
+        then: WallTime,
+        folder: LogName,
+        (first, last): (Piece, Piece),
+    ) -> Result<bool, ArchiveError> {
+        let begun = first_time(self.archive, folder, first).await?;
+        if begun >= Some(then) {
+            return Ok(begun <= Some(self.time));
+        }
+        // A restored log begins with old transactions.
+        let ended = self.archive.read(folder, last).await?.time(last.last);
+        Ok(ended >= Some(then) && self.next.as_ref().is_none_or(|next| ended <= Some(next.time)))
     }
 
     /// What was made between two catalogs is there if it has a record by then.
@@ -180,6 +229,9 @@ impl<'a> Around<'a> {
         if partitions[certain..].iter().all(|one| one.end == Mark::NONE && one.lacks.is_none()) {
             partitions.truncate(certain);
         }
+        if then.is_none() && self.is_restored_later(&mut partitions).await? {
+            return Ok(None);
+        }
         let (id, name, settings) = (log.id, log.name.clone(), log.settings.clone());
         let is_exempt = log.is_exempt;
         Ok((!partitions.is_empty()).then_some(StateLog {
@@ -189,6 +241,24 @@ impl<'a> Around<'a> {
             is_exempt,
             partitions,
         }))
+    }
+
+    /// A log that was restored between two manifests has old transactions, which don't show that it existed yet.
+    async fn is_restored_later(
+        &self,
+        partitions: &mut [StatePartition],
+    ) -> Result<bool, ArchiveError> {
+        let Some(then) = &self.then else { return Ok(false) };
+        for one in partitions {
+            let is_new = !has_past(one.chain.lineage());
+            if is_new
+                || one.lacks > one.end.id()
+                || one.chain.last_by(self.time).await?.1 > Some(then.time)
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Where the log has forked between two catalogs, the one with the later record was the log at the moment.
@@ -234,7 +304,9 @@ impl<'a> Around<'a> {
         let copied = self.copied.get(&id).copied().unwrap_or(Mark::NONE);
         let mut chain = Chain::new(self.archive, id, lineage);
         let is_known = most == Some(least);
-        if !is_known || least > copied {
+        // A follower would otherwise list each partition's folder for each restore point.
+        let is_batched = is_known && copied > Mark::NONE && chain.find_in_batches(copied, least);
+        if !is_known || least > copied && !is_batched {
             chain.list(copied.next()).await?;
         }
         let (found, time) = if is_known { (least, None) } else { chain.last_by(self.time).await? };

@@ -4,8 +4,10 @@
 
 mod fallback;
 pub(crate) mod gaps;
+mod handover;
 mod logs;
 mod lookup;
+pub(crate) mod one_log;
 pub(crate) mod point;
 #[cfg(test)]
 mod point_tests;
@@ -20,7 +22,7 @@ use waltz_client::Client;
 use waltz_client::tools::shown_moment;
 use waltz_core::time::WallTime;
 
-use crate::{Archive, Moment, MomentError, Omitted, Progress, State};
+use crate::{Archive, ArchiveError, Moment, MomentError, Omitted, Progress, State};
 use target::Target;
 
 /// The settings of a restore.
@@ -99,12 +101,10 @@ impl<'a> Restore<'a> {
     pub async fn take_over(mut self, archive: &Archive) -> anyhow::Result<Restored> {
         let cluster = self.target.identity().await?;
         archive.check_takeover(&cluster).await?;
-        let mut state = self.begin(archive, archive.newest_readable().await?).await?;
-        self.copy(archive, &mut state).await?;
+        self.copy_newest(archive).await?;
         // Only now: a takeover that can't succeed must leave the original alone.
         archive.claim_takeover(&cluster, &shown_moment(self.target.clock().wall_time())).await?;
-        state = self.look_up(archive, archive.newest_readable().await?).await?;
-        self.copy(archive, &mut state).await?;
+        let state = self.copy_newest(archive).await?;
         self.open(archive, Some(&state)).await
     }
 
@@ -139,6 +139,7 @@ impl<'a> Restore<'a> {
             self.copy(archive, &mut state).await?;
             return Ok(FollowRound::Copied(self.restored()));
         }
+        check_current(archive, Moment::Newest).await?;
         if let Some(point) = self.reached.filter(|point| self.stall_reported != Some(*point))
             && let Some(stall) = archive.stall_after(point).await?
         {
@@ -159,6 +160,17 @@ impl<'a> Restore<'a> {
         self.target.copy(archive, state, self.options.progress).await?;
         self.reached = state.time;
         Ok(())
+    }
+
+    /// While the original runs, a follower may get ahead of this copy. Then the newer restore point is copied.
+    async fn copy_newest(&mut self, archive: &Archive) -> anyhow::Result<State> {
+        let mut attempts = 1..16;
+        loop {
+            let mut state = self.begin(archive, archive.newest_readable().await?).await?;
+            let Err(error) = self.copy(archive, &mut state).await else { return Ok(state) };
+            let newest = archive.newest_catalog().await.ok().flatten().map(|newest| newest.time);
+            ensure!(newest > state.time && attempts.next().is_some(), error);
+        }
     }
 
     /// Ends the copy. If the `newest` state was asked for, the result says what the archive has beyond it.
@@ -182,7 +194,16 @@ impl<'a> Restore<'a> {
 
     /// The state at a moment, if the archive has all of it or gaps are accepted.
     async fn look_up(&self, archive: &Archive, moment: Moment) -> anyhow::Result<State> {
-        let state = State::of(archive, moment, self.target.ends()).await;
+        check_current(archive, moment).await?;
+        self.accept(archive, State::of(archive, moment, self.target.ends()).await)
+    }
+
+    /// Refuses a state with gaps, unless they are accepted, and warns of all else that it may lack.
+    fn accept(
+        &self,
+        archive: &Archive,
+        state: Result<State, MomentError>,
+    ) -> anyhow::Result<State> {
         let (state, url) = (state.map_err(|error| with_advice(archive, error))?, archive.url());
         for gap in state.gaps() {
             ensure!(
@@ -192,7 +213,22 @@ impl<'a> Restore<'a> {
             tracing::warn!("{url} {gap}");
         }
         warn_of_limits(&state);
+        for omitted in state.older().into_iter().filter(|_| self.target.ends().is_empty()) {
+            tracing::warn!(
+                "log {} begins without its first {} transactions, which the archive does not have",
+                omitted.log,
+                omitted.transactions
+            );
+        }
         Ok(state)
+    }
+}
+
+/// The place that an archive has moved from has only old restore points.
+async fn check_current(archive: &Archive, moment: Moment) -> Result<(), ArchiveError> {
+    match moment {
+        Moment::At(_) => Ok(()),
+        Moment::Newest | Moment::Everything => archive.successor().await.map(drop),
     }
 }
 
@@ -245,6 +281,11 @@ fn warn_of_limits(state: &State) {
         tracing::warn!(
             "the transactions in {folder} are left out: no manifest names their partition, so its log \
              was created, enlarged or forked while the nodes wrote none"
+        );
+    }
+    for name in &state.undated {
+        tracing::warn!(
+            "log {name} is left out: it was itself restored around that time; a slightly later time has it"
         );
     }
     for name in &state.pruned {

@@ -13,7 +13,7 @@ use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
 use super::lookup::{Around, has_past};
-use crate::{Archive, ArchiveError, Chain, LogName};
+use crate::{Archive, ArchiveError, CatalogLog, Catalogs, Chain, LogName};
 
 /// So many partitions are looked up at a time.
 pub(crate) const AT_ONCE: usize = 8;
@@ -77,6 +77,8 @@ pub struct State {
     /// The folders of partitions that were created and deleted between two manifests, and may have existed at the
     /// state's time. Nothing says which log they belonged to, so they can't be restored.
     pub unlisted: Vec<LogName>,
+    /// The logs that are left out because they were restored into the cluster shortly before or after the time.
+    pub undated: Vec<String>,
 }
 
 /// A log at a moment.
@@ -124,8 +126,32 @@ impl State {
         moment: Moment,
         copied: &BTreeMap<PartitionId, Mark>,
     ) -> Result<Self, MomentError> {
+        Self::of_logs(archive, moment, copied, |_| true).await
+    }
+
+    /// The same for the logs that `is_wanted` selects.
+    pub(super) async fn of_logs(
+        archive: &Archive,
+        moment: Moment,
+        copied: &BTreeMap<PartitionId, Mark>,
+        is_wanted: impl Fn(&CatalogLog) -> bool,
+    ) -> Result<Self, MomentError> {
         let (around, pruned) = Around::read(archive, moment, copied).await?;
-        let time = (moment != Moment::Everything).then_some(around.time);
+        let state = Self::from_manifests(archive, &around, &pruned, is_wanted).await?;
+        Ok(Self { unlisted: around.unlisted().await?, ..state })
+    }
+
+    /// The same from manifests that were read already. It leaves `unlisted` empty.
+    pub(super) async fn from_manifests(
+        archive: &Archive,
+        around: &Around<'_>,
+        pruned: &[LogId],
+        is_wanted: impl Fn(&CatalogLog) -> bool,
+    ) -> Result<Self, MomentError> {
+        for error in archive.list_batches().await?.damaged {
+            tracing::warn!("{error}");
+        }
+        let (time, copied) = (Some(around.time).filter(|time| time.0 < u64::MAX), around.copied);
         let checks_time = !archive.planted.has(PlantedBug::RestoreBeforeArchive);
         if checks_time {
             around.check_not_before_restore().await?;
@@ -143,14 +169,18 @@ impl State {
             pruned: Vec::new(),
             before_first,
             marks_time,
-            unlisted: around.unlisted().await?,
+            unlisted: Vec::new(),
+            undated: Vec::new(),
         };
         let catalogs = around.next.iter().chain(&around.then);
         let logs: BTreeMap<_, _> = catalogs.flat_map(|it| &it.logs).map(|it| (it.id, it)).collect();
-        for log in logs.into_values() {
+        for log in logs.into_values().filter(|log| is_wanted(log)) {
             let found = around.log(log).await?;
             match pruned.contains(&log.id) && around.is_pruned(log, found.as_ref()).await? {
                 true => state.pruned.push(log.name.clone()),
+                false if found.is_none() && has_past(&log.partitions[0].lineage) => {
+                    state.undated.push(log.name.clone())
+                }
                 false => state.logs.extend(found),
             }
         }
@@ -181,11 +211,14 @@ impl State {
         if open.is_empty() {
             return Ok(());
         }
-        let times = archive.catalogs().await?.times;
+        let Catalogs { times, horizon, .. } = archive.catalogs().await?;
         for (index, time) in times.iter().enumerate() {
             let catalog = archive.catalog(*time).await?;
             // A lost manifest may have shown that the archive began earlier.
-            if catalog.previous.is_some_and(|previous| !times.contains(&previous)) {
+            if catalog
+                .previous
+                .is_some_and(|previous| Some(previous) >= horizon && !times.contains(&previous))
+            {
                 break;
             }
             open.retain_mut(|(one, name)| {

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use futures_util::future::join;
+use futures_util::stream::FuturesOrdered;
+use futures_util::{FutureExt, StreamExt, TryFutureExt};
 use waltz_client::{
     CopyStep, Mark, OperateError, OperatorRefusal, PartitionId, ReqId, TransactionId,
 };
@@ -13,30 +14,43 @@ use waltz_core::record::{known_to, said_extent};
 use waltz_core::wire::Version;
 
 use super::target::{AHEAD, Asker};
+use crate::read::chain::Packed;
 use crate::{Progress, SoundPiece, State, StatePartition};
 
 /// The bytes of one request at most, unless it has a single record.
 const BATCH_BYTES: u32 = 900 << 10;
+/// So much of an object is unpacked at a time. With large records, that fills one request.
+const UNPACKED_BYTES: usize = 860 << 10;
+/// How many requests are in flight, in all partitions together.
+const IN_FLIGHT: usize = 8;
 
 /// Counts the transactions that are copied into all partitions, and reports the progress.
 pub(super) struct Tally<'a> {
     copied: Cell<u64>,
     total: u64,
+    /// How many requests each partition may have in flight.
+    window: usize,
     progress: Progress<'a>,
 }
 
 impl<'a> Tally<'a> {
-    /// `ends` says how far earlier rounds have copied each partition.
+    /// `ends` says how far earlier rounds have copied each partition. `speaks` is the cluster's protocol version.
     pub(super) fn new(
         state: &State,
         ends: &BTreeMap<PartitionId, Mark>,
+        speaks: Version,
         progress: Progress<'a>,
     ) -> Self {
         let left = |one: &StatePartition| {
             one.end.count().saturating_sub(ends.get(&one.id).unwrap_or(&one.start).count())
         };
         let total = state.partitions().map(left).fold(0, u64::saturating_add);
-        Self { copied: Cell::new(0), total, progress }
+        let large =
+            state.partitions().filter(|one| left(one) > total / (2 * IN_FLIGHT as u64)).count();
+        // Older servers take one request at a time.
+        let window =
+            IN_FLIGHT.checked_div(large).filter(|_| speaks >= Version::HOLDS).unwrap_or(1).max(1);
+        Self { copied: Cell::new(0), total, window, progress }
     }
 
     pub(super) fn copied(&self) -> u64 {
@@ -76,30 +90,58 @@ pub(super) async fn copy(
         };
         at = asker.until(has_begun).await?;
     }
-    let (end, mut held) = (wanted.end, None);
-    let mut batch = Batch::read(wanted, at, &mut held).await?;
-    loop {
-        let Batch { after, previous, records, last } = batch;
-        // The next batch is read while the cluster commits this one.
-        let sent = send(asker, partition, (after, previous), records);
-        let (sent, next) = join(sent, Batch::read(wanted, last, &mut held)).await;
-        batch = match sent? {
-            Some(elsewhere) => Batch::read(wanted, elsewhere, &mut held).await?,
-            None => {
-                tally.add(last.count() - after.count());
-                if last == end {
-                    return Ok(true);
-                }
-                next?
-            }
-        };
+    let mut held = Held::default();
+    while !send_from(asker, wanted, at, &mut held, tally).await? {
+        at = end_of(asker, partition).await?;
     }
+    Ok(true)
+}
+
+/// Sends all records after a mark. Later batches are read and sent while the cluster commits earlier ones. Returns
+/// false if the partition turned out to end elsewhere.
+async fn send_from(
+    asker: &Asker,
+    wanted: &mut StatePartition,
+    after: Mark,
+    held: &mut Held,
+    tally: &Tally<'_>,
+) -> anyhow::Result<bool> {
+    let (partition, mut in_flight, mut next, mut is_in_place) =
+        (wanted.id, FuturesOrdered::new(), Some(after), true);
+    loop {
+        let answered = match next.filter(|_| is_in_place && in_flight.len() < tally.window) {
+            Some(after) => {
+                let Batch { previous, records, last } = Batch::read(wanted, after, held).await?;
+                let count = last.count() - after.count();
+                in_flight.push_back(
+                    send(asker, partition, (after, previous), records)
+                        .map_ok(move |elsewhere| (elsewhere, count)),
+                );
+                next = (last < wanted.end).then_some(last);
+                // A request is sent when it is first polled.
+                in_flight.next().now_or_never().flatten()
+            }
+            None if in_flight.is_empty() => return Ok(is_in_place),
+            None => in_flight.next().await,
+        };
+        match answered.transpose()? {
+            Some((None, count)) => tally.add(count),
+            Some((Some(_), _)) => is_in_place = false,
+            None => {}
+        }
+    }
+}
+
+/// The object that is being copied, and its part that is unpacked.
+#[derive(Default)]
+struct Held {
+    object: Option<Packed>,
+    part: Option<(SoundPiece, Mark)>,
 }
 
 /// The records of one request.
 struct Batch {
-    after: Mark,
-    /// The request that appended the original's record at `after`.
+    /// The request that appended the original's record before them.
     previous: Option<ReqId>,
     records: Bytes,
     last: Mark,
@@ -110,7 +152,7 @@ impl Batch {
     async fn read(
         wanted: &mut StatePartition,
         after: Mark,
-        held: &mut Option<(SoundPiece, Mark)>,
+        held: &mut Held,
     ) -> anyhow::Result<Self> {
         let (next, end) = (after.next(), wanted.end);
         ensure!(
@@ -122,13 +164,13 @@ impl Batch {
             None => None,
         };
         if after == end {
-            return Ok(Self { after, previous, records: Bytes::new(), last: after });
+            return Ok(Self { previous, records: Bytes::new(), last: after });
         }
         let found = with(wanted, next, held).await?;
         let (piece, last) =
             found.with_context(|| format!("the archive lacks transaction {next}"))?;
         let (records, last) = plain_records(piece, next, end.min(*last));
-        Ok(Self { after, previous, records, last })
+        Ok(Self { previous, records, last })
     }
 }
 
@@ -164,10 +206,14 @@ async fn send(
 async fn with<'a>(
     wanted: &mut StatePartition,
     id: TransactionId,
-    held: &'a mut Option<(SoundPiece, Mark)>,
+    held: &'a mut Held,
 ) -> anyhow::Result<Option<&'a (SoundPiece, Mark)>> {
-    if held.as_ref().is_none_or(|(sound, last)| !sound.piece().contains(id) || !last.includes(id)) {
-        *held = wanted.chain.read(id).await?;
+    if held
+        .part
+        .as_ref()
+        .is_none_or(|(sound, last)| !sound.piece().contains(id) || !last.includes(id))
+    {
+        held.part = wanted.chain.read_part(id, UNPACKED_BYTES, &mut held.object).await?;
     }
-    Ok(held.as_ref())
+    Ok(held.part.as_ref())
 }

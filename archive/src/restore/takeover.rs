@@ -35,8 +35,7 @@ impl Archive {
     /// # Errors
     /// When one has, or the store can't tell.
     pub async fn check_takeover(&self, cluster: &Lineage) -> Result<(), TakeoverError> {
-        let Some(text) = self.note(SUCCESSOR).await? else { return Ok(()) };
-        let when = String::from_utf8_lossy(&text).trim().to_owned();
+        let Some(when) = self.successor().await? else { return Ok(()) };
         match cluster.names().any(|(name, _)| when.ends_with(&format!(" by cluster {name}"))) {
             true => Ok(()),
             false => Err(TakeoverError::Taken { url: self.url().to_owned(), when }),

@@ -34,7 +34,7 @@ const NO_CLUSTER: &str =
 /// A cluster that is copied into, and what this run knows of it.
 #[derive(Debug)]
 pub(super) struct Target {
-    asker: Asker,
+    pub(super) asker: Asker,
     ends: BTreeMap<PartitionId, Mark>,
     originals: BTreeMap<PartitionId, Lineage>,
     consumers: BTreeMap<(PartitionId, String), Mark>,
@@ -48,7 +48,7 @@ pub(super) struct Target {
 #[derive(Debug)]
 pub(super) struct Asker {
     pub(super) client: Client,
-    timeout: Duration,
+    pub(super) timeout: Duration,
 }
 
 impl Asker {
@@ -160,8 +160,7 @@ impl Target {
         self.asker.until(has_heard).await
     }
 
-    /// Brings the cluster to a state. Consumers are registered before their transactions come, so that none is
-    /// trimmed, and advance when all have: a carrier's mark says that other partitions have something.
+    /// Brings the cluster to a state.
     pub(super) async fn copy(
         &mut self,
         archive: &Archive,
@@ -180,12 +179,24 @@ impl Target {
         // instead, so that it does not keep undoing the work of another follower with an outdated state.
         let limit = if self.is_following { Duration::ZERO } else { self.asker.timeout };
         retry_for(self.clock(), limit, async || logs::make(&self.asker, &state.logs).await).await?;
+        self.fill(state, archive.planted, progress).await?;
+        logs::configure(&self.asker, &state.logs).await
+    }
+
+    /// Copies transactions and consumers into logs that exist. Consumers are registered before their transactions come,
+    /// so that none is trimmed, and advance when all have: a carrier's mark says that other partitions have something.
+    pub(super) async fn fill(
+        &mut self,
+        state: &mut State,
+        planted: Planted,
+        progress: Progress<'_>,
+    ) -> anyhow::Result<()> {
         let partitions: BTreeSet<_> = state.partitions().map(|one| one.id).collect();
         self.ends.retain(|partition, _| partitions.contains(partition));
         self.consumers.retain(|(partition, _), _| partitions.contains(partition));
         let new = consumers(state).into_keys().filter(|key| !self.consumers.contains_key(key));
         self.advance(new.map(|key| (key, Mark::NONE)).collect()).await?;
-        self.copy_records(state, archive.planted, progress).await?;
+        self.copy_records(state, planted, progress).await?;
         let wanted = consumers(state);
         for key in self.consumers.clone().into_keys().filter(|key| !wanted.contains_key(key)) {
             self.consumers.remove(&key);
@@ -196,8 +207,7 @@ impl Target {
             }
         }
         let moved = wanted.into_iter().filter(|(key, mark)| self.consumers.get(key) < Some(mark));
-        self.advance(moved.collect()).await?;
-        logs::configure(&self.asker, &state.logs).await
+        self.advance(moved.collect()).await
     }
 
     async fn copy_records(
@@ -206,7 +216,8 @@ impl Target {
         planted: Planted,
         progress: Progress<'_>,
     ) -> anyhow::Result<()> {
-        let tally = Tally::new(state, &self.ends, progress);
+        let (_, speaks) = self.asker.client.status_with_version(None).await?;
+        let tally = Tally::new(state, &self.ends, speaks, progress);
         let mut copies = Vec::new();
         for log in &mut state.logs {
             for one in &mut log.partitions {
@@ -249,7 +260,7 @@ impl Target {
 
     /// Suspends retention in the logs of a state, unless the cluster has an archive of its own: their age limits would
     /// trim at once what is copied. Each log is held once, so that an operator can confirm it while a follower runs.
-    async fn hold(&mut self, state: &State) -> anyhow::Result<()> {
+    pub(super) async fn hold(&mut self, state: &State) -> anyhow::Result<()> {
         let logs = state.logs.iter().map(|log| log.id).filter(|id| !self.held.contains(id));
         let logs: BTreeSet<_> = logs.collect();
         if logs.is_empty() || !self.asker.client.terms().await?.new_logs().is_empty() {

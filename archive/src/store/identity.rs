@@ -8,7 +8,8 @@ use bytes::Bytes;
 use object_store::PutMode;
 use waltz_core::id::{ArchiveId, Mark};
 
-use super::{Archive, IDENTITY, can_not_create, on_disk};
+use super::requests::{can_not_create, on_disk};
+use super::{Archive, IDENTITY};
 use crate::error::ArchiveError;
 use crate::format::piece::{LogName, Piece};
 use crate::store::directory::Former;
@@ -78,7 +79,7 @@ impl Archive {
             return self.create(IDENTITY, text).await.map(|()| true);
         };
         // The volume may have been unmounted since the listing, so check and write through one handle.
-        let witness = self.below(&self.object(log, piece));
+        let witness = self.below(&self.holder(log, piece));
         let written = on_disk(move || {
             if directory.read(&witness, 1)?.is_empty() {
                 return Ok(false);

@@ -1,10 +1,13 @@
 //! An archive in an object store: pieces below one folder.
 
+pub(crate) mod batches;
 pub(crate) mod credentials;
 mod deadline;
 mod directory;
 mod identity;
 pub(crate) mod objects;
+pub(crate) mod relocation;
+mod requests;
 mod retry;
 #[cfg_attr(not(feature = "s3"), path = "s3_absent.rs")]
 mod s3;
@@ -15,19 +18,15 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fs::File;
-use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::{Component, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::TryStreamExt;
 use object_store::local::LocalFileSystem;
 use object_store::path::{Path, PathPart};
-use object_store::{
-    GetOptions, GetResult, GetResultPayload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
-};
+use object_store::{ObjectMeta, ObjectStore};
 use waltz_core::id::{ArchiveId, TransactionId};
 use waltz_core::planted::Planted;
 use waltz_core::secret::redact;
@@ -36,9 +35,11 @@ use crate::error::ArchiveError;
 use crate::format::piece::{LogName, Piece};
 use crate::format::stream::StreamError;
 use crate::statistics::ArchiveStatistics;
+use crate::store::batches::BatchCache;
 use crate::store::credentials::parse_without_credentials;
 use crate::store::directory::{Directory, Former};
 use crate::store::objects::PieceStore;
+use crate::store::requests::of_disk;
 use crate::store::retry::Requests;
 
 /// The object that says which archive it is, in 16 hexadecimal digits.
@@ -49,9 +50,6 @@ const OWNER: &str = "archive-owner";
 pub(crate) const SUCCESSOR: &str = "archive-successor";
 /// No object beside the pieces is longer.
 const LONGEST_NOTE: u64 = 64 << 20;
-/// About the size of one page of a listing.
-const PAGE_BYTES: u64 = 512 << 10;
-
 /// An archive, open. Clones share it.
 #[derive(Debug, Clone)]
 pub struct Archive {
@@ -65,7 +63,10 @@ pub struct Archive {
     directory: Option<PathBuf>,
     /// Which archive it has to be.
     expected: Option<ArchiveId>,
-    /// Draws the id of a new archive.
+    batches: Arc<BatchCache>,
+    /// Whether the sections of batches count as pieces.
+    reads_batches: bool,
+    /// Draws the id of a new archive, and the names of batches.
     random: fn() -> u64,
     /// The rule that users of this archive break, in simulations.
     pub(crate) planted: Planted,
@@ -138,7 +139,18 @@ impl Archive {
     pub fn in_store(store: Arc<dyn ObjectStore>, folder: Path, random: fn() -> u64) -> Self {
         let requests = Requests { deadlines: None, statistics: Arc::default() };
         let (url, planted) = (folder.to_string(), Planted::NONE);
-        Self { store, requests, folder, url, directory: None, expected: None, random, planted }
+        Self {
+            store,
+            requests,
+            folder,
+            url,
+            directory: None,
+            expected: None,
+            batches: Arc::default(),
+            reads_batches: true,
+            random,
+            planted,
+        }
     }
 
     /// The same archive, whose users break this rule in a simulation.
@@ -178,7 +190,12 @@ impl Archive {
     /// # Errors
     /// When the store can't tell.
     pub async fn logs(&self) -> Result<BTreeMap<LogName, BTreeMap<Piece, u64>>, ArchiveError> {
-        self.list_in(&self.folder, None).await
+        let batches = self.visible_batches().await?;
+        let mut logs = self.list_in(&self.folder, None).await?;
+        for section in batches.iter().flat_map(|batch| &batch.sections) {
+            logs.entry(section.log).or_default().insert(section.piece, section.bytes());
+        }
+        Ok(logs)
     }
 
     /// One log's pieces, with their lengths in bytes. They may overlap.
@@ -186,8 +203,25 @@ impl Archive {
     /// # Errors
     /// When the store can't tell.
     pub async fn pieces(&self, log: LogName) -> Result<BTreeMap<Piece, u64>, ArchiveError> {
-        let mut logs = self.list_in(&self.of_log(log), None).await?;
-        Ok(logs.remove(&log).unwrap_or_default())
+        self.pieces_from(log, TransactionId::FIRST).await
+    }
+
+    /// One log's pieces that begin with this id or later, in batches and in its folder.
+    async fn pieces_from(
+        &self,
+        log: LogName,
+        from: TransactionId,
+    ) -> Result<BTreeMap<Piece, u64>, ArchiveError> {
+        let batches = self.visible_batches().await?;
+        let after =
+            (from > TransactionId::FIRST).then(|| self.of_log(log).join(format!("{:020}", from.0)));
+        let mut pieces =
+            self.list_in(&self.of_log(log), after.as_ref()).await?.remove(&log).unwrap_or_default();
+        let sections = batches.iter().flat_map(|batch| batch.sections_of(log));
+        pieces.extend(
+            sections.filter(|one| one.piece.first >= from).map(|one| (one.piece, one.bytes())),
+        );
+        Ok(pieces)
     }
 
     /// The pieces in a folder; of those whose names come after another, if one is given.
@@ -202,36 +236,6 @@ impl Archive {
             logs.entry(log).or_default().insert(piece, bytes);
         }
         Ok(logs)
-    }
-
-    /// Lists a folder, and returns the first `limit` values that `pick` makes of its objects.
-    async fn select<T>(
-        &self,
-        folder: &Path,
-        after: Option<&Path>,
-        limit: usize,
-        pick: impl Fn(ObjectMeta) -> Option<T>,
-    ) -> Result<Vec<T>, ArchiveError> {
-        let pick = &pick;
-        let listed = self.requests.send("list", self.shown(folder), |attempt| async move {
-            let mut objects = match after {
-                Some(after) => self.store.list_with_offset(Some(folder), after),
-                None => self.store.list(Some(folder)),
-            };
-            let mut picked = Vec::new();
-            while picked.len() < limit {
-                match attempt.step(PAGE_BYTES, objects.try_next()).await? {
-                    Ok(Some(object)) => picked.extend(pick(object)),
-                    Ok(None) => break,
-                    Err(error) => return Ok(Err(error)),
-                }
-            }
-            Ok(Ok(picked))
-        });
-        let listed = listed.await?;
-        // The listing of a directory counts only if the directory is still mounted at its end.
-        self.in_place()?;
-        listed.map_err(|source| self.failed("list", folder, source))
     }
 
     /// Fails if the bucket or directory does not exist or can't be listed.
@@ -318,6 +322,10 @@ impl Archive {
         self.put_object(&self.beside(name), bytes, Former::Replaced).await
     }
 
+    pub(crate) async fn remove_note(&self, name: &str) -> Result<(), ArchiveError> {
+        self.delete(&self.beside(name)).await
+    }
+
     /// The names of the objects in a folder beside the logs.
     pub(crate) async fn notes(&self, folder: &str) -> Result<Vec<String>, ArchiveError> {
         let name = |object: ObjectMeta| object.location.filename().map(str::to_owned);
@@ -326,59 +334,6 @@ impl Archive {
 
     fn beside(&self, name: &str) -> Path {
         name.split('/').fold(self.folder.clone(), Path::join)
-    }
-
-    async fn put_object(
-        &self,
-        object: &Path,
-        bytes: Bytes,
-        former: Former,
-    ) -> Result<(), ArchiveError> {
-        let written = match self.in_place()? {
-            Some(directory) => {
-                let path = self.below(object);
-                on_disk(move || directory.write(&path, &bytes, former)).await
-            }
-            None => self.upload(object, bytes, former).await?,
-        };
-        written.map_err(|source| self.failed("write", object, source))
-    }
-
-    async fn upload(
-        &self,
-        object: &Path,
-        bytes: Bytes,
-        former: Former,
-    ) -> Result<object_store::Result<()>, ArchiveError> {
-        if former == Former::Stays {
-            match self.send_put(object, &bytes, PutMode::Create).await? {
-                Ok(()) | Err(object_store::Error::AlreadyExists { .. }) => return Ok(Ok(())),
-                Err(error) if !can_not_create(&error) => return Ok(Err(error)),
-                Err(_) => {}
-            }
-        }
-        self.send_put(object, &bytes, PutMode::Overwrite).await
-    }
-
-    async fn send_put(
-        &self,
-        object: &Path,
-        bytes: &Bytes,
-        mode: PutMode,
-    ) -> Result<object_store::Result<()>, ArchiveError> {
-        let put = || self.store.put_opts(object, bytes.clone().into(), mode.clone().into());
-        let length = bytes.len() as u64;
-        let sent = self.requests.send("write", self.shown(object), |it| it.upload(length, put()));
-        Ok(sent.await?.map(drop))
-    }
-
-    /// Removes an object, if it exists.
-    async fn delete(&self, object: &Path) -> Result<(), ArchiveError> {
-        let delete = || self.store.delete(object);
-        match self.requests.send("remove", self.shown(object), |it| it.step(0, delete())).await? {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(source) => Err(self.failed("remove", object, source)),
-        }
     }
 
     /// Says that the nodes of this cluster write it, unless it has an owner.
@@ -394,30 +349,6 @@ impl Archive {
         self.put_object(&self.beside(name), text.into(), Former::Stays).await
     }
 
-    async fn fetch(&self, object: &Path, range: Option<Range<u64>>) -> Result<Bytes, ArchiveError> {
-        let failed =
-            |source| self.in_place().err().unwrap_or_else(|| self.failed("read", object, source));
-        let options = GetOptions { range: range.clone().map(Into::into), ..GetOptions::default() };
-        let options = &options;
-        let fetched = self.requests.send("read", self.shown(object), |attempt| async move {
-            match attempt.step(0, self.store.get_opts(object, options.clone())).await? {
-                Ok(GetResult { payload: GetResultPayload::File(file, _), range, .. }) => {
-                    Ok(on_disk(move || read_part(file, range)).await)
-                }
-                Ok(found) => attempt.download(found).await,
-                Err(error) => Ok(Err(error)),
-            }
-        });
-        match fetched.await? {
-            Ok(bytes) => Ok(bytes),
-            // Stores refuse a range that begins beyond the object. That is for its reader to judge.
-            Err(source @ object_store::Error::Generic { .. }) if is_beyond(&source) => {
-                range.map(|_| Bytes::new()).ok_or_else(|| failed(source))
-            }
-            Err(source) => Err(failed(source)),
-        }
-    }
-
     async fn read_identity(&self) -> Result<ArchiveId, ArchiveError> {
         let object = self.folder.clone().join(IDENTITY);
         let bytes = self.fetch(&object, None).await?;
@@ -430,7 +361,12 @@ impl Archive {
 
     /// Where a piece is, for people.
     pub fn place(&self, log: LogName, piece: Piece) -> String {
-        self.shown(&self.object(log, piece))
+        self.shown(&self.holder(log, piece))
+    }
+
+    /// The batch that has a piece, or else its own object.
+    fn holder(&self, log: LogName, piece: Piece) -> Path {
+        self.batch_with(log, piece).unwrap_or_else(|| self.object(log, piece))
     }
 
     fn of_log(&self, log: LogName) -> Path {
@@ -483,50 +419,11 @@ fn identity_in(bytes: &[u8]) -> Option<ArchiveId> {
     u64::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 16).map(ArchiveId)
 }
 
-/// Whether a server says that it can't write an object only where there is none.
-fn can_not_create(error: &object_store::Error) -> bool {
-    use object_store::Error::{NotImplemented, NotSupported};
-    matches!(error, NotImplemented { .. } | NotSupported { .. })
-        || error.to_string().contains("NotImplemented")
-}
-
-async fn on_disk<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> object_store::Result<T> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|ended| Err(ended.into())).map_err(of_disk)
-}
-
-fn of_disk(why: io::Error) -> object_store::Error {
-    object_store::Error::Generic { store: "directory", source: why.into() }
-}
-
-/// Whether a store says that an object ends before the range that was asked for.
-fn is_beyond(error: &object_store::Error) -> bool {
-    let text = format!("{error:?}");
-    ["InvalidRange", "RangeNotSatisfiable", "StartTooLarge"].iter().any(|sign| text.contains(sign))
-}
-
-/// The store's own way fills the memory first, byte by byte where it is built unoptimized.
-fn read_part(mut file: File, range: Range<u64>) -> io::Result<Bytes> {
-    let length = range.end - range.start;
-    let mut bytes = Vec::new();
-    bytes.try_reserve_exact(usize::try_from(length).unwrap_or(usize::MAX))?;
-    file.seek(SeekFrom::Start(range.start))?;
-    match file.take(length).read_to_end(&mut bytes)? as u64 == length {
-        true => Ok(bytes.into()),
-        false => Err(ErrorKind::UnexpectedEof.into()),
-    }
-}
-
 impl PieceStore for Archive {
     type Error = ArchiveError;
 
     async fn list(&self, log: LogName, from: TransactionId) -> Result<Vec<Piece>, ArchiveError> {
-        let after = self.of_log(log).join(format!("{:020}", from.0));
-        let after = Some(&after).filter(|_| from > TransactionId::FIRST);
-        let mut logs = self.list_in(&self.of_log(log), after).await?;
-        Ok(logs.remove(&log).unwrap_or_default().into_keys().collect())
+        Ok(self.pieces_from(log, from).await?.into_keys().collect())
     }
 
     async fn get(
@@ -535,7 +432,15 @@ impl PieceStore for Archive {
         piece: Piece,
         range: Option<Range<u64>>,
     ) -> Result<Bytes, ArchiveError> {
-        self.fetch(&self.object(log, piece), range).await
+        match self.get_batched(log, piece).await {
+            Ok(Some(bytes)) => {
+                let Range { start, end } = range.unwrap_or(0..u64::MAX);
+                let within = |offset: u64| offset.min(bytes.len() as u64) as usize;
+                Ok(bytes.slice(within(start)..within(end)))
+            }
+            Ok(None) => self.fetch(&self.object(log, piece), range).await,
+            Err(error) => self.fetch(&self.object(log, piece), range).await.map_err(|_| error),
+        }
     }
 
     async fn put(&self, log: LogName, piece: Piece, bytes: Bytes) -> Result<(), ArchiveError> {
@@ -552,7 +457,7 @@ impl PieceStore for Archive {
         if self.identity().await? != Some(expected) {
             return Err(ArchiveError::Replaced { url, expected });
         }
-        let taken_over = self.text(SUCCESSOR).await?;
+        let taken_over = self.successor().await?;
         taken_over.map_or(Ok(()), |when| Err(ArchiveError::TakenOver { url, when }))
     }
 

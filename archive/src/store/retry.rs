@@ -33,6 +33,7 @@ impl Requests {
         request: impl Fn(Attempt<'a>) -> F,
     ) -> Result<T, ArchiveError> {
         for number in 0..ATTEMPTS {
+            self.statistics.requested(action);
             let attempt = Attempt { deadlines: self.deadlines.as_deref(), number };
             let Stalled(waited) = match request(attempt).await {
                 Ok(answer) => return Ok(answer),

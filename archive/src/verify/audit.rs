@@ -46,6 +46,8 @@ pub(crate) struct Manifests {
     stored: BTreeSet<WallTime>,
     /// The times that manifests name as their predecessors.
     named: BTreeSet<WallTime>,
+    /// The manifests before this time have expired.
+    horizon: Option<WallTime>,
 }
 
 /// What the manifests say about one partition between two forks. Its objects are in one folder.
@@ -84,6 +86,12 @@ impl ManifestsBuilder {
         Self { manifests: Manifests { restore_point, lacks_predecessor, ..<_>::default() }, newest }
     }
 
+    pub(crate) fn set_horizon(&mut self, horizon: Option<WallTime>) {
+        self.manifests.horizon = horizon;
+        self.manifests.lacks_predecessor &=
+            self.newest.as_ref().is_some_and(|newest| newest.previous >= horizon);
+    }
+
     pub(crate) fn add(&mut self, catalog: Catalog) {
         if let Some(newest) = self.newest.take_if(|newest| newest.time < catalog.time) {
             self.manifests.add(newest, true);
@@ -105,7 +113,7 @@ impl ManifestsBuilder {
 
 impl Manifests {
     fn add(&mut self, catalog: Catalog, is_newest: bool) {
-        self.named.extend(catalog.previous);
+        self.named.extend(catalog.previous.filter(|previous| Some(*previous) >= self.horizon));
         // Another cluster may have written to this folder before.
         let is_first = self.last.as_ref().is_none_or(|last| !is_same_cluster(last, &catalog));
         let is_restorable = Some(catalog.time) <= self.restore_point;
@@ -149,6 +157,8 @@ impl Manifests {
         let folder = |creation| LogName { partition: number, creation };
         let mut former = partition.lineage.names().skip(1);
         let parent = former.find_map(|(creation, _)| self.timelines.get(&folder(creation)));
+        // A log that was restored beside its original has a history of its own.
+        let parent = parent.filter(|parent| parent.log == log.id);
         let start = parent.map(|parent| parent.start.unwrap_or(Mark::NONE));
         let is_excluded = parent.is_some_and(|parent| parent.is_excluded);
         let resumed = parent.map_or(Mark::NONE, |parent| parent.resumed);
@@ -221,7 +231,9 @@ impl Manifests {
         let is_pruned = |one: &Timeline| pruned.contains(&one.log) && !self.still_exists(one);
         let folders: BTreeSet<_> = objects.keys().chain(self.timelines.keys()).collect();
         let gaps = |folder: &LogName| match self.timelines.get(folder) {
-            Some(timeline) if !is_pruned(timeline) => timeline.gaps(*folder, objects),
+            Some(timeline) if !is_pruned(timeline) => {
+                timeline.gaps(*folder, objects, self.horizon.is_some())
+            }
             _ => holes(*folder, objects),
         };
         folders.into_iter().flat_map(gaps).collect()
@@ -236,10 +248,17 @@ impl Manifests {
 }
 
 impl Timeline {
-    fn gaps(&self, folder: LogName, objects: &Objects) -> Vec<Gap> {
+    /// Objects from before the start must lead up to it, unless they are left over from an expiry.
+    fn gaps(&self, folder: LogName, objects: &Objects, has_expired: bool) -> Vec<Gap> {
         let held = held(folder, &self.lineage, objects);
         let start = self.start.or((!has_former_names(&self.lineage)).then_some(Mark::NONE));
-        let Some(start) = start.into_iter().chain(held.start()).min() else { return Vec::new() };
+        let oldest =
+            objects.get(&folder).and_then(|own| own.keys().next()).filter(|_| !has_expired);
+        let Some(start) =
+            start.into_iter().chain(oldest.map(|oldest| Mark::before(oldest.first))).min()
+        else {
+            return Vec::new();
+        };
         let archived = held.end().max(self.archived).max(start);
         let (excluded, committed) = match self.is_excluded {
             true => (archived, archived),

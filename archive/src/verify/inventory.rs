@@ -9,7 +9,9 @@ use waltz_core::id::{Mark, TransactionId};
 use crate::format::blocks::{HEAD_BYTES, Index};
 use crate::read::resolver::Resolver;
 use crate::verify::audit::{Manifests, ManifestsBuilder, Objects, RestoreWindow};
-use crate::{Archive, ArchiveError, Finding, Gap, GapCause, LogName, Piece, PieceStore};
+use crate::{
+    Archive, ArchiveError, Finding, Gap, GapCause, LogName, Piece, PieceStore, SoundPiece,
+};
 
 /// How many manifests are read at a time.
 const CONCURRENT_READS: usize = 8;
@@ -64,6 +66,7 @@ impl Inventory {
     /// # Errors
     /// When the store can't be asked.
     pub async fn take(archive: &Archive) -> Result<Self, ArchiveError> {
+        let archive = &archive.reopened();
         archive.check_listable().await?;
         // Nodes write objects before the manifest that counts them, so the manifests are read first.
         let has_owner = archive.owner().await?.is_some();
@@ -143,10 +146,13 @@ impl Inventory {
         archive: &Archive,
         checked: impl Fn(),
     ) -> Result<Vec<ArchiveError>, ArchiveError> {
-        let (mut errors, mut unsound) = (Vec::new(), BTreeSet::new());
+        let archive = &archive.reopened();
+        let (mut errors, mut unsound) = (damaged_batches(archive).await?, BTreeSet::new());
         for (log, pieces) in &self.logs {
+            let mut furthest = None;
             for piece in pieces.keys() {
-                match read_or_joined(archive, *log, *piece).await {
+                let read = read_or_joined(archive, *log, *piece).await;
+                match read.and_then(|read| compare(archive, *log, read, &mut furthest)) {
                     Ok(()) => {}
                     Err(error) if error.is_of_object() => {
                         unsound.insert((*log, *piece));
@@ -158,6 +164,9 @@ impl Inventory {
             }
         }
         self.unsound = Some(unsound);
+        // A damaged section is found once in its batch and once in its partition.
+        let mut seen = BTreeSet::new();
+        errors.retain(|error| seen.insert(error.to_string()));
         Ok(errors)
     }
 
@@ -194,16 +203,46 @@ impl Inventory {
     }
 }
 
+/// Checks all batches, also the sections that have an intact copy elsewhere.
+async fn damaged_batches(archive: &Archive) -> Result<Vec<ArchiveError>, ArchiveError> {
+    let mut listing = archive.list_batches().await?;
+    for batch in listing.batches {
+        let bytes = match archive.get_part(&batch, 0..batch.bytes()).await {
+            Err(ArchiveError::Missing { .. }) => continue,
+            read => read?,
+        };
+        let damages = batch.sections.iter().filter_map(|section| section.cut(&bytes, 0).err());
+        listing.damaged.extend(damages.map(|source| archive.damaged_batch(batch.name, source)));
+    }
+    Ok(listing.damaged)
+}
+
+/// Checks an object against the earlier one that reaches furthest, and takes its place if it reaches further.
+fn compare(
+    archive: &Archive,
+    log: LogName,
+    object: SoundPiece,
+    furthest: &mut Option<SoundPiece>,
+) -> Result<(), ArchiveError> {
+    if let Some(earlier) = furthest {
+        object
+            .check_agrees(earlier)
+            .map_err(|source| archive.damaged(log, object.piece(), source))?;
+    }
+    *furthest = furthest.take().into_iter().chain([object]).max_by_key(|one| one.piece().last);
+    Ok(())
+}
+
 /// Reads a piece. Where a node has joined it with others since it was listed, reads the piece that has its records now.
 async fn read_or_joined(
     archive: &Archive,
     log: LogName,
     mut piece: Piece,
-) -> Result<(), ArchiveError> {
+) -> Result<SoundPiece, ArchiveError> {
     loop {
         let missing = match archive.read(log, piece).await {
             Err(missing @ ArchiveError::Missing { .. }) => missing,
-            read => return read.map(drop),
+            read => return read,
         };
         let is_around =
             |one: &Piece| *one != piece && one.contains(piece.first) && one.contains(piece.last);
@@ -234,7 +273,9 @@ async fn read_manifests(archive: &Archive) -> Result<(Manifests, Vec<ArchiveErro
         read => read,
     };
     let mut builder = ManifestsBuilder::new(skip_damaged(archive.newest_catalog().await)?);
-    let times = stream::iter(archive.catalogs().await?.times);
+    let listed = archive.catalogs().await?;
+    builder.set_horizon(listed.horizon);
+    let times = stream::iter(listed.times);
     let mut catalogs = times.map(|time| archive.catalog(time)).buffered(CONCURRENT_READS);
     while let Some(read) = catalogs.next().await {
         if let Some(catalog) = skip_damaged(read.map(Some))? {

@@ -3,6 +3,7 @@
 
 pub(crate) mod archiver;
 pub mod claim;
+pub(crate) mod compaction;
 pub(crate) mod deletion;
 mod identity;
 pub(crate) mod service;

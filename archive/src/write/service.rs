@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use futures_util::future::{join, join3};
+use futures_util::future::{join, join4};
 use waltz_client::tools::explain;
 use waltz_client::tools::survey::terms;
 use waltz_client::{
@@ -17,8 +17,9 @@ use waltz_core::wire::Version;
 use waltz_core::words::LogNames;
 use waltz_runtime::{Clock, Runtime};
 
+use super::archiver::batch::Batching;
 use super::claim::Claim;
-use super::identity;
+use super::{compaction, identity};
 use crate::manifest::publisher;
 use crate::{Archive, ArchiveStatistics, Archiver, ArchiverConfig, Packer};
 
@@ -36,6 +37,8 @@ const BETWEEN_CHECKS: Duration = Duration::from_secs(2);
 pub struct ArchiveService {
     /// The settings of its archiver.
     pub config: ArchiverConfig,
+    /// How long transactions stay in batches. With zero, each partition gets objects of its own from the start.
+    pub batch_for: Duration,
     /// The settings of a client of all logs that connects to this node.
     pub client: ClientConfig,
     /// The archive.
@@ -70,7 +73,18 @@ impl ArchiveService {
             (self.config, self.packer.clone(), self.statistics.clone());
         tracing::info!("this node writes what it serves to the archive {}", self.archive.url());
         let store = self.archive.clone().expecting(identity);
-        join3(
+        let batch_for = self.batch_for;
+        let has_batches = !batch_for.is_zero() && self.speaks >= Version::HOLDS;
+        let batching = has_batches.then(|| Batching { archive: store.clone(), batch_for });
+        let archiver = Archiver {
+            config,
+            runtime,
+            client: client.clone(),
+            store: store.without_batches(),
+            packer,
+            statistics,
+        };
+        join4(
             keep_claim(client.clone(), identity),
             publisher::run(
                 (config.node, config.lag),
@@ -78,7 +92,8 @@ impl ArchiveService {
                 store.clone(),
                 &self.statistics,
             ),
-            Archiver { config, runtime, client, store, packer, statistics }.run(report),
+            compaction::run((config, batch_for), &client, &store, &self.statistics),
+            archiver.run_with(batching, report),
         )
         .await;
     }

@@ -49,6 +49,10 @@ impl Tail {
         self.writer.next()
     }
 
+    pub(super) fn bytes(&self) -> u64 {
+        self.writer.unpacked_bytes()
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.writer.unpacked_bytes() >= self.most_bytes
     }

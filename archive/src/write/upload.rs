@@ -77,10 +77,11 @@ impl Upload<'_> {
         self.look_for_gap(&objects)?;
         let next = self.verified(&objects, progress).await?;
         let found = next.0 - self.start.count();
-        match next > self.to {
-            true => Ok(Archived { found, ..Archived::default() }),
-            false => Ok(Archived { found, ..self.write(next, progress).await? }),
-        }
+        let written =
+            if next > self.to { Archived::default() } else { self.write(next, progress).await? };
+        // If the archive has moved meanwhile, the new place may lack these objects.
+        self.archive.successor().await?;
+        Ok(Archived { found, ..written })
     }
 
     /// What was trimmed and is not in the archive stays unreadable; a hole has to be wanted.
@@ -163,6 +164,7 @@ impl Upload<'_> {
             self.fill(&mut tail).await?;
             let Some((piece, bytes)) = tail.cut().end() else { return Ok(archived) };
             assert!(piece.last <= to, "an upload ends where it was told to");
+            let archive = &archive.without_batches();
             store(archive, (log, piece), &bytes).await?;
             wait_until_listed(
                 archive,

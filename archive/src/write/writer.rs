@@ -8,10 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use thiserror::Error;
 use waltz_core::id::{ReqId, TransactionId};
+use waltz_core::time::WallTime;
 use waltz_runtime::Clock;
 
+use crate::format::batch::{BatchName, Sections};
 use crate::read::resolver::Resolver;
-use crate::{LogName, Piece, PieceStore, SoundPiece};
+use crate::{Archive, LogName, Piece, PieceStore, SoundPiece};
 
 /// How often a store is asked whether it lists a new object.
 const LISTINGS: usize = 8;
@@ -76,4 +78,21 @@ pub(super) async fn wait_until_listed<S: PieceStore>(
         clock.sleep(pause).await;
     }
     Err(Unlisted::Absent(log, piece))
+}
+
+/// Stores a batch, reads it back, and waits until the store lists it.
+pub(super) async fn store_batch(
+    archive: &Archive,
+    (level, since): (u8, WallTime),
+    sections: &Sections,
+    (clock, pause): (&Clock, Duration),
+) -> anyhow::Result<BatchName> {
+    let name = archive.put_batch((level, since), sections).await?;
+    for _ in 0..LISTINGS {
+        if archive.list_batches().await?.batches.iter().any(|batch| batch.name == name) {
+            return Ok(name);
+        }
+        clock.sleep(pause).await;
+    }
+    anyhow::bail!("the store has taken the batch {name}, and does not list it")
 }

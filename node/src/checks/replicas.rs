@@ -3,6 +3,8 @@
 
 use waltz_client::{PartitionStatus, ReplicaStatus};
 
+use waltz_core::wire::Version;
+
 use super::Check;
 use crate::survey::Survey;
 
@@ -100,6 +102,11 @@ pub(super) fn lag(survey: &Survey, most: u64) -> Check {
 /// No replica's node speaks an older version of the protocol than its partition's server.
 pub(super) fn versions(survey: &Survey) -> Check {
     let mut check = Check::new("one protocol version");
+    if let Some(version) =
+        survey.versions.values().max().filter(|version| **version < Version::NEWEST)
+    {
+        check.warn(format!("the cluster speaks version {version}: once all nodes run this release, run `waltz admin cluster upgrade`"));
+    }
     for (status, replica) in replicas(survey) {
         if let Some((_, version)) = replica.state.split_once(", protocol ") {
             check.warn(format!(

@@ -117,10 +117,9 @@ section! {
         /// How much the node is to store. If every node says so, replicas are placed in proportion.
         /// Units: K, M, G, T.
         capacity: Option<Bytes>, such as "500G", flag "capacity" "BYTES";
-        /// The newest version of the protocol to speak, by default the newest that this release
-        /// knows. During an upgrade, set it to the version of the former release, so that you can
-        /// go back.
-        protocol_version: Option<Protocol>, such as "5", flag "protocol-version" "N";
+        /// The newest version of the protocol to speak: a number, or `newest`. By default, the version
+        /// that the data directory was used with, until `waltz admin cluster upgrade`.
+        protocol_version: Option<Protocol>, such as "newest", flag "protocol-version" "N";
     }
 }
 
@@ -242,9 +241,12 @@ section! {
         /// Write all logs to the archive, and keep this much on the nodes: the size of each node's journal
         /// (1G or more; K, M, G, T), a time, or all. Without it, the archive is only read.
         keep: Option<Keep>, such as "50G", flag "archive-keep" "SIZE|TIME";
-        /// How long a committed transaction may be missing from the archive. Each partition with new
-        /// transactions gets an object after half of this time.
+        /// How long a committed transaction may be missing from the archive. Each node with new
+        /// transactions writes an object after half of this time.
         lag: Period = "1m", flag "archive-lag" "TIME";
+        /// How long small amounts of transactions stay in objects that partitions share, before each
+        /// partition gets its own. With `0s`, requests cost in proportion to the number of partitions.
+        batch_for: Period = "1d", flag "archive-batch-for" "TIME";
         /// How much memory each shard gives to transactions that it has read from the archive. Units: K, M, G.
         read_memory: Bytes = "128M";
         /// How much memory each shard gives to the objects that it is filling for the archive. An object holds

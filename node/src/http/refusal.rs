@@ -13,7 +13,7 @@ use waltz_client::{
 };
 
 use crate::exit::explain;
-use crate::values::log_mark::AmbiguousMark;
+use crate::values::log_mark::{AmbiguousMark, FeedFailure};
 
 /// Seconds after which to ask again what can't be answered now.
 const SOON: &str = "1";
@@ -240,6 +240,15 @@ impl From<FeedError> for Refusal {
             FeedError::Trimmed { start, .. } => Self::trimmed(error, start),
             FeedError::AheadOfLog { .. } | FeedError::OtherLog { .. } => Self::rejected(error),
             FeedError::TimedOut(_) | FeedError::Failed(_) | FeedError::Closed => Self::later(error),
+        }
+    }
+}
+
+impl From<FeedFailure> for Refusal {
+    fn from(failure: FeedFailure) -> Self {
+        match failure.error {
+            FeedError::OtherLog { .. } => Self::rejected(failure),
+            error => error.into(),
         }
     }
 }

@@ -63,15 +63,7 @@ impl Operator {
                  to ask at; add --yes to confirm"
             );
         }
-        let mut prompt = std::io::stderr();
-        write!(prompt, "{} Type yes: ", Escaped(question))?;
-        prompt.flush()?;
-        let mut answer = String::new();
-        std::io::stdin().read_line(&mut answer).context("could not read the answer")?;
-        match answer.trim() {
-            "yes" => Ok(()),
-            _ => bail!("nothing was changed"),
-        }
+        ask_at_terminal(question)
     }
 
     /// Shows a request in a dry run, makes it otherwise. False: it was refused, which is told.
@@ -241,5 +233,21 @@ impl Operator {
         self.output.flush()?;
         self.client.close().await;
         Ok(exit)
+    }
+}
+
+/// Asks the person at the terminal for a confirmation.
+///
+/// # Errors
+/// When the answer is not `yes`.
+pub fn ask_at_terminal(question: &str) -> anyhow::Result<()> {
+    let mut prompt = std::io::stderr();
+    write!(prompt, "{} Type yes: ", Escaped(question))?;
+    prompt.flush()?;
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer).context("could not read the answer")?;
+    match answer.trim() {
+        "yes" => Ok(()),
+        _ => bail!("nothing was changed"),
     }
 }

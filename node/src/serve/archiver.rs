@@ -82,7 +82,9 @@ pub(super) fn start(
     let (format, named) = (settings.log.format, shard.named());
     let packer = Packer::start(|| lower_priority(19))?;
     let speaks = settings.node.protocol_version.map_or(Version::NEWEST, |held| held.0);
-    let service = ArchiveService { config, client, archive, cluster, speaks, packer, statistics };
+    let batch_for = settings.archive.batch_for.0;
+    let service =
+        ArchiveService { config, batch_for, client, archive, cluster, speaks, packer, statistics };
     let archiving = async move {
         let report = |report, names: &_| shard::log(format, report, names);
         service.run(TokioRuntime::current().unhurried(), report).await;

@@ -13,6 +13,7 @@ mod journal;
 mod leaving;
 mod node;
 pub(crate) mod own_client;
+mod protocol;
 mod rates;
 mod ready;
 mod recording;
@@ -24,7 +25,7 @@ mod stop;
 mod threads;
 mod validation;
 
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::thread;
 
@@ -33,7 +34,7 @@ use clap::Args;
 use tokio::runtime::{Builder, Handle};
 use waltz_runtime_tokio::Dispatcher;
 
-use crate::config::{Flags, Listen, LogFormat, environment, load};
+use crate::config::{Flags, Listen, LogFormat, Protocol, environment, load};
 use crate::endpoint::Endpoint;
 use crate::exit::Exit;
 use crate::health::HealthListener;
@@ -47,7 +48,7 @@ use rereading::{NewRules, Rereading, outlive_hangups};
 use shard::{Common, Opened, Prepared, WayIn, connections};
 pub use shards::{fit_memory, further_directories};
 use stop::{StopSignals, end_with_stdin};
-use threads::Threads;
+use threads::{End, Threads};
 pub use validation::check;
 use validation::{Validated, validate};
 
@@ -74,6 +75,9 @@ pub struct ServeArgs {
     /// Stop when standard input ends, which it does when the process at its other end dies
     #[arg(long, hide = true)]
     while_stdin_open: bool,
+    /// The process has restarted itself for an upgrade, and had this address
+    #[arg(long, hide = true)]
+    restarted_on: Option<SocketAddr>,
 }
 
 /// Runs the command.
@@ -84,7 +88,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     let mut loaded = load(args.config.as_deref(), environment(), &args.flags)?;
     fit_memory(&mut loaded);
     let memory = loaded.describe_memory();
-    let (settings, has_empty_file) = (loaded.settings, loaded.has_empty_file);
+    let (mut settings, has_empty_file) = (loaded.settings, loaded.has_empty_file);
     crate::logging::start_with(&settings.log.filter.0, settings.log.format == LogFormat::Json);
     if has_empty_file {
         tracing::warn!("the configuration file is empty, so that it says nothing; was it cut off?");
@@ -94,15 +98,20 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     }
     outlive_hangups()?;
     // First, so that a port in use is found out before any data is touched.
-    let Listen(address) = settings.node.listen;
+    let address = args.restarted_on.unwrap_or(settings.node.listen.0);
     let listener =
         TcpListener::bind(address).with_context(|| format!("could not listen on {address}"))?;
     let listen = listener.local_addr().context("could not tell where this node listens")?;
+    let protocol = protocol::Choice::make(&settings)?;
+    settings.node.protocol_version = Some(Protocol(protocol.speaks));
     let shards = shards::of(&settings, listen)?;
     let _named = shards[0].named().entered();
     let shares = Shares::claim(&settings, shards.len() as u32);
     let Validated { shards: mut prepared, tls, http_tls } = validate(&settings, listen, shards)?;
-    prepared.iter_mut().for_each(|shard| shard.limit_clients(shares));
+    for shard in &mut prepared {
+        shard.limit_clients(shares);
+        shard.set_awaits_upgrade(protocol.awaits_upgrade);
+    }
     let certificates: Vec<_> = tls.iter().chain(&http_tls).cloned().collect();
     let health = settings.health.listen.map(|Listen(address)| HealthListener::bind(address));
     let health = health.transpose()?;
@@ -111,6 +120,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
         prepared[0].has_console_at(endpoint.address());
     }
     let opened = open(prepared)?;
+    protocol.record(&settings.node.data);
     tracing::info!("{memory}");
     let addresses = Addresses {
         listen,
@@ -121,7 +131,10 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     let runtime = runtime.context("could not start the process' runtime")?;
     // Whoever hears that the node is ready may want it to stop at once.
     let signals = runtime.block_on(async { StopSignals::hear() })?;
-    announce(&settings, addresses, args.json)?;
+    // Whoever read the first ready line may have closed standard output since.
+    if args.restarted_on.is_none() {
+        announce(&settings, addresses, args.json)?;
+    }
     let ready = opened.into_iter().map(|shard| shard.ready(listen, health.is_some()));
     let (shards, watched): (Vec<_>, Vec<_>) =
         ready.collect::<anyhow::Result<Vec<_>>>()?.into_iter().unzip();
@@ -172,7 +185,10 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
         threads.supervise(signals).await
     });
     runtime.shutdown_background();
-    outcome
+    match outcome? {
+        End::Stopped => Ok(Exit::Success),
+        End::Upgrade => Err(protocol::restart(&settings.node.data, listen)),
+    }
 }
 
 /// Reads all journals back at the same time.

@@ -57,6 +57,10 @@ impl Prepared {
         self.config.links.clients = shares.clients;
     }
 
+    pub(super) fn set_awaits_upgrade(&mut self, awaits: bool) {
+        self.config.awaits_upgrade = awaits;
+    }
+
     /// Has the node tell where its console is. One that listens on every address is at the node's own host.
     pub(super) fn has_console_at(&mut self, http: SocketAddr) {
         let (process, _) = self.config.address.process_and_shard();

@@ -5,7 +5,8 @@ use std::str::FromStr;
 
 use thiserror::Error;
 use waltz_client::{
-    Client, ClientError, CreationId, FeedError, FeedOptions, Mark, PartitionId, TransactionId,
+    Client, ClientError, CreationId, Feed, FeedError, FeedOptions, LogFork, Mark, PartitionId,
+    TransactionId,
 };
 
 /// A mark, `17` or `none`, or the same with the id of its log: `17@00000000000000c5`.
@@ -26,6 +27,38 @@ pub struct LogMark {
 pub struct AmbiguousMark {
     mark: Mark,
     name: String,
+}
+
+/// The error of a feed. Its message names the fork, if the feed's mark is beyond one.
+#[derive(Debug, Error)]
+pub struct FeedFailure {
+    /// The error.
+    pub error: FeedError,
+    /// The fork.
+    pub fork: Option<LogFork>,
+}
+
+impl FeedFailure {
+    /// The failure of a feed that has ended with this error.
+    pub fn of(feed: &Feed, error: FeedError) -> Self {
+        Self { error, fork: feed.fork() }
+    }
+}
+
+impl fmt::Display for FeedFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (FeedError::OtherLog { partition, .. }, Some(LogFork { former, log, shared })) =
+            (&self.error, self.fork)
+        else {
+            return self.error.fmt(f);
+        };
+        write!(
+            f,
+            "partition {partition}: log {former} forked after {shared}, when it was recovered by force or \
+             restored, and goes on as log {log}. The mark is beyond the fork, so it may include lost \
+             transactions: read the log again after {shared}@{log}"
+        )
+    }
 }
 
 impl LogMark {
@@ -100,7 +133,8 @@ pub async fn had_others(client: &Client, name: &str) -> Result<bool, ClientError
 }
 
 /// Makes sure that a partition has the log that a mark is of, and that it goes as far. What most replicas
-/// confirm counts: a new server may not know yet how far that is.
+/// confirm counts: a new server may not know yet how far that is. Returns the log's identity, which is another
+/// one if the log has forked after the mark.
 ///
 /// # Errors
 /// When it is another one, or ends before, or nobody can tell.
@@ -108,15 +142,16 @@ pub async fn reach(
     client: &Client,
     partition: PartitionId,
     LogMark { mark, log }: LogMark,
-) -> Result<(), FeedError> {
+) -> Result<Option<CreationId>, FeedFailure> {
     let options = FeedOptions::new().headers_only().until_now();
     let options = match log {
         Some(log) => options.log(log),
         None => options,
     };
-    match client.feed_with(partition, mark, options).next().await {
-        Some(Err(error)) => Err(error),
-        Some(Ok(_)) | None => Ok(()),
+    let mut feed = client.feed_with(partition, mark, options);
+    match feed.next().await {
+        Some(Err(error)) => Err(FeedFailure::of(&feed, error)),
+        Some(Ok(_)) | None => Ok(feed.log()),
     }
 }
 

@@ -22,7 +22,10 @@ pub use timestamp::{TIME_FORMS, parse_moment};
 /// # Errors
 /// When it is no number, or one of a later version.
 pub fn parse_protocol_version(text: &str) -> Result<Version, String> {
-    let number: u16 = text.parse().map_err(|_| "write a number".to_owned())?;
+    if text == "newest" {
+        return Ok(Version::NEWEST);
+    }
+    let number: u16 = text.parse().map_err(|_| "write a number, or `newest`".to_owned())?;
     Version::try_from(number.max(Version::OLDEST.0)).map_err(|error| error.to_string())
 }
 

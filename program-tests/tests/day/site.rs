@@ -76,6 +76,9 @@ impl Site {
         }
         fs::create_dir_all(archive)?;
         site.start(founder).await?;
+        if is_old {
+            site.admin("cluster upgrade").await?;
+        }
         Ok(site)
     }
 

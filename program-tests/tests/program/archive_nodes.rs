@@ -54,7 +54,9 @@ impl Site {
     fn until_archived(&self, expected: &[u64]) {
         let count = |line: &Value| {
             let is_whole = line["first"] == 0 && line["missing"] == Value::Array(vec![]);
-            line["last"].as_u64().filter(|_| is_whole && line["doubles"] == 0).map(|last| last + 1)
+            // Only the objects in a partition's folder are rid of duplicates at once.
+            let is_tidy = line["doubles"] == 0 || self.path("archive/batches").exists();
+            line["last"].as_u64().filter(|_| is_whole && is_tidy).map(|last| last + 1)
         };
         let is_so = || {
             let mut counts: Vec<_> = self.lines().iter().map(count).collect();
@@ -160,7 +162,7 @@ fn a_node_refuses_appends_while_its_disk_has_less_room_than_it_is_to_keep_free()
 #[test]
 fn the_objects_of_a_quiet_log_are_joined() {
     let site = Site::new();
-    let node = site.start("node", &[]);
+    let node = site.start("node", &["--archive-batch-for=0s"]);
     for count in 1..=20 {
         append(&node, 0, 1);
         site.until_archived(&[count]);
@@ -257,8 +259,14 @@ fn settings_that_do_not_go_together_are_named() {
 
 #[test]
 fn a_disk_that_comes_and_goes_within_a_turn_gets_every_transaction() {
+    for batch_for in ["0s", "300ms"] {
+        swap_the_disk_during_appends(batch_for);
+    }
+}
+
+fn swap_the_disk_during_appends(batch_for: &str) {
     let site = Site::new();
-    let node = site.start("node", &[]);
+    let node = site.start("node", &["--archive-batch-for", batch_for]);
     append(&node, 0, 100);
     site.until_archived(&[100]);
     let (archive, other) = (site.path("archive"), site.path("other"));

@@ -57,7 +57,7 @@ impl Site {
 
 #[test]
 fn an_upload_that_is_never_answered_is_logged_counted_and_sent_again() {
-    let site = Site::new(Quirks { put_delays: vec![(".waltz", Duration::MAX)], ..<_>::default() });
+    let site = Site::new(Quirks { put_delays: vec![(".batch", Duration::MAX)], ..<_>::default() });
     let node = site.start();
     append(&node, 0, 10);
     wait_until(|| site.logged().contains("has not answered the request to write"), "it is logged");

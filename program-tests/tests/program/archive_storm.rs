@@ -44,7 +44,8 @@ async fn weather(url: &str, variables: &[(String, String)], take_away: impl Fn(b
     plan.places = vec![Place { prefix, ..Place::default() }; NODES as usize];
     let is_long = storm() >= LONG;
     let keep = format!("--archive-keep={}", if is_long { KEEP } else { 64 << 10 });
-    let settings = [&format!("--archive={url}"), &keep, "--archive-lag=1s"];
+    let settings =
+        [&format!("--archive={url}"), &keep, "--archive-lag=1s", "--archive-batch-for=0s"];
     plan.arguments = settings.map(str::to_owned).into();
     let mut cluster = LocalCluster::start(&plan).await.unwrap();
     let addresses = cluster.addresses();

@@ -132,7 +132,17 @@ fn the_benchmarks_say_what_they_measured() {
         assert_eq!(json_lines(&output)[0]["turns"], 2);
     }
     let store = format!("--store={}", directory.path().display());
-    let output = waltz(["bench", "archive", "--json", "--history=2M", "--keep=8M", &data, &store]);
+    let output = waltz([
+        "bench",
+        "archive",
+        "--json",
+        "--history=2M",
+        "--keep=8M",
+        "--restore",
+        "--trickle=0",
+        &data,
+        &store,
+    ]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let archived = json_lines(&output)[0]["archive_bytes"].as_u64().unwrap();
     assert!((64 << 10..1 << 20).contains(&archived), "JSON shrinks to a third: {archived}");

@@ -5,7 +5,7 @@ use std::process::{Output, Stdio};
 
 use super::archive_follow::{append, log, wait_until};
 use super::archive_storm::seaweed;
-use super::restore::{Follower, Site, done, now, order, orders};
+use super::restore::{Follower, Site, assert_refuses_appends, done, order, orders};
 use super::support::{Node, assert_fails, bounded_command, json_lines};
 
 struct Drill {
@@ -51,14 +51,11 @@ fn a_deleted_log_is_restored_and_a_lost_cluster_fails_over_and_back() {
     let _follower = Follower::start_in(&drill.variables, &standby, east);
 
     order(&primary, "orders", "the last order");
-    let (deleted, before_mistake) = (orders(&primary, "orders"), now());
+    let deleted = orders(&primary, "orders");
     done(primary.run(["admin", "log", "delete", "orders", "--yes"]));
-    drill.until_restorable(east, 1, 100);
-    let rescue = drill.site.plain("rescue");
-    done(drill.restore(east, &before_mistake, &rescue));
-    assert_eq!((deleted.len(), orders(&rescue, "orders")), (1, deleted));
+    done(drill.restore(east, "--log=orders", &primary));
+    assert_eq!((deleted.len(), &orders(&primary, "orders")), (1, &deleted));
 
-    // That restore has left the original's archiving alone.
     append(&primary, 0, 50);
     wait_until(|| log(&standby, 0).len() == 150, "the standby follows");
     let history = log(&primary, 0);
@@ -67,14 +64,28 @@ fn a_deleted_log_is_restored_and_a_lost_cluster_fails_over_and_back() {
     assert_eq!(log(&standby, 0), history);
     append(&standby, 0, 25);
 
-    drill.until_restorable(west, 1, 175);
+    drill.until_restorable(west, 2, 176);
     let rebuilt = drill.archiving("east-2", east_again);
     assert_fails(&drill.restore(east, "--take-over", &rebuilt), 1, "has already taken over");
-    done(drill.restore(west, "--take-over", &rebuilt));
+    append(&standby, 0, 1);
+    done(drill.run(&[
+        "restore",
+        west,
+        "--take-over",
+        "--stop-original",
+        &standby.address,
+        "--server",
+        &rebuilt.address,
+    ]));
+    assert_refuses_appends(&standby, "default", "the cluster is sealed");
+    assert_eq!(orders(&rebuilt, "orders"), deleted);
     assert_eq!(log(&rebuilt, 0), log(&standby, 0));
     append(&rebuilt, 0, 1);
-    drill.until_restorable(east_again, 1, 176);
-    for archive in [east, west, east_again] {
+    drill.until_restorable(east_again, 2, 178);
+    let moved = "s3://backups/moved";
+    done(drill.run(&["archive", "move", east_again, "--to", moved]));
+    drill.until_restorable(moved, 2, 178);
+    for archive in [east, west, moved] {
         done(drill.run(&["archive", "verify", archive]));
     }
 }

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::first_release::{data, sample};
 use super::load;
+use super::restore::done;
 use super::support::{Node, fed, json_lines, stdout, waltz};
 
 fn text(path: &Path) -> &str {
@@ -45,6 +46,7 @@ fn a_node_goes_on_with_its_data() {
     assert_eq!((&described["start"], &described["hwm"]), (&json!(19), &json!(49)));
     assert_eq!((&consumer["name"], &consumer["applied"]), (&json!("audit"), &json!(29)));
 
+    done(node.run(["admin", "cluster", "upgrade", "--yes"]));
     let append = ["append", "--partition=0", "--write-lock=account:3", "--data=today"];
     assert!(node.run(append).status.success());
     assert_eq!(node.stop(), Some(0));
@@ -92,6 +94,15 @@ async fn a_cluster_no_longer_needs_its_first_node() {
         data(&format!("cluster/{node}"), &directory.path().join(node));
     }
     let mut cluster = load::start(directory.path(), 3, 3).await;
+    done(waltz([
+        "admin",
+        "cluster",
+        "upgrade",
+        "--yes",
+        "--timeout=60s",
+        "--server",
+        &cluster.addresses()[0],
+    ]));
     // The others have the record, too, as soon as one of them could go on with it.
     load::until_said(directory.path(), 1, "nodes 1, 2 and 3 keep the cluster's record").await;
     cluster.kill(0).await.unwrap();

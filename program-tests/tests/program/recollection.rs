@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use super::load;
 use super::support::{Node, json_lines, stdout};
 
-fn start(directory: &Path, node: u32, args: &[&str]) -> Node {
+pub(crate) fn start(directory: &Path, node: u32, args: &[&str]) -> Node {
     let log = directory.join(format!("node-{node}.log"));
     let log = File::options().create(true).append(true).open(log).unwrap();
     let number = format!("--node={node}");
@@ -17,13 +17,13 @@ fn start(directory: &Path, node: u32, args: &[&str]) -> Node {
     Node::start_logging(&directory.join(format!("node-{node}")), &args, log.into())
 }
 
-fn said(directory: &Path, node: u32, text: &str) -> bool {
+pub(crate) fn said(directory: &Path, node: u32, text: &str) -> bool {
     let log = std::fs::read_to_string(directory.join(format!("node-{node}.log"))).unwrap();
     log.contains(text)
 }
 
 /// Runs a command until it succeeds: a node that has just started is not known yet.
-fn run_soon<const N: usize>(node: &Node, args: [&str; N]) {
+pub(crate) fn run_soon<const N: usize>(node: &Node, args: [&str; N]) {
     let begun = Instant::now();
     while !node.run(args).status.success() {
         assert!(begun.elapsed() < Duration::from_secs(60), "{args:?}");
@@ -32,7 +32,7 @@ fn run_soon<const N: usize>(node: &Node, args: [&str; N]) {
 
 /// Runs a command that has to succeed.
 #[track_caller]
-fn run<const N: usize>(node: &Node, args: [&str; N]) -> String {
+pub(crate) fn run<const N: usize>(node: &Node, args: [&str; N]) -> String {
     let output = node.run(args);
     assert!(output.status.success(), "{args:?}: {output:?}");
     stdout(&output)

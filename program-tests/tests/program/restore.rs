@@ -36,10 +36,15 @@ impl Site {
 
     /// A node that writes its archive, and keeps a kibibyte of each partition.
     pub(crate) fn archiving(&self, name: &str) -> Node {
+        self.archiving_with(name, &[])
+    }
+
+    /// The same, with further flags.
+    pub(crate) fn archiving_with(&self, name: &str, more: &[&str]) -> Node {
         let archive = format!("--archive={}", self.archive(name));
         let args = [&archive, "--partitions=1", "--archive-keep=1K", "--archive-lag=200ms"];
         let said = File::create(self.path(&format!("{name}.log"))).unwrap();
-        Node::start_logging(&self.path(name), &args, said.into())
+        Node::start_logging(&self.path(name), &[&args, more].concat(), said.into())
     }
 
     /// The newest moment that an archive has whole, and how many transactions there were.
@@ -60,6 +65,12 @@ impl Site {
 pub(crate) fn done(output: Output) -> Output {
     assert!(output.status.success(), "{output:?}");
     output
+}
+
+#[track_caller]
+pub(crate) fn assert_refuses_appends(node: &Node, log: &str, reason: &str) {
+    let output = node.run(["append", "--log", log, "--partition=0", "--data=late"]);
+    assert!(!output.status.success() && stdout(&output).contains(reason), "{output:?}");
 }
 
 pub(crate) fn now() -> String {
@@ -93,7 +104,7 @@ fn logs(node: &Node) -> Vec<[Value; 4]> {
 }
 
 /// The identity of the first log in an archive.
-fn identity(archive: &str) -> String {
+pub(crate) fn identity(archive: &str) -> String {
     let listed = json_lines(&waltz(["archive", "list", archive, "--json"]));
     listed[0]["creation"].as_str().unwrap().to_owned()
 }

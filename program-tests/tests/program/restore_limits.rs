@@ -130,7 +130,8 @@ fn consumer_marks_are_recorded_as_they_move() {
 #[test]
 fn a_lost_newest_object_costs_only_its_own_transactions() {
     let site = Site::new();
-    let (old, archive) = (site.archiving("old"), site.archive("old"));
+    let (old, archive) =
+        (site.archiving_with("old", &["--archive-batch-for=0s"]), site.archive("old"));
     append(&old, 0, 100);
     site.until_whole("old", 100);
     append(&old, 0, 1);

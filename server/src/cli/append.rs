@@ -23,8 +23,8 @@ use serde::Serialize;
 use tokio::io::BufReader;
 use tokio::time::{Instant, sleep, timeout};
 use waltz_client::{
-    Append, AppendError, AppendRequest, Client, LockId, NoDatabase, PartitionId, Partitions,
-    RefusedAppend, ReservedLabel, TransactionId,
+    Append, AppendError, AppendRequest, Client, CreationId, LockId, NoDatabase, PartitionId,
+    Partitions, RefusedAppend, ReservedLabel, TransactionId,
 };
 use waltz_core::limits::Limits;
 use waltz_core::record::{HEADER_BYTES, RecordError};
@@ -160,7 +160,7 @@ pub(super) async fn run(mut args: AppendArgs) -> anyhow::Result<Exit> {
         .partitions(Partitions::from_iter([partition]))
         .max_outstanding(PIPELINE)
         .limits(limits);
-    let follows = match args.at.and_then(|at| at.log) {
+    let follows = match current_log(&args).await? {
         Some(log) => NoDatabase::newest().log(log),
         None => NoDatabase::newest(),
     };
@@ -168,9 +168,6 @@ pub(super) async fn run(mut args: AppendArgs) -> anyhow::Result<Exit> {
     require_partition(&client, partition).await?;
     if let Some(at) = args.at {
         args.server.require_certain(&client, at).await?;
-        if at.log.is_some() {
-            reach(&client, partition, at).await?;
-        }
     }
     let output = Some(Output::aside());
     let mut appender = Appender { client, args, output, exit: Exit::Success, unanswered: None };
@@ -180,6 +177,18 @@ pub(super) async fn run(mut args: AppendArgs) -> anyhow::Result<Exit> {
     }
     appender.client.close().await;
     Ok(appender.exit)
+}
+
+/// The log to append to, if `--at` names one. After a fork that is the log which has taken its place.
+async fn current_log(args: &AppendArgs) -> anyhow::Result<Option<CreationId>> {
+    let Some(at) = args.at.filter(|at| at.log.is_some()) else { return Ok(None) };
+    let client =
+        connect(args.server.config().partitions(Partitions::none()), NoDatabase::newest()).await?;
+    let partition = PartitionId(args.partition);
+    require_partition(&client, partition).await?;
+    let current = reach(&client, partition, at).await?;
+    client.close().await;
+    Ok(current.or(at.log))
 }
 
 /// A file's content, unless no record has room for it.

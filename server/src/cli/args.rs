@@ -57,8 +57,10 @@ pub enum Command {
     /// Back up the cluster to a folder, or one partition to a file
     #[command(subcommand)]
     Backup(backup::BackupCommand),
-    /// Fill a new cluster from an archive or a backup, as of any moment; or have it follow one
+    /// Restore a cluster or one log from an archive or a backup, as of any time; or follow an archive
     Restore(restore::RestoreArgs),
+    /// Find out what a cluster has lost and which recovery fits, and carry that out
+    Recover(admin::recover::RecoverArgs),
     /// Write, show and check an archive of transactions
     #[command(subcommand)]
     Archive(archive::ArchiveCommand),

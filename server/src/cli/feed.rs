@@ -16,6 +16,7 @@ use waltz_node::exit::Exit;
 use waltz_node::output::{Output, reader_gone};
 use waltz_node::silence::silence;
 use waltz_node::values::lock_name::lock_or_hash;
+use waltz_node::values::log_mark::FeedFailure;
 use waltz_node::values::log_mark::LogMark;
 use waltz_node::values::parse_moment;
 
@@ -118,11 +119,14 @@ enum Reader {
 }
 
 impl Reader {
-    async fn next_batch(&mut self) -> Option<Result<Vec<Transaction>, FeedError>> {
-        match self {
-            Self::One(feed) => feed.next_batch().await,
-            Self::All(feed) => feed.next_batch().await,
-        }
+    async fn next_batch(&mut self) -> Option<anyhow::Result<Vec<Transaction>>> {
+        Some(match self {
+            Self::One(feed) => feed.next_batch().await?.map_err(|error| match error {
+                FeedError::OtherLog { .. } => FeedFailure::of(feed, error).into(),
+                error => error.into(),
+            }),
+            Self::All(feed) => feed.next_batch().await?.map_err(Into::into),
+        })
     }
 
     /// What was given out.

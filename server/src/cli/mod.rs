@@ -53,7 +53,11 @@ pub fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Restore(args) if args.follow => {
             beside_its_client(until_stopped(restore::run(args)))
         }
-        Command::Restore(args) => beside_its_client(interruptible(restore::run(args))),
+        Command::Restore(args) => {
+            restore::confirm(&args)?;
+            beside_its_client(interruptible(restore::run(args)))
+        }
+        Command::Recover(args) => beside_its_client(admin::recover::run(args)),
         Command::Archive(command) if command.goes_on() => {
             beside_its_client(until_stopped(archive::run(command)))
         }

@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
-use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use waltz_archive::backup::Backup;
@@ -44,7 +43,7 @@ impl Operator {
     pub(super) async fn wait_for_restore_point(&self) -> anyhow::Result<WallTime> {
         let now = self.scene.now();
         let is_current = async || {
-            let state = State::of(&self.folder().archive, Moment::Newest, &BTreeMap::new()).await?;
+            let state = State::of(&self.folder().open(), Moment::Newest, &BTreeMap::new()).await?;
             let (time, image) =
                 (state.time.expect("it is a restore point"), Image::of_state(state).await?);
             self.ledger.borrow().check(&image, &Expected::within(now..=now)).map(|()| time)
@@ -67,7 +66,7 @@ impl Operator {
             .change_quality(|store| store.latency = Latency::micros(30_000, 200_000));
         let backup = Backup {
             client,
-            to: &folder.archive,
+            to: &folder.open(),
             without_archive: self.scene.one_in(2),
             timeout: TIMEOUT,
             progress: &|_, _| {},
@@ -84,10 +83,10 @@ impl Operator {
         };
         backup.create(connect, pending()).await?;
         self.scene.world.calm();
-        verify(&folder.archive, false).await?;
+        verify(&folder.open(), false).await?;
         let time = *folder.published().last().context("it has no restore point")?;
         let mut image =
-            Image { is_backup: true, ..image_at(&folder.archive, Moment::Newest).await? };
+            Image { is_backup: true, ..image_at(&folder.open(), Moment::Newest).await? };
         let mut starts = starts.take().into_iter();
         for (id, log) in &mut image.logs {
             let is_whole = !backup.without_archive && !self.ledger.borrow().logs[id].may_have_gaps;
@@ -98,21 +97,9 @@ impl Operator {
         self.ledger.borrow().check(&image, &Expected::within(time..=time))
     }
 
-    pub(super) async fn prune(&self) -> anyhow::Result<()> {
-        let archive = &self.folder().archive;
-        for log in archive.deleted_logs(self.scene.now(), Duration::ZERO).await? {
-            self.scene.note(format_args!("prunes log {}", log.id.0));
-            let exists = self.ledger.borrow().current().iter().any(|(id, _)| *id == log.id);
-            ensure!(!exists, "log {} exists, and would be pruned", log.name);
-            self.ledger.borrow_mut().log(log.id).is_pruned = true;
-            archive.prune(&log).await?;
-        }
-        Ok(())
-    }
-
-    /// Checks the archive of a lost cluster, whose first restore point with all its logs was `first`.
-    pub(super) async fn audit(&self, first: WallTime) -> anyhow::Result<()> {
-        let archive = &self.folder().archive;
+    /// Checks the archive of a lost cluster.
+    pub(super) async fn audit(&self) -> anyhow::Result<()> {
+        let archive = &self.folder().open();
         let accept_gaps = self.ledger.borrow().may_have_gaps();
         verify(archive, accept_gaps).await?;
         let too_early = State::of(archive, Moment::At(WallTime(1)), &BTreeMap::new()).await;
@@ -121,7 +108,7 @@ impl Operator {
             Err(MomentError::TooEarly { .. } | MomentError::BeforeRestore { .. })
         );
         ensure!(is_refused, "a time before the archive began is not refused");
-        let samples = self.samples(first);
+        let samples = self.samples();
         for expected in &samples {
             let context = || format!("a restore to {expected:?}");
             let image = image_at(archive, Moment::At(*expected.transactions.end()))
@@ -136,8 +123,8 @@ impl Operator {
     }
 
     /// The last restore point, a random one, and the times around some changes of logs.
-    fn samples(&self, first: WallTime) -> Vec<Expected> {
-        let points = self.folder().published().split_off(&first);
+    fn samples(&self) -> Vec<Expected> {
+        let points = self.folder().published();
         let before = |time| points.range(..=time).next_back().copied();
         let after = |time| points.range(time..).next().copied();
         let mut times: BTreeSet<_> = points.last().copied().into_iter().collect();
@@ -163,8 +150,8 @@ impl Operator {
     /// Removes an object or flips a bit in it, checks the archive, and puts the object back.
     async fn damage(&self, samples: &[Expected]) -> anyhow::Result<()> {
         let store = self.scene.world.store();
-        let folder = if self.scene.one_in(3) { "cluster/" } else { "partition-" };
-        let names = store.list(&format!("{}/{folder}", self.site.name)).await?;
+        let folder = ["cluster/", "batches/", "partition-", "partition-"][self.scene.below(4)];
+        let names = store.list(&format!("{}/{folder}", self.folder().open().url())).await?;
         let Some(name) = self.scene.pick(&names) else { return Ok(()) };
         let intact = store.get(&name).await?;
         if self.scene.one_in(3) {
@@ -182,7 +169,7 @@ impl Operator {
 
     /// Each restore must be right, or say what is wrong. If one to a restore point fails, so must verification.
     async fn check_damaged(&self, samples: &[Expected]) -> anyhow::Result<()> {
-        let archive = &self.folder().archive;
+        let archive = &self.folder().open();
         let is_damaged = verify(archive, false).await.is_err();
         for sample in samples {
             let expected =

@@ -23,7 +23,7 @@ use super::Scene;
 /// An archive in the simulated store.
 #[derive(Debug, Clone)]
 pub(super) struct Folder {
-    pub(super) archive: Archive,
+    archive: Archive,
     bucket: Arc<Bucket>,
 }
 
@@ -33,6 +33,26 @@ impl Folder {
         let bucket = Arc::new(Bucket { store, has_conditions, published: Mutex::default() });
         let archive = Archive::in_store(bucket.clone(), name.into(), madsim::rand::random);
         Self { archive: archive.with_planted(scene.planted), bucket }
+    }
+
+    /// Opens the archive, as a new process does.
+    pub(super) fn open(&self) -> Archive {
+        self.archive.reopened()
+    }
+
+    /// An empty folder to which this archive is moved.
+    pub(super) fn new_place(&self, scene: &Scene) -> Self {
+        let archive = Archive::in_store(
+            self.bucket.clone(),
+            scene.unique("moved").into(),
+            madsim::rand::random,
+        );
+        Self { archive: archive.with_planted(scene.planted), bucket: self.bucket.clone() }
+    }
+
+    /// The restore points before this time are no longer checked.
+    pub(super) fn forget_before(&self, first: WallTime) {
+        self.bucket.published.lock().expect("a panic ends the run").retain(|time| *time >= first);
     }
 
     /// A delayed write may have put an older `newest.catalog` back just before the cluster was lost. Restores to later

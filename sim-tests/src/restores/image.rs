@@ -97,7 +97,7 @@ impl Image {
     pub(super) async fn of_state(state: State) -> anyhow::Result<Self> {
         let mut image = Self {
             reports_pruned: !state.pruned.is_empty(),
-            reports_unlisted: !state.unlisted.is_empty(),
+            reports_unlisted: !state.unlisted.is_empty() || !state.undated.is_empty(),
             ..Self::default()
         };
         for log in state.logs {
@@ -132,14 +132,20 @@ impl Image {
         site.wait_until_served().await?;
         let (client, mut image) = (site.connect(ALL_LOGS).await?, Self::default());
         for (id, shape) in Shape::of_all(&client).await? {
-            let (client, mut partitions) = (site.connect(&shape.name).await?, Vec::new());
-            for partition in (0..shape.partitions).map(PartitionId) {
-                let entries = read(&client, partition).await?;
-                partitions.push(PartitionImage { entries, ..PartitionImage::default() });
-            }
-            image.logs.insert(id, LogImage { shape, partitions });
+            image.logs.insert(id, LogImage::read(site, shape).await?);
         }
         Ok(image)
+    }
+}
+
+impl LogImage {
+    pub(super) async fn read(site: &Site, shape: Shape) -> anyhow::Result<Self> {
+        let (client, mut partitions) = (site.connect(&shape.name).await?, Vec::new());
+        for partition in (0..shape.partitions).map(PartitionId) {
+            let entries = read(&client, partition).await?;
+            partitions.push(PartitionImage { entries, ..PartitionImage::default() });
+        }
+        Ok(Self { shape, partitions })
     }
 }
 

@@ -20,8 +20,8 @@ pub(super) type Span = RangeInclusive<WallTime>;
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     pub(super) logs: BTreeMap<LogId, LogHistory>,
-    /// All appends, by the serial number that is their data.
-    pub(super) appends: BTreeMap<u64, Append>,
+    /// All appends, by their partition and the serial number that is their data.
+    pub(super) appends: BTreeMap<(PartitionId, u64), Append>,
 }
 
 #[derive(Debug, Default)]
@@ -32,6 +32,8 @@ pub(super) struct LogHistory {
     pub(super) may_have_gaps: bool,
     pub(super) has_forked: bool,
     pub(super) is_pruned: bool,
+    /// The operator has let its transactions up to this time expire.
+    pub(super) expired: Option<WallTime>,
 }
 
 #[derive(Debug)]
@@ -68,18 +70,25 @@ impl Ledger {
     /// The history of a cluster that began with this image.
     pub(super) fn beginning_with(image: &Image) -> Self {
         let mut ledger = Self::default();
-        for (log, LogImage { shape, partitions }) in &image.logs {
-            ledger.change(*log, WallTime(0)..=WallTime(0), Some(shape.clone()));
-            for (number, one) in (0..).zip(partitions) {
-                let partition = PartitionId::of(*log, number);
-                for Entry { id, time, serial } in one.entries.iter().copied() {
-                    let append =
-                        Append { partition, span: time..=time, id: Some(id), given_up: None };
-                    ledger.appends.insert(serial, append);
-                }
-            }
+        for (log, restored) in &image.logs {
+            ledger.add_restored(*log, restored, None);
         }
         ledger
+    }
+
+    /// Adds a log with the transactions that it was restored with: within a span, or before the cluster began.
+    pub(super) fn add_restored(&mut self, log: LogId, restored: &LogImage, span: Option<&Span>) {
+        let span_or = |time| span.cloned().unwrap_or(time..=time);
+        self.change(log, span_or(WallTime(0)), Some(restored.shape.clone()));
+        for (number, one) in (0..).zip(&restored.partitions) {
+            let partition = PartitionId::of(log, number);
+            for Entry { id, time, serial } in one.entries.iter().copied() {
+                self.appends.insert(
+                    (partition, serial),
+                    Append { partition, span: span_or(time), id: Some(id), given_up: None },
+                );
+            }
+        }
     }
 
     pub(super) fn log(&mut self, log: LogId) -> &mut LogHistory {
@@ -124,7 +133,12 @@ impl Ledger {
         Ok(())
     }
 
-    fn check_log(&self, log: LogId, image: &Image, expected: &Expected) -> anyhow::Result<()> {
+    pub(super) fn check_log(
+        &self,
+        log: LogId,
+        image: &Image,
+        expected: &Expected,
+    ) -> anyhow::Result<()> {
         let (history, found) = (&self.logs[&log], image.logs.get(&log));
         let partitions = found.map_or(&[][..], |log| &log.partitions);
         // Between restore points, an unsafe recovery may have lost transactions before they were archived.
@@ -150,17 +164,25 @@ impl Ledger {
             return Ok(());
         }
         let own = self.appends.iter().filter(|(_, append)| append.partition.log() == log);
-        for (serial, append) in own.filter(|(_, append)| append.is_required(&expected.transactions))
+        for ((_, serial), append) in
+            own.filter(|(_, append)| append.is_required(&expected.transactions))
         {
             let is_accounted_for = match partitions.get(append.partition.within_log().0 as usize) {
                 Some(one) => {
                     one.entries.iter().any(|entry| entry.serial == *serial)
                         || append.id.is_some_and(|id| one.left_out.includes(id))
+                        || Some(*append.span.start()) <= history.expired
                         || one.reports_gap
                         || one.reports_unproven_end && may_lack && expected.is_between_points()
                 }
-                // A partition that no restore point has may have left no trace in the archive.
-                None => expected.is_between_points() && (image.reports_unlisted || may_lack),
+                // A partition that no restore point has may have left no trace in the archive, or only what it was
+                // restored with.
+                None => {
+                    expected.is_between_points()
+                        && (image.reports_unlisted
+                            || may_lack
+                            || append.span == history.changes[0].0)
+                }
             };
             ensure!(is_accounted_for, "it lacks {append:?}");
         }
@@ -177,11 +199,10 @@ impl Ledger {
         let is_dense = found.entries.is_sorted_by(|one, next| one.id.next() == next.id);
         ensure!(is_dense, "the ids of {partition} are not dense");
         for entry in &found.entries {
-            let append = self.appends.get(&entry.serial);
+            let append = self.appends.get(&(partition, entry.serial));
             let append = append.with_context(|| format!("nobody appended {entry:?}"))?;
-            let is_same = append.partition == partition
-                && append.id.is_none_or(|id| id == entry.id)
-                && entry.time <= *append.span.end();
+            let is_same =
+                append.id.is_none_or(|id| id == entry.id) && entry.time <= *append.span.end();
             ensure!(is_same, "{partition} has {entry:?} for {append:?}");
             let is_lost =
                 append.given_up.as_ref().is_some_and(|at| at.end() < expected.metadata.start());

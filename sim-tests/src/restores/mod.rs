@@ -12,9 +12,11 @@ mod bucket;
 mod faults;
 mod image;
 mod ledger;
+mod one_log;
 mod operator;
 mod site;
 mod standby;
+mod upkeep;
 mod writer;
 
 use std::cell::Cell;
@@ -39,7 +41,7 @@ use site::Site;
 use standby::Standby;
 
 /// The planted bugs that only these runs find.
-pub const RESTORE_BUGS: [PlantedBug; 10] = [
+pub const RESTORE_BUGS: [PlantedBug; 14] = [
     PlantedBug::FollowAfterTakeover,
     PlantedBug::ArchiveIgnoresFork,
     PlantedBug::DeleteUnarchived,
@@ -50,6 +52,10 @@ pub const RESTORE_BUGS: [PlantedBug; 10] = [
     PlantedBug::RewindFollower,
     PlantedBug::ForgetRestorePoint,
     PlantedBug::SkipLostManifest,
+    PlantedBug::AppendWhileSealed,
+    PlantedBug::DropBatchEarly,
+    PlantedBug::PruneSharedFolder,
+    PlantedBug::MoveWithoutFence,
 ];
 
 /// The host of the operator and the applications.
@@ -58,7 +64,9 @@ const HOST: &str = "operator";
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// After this time the store has carried out and listed all late writes.
 const STORE_SETTLES: Duration = Duration::from_secs(3);
-const STEPS: [Step; 9] = [
+const STEPS: [Step; 11] = [
+    Step::RestoreLog,
+    Step::Undelete,
     Step::Create,
     Step::Create,
     Step::Rename,
@@ -169,16 +177,20 @@ async fn run_until_replaced(
     let scene = operator.scene.clone();
     let new_site =
         async || Site::start(&scene, if scene.one_in(3) { 3 } else { 1 }, next_archives).await;
-    let first = operator.wait_for_restore_point().await?;
+    // Earlier restore points are those of the empty cluster that was restored into.
+    operator.folder().forget_before(operator.wait_for_restore_point().await?);
     let mut standby = None;
     if scene.one_in(2) {
-        standby = Some(Standby::start(&scene, new_site().await?, &operator.folder().archive));
+        standby = Some(Standby::start(&scene, new_site().await?, &operator.folder().open()));
     }
     operator.start_writers().await?;
     for _ in 0..2 + scene.below(5) {
         take_steps(&mut operator, standby.as_ref()).await?;
         standby.iter().for_each(|standby| standby.set_hanging(scene.one_in(2)));
         scene.pause_up_to(1_000).await;
+    }
+    if let Some(standby) = standby.take_if(|_| scene.one_in(5)) {
+        return standby.take_over_running(&mut operator).await.context("the planned takeover");
     }
     if scene.one_in(2) {
         operator.stop_writers().await;
@@ -191,18 +203,18 @@ async fn run_until_replaced(
         let next = standby.take_over(&operator).await.context("the takeover")?;
         // Idle nodes would take most of the time that the audit costs.
         next.site.crash();
-        operator.audit(first).await?;
+        operator.audit().await?;
         next.site.boot_all();
         return Ok(next);
     }
-    operator.audit(first).await?;
-    operator.restore_into(new_site().await?, first).await.context("the restore")
+    operator.audit().await?;
+    operator.restore_into(new_site().await?).await.context("the restore")
 }
 
 /// Takes one step without a fault, or two beside one.
 async fn take_steps(operator: &mut Operator, standby: Option<&Standby>) -> anyhow::Result<()> {
     let scene = operator.scene.clone();
-    match scene.below(10) {
+    match scene.below(12) {
         0 | 1 if let Some(standby) = standby => standby.overtake_follower(operator).await,
         // A follower that has copied what a fork gives up has to begin again with empty nodes.
         0 | 1 if operator.site.hosts.len() > 1 => {
@@ -210,6 +222,9 @@ async fn take_steps(operator: &mut Operator, standby: Option<&Standby>) -> anyho
         }
         2 => operator.back_up().await.context("the backup"),
         3 => operator.prune().await,
+        // Followers would have to keep up with an expiry, and be restarted after a move.
+        4 if standby.is_none() => operator.expire().await.context("the expiry"),
+        5 if standby.is_none() => operator.move_archive().await.context("the move"),
         _ => {
             let struck =
                 standby.filter(|_| scene.one_in(4)).map_or(&operator.site, |it| &it.site).clone();

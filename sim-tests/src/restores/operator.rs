@@ -26,7 +26,7 @@ use super::{Scene, TIMEOUT, retry};
 /// Logs take turns with these names.
 const NAMES: [&str; 4] = ["orders", "payments", "audit", "scratch"];
 /// Nodes hear of a metadata change a little later than the operator does.
-const SPREADING: Duration = Duration::from_millis(100);
+pub(super) const SPREADING: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Step {
@@ -37,6 +37,10 @@ pub(super) enum Step {
     ToggleArchiving,
     Trim,
     Delete,
+    /// Restores a log as of an earlier time, beside the others.
+    RestoreLog,
+    /// Deletes a log, and restores it at once.
+    Undelete,
 }
 
 pub(super) struct Operator {
@@ -101,6 +105,8 @@ impl Operator {
             Step::Create => return self.create(new_name).await,
             Step::Trim => return self.trim(log).await,
             Step::Delete => return self.delete(log, shape).await,
+            Step::RestoreLog => return self.restore_log(new_name).await.map(drop),
+            Step::Undelete => return self.undelete(log, shape).await,
             Step::Rename => {
                 shape.name.clone_from(&new_name);
                 alter(Some(new_name), None, None)
@@ -149,7 +155,7 @@ impl Operator {
         self.start_writers().await
     }
 
-    async fn delete(&mut self, id: LogId, shape: Shape) -> anyhow::Result<()> {
+    pub(super) async fn delete(&mut self, id: LogId, shape: Shape) -> anyhow::Result<()> {
         if let Some(writer) = self.writers.remove(&id) {
             writer.stop().await;
         }

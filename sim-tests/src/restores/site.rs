@@ -1,6 +1,7 @@
 //! One of the clusters of a run. Its nodes run the production [`ArchiveService`] if it has an archive.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use waltz_archive::{ArchiveService, Packer};
@@ -29,6 +30,7 @@ pub(super) struct Site {
     pub(super) name: String,
     pub(super) hosts: Vec<Address>,
     pub(super) folder: Option<Folder>,
+    batch_for: Duration,
 }
 
 impl Site {
@@ -37,7 +39,8 @@ impl Site {
         let name = scene.unique("site");
         let hosts = (1..=nodes).map(|node| Address(format!("{name}-n{node}"))).collect();
         let folder = archives.then(|| Folder::new(scene, &name));
-        let site = Self { scene: scene.clone(), name, hosts, folder };
+        let batch_for = Duration::from_secs([0, 2, 6, 6, 60][scene.below(5)]);
+        let site = Self { scene: scene.clone(), name, hosts, folder, batch_for };
         site.boot_all();
         site.wait_until_served().await?;
         Ok(site)
@@ -64,7 +67,8 @@ impl Site {
         let service = self.folder.as_ref().map(|folder| ArchiveService {
             config: archiving::config(config.planted, config.node),
             client: ClientConfig::new([&host.0]).partitions(Partitions::none()).log(ALL_LOGS),
-            archive: folder.archive.clone(),
+            archive: folder.open(),
+            batch_for: self.batch_for,
             cluster: self.name.clone(),
             speaks: config.newest,
             packer: Packer::default(),
@@ -115,7 +119,7 @@ async fn serve(sim: SimWorld, host: SimHost, config: NodeConfig, service: Option
     let report = reporter(&sim, &host);
     let mut archive: Option<Box<dyn ArchivePort>> = None;
     if let Some(service) = service {
-        archive = Some(Box::new(SimArchivePort::new(service.archive.clone(), Usage::default())));
+        archive = Some(Box::new(SimArchivePort::new(service.archive.reopened(), Usage::default())));
         drop(madsim::task::spawn_local(service.run(host.runtime(), report.clone())));
     }
     let (net, timer) = (host.listener(), host.timer());

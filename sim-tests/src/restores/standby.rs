@@ -23,7 +23,7 @@ const BETWEEN_ROUNDS: Duration = Duration::from_millis(30);
 /// Within this time an age limit trims a log, and a resumed follower sends its requests.
 const AFTERMATH: Duration = Duration::from_millis(1_500);
 
-fn restore(client: Client, accept_gap: bool) -> Restore<'static> {
+pub(super) fn restore(client: Client, accept_gap: bool) -> Restore<'static> {
     Restore::new(client, RestoreOptions { accept_gap, timeout: TIMEOUT, progress: &|_, _| {} })
 }
 
@@ -41,7 +41,7 @@ impl Standby {
         let followers = [1, 2].map(|number| Address(format!("{}-follower-{number}", site.name)));
         let standby =
             Self { scene: scene.clone(), site, followers, reached: watch::Sender::new(None) };
-        standby.followers.iter().for_each(|host| standby.follow(host, archive.clone()));
+        standby.followers.iter().for_each(|host| standby.follow(host, archive.reopened()));
         standby
     }
 
@@ -102,7 +102,7 @@ impl Standby {
     /// Takes over from a lost cluster, and returns the operator of this one.
     pub(super) async fn take_over(self, lost: &Operator) -> anyhow::Result<Operator> {
         let newest =
-            lost.folder().archive.newest_catalog().await?.context("it has no restore point")?.time;
+            lost.folder().open().newest_catalog().await?.context("it has no restore point")?.time;
         let has_caught_up = async || {
             ensure!(*self.reached.borrow() >= Some(newest), "the followers stay behind");
             Ok(())
@@ -113,7 +113,7 @@ impl Standby {
         let time = self.reached.borrow().expect("it has caught up");
         // A cluster that is ahead of the archive can only take over without it.
         match self.scene.one_in(2) && time == newest {
-            true => restore.take_over(&lost.folder().archive).await?,
+            true => restore.take_over(&lost.folder().open()).await?,
             false => restore.take_over_without_archive().await?,
         };
         let mut next = lost.hand_over(self.site.clone(), newest..=time).await?;
@@ -122,6 +122,23 @@ impl Standby {
         }
         self.stop_followers();
         Ok(next)
+    }
+
+    /// Takes over from a cluster whose applications still append. No acknowledged transaction may be lost.
+    pub(super) async fn take_over_running(
+        self,
+        original: &mut Operator,
+    ) -> anyhow::Result<Operator> {
+        self.scene.note(format_args!("{} takes over from the running original", self.site.name));
+        let restore = restore(self.site.connect(ALL_LOGS_OF_COPY).await?, true);
+        restore
+            .take_over_from(original.connect().await?, &original.folder().open(), TIMEOUT)
+            .await?;
+        self.scene.pause_up_to(1_000).await;
+        original.lose_site();
+        self.stop_followers();
+        let now = self.scene.now();
+        original.hand_over(self.site, now..=now).await
     }
 
     /// The operator renames a log or creates one, and then a follower resumes that has hung since before the takeover.
@@ -137,14 +154,14 @@ impl Standby {
 
 impl Operator {
     /// Restores a random restore point into a new cluster, and returns its operator. The first attempt is killed.
-    pub(super) async fn restore_into(&self, site: Site, first: WallTime) -> anyhow::Result<Self> {
-        let points = Vec::from_iter(self.folder().published().split_off(&first));
+    pub(super) async fn restore_into(&self, site: Site) -> anyhow::Result<Self> {
+        let points = Vec::from_iter(self.folder().published());
         let time = self.scene.pick(&points).expect("it has a restore point");
         self.scene.note(format_args!("restores {time:?} into {}", site.name));
         let accept_gap = self.ledger.borrow().may_have_gaps();
         let attempt = async || {
             let client = site.connect(ALL_LOGS_OF_COPY).await?;
-            restore(client, accept_gap).to(&self.folder().archive, Moment::At(time)).await
+            restore(client, accept_gap).to(&self.folder().open(), Moment::At(time)).await
         };
         let limit = Duration::from_millis(self.scene.below(1_000) as u64);
         if timeout(limit, attempt()).await.ok().transpose()?.is_none() {

@@ -61,7 +61,7 @@ async fn append(scene: &Scene, client: &Client, log: LogId, ledger: &RefCell<Led
     let (partition, begun) = (PartitionId::of(log, number), scene.now());
     let note = |answered, id| {
         let append = Append { partition, span: begun..=answered, id, given_up: None };
-        ledger.borrow_mut().appends.insert(serial, append);
+        ledger.borrow_mut().appends.insert((partition, serial), append);
     };
     note(NEVER, None);
     let request = AppendRequest::new(serial.to_le_bytes().to_vec());

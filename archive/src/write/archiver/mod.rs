@@ -4,8 +4,10 @@
 //! consumers overtakes that consumer, and it advances only over pieces that the store lists and gives back sound. A
 //! new server goes on from its mark. [`waltz_core::archiving`] has the rules that make several writers safe.
 //!
-//! This file says when a partition has its turn. `pass.rs` writes, and `tidy.rs` joins and removes.
+//! This file says when a partition has its turn. `pass.rs` writes, `batch.rs` writes for many partitions at once,
+//! and `tidy.rs` joins and removes.
 
+pub(super) mod batch;
 mod pass;
 mod tidy;
 
@@ -16,6 +18,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::select;
 use futures_util::{StreamExt, stream};
 use waltz_client::{Client, ClientError, PartitionStatus, Terms};
@@ -30,9 +33,10 @@ use waltz_runtime::{Runtime, Timer};
 
 use super::tail::{self, Tail};
 use crate::format::packer::Packer;
-use crate::format::piece::{PIECE_BYTES, Piece};
+use crate::format::piece::{LogName, PIECE_BYTES, Piece};
 use crate::statistics::ArchiveStatistics;
 use crate::store::objects::PieceStore;
+use batch::{Batching, Round};
 
 /// So many partitions are written at a time.
 const AT_ONCE: usize = 4;
@@ -67,7 +71,7 @@ impl ArchiverConfig {
         Self { node, lag, urgent_bytes: u64::MAX, sizes, planted: Planted::NONE }
     }
 
-    fn pause(&self) -> Duration {
+    pub(super) fn pause(&self) -> Duration {
         (self.lag / 8).min(LONGEST_PAUSE)
     }
 }
@@ -126,6 +130,10 @@ struct Followed {
     cut_at: Option<Time>,
     /// Its next piece, while it is busy.
     tail: Option<Tail>,
+    /// When its folder was last listed.
+    listed_at: Option<Time>,
+    /// Its part of the round's batch.
+    section: Option<((LogName, Piece), Bytes)>,
     /// Since when its turns fail, and how long it waits for the next one.
     failing: Option<(Time, Duration)>,
 }
@@ -143,6 +151,8 @@ impl Followed {
             due: now,
             cut_at: None,
             tail: None,
+            listed_at: None,
+            section: None,
             failing: None,
         }
     }
@@ -177,23 +187,32 @@ impl Followed {
 }
 
 impl<R: Runtime, S: PieceStore> Archiver<R, S> {
-    /// Writes the archive until it is dropped. It may be dropped at any point.
+    /// Writes the archive until it is dropped, with objects of its own for each partition. It may be dropped at any point.
     pub async fn run(self, report: impl Fn(Report, &LogNames) + Send + Sync) {
+        self.run_with(None, report).await;
+    }
+
+    /// The same with batches. Then `store` must not list their sections.
+    pub(super) async fn run_with(
+        self,
+        batching: Option<Batching>,
+        report: impl Fn(Report, &LogNames) + Send + Sync,
+    ) {
         let (clock, mut followed) = (self.runtime.timer(), BTreeMap::new());
         let (mut reported, mut is_told_of) = (None::<Time>, false);
         loop {
             // A node that does not answer serves nothing.
-            let (served, partitions) = self.served().await.unwrap_or_default();
+            let (served, partitions, terms) = self.served().await.unwrap_or_default();
             let share = self.config.urgent_bytes / partitions.max(1) as u64;
             let (now, urgent) = (clock.now(), share.clamp(1, self.config.sizes.bytes));
             follow(&mut followed, served, now);
-            let mut turns = Vec::new();
-            for one in followed.values_mut().filter(|one| one.has_turn(now, urgent)) {
-                turns.push(self.turn(one, now, &report));
-            }
-            let ended: Vec<_> = stream::iter(turns).buffer_unordered(AT_ONCE).collect().await;
+            // The hold has this name once all servers can read batches.
+            let batching =
+                batching.as_ref().filter(|_| terms.new_logs().contains_key(ARCHIVE_HOLD));
+            let round = Round::new(self.config, batching, now, self.client.clock().wall_time());
+            let failure = self.take_turns(&mut followed, &round, urgent, &report).await;
             let may_report = reported.is_none_or(|last| now.since(last) >= BETWEEN_REPORTS);
-            if let Some(failure) = ended.into_iter().flatten().next().filter(|_| may_report) {
+            if let Some(failure) = failure.filter(|_| may_report) {
                 (reported, is_told_of) = (Some(now), true);
                 self.tell(&report, failure).await;
             }
@@ -223,9 +242,9 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         select(pin!(self.client.clock().sleep(self.config.pause())), pin!(any_full)).await;
     }
 
-    /// Returns the node's partitions that are to be archived, and the number of partitions in the cluster. Removes the
-    /// hold from logs that are excluded from the archive.
-    async fn served(&self) -> Option<(Vec<PartitionStatus>, usize)> {
+    /// Returns the node's partitions that are to be archived, the number of partitions in the cluster, and the
+    /// retention holds. Removes the hold from logs that are excluded from the archive.
+    async fn served(&self) -> Option<(Vec<PartitionStatus>, usize, Terms)> {
         let node = self.client.status(Some(self.config.node)).await.ok()?;
         let terms = match self.client.terms().await {
             // Former releases have none.
@@ -244,21 +263,61 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         let views = node.cluster.partitions.iter();
         let forks: BTreeMap<_, _> = views.map(|one| (one.partition, one.version.fork())).collect();
         served.retain(|one| forks.get(&one.partition) == Some(&one.version.fork()));
-        Some((served, node.cluster.partitions.len()))
+        Some((served, node.cluster.partitions.len(), terms))
     }
 
-    /// One turn of a partition. Returns its failure, if that is worth a report.
+    /// Gives a turn to each partition that is due. Returns the first failure that is worth a report.
+    async fn take_turns(
+        &self,
+        followed: &mut BTreeMap<PartitionId, Followed>,
+        round: &Round<'_>,
+        urgent_bytes: u64,
+        report: &impl Reporter,
+    ) -> Option<Report> {
+        let mut due: Vec<_> =
+            followed.values_mut().filter(|one| one.has_turn(round.now, urgent_bytes)).collect();
+        due.sort_by_key(|one| one.due);
+        if let Some(batching) = round.batching
+            && due.iter().any(|one| round.unlisted_start(one).is_none())
+        {
+            // If the store is away, the turns say so.
+            let _ = batching.archive.list_batches().await;
+        }
+        let mut turns = Vec::new();
+        for one in due {
+            turns.push(self.turn(one, round, report));
+        }
+        let ended: Vec<_> = stream::iter(turns).buffer_unordered(AT_ONCE).collect().await;
+        let of_batch = self.write_batch(followed.values_mut().collect(), round).await;
+        ended.into_iter().flatten().next().or(of_batch)
+    }
+
+    /// One turn of a partition. If it leaves a section for the batch, it ends only when that is written.
     async fn turn(
         &self,
         followed: &mut Followed,
-        now: Time,
+        round: &Round<'_>,
         report: &impl Reporter,
     ) -> Option<Report> {
-        followed.looks = followed.looks.saturating_sub(1);
-        followed.due = now + self.config.lag / 2;
-        let failure = self.pass(followed, report).await.err();
+        if round.is_full() {
+            return None;
+        }
+        followed.due = round.next;
+        match self.pass(followed, round, report).await {
+            Ok(()) if followed.section.is_some() => None,
+            result => self.end_turn(followed, round.now, result),
+        }
+    }
+
+    /// Schedules the retry of a turn that has failed. Returns its failure, if that is worth a report.
+    fn end_turn(
+        &self,
+        followed: &mut Followed,
+        now: Time,
+        result: Result<(), Failure>,
+    ) -> Option<Report> {
         let before = followed.failing.take();
-        let failure = failure?;
+        let failure = result.err()?;
         let (since, waited) = before.unwrap_or((now, self.config.pause() / 2));
         let wait = (2 * waited).min(self.config.lag / 2);
         (followed.failing, followed.due) = (Some((since, wait)), now + wait);

@@ -12,6 +12,7 @@ use waltz_core::record::Run;
 use waltz_core::time::Time;
 use waltz_runtime::{Runtime, Timer};
 
+use super::batch::Round;
 use super::{Archiver, Failure, Followed, Reporter};
 use crate::format::piece::{LogName, Piece, PieceFormat, PieceWriter};
 use crate::store::objects::PieceStore;
@@ -42,17 +43,30 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
     pub(super) async fn pass(
         &self,
         followed: &mut Followed,
+        round: &Round<'_>,
         report: &impl Reporter,
     ) -> Result<(), Failure> {
+        let unlisted_start = round.unlisted_start(followed);
+        followed.looks = followed.looks.saturating_sub(1);
         let log = self.log_of(followed).await?;
         if followed.status.open && followed.archived.is_none() {
             // So its lag shows, whatever the store does.
             self.advance(followed, log, followed.status.start).await?;
         }
+        if let Some(after) =
+            unlisted_start.filter(|after| round.section_after(log, *after).is_none())
+        {
+            let tail = self.fill(followed, log, after).await?;
+            followed.tail = round.collect(followed, log, tail);
+            if followed.section.is_some() {
+                return Ok(());
+            }
+        }
         self.store.confirm().await.map_err(of_store)?;
         let listing = self.listing(log, followed.settled).await?;
+        followed.listed_at = Some(round.now);
         if followed.status.open {
-            self.catch_up(followed, log, &listing, report).await?;
+            self.catch_up(followed, log, &listing, round, report).await?;
         }
         self.tidy(followed, log, &listing).await
     }
@@ -81,6 +95,7 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         followed: &mut Followed,
         log: LogName,
         listing: &Listing,
+        round: &Round<'_>,
         report: &impl Reporter,
     ) -> Result<(), Failure> {
         let (start, committed) = (followed.status.start, followed.status.committed);
@@ -107,14 +122,19 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
             if self.config.planted.has(PlantedBug::TrimUnarchived) {
                 self.advance(followed, log, committed).await?;
             }
+            if let Some((batches, piece)) = round.section_after(log, archived) {
+                // It is only checked. Its writer may still withdraw it, so its transactions are written again.
+                self.take_over(batches, followed, log, piece).await?;
+            }
             let found = match listing.after(archived) {
-                Some(piece) => self.take_over(followed, log, piece.into()).await?,
+                Some(piece) => self.take_over(&self.store, followed, log, piece.into()).await?,
                 None => None,
             };
             let piece = match found {
-                Some(piece) => piece,
-                None => self.write(followed, log, archived).await?,
+                Some(piece) => Some(piece),
+                None => self.write(followed, log, archived, round).await?,
             };
+            let Some(piece) = piece else { return Ok(()) };
             self.store.confirm().await.map_err(of_store)?;
             self.advance(followed, log, piece.last.mark()).await?;
             followed.looks = followed.looks.max(1);
@@ -125,14 +145,15 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
     }
 
     /// A piece that the consumer has not passed, if it is sound. Its writer may have died before it read it back.
-    async fn take_over(
+    async fn take_over<T: PieceStore>(
         &self,
+        store: &T,
         followed: &Followed,
         log: LogName,
         piece: Piece,
     ) -> Result<Option<Piece>, Failure> {
-        let sound = match self.store.read(log, piece).await {
-            Err(error) if S::is_of_piece(&error) => return Ok(None),
+        let sound = match store.read(log, piece).await {
+            Err(error) if T::is_of_piece(&error) => return Ok(None),
             read => read.map_err(of_store)?,
         };
         let id = piece.last.min(followed.status.committed.id().unwrap_or(piece.last));
@@ -147,17 +168,19 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         Ok(Some(Piece { last: id, ..piece }))
     }
 
-    /// Writes the next piece after a mark.
+    /// Writes the next piece after a mark. Returns `None` if it is left for the batch.
     async fn write(
         &self,
         followed: &mut Followed,
         log: LogName,
         mut after: Mark,
-    ) -> Result<Piece, Failure> {
+        round: &Round<'_>,
+    ) -> Result<Option<Piece>, Failure> {
         if self.config.planted.has(PlantedBug::ResumeAtLogEnd) && followed.failing.is_some() {
             after = after.max(Mark::before(TransactionId(followed.status.committed.count() - 1)));
         }
-        let mut tail = self.fill(followed, log, after).await?;
+        let tail = self.fill(followed, log, after).await?;
+        let Some(mut tail) = round.collect(followed, log, tail) else { return Ok(None) };
         let (writer, now) = (tail.cut(), self.runtime.timer().now());
         let filled = writer.unpacked_bytes() as f64 / self.config.sizes.bytes as f64;
         let took = followed.cut_at.replace(now).map(|former| now.since(former));
@@ -169,7 +192,7 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         let listed =
             wait_until_listed(&self.store, (log, piece), from, (self.client.clock(), pause));
         listed.await.map_err(of_store)?;
-        Ok(piece)
+        Ok(Some(piece))
     }
 
     /// Reads the records of the next piece: up to what is committed, or until it is full.
@@ -213,7 +236,7 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         Ok(piece)
     }
 
-    async fn advance(
+    pub(super) async fn advance(
         &self,
         followed: &mut Followed,
         log: LogName,

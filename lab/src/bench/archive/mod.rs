@@ -1,5 +1,8 @@
 //! `waltz bench archive`: one node with a small journal takes a long history of JSON. A new client reads all of it
-//! back from the archive, and then single old records.
+//! back from the archive, and then single old records. A second node may restore it. `cost.rs` counts the requests of a
+//! trickle.
+
+mod cost;
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -57,6 +60,11 @@ pub struct ArchiveBench {
     #[arg(long, value_name = "DIR")]
     store: Option<PathBuf>,
 
+    /// Also restore the history into a new node, which needs disk space for all of it
+    #[arg(long)]
+    restore: bool,
+    #[command(flatten)]
+    cost: cost::CostArgs,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -73,6 +81,9 @@ struct Report {
     archive_bytes: u64,
     read_bytes_per_second: f64,
     single_record: Percentiles,
+    restored_bytes_per_second: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cost: Option<cost::Cost>,
 }
 
 /// The flags of nodes that write an archive to this directory, and keep so many bytes.
@@ -108,19 +119,58 @@ pub(super) async fn run(args: ArchiveBench) -> anyhow::Result<Exit> {
     let reader = connect(config.partitions(Partitions::none()), NoDatabase::newest()).await?;
     let began = Instant::now();
     history.read(&reader).await?;
+    let read_bytes_per_second = bytes / began.elapsed().as_secs_f64();
+    let single_record = history.read_singles(&reader).await?;
+    reader.close().await;
+    cluster.stop(PATIENCE).await?;
+    let restored = match args.restore {
+        true => Some(restore(&plan, store.path(), &history).await?),
+        false => None,
+    };
     let report = Report {
         bench: "archive",
         payload_bytes: args.payload,
         records: history.records,
         written_bytes_per_second,
-        read_bytes_per_second: bytes / began.elapsed().as_secs_f64(),
+        read_bytes_per_second,
         journal_bytes,
         archive_bytes: taken(store.path()),
-        single_record: history.read_singles(&reader).await?,
+        single_record,
+        restored_bytes_per_second: restored.map(|took| bytes / took.as_secs_f64()),
+        cost: cost::measure(&args.cost, &plan).await?,
     };
+    print(args.json, &report)
+}
+
+/// How long `waltz restore` takes to fill a new node. The node's log is then compared with the history.
+async fn restore(
+    original: &ClusterPlan,
+    store: &Path,
+    history: &History,
+) -> anyhow::Result<Duration> {
+    let data = working_directory(Some(&original.directory))?;
+    let plan = ClusterPlan {
+        directory: data.path().to_owned(),
+        arguments: Vec::new(),
+        ..original.clone()
+    };
+    let mut cluster = LocalCluster::start(&plan).await?;
+    let config = ClientConfig::new(cluster.addresses());
+    connect(config.clone(), NoDatabase::newest()).await?.close().await;
+    let (mut command, began) = (tokio::process::Command::new(&plan.program), Instant::now());
+    command.arg("restore").arg(store).args(["--everything", "--server", &cluster.addresses()[0]]);
+    let output = command.kill_on_drop(true).output().await?;
+    let took = began.elapsed();
+    ensure!(
+        output.status.success(),
+        "the restore has failed: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    let reader = connect(config.partitions(Partitions::none()), NoDatabase::newest()).await?;
+    history.read(&reader).await?;
     reader.close().await;
     cluster.stop(PATIENCE).await?;
-    print(args.json, &report)
+    Ok(took)
 }
 
 /// Records whose data follows from their ids.
@@ -237,6 +287,12 @@ fn print(json: bool, report: &Report) -> anyhow::Result<Exit> {
         let rate = report.read_bytes_per_second / 1e6;
         output.line(format_args!("read     all of it at {rate:.0} MB/s"))?;
         output.line(format_args!("a record {}", report.single_record))?;
+        if let Some(rate) = report.restored_bytes_per_second {
+            output.line(format_args!("restore  all of it at {:.0} MB/s", rate / 1e6))?;
+        }
+        if let Some(cost) = &report.cost {
+            cost.print(&mut output)?;
+        }
     }
     output.flush()?;
     Ok(Exit::Success)

@@ -33,6 +33,7 @@ use super::filter::Filter;
 use super::query::Query;
 use super::refusal::Refusal;
 use super::shown::{Form, data_of};
+use crate::values::log_mark::FeedFailure;
 use crate::values::log_mark::LogMark;
 use marks::{After, Marks};
 use writer::Writer;
@@ -273,7 +274,13 @@ impl Follower {
     }
 
     async fn end(&mut self, partition: PartitionId, error: &FeedError) {
-        self.writer.end(partition, self.marks.of(partition).mark, error);
+        let fork =
+            self.feeds.iter().find(|feed| feed.partition() == partition).and_then(Feed::fork);
+        self.writer.end(
+            partition,
+            self.marks.of(partition).mark,
+            &FeedFailure { error: error.clone(), fork },
+        );
         self.send().await;
     }
 }

@@ -19,6 +19,7 @@ use super::marks::Marks;
 use crate::http::shown::{Form, Shown};
 use crate::output::push_json_line;
 use crate::values::log_mark::AmbiguousMark;
+use crate::values::log_mark::FeedFailure;
 
 const LINES: &str = "application/x-ndjson";
 /// The event of who sends a mark that is not one of this log.
@@ -116,8 +117,8 @@ impl Writer {
     }
 
     /// Says why nothing more comes.
-    pub(super) fn end(&mut self, partition: PartitionId, after: Mark, error: &FeedError) {
-        let (event, start) = match error {
+    pub(super) fn end(&mut self, partition: PartitionId, after: Mark, error: &FeedFailure) {
+        let (event, start) = match &error.error {
             FeedError::Trimmed { start, .. } => ("trimmed", start.id()),
             FeedError::AheadOfLog { .. } | FeedError::OtherLog { .. } => (OTHER_LOG, None),
             _ => ("failed", None),

@@ -68,7 +68,7 @@ impl Day {
     /// The survivor has every transaction when the others die, so none may be lost.
     pub(super) async fn recover(&mut self) -> anyhow::Result<()> {
         self.stop_services().await?;
-        let partitions = until(async || {
+        let mut partitions = until(async || {
             let partitions = ClusterStatus::of(&self.survey().await?).partitions;
             let mut replicas = partitions.iter().flat_map(|partition| &partition.replicas);
             ensure!(replicas.all(|replica| replica.lag == 0), "replicas lag: {partitions:?}");
@@ -78,6 +78,12 @@ impl Day {
         let (lost, left) = self.split_nodes(2);
         for node in &lost {
             self.site.scrap(*node).await?;
+        }
+        if self.any(&[true, false]) {
+            self.site
+                .waltz(&format!("recover --apply --lost={},{} --yes", lost[0], lost[1]))
+                .await?;
+            partitions.clear();
         }
         for partition in partitions {
             let log = partition.name.split_once('/').map_or(DEFAULT_LOG, |(log, _)| log);

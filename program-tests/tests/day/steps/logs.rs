@@ -5,9 +5,9 @@ use futures_util::future::try_join_all;
 use waltz_client::{ClientCallbacks, PartitionId};
 use waltz_core::membership::DEFAULT_LOG;
 
-use crate::Day;
 use crate::database::Database;
 use crate::service::Service;
+use crate::{Day, until};
 
 /// How many partitions a service's log begins with.
 const PARTITIONS: u32 = 2;
@@ -107,6 +107,28 @@ impl Day {
         let mut service = self.suspend(&log).await?;
         service.database = Database::default();
         self.resume(&log, service).await
+    }
+
+    pub(super) async fn restore_log(&mut self) -> anyhow::Result<()> {
+        let log = self.any_named_log();
+        let service = self.suspend(&log).await?;
+        self.delete(&log).await?;
+        self.site.waltz(&format!("restore archive --log={log} --timeout=30s")).await?;
+        self.resume(&log, service).await
+    }
+
+    /// The command refuses an archive that has no restore point yet, and a time at which a log was being deleted.
+    pub(super) async fn expire(&mut self) -> anyhow::Result<()> {
+        until(async || self.site.waltz("archive expire archive --before=1s --yes").await).await
+    }
+
+    pub(super) async fn seal(&mut self) -> anyhow::Result<()> {
+        self.stop_services().await?;
+        self.site.admin("cluster seal").await?;
+        self.audit().await?;
+        self.site.admin("cluster seal --undo").await?;
+        self.until_whole().await?;
+        self.start_services().await
     }
 
     /// The log is a new one, as only a backup of an untrimmed log keeps its ids.

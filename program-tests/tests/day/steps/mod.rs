@@ -47,6 +47,12 @@ pub(crate) enum Step {
     Archive,
     /// A log is backed up, deleted, and made anew from the backups.
     Backup,
+    /// A log is deleted by mistake, and restored from the archive. Its service goes on with its database.
+    RestoreLog,
+    /// The archive's older restore points expire.
+    Expire,
+    /// The cluster is sealed, and opened again.
+    Seal,
     /// A log of many partitions is made and deleted.
     Sprawl,
     /// Logs are made, filled and deleted, beside one that is trimmed.
@@ -84,7 +90,9 @@ impl Day {
             Step::RenameLog => (2..MOST_LOGS).contains(&logs),
             Step::DeleteLog | Step::AddPartition => logs > 1,
             Step::FillDisks => self.site.machines.values().all(|machine| machine.disk.is_some()),
-            Step::Blackout | Step::Readdress => true,
+            Step::Blackout | Step::Readdress | Step::Seal => true,
+            Step::RestoreLog => self.site.archives && logs > 1,
+            Step::Expire => self.site.archives,
             Step::Archive | Step::Sprawl | Step::Churn | Step::Audit => true,
         }
     }
@@ -109,6 +117,9 @@ impl Day {
             Step::AddPartition => self.add_partition().await,
             Step::Archive => self.archive().await,
             Step::Backup => self.backup().await,
+            Step::RestoreLog => self.restore_log().await,
+            Step::Expire => self.expire().await,
+            Step::Seal => self.seal().await,
             Step::Sprawl => self.sprawl().await,
             Step::Churn => self.churn().await,
             Step::FillDisks => self.fill_disks().await,

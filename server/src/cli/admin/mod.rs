@@ -13,6 +13,7 @@ mod operator;
 pub mod partition;
 mod progress;
 mod recall;
+pub mod recover;
 pub mod server;
 pub mod storage;
 

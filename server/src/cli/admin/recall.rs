@@ -1,6 +1,7 @@
 //! Gives the cluster's record back what it lacks and disks know: after it was restored or recovered by
 //! force, its newest changes are lost.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use anyhow::ensure;
@@ -20,7 +21,7 @@ use super::LOOK_EVERY;
 ///
 /// # Errors
 /// When no node answers, or the node does not reach a coordinator in time.
-pub(super) async fn recorded_view(server: &ServerArgs) -> anyhow::Result<ClusterView> {
+async fn recorded_view(server: &ServerArgs) -> anyhow::Result<ClusterView> {
     let begun = Instant::now();
     loop {
         let operator = server.operator().await?;
@@ -44,10 +45,31 @@ pub(super) async fn recorded_view(server: &ServerArgs) -> anyhow::Result<Cluster
 /// # Errors
 /// When no node can be asked.
 pub(super) async fn recollection(operator: &Operator) -> anyhow::Result<Recollection> {
+    Ok(Recollection::of_all(recollections(operator).await?))
+}
+
+/// The same, once all nodes have read the recovered metadata. Before that, a node may still repeat lost renames.
+async fn settled_recollection(operator: &Operator) -> anyhow::Result<Recollection> {
+    let begun = Instant::now();
+    loop {
+        let all = recollections(operator).await?;
+        let losses: BTreeSet<_> = all
+            .iter()
+            .filter(|one| **one != Recollection::default())
+            .map(|one| one.age.0)
+            .collect();
+        if losses.len() <= 1 || begun.elapsed() >= operator.timeout {
+            return Ok(Recollection::of_all(all));
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+async fn recollections(operator: &Operator) -> anyhow::Result<Vec<Recollection>> {
     let view = operator.client.cluster().await?;
     let ask = |client: waltz_client::Client, node| async move { client.recollection(node).await };
     let answers = ask_all(&operator.client, &view, ask).await?;
-    Ok(Recollection::of_all(answers.into_values().filter_map(Result::ok).collect()))
+    Ok(answers.into_values().filter_map(Result::ok).collect())
 }
 
 /// Has the record know all partitions and logs that live nodes have on their disks.
@@ -55,7 +77,7 @@ pub(super) async fn recollection(operator: &Operator) -> anyhow::Result<Recollec
 /// # Errors
 /// When no node can be asked, or nothing can be printed.
 pub(super) async fn recall(operator: &mut Operator, server: &ServerArgs) -> anyhow::Result<()> {
-    let recollection = recollection(operator).await?;
+    let recollection = settled_recollection(operator).await?;
     let survey = Survey::take(&operator.client).await?;
     let answers = inspect_all(&operator.client, &survey.view).await?;
     let inspections: Vec<_> = answers.into_values().filter_map(Result::ok).collect();

@@ -1,8 +1,10 @@
 //! `waltz archive`: shows and verifies an archive without a cluster, and archives logs.
 
+mod expire;
 mod follow;
 mod logs;
 mod prune;
+mod relocate;
 
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
@@ -24,6 +26,10 @@ pub enum ArchiveCommand {
     Follow(follow::FollowArgs),
     /// Remove deleted logs from an archive that nodes write, for good
     Prune(prune::PruneArgs),
+    /// Remove old restore points from an archive, and the old transactions of chosen logs
+    Expire(expire::ExpireArgs),
+    /// Move an archive to another bucket or directory
+    Move(relocate::MoveArgs),
 }
 
 impl ArchiveCommand {
@@ -95,6 +101,8 @@ pub(super) async fn run(command: ArchiveCommand) -> anyhow::Result<Exit> {
         ArchiveCommand::Verify(args) => verify(&args).await,
         ArchiveCommand::Follow(args) => follow::run(args).await,
         ArchiveCommand::Prune(args) => prune::run(&args).await,
+        ArchiveCommand::Expire(args) => expire::run(&args).await,
+        ArchiveCommand::Move(args) => relocate::run(&args).await,
     }
 }
 

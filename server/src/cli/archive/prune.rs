@@ -9,6 +9,8 @@ use waltz_core::duration::parse_duration;
 use waltz_node::exit::Exit;
 use waltz_node::output::Output;
 use waltz_node::values::{shown_moment, wall_time};
+use waltz_runtime::Clock;
+use waltz_runtime_tokio::TokioRuntime;
 
 use super::ArchiveArgs;
 
@@ -41,7 +43,7 @@ pub(super) async fn run(args: &PruneArgs) -> anyhow::Result<Exit> {
     let mut output = Output::aside();
     for log in archive.deleted_logs(now, args.grace).await? {
         if args.yes {
-            archive.prune(&log).await?;
+            archive.prune(&log, &Clock::of(TokioRuntime::current())).await?;
         }
         let (objects, bytes) = (log.objects.len(), log.objects.values().sum());
         let (log, deleted) = (&log.name, shown_moment(log.deleted));

@@ -37,7 +37,7 @@ pub(super) async fn run(args: &CreateArgs) -> anyhow::Result<Exit> {
         return operator.leave(Exit::Failure).await;
     }
     if !args.detach && !operator.dry_run {
-        wait_until_open(&mut operator, partitions as usize).await?;
+        wait_until_open(&mut operator, &args.change.server, Some(partitions as usize)).await?;
     }
     operator.leave(Exit::Success).await
 }

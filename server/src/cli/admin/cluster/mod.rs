@@ -6,6 +6,8 @@ pub mod describe;
 pub(super) mod opening;
 pub mod recover;
 pub mod restore;
+pub mod seal;
+pub mod upgrade;
 pub mod verify;
 
 use clap::Subcommand;
@@ -25,6 +27,10 @@ pub enum ClusterCommand {
     Recover(recover::RecoverArgs),
     /// Delete the cluster's record; the logs stay on the disks
     Delete(delete::DeleteArgs),
+    /// Finish an upgrade, once all nodes run the new release
+    Upgrade(upgrade::UpgradeArgs),
+    /// Refuse all appends, or admit them again
+    Seal(seal::SealArgs),
 }
 
 pub(super) async fn run(command: ClusterCommand) -> anyhow::Result<Exit> {
@@ -35,5 +41,7 @@ pub(super) async fn run(command: ClusterCommand) -> anyhow::Result<Exit> {
         ClusterCommand::Delete(args) => delete::run(&args).await,
         ClusterCommand::Describe(args) => describe::run(&args).await,
         ClusterCommand::Verify(args) => verify::run(&args).await,
+        ClusterCommand::Upgrade(args) => upgrade::run(&args).await,
+        ClusterCommand::Seal(args) => seal::run(&args).await,
     }
 }

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use anyhow::ensure;
 use serde::Serialize;
-use waltz_client::{LogId, NodeId, PartitionId, PartitionView};
+use waltz_client::{LogId, Member, NodeId, PartitionId, PartitionView};
 use waltz_core::membership::DEFAULT_LOG;
 use waltz_core::words::{nodes, ranges};
+use waltz_node::connect::ServerArgs;
 use waltz_node::operate::operator::Operator;
 use waltz_node::survey::Survey;
 
@@ -32,52 +34,83 @@ struct StrandedLine<'a> {
     survivors: Vec<u32>,
 }
 
-/// Waits until the cluster has so many partitions and all of them are open, and shows how many are. Those whose
-/// nodes stay away are not waited for: it says what is left to do for them.
+/// Waits until all partitions are open, and shows how many are. Those whose nodes stay away are not waited for: it says
+/// what is left to do for them. After partitions were `created`, up to this total, it waits for as long as they take.
 ///
 /// # Errors
-/// When the cluster can't be reached any more.
+/// When the cluster can't be reached any more, or after a recovery no further partition opens within the timeout.
 pub(in crate::cli::admin) async fn wait_until_open(
     operator: &mut Operator,
-    partitions: usize,
+    server: &ServerArgs,
+    created: Option<usize>,
 ) -> anyhow::Result<()> {
-    let (begun, mut told) = (Instant::now(), None);
+    let (mut progressed, mut most) = (Instant::now(), None);
     loop {
-        let survey = Survey::take(&operator.client).await?;
-        let open = survey.served().values().filter(|status| status.open).count();
-        if told != Some(open) && !operator.json {
-            operator.output.line(format_args!("{open} of {partitions} partitions are open"))?;
-            operator.output.flush()?;
-            told = Some(open);
+        let survey = fresh_survey(server).await?;
+        let (served, partitions) =
+            (survey.served(), survey.view.partitions.len().max(created.unwrap_or(0)));
+        let is_open =
+            |view: &&PartitionView| served.get(&view.partition).is_some_and(|status| status.open);
+        let open = survey.view.partitions.iter().filter(is_open).count();
+        if most < Some(open) {
+            (progressed, most) = (Instant::now(), Some(open));
+            if !operator.json {
+                operator.output.line(format_args!("{open} of {partitions} partitions are open"))?;
+                operator.output.flush()?;
+            }
         }
-        let stranded = stranded(&survey);
-        // Nodes may be about to register, or to be found gone.
-        let given_up = match begun.elapsed() >= operator.timeout {
-            true => stranded.values().map(BTreeSet::len).sum::<usize>(),
-            false => 0,
-        };
-        if survey.view.partitions.len() >= partitions && open + given_up >= partitions {
-            return tell(operator, &stranded).await;
+        if open > 0 && open == partitions {
+            return Ok(());
+        }
+        // Until then, nodes may be about to register, or to be found gone.
+        if progressed.elapsed() >= operator.timeout {
+            let stranded = stranded(&survey);
+            let closed = partitions - open - stranded.values().map(BTreeSet::len).sum::<usize>();
+            if closed == 0 || created.is_none() {
+                tell(operator, &stranded).await?;
+                ensure!(
+                    closed == 0,
+                    "{closed} partitions have a majority and are not open yet: run `waltz recover`"
+                );
+                return Ok(());
+            }
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
 }
 
+/// Surveys the cluster through a new client. An older one still lists the partitions of logs that were deleted since.
+pub(in crate::cli::admin) async fn fresh_survey(server: &ServerArgs) -> anyhow::Result<Survey> {
+    let client = server.operator().await?.client;
+    let survey = Survey::take(&client).await;
+    client.close().await;
+    survey
+}
+
+/// Whether a replica's node answers, and still has the replica's disk.
+pub(in crate::cli::admin) fn is_there(survey: &Survey, replica: Member) -> bool {
+    survey.is_up(replica.node)
+        && survey
+            .view
+            .nodes
+            .iter()
+            .any(|known| known.node == replica.node && known.storage == Some(replica.storage))
+}
+
 /// The partitions that are not open, and can't be before nodes come back.
 fn stranded(survey: &Survey) -> BTreeMap<Stranded, BTreeSet<PartitionId>> {
     let served = survey.served();
-    let is_there = |view: &PartitionView, node: NodeId| {
-        let disk = survey.view.nodes.iter().find(|known| known.node == node);
-        let has_disk = disk.and_then(|known| known.storage).is_some_and(|storage| {
-            view.replicas.0.iter().any(|one| one.node == node && one.storage == storage)
-        });
-        has_disk && survey.is_up(node)
-    };
     let mut stranded = BTreeMap::<_, BTreeSet<_>>::new();
     for view in &survey.view.partitions {
         let is_open = served.get(&view.partition).is_some_and(|status| status.open);
         let members: Vec<_> = view.replicas.nodes().collect();
-        let left: Vec<_> = members.iter().copied().filter(|node| is_there(view, *node)).collect();
+        let left: Vec<_> = view
+            .replicas
+            .0
+            .iter()
+            .filter(|replica| is_there(survey, **replica))
+            .map(|replica| replica.node)
+            .collect();
         if !is_open && left.len() <= members.len() / 2 {
             let log = view.partition.log();
             stranded.entry(Stranded { log, members, left }).or_default().insert(view.partition);

@@ -25,12 +25,12 @@ agrees on. Drains, preferences, consumers and pending moves are on no disk: ask 
 Nothing is trimmed by itself until the logs' settings are confirmed.")]
 pub struct RestoreArgs {
     #[command(flatten)]
-    change: ChangeArgs,
+    pub(in crate::cli::admin) change: ChangeArgs,
 
     /// How many replicas partitions get that are added later [default: as most have now; 3 with fewer nodes]
     #[arg(long, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_REPLICAS)))]
-    replicas: Option<u32>,
+    pub(in crate::cli::admin) replicas: Option<u32>,
 }
 
 #[derive(Debug, Serialize)]
@@ -42,7 +42,7 @@ struct KnownLine {
     generation: u64,
 }
 
-pub(super) async fn run(args: &RestoreArgs) -> anyhow::Result<Exit> {
+pub(in crate::cli::admin) async fn run(args: &RestoreArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
     let restoration = from_disks(&operator).await?;
     let lines: Vec<_> = restoration.partitions.iter().map(line).collect();
@@ -59,7 +59,7 @@ pub(super) async fn run(args: &RestoreArgs) -> anyhow::Result<Exit> {
     }
     if !operator.dry_run {
         recall(&mut operator, &args.change.server).await?;
-        wait_until_open(&mut operator, count).await?;
+        wait_until_open(&mut operator, &args.change.server, None).await?;
     }
     operator.leave(Exit::Success).await
 }

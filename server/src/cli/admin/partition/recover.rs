@@ -1,13 +1,14 @@
 //! `waltz admin partition recover`
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use anyhow::{Context, bail};
 use clap::Args;
 use serde::Serialize;
 use waltz_client::{Client, LogId, Mark, NodeId, NodeInspection, OperatorRequest, PartitionId};
-use waltz_core::id::SetVersion;
+use waltz_core::id::{SHARD_NUMBERS, SetVersion};
+use waltz_core::membership::DEFAULT_LOG;
 use waltz_node::connect::require_partition;
 use waltz_node::exit::Exit;
 use waltz_node::operate::operator::Operator;
@@ -16,6 +17,7 @@ use waltz_node::status::{MemberLine, PartitionLine, ReplicaLine, gather};
 use waltz_node::survey::{describe, inspect_all};
 
 use super::super::LOOK_EVERY;
+use super::super::cluster::recover::{recover_metadata, warn_of_given_up};
 use super::super::operator::ChangeArgs;
 use super::super::recall::recall;
 
@@ -82,6 +84,14 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<Exit> {
     if of_all.is_coordinated().await? {
         // The record may not know where the partition's replicas are by now.
         recall(&mut of_all, &all_logs.server).await?;
+    } else if let Some(voters) = voters_of_restarted(&of_all.client, &args).await? {
+        of_all.confirm(
+            "the cluster metadata has no majority either: recover it from these survivors first?",
+        )?;
+        let is_granted = recover_metadata(&mut of_all, &all_logs.server, voters).await?;
+        if !is_granted || of_all.dry_run {
+            return of_all.leave(if is_granted { Exit::Success } else { Exit::Failure }).await;
+        }
     }
     let mut operator = args.change.of_one_log().operator().await?;
     require_partition(&operator.client, partition).await?;
@@ -101,7 +111,7 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<Exit> {
     let loss = loss(&line, &args.survivors);
     match operator.json {
         true => operator.output.json(&loss)?,
-        false => tell(&loss, &mut operator.output)?,
+        false => tell(&args.partition.to_string(), &loss, &mut operator.output)?,
     }
     operator.confirm(&format!("recover partition {} from these survivors?", partition.0))?;
     let survivors = args.survivors.iter().copied().map(NodeId).collect();
@@ -111,6 +121,7 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<Exit> {
     if !operator.ask(request).await? {
         return operator.leave(Exit::Failure).await;
     }
+    warn_of_given_up();
     if !is_coordinated && !operator.dry_run {
         // The record was recovered with the partition.
         of_all.coordinated().await?;
@@ -124,6 +135,72 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<Exit> {
         }
     }
     operator.leave(Exit::Success).await
+}
+
+/// A node that has started without a metadata quorum knows no partition. Returns the surviving voters if its disk shows
+/// that most voters are among the partition's replicas that the operator gives up.
+async fn voters_of_restarted(
+    client: &Client,
+    args: &RecoverArgs,
+) -> anyhow::Result<Option<Vec<NodeId>>> {
+    let own = client.inspect(None).await?;
+    let (None, Ok(standing)) = (own.cluster, client.standing(own.node).await) else {
+        return Ok(None);
+    };
+    let log = match args.change.server.log.as_deref() {
+        None | Some(DEFAULT_LOG) => Some(LogId::DEFAULT),
+        Some(name) => client.recollection(own.node).await?.logs.find(name).map(|(id, _)| id),
+    };
+    let is_wanted = |id: PartitionId| Some(id.log()) == log && id.within_log().0 == args.partition;
+    let Some(replica) = own.replicas.iter().find(|replica| is_wanted(replica.partition)) else {
+        bail!(
+            "{} has no coordinator, and does not know that partition: run `waltz recover`",
+            own.node
+        )
+    };
+    // The first shard of a process is its voter.
+    let is_shard_of =
+        |node: u32, voter: &NodeId| node == voter.0 || node % SHARD_NUMBERS == voter.0;
+    let (left, gone): (Vec<_>, Vec<_>) = standing
+        .keepers
+        .into_iter()
+        .partition(|voter| args.survivors.iter().any(|node| is_shard_of(*node, voter)));
+    let are_given_up =
+        gone.iter().all(|voter| replica.members.nodes().any(|node| is_shard_of(node.0, voter)));
+    Ok((are_given_up && left.contains(&own.node) && left.len() <= gone.len()).then_some(left))
+}
+
+/// Shows what is lost of several partitions, asks once, and recovers each from its survivors. The operator sees all
+/// logs. Returns false if a recovery was refused.
+pub(in crate::cli::admin) async fn recover_all(
+    operator: &mut Operator,
+    survivors: &BTreeMap<PartitionId, Vec<NodeId>>,
+) -> anyhow::Result<bool> {
+    let inspections = inspect_all(&operator.client, &describe(&operator.client).await?).await?;
+    let mut requests = Vec::new();
+    for mut line in gather(&operator.client).await?.partitions {
+        let partition = PartitionId(line.partition);
+        let Some(survivors) = survivors.get(&partition).cloned() else { continue };
+        inspections.values().flatten().for_each(|node| hear(&mut line, partition, node));
+        let loss = loss(&line, &Vec::from_iter(survivors.iter().map(|node| node.0)));
+        match operator.json {
+            true => operator.output.json(&loss)?,
+            false => tell(&line.name, &loss, &mut operator.output)?,
+        }
+        requests.push(OperatorRequest::Recover {
+            partition,
+            survivors,
+            version: SetVersion(line.version),
+        });
+    }
+    operator.confirm(&format!("recover these {} partitions?", requests.len()))?;
+    for request in requests {
+        if !operator.ask(request).await? {
+            return Ok(false);
+        }
+    }
+    warn_of_given_up();
+    Ok(true)
 }
 
 async fn line(client: &Client, partition: PartitionId) -> anyhow::Result<PartitionLine> {
@@ -181,9 +258,9 @@ fn loss(line: &PartitionLine, survivors: &[u32]) -> Loss {
     }
 }
 
-fn tell(loss: &Loss, output: &mut Output) -> std::io::Result<()> {
+fn tell(partition: &str, loss: &Loss, output: &mut Output) -> std::io::Result<()> {
     let nodes = |nodes: &[u32]| nodes.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
-    let Loss { partition, survivors_end, lost, uncertain, silent, unknown, damaged } = loss;
+    let Loss { survivors_end, lost, uncertain, silent, unknown, damaged, .. } = loss;
     let held = match survivors_end {
         Some(id) => format!("the survivors hold everything up to {id}"),
         None if silent.is_empty() => "the survivors hold nothing".to_owned(),

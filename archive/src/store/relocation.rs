@@ -1,0 +1,131 @@
+//! Moves an archive to another bucket or directory while its cluster runs.
+//!
+//! Invariant: the new place gets the archive's id only once it has every transaction that counts as archived. Writers
+//! check `archive-successor` after each write and before they advance their retention hold. So the move copies most
+//! objects first, then writes `moved to URL` into that object, and then copies the rest. Meanwhile the object
+//! `archive-incoming` in the new place has the id, so that an interrupted move can go on.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, bail, ensure};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use object_store::ObjectMeta;
+use waltz_core::planted::PlantedBug;
+
+use super::{Archive, IDENTITY, OWNER, SUCCESSOR};
+use crate::manifest::NEWEST;
+use crate::{ArchiveError, Progress};
+
+const INCOMING: &str = "archive-incoming";
+const MOVED_TO: &str = "moved to ";
+/// Each copy has one object in memory.
+const CONCURRENT_COPIES: usize = 8;
+/// Writes that were in flight may change the archive for a moment after it was closed.
+const MAX_PASSES: usize = 16;
+
+/// The names of objects, with their sizes.
+type Names = BTreeMap<String, u64>;
+
+impl Archive {
+    /// When another cluster has taken over, if one has. Fails if the archive has moved.
+    pub(crate) async fn successor(&self) -> Result<Option<String>, ArchiveError> {
+        let text = self.text(SUCCESSOR).await?;
+        match text.as_ref().and_then(|text| text.strip_prefix(MOVED_TO)) {
+            Some(to) => Err(ArchiveError::Moved { url: self.url.clone(), to: to.to_owned() }),
+            None => Ok(text),
+        }
+    }
+
+    /// Copies the archive to an empty place, and stops all archiving here. It removes nothing.
+    ///
+    /// # Errors
+    /// When `target` is not empty, this archive is closed already, or a store fails. The call can be repeated.
+    pub async fn move_to(&self, target: &Self, progress: Progress<'_>) -> anyhow::Result<()> {
+        let id = self
+            .identity()
+            .await?
+            .with_context(|| format!("{} has no `{IDENTITY}`: check the address", self.url))?;
+        let source = self.clone().expecting(id);
+        if source.has_moved_to(target).await? && target.identity().await? == Some(id) {
+            return Ok(target.remove_note(INCOMING).await?);
+        }
+        if target.text(INCOMING).await? != Some(id.to_string()) {
+            let is_empty = target.select(&target.folder, None, 1, |_| Some(())).await?.is_empty();
+            ensure!(is_empty, "{} is not empty: name a new folder", target.url);
+            target.create(INCOMING, format!("{id}\n")).await?;
+        }
+        source.copy_missing(target, progress).await?;
+        if !self.planted.has(PlantedBug::MoveWithoutFence) && !source.has_moved_to(target).await? {
+            source.create(SUCCESSOR, format!("{MOVED_TO}{}\n", target.url)).await?;
+            ensure!(source.has_moved_to(target).await?, "{} has lost its `{SUCCESSOR}`", self.url);
+        }
+        for _ in 0..MAX_PASSES {
+            // The restore point is read first, so that all of its objects are listed after it.
+            let newest = source.note(NEWEST).await?;
+            if source.copy_missing(target, progress).await? == source.names().await? {
+                if let Some(newest) = newest {
+                    target.put_checked(NEWEST, newest).await?;
+                }
+                target.create(IDENTITY, format!("{id}\n")).await?;
+                return Ok(target.remove_note(INCOMING).await?);
+            }
+        }
+        bail!(
+            "{} keeps changing: stop the commands that write to it, and run this one again",
+            self.url
+        )
+    }
+
+    /// Fails if the archive has moved elsewhere, or another cluster has taken over from it.
+    async fn has_moved_to(&self, target: &Self) -> Result<bool, ArchiveError> {
+        match self.successor().await {
+            Err(ArchiveError::Moved { to, .. }) if to == target.url => Ok(true),
+            Ok(Some(when)) => Err(ArchiveError::TakenOver { url: self.url.clone(), when }),
+            open => open.map(|_| false),
+        }
+    }
+
+    /// All objects that a move copies by their names.
+    async fn names(&self) -> Result<Names, ArchiveError> {
+        let pick = |object: ObjectMeta| {
+            let name = self.below(&object.location);
+            let is_own = ["batches/", "cluster/", "partition-", OWNER]
+                .iter()
+                .any(|start| name.starts_with(start));
+            (is_own && name != NEWEST).then_some((name, object.size))
+        };
+        Ok(self.select(&self.folder, None, usize::MAX, pick).await?.into_iter().collect())
+    }
+
+    /// Copies the objects that `target` lacks, and returns the listing that it went by.
+    async fn copy_missing(
+        &self,
+        target: &Self,
+        progress: Progress<'_>,
+    ) -> Result<Names, ArchiveError> {
+        let (wanted, present) = (self.names().await?, target.names().await?);
+        let missing: Vec<_> = wanted
+            .iter()
+            .filter(|(name, size)| present.get(*name) != Some(size))
+            .map(|(name, _)| name.clone())
+            .collect();
+        let copy = async |name: &String| match self.fetch(&self.beside(name), None).await {
+            // Compaction has replaced it, and the next listing has the replacement.
+            Err(ArchiveError::Missing { .. }) => Ok(()),
+            read => target.put_checked(name, read?).await,
+        };
+        let mut copies =
+            stream::iter(&missing).map(copy).buffer_unordered(CONCURRENT_COPIES).enumerate();
+        while let Some((index, copied)) = copies.next().await {
+            copied?;
+            progress(index as u64 + 1, missing.len() as u64);
+        }
+        Ok(wanted)
+    }
+
+    async fn put_checked(&self, name: &str, bytes: Bytes) -> Result<(), ArchiveError> {
+        self.put_note(name, bytes.clone()).await?;
+        self.check_written(&self.beside(name), &bytes).await
+    }
+}

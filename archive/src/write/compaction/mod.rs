@@ -1,0 +1,250 @@
+//! Compacts batches: merges small ones, and in the end splits them into one object for each partition.
+//!
+//! The server of the first partition does that for all nodes. Nothing fences it, and commands split batches too.
+//! Invariant: a batch is removed only after the same compaction has written all of its transactions elsewhere, read them
+//! back and seen them listed. They only move to a higher level or to a partition's folder, so two compactions can leave
+//! duplicates, but neither removes the last copy.
+
+pub(super) mod plan;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::ops::Range;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use waltz_client::tools::explain;
+use waltz_client::{Client, NodeId};
+use waltz_core::planted::PlantedBug;
+use waltz_runtime::Clock;
+
+use super::writer::{store, store_batch, wait_until_listed};
+use crate::format::batch::{BatchName, Section, Sections};
+use crate::manifest::publisher::serves_first_partition;
+use crate::store::batches::Batch;
+use crate::stream::StreamError;
+use crate::{
+    Archive, ArchiveError, ArchiveStatistics, ArchiverConfig, LogName, PieceFormat, PieceStore,
+    PieceWriter, SoundPiece,
+};
+use plan::Plan;
+
+/// The batches are looked at once in this many times the archive's lag.
+const LAGS_BETWEEN_ROUNDS: u32 = 4;
+const CONCURRENT_REQUESTS: usize = 8;
+
+/// A section, with the batch that has it.
+type Input<'a> = (&'a Batch, &'a Section);
+
+struct Compactor<'a> {
+    archive: &'a Archive,
+    clock: &'a Clock,
+    config: ArchiverConfig,
+    /// The batches that are damaged or contradict another one. They stay as they are, for verification to name.
+    damaged: BTreeSet<BatchName>,
+}
+
+/// Runs until it is dropped, which is safe at any point.
+pub(super) async fn run(
+    (config, batch_for): (ArchiverConfig, Duration),
+    client: &Client,
+    archive: &Archive,
+    statistics: &ArchiveStatistics,
+) {
+    let mut compactor =
+        Compactor { archive, clock: client.clock(), config, damaged: BTreeSet::new() };
+    let interval =
+        (batch_for / 4).clamp(config.lag, config.lag.saturating_mul(LAGS_BETWEEN_ROUNDS));
+    loop {
+        client.clock().sleep(interval).await;
+        if !serves_first_partition(client, config.node).await {
+            continue;
+        }
+        match compactor.round(batch_for).await {
+            Err(error) if !is_overtaken(&error) => {
+                statistics.write_failed();
+                tracing::warn!("the archive's batches are not compacted: {}", explain(&error));
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Splits all batches at once, for a command that removes some of their transactions.
+pub(crate) async fn split_all(archive: &Archive, clock: &Clock) -> anyhow::Result<()> {
+    let config = ArchiverConfig::new(NodeId(0), Duration::from_secs(1));
+    let mut compactor = Compactor { archive, clock, config, damaged: BTreeSet::new() };
+    let mut attempts = 1..4;
+    loop {
+        match compactor.round(Duration::ZERO).await {
+            Err(error) if is_overtaken(&error) && attempts.next().is_some() => {}
+            done => return done,
+        }
+    }
+}
+
+/// Whether another compaction has removed an object that this one needed.
+fn is_overtaken(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(ArchiveError::Missing { .. }))
+}
+
+impl Compactor<'_> {
+    async fn round(&mut self, batch_for: Duration) -> anyhow::Result<()> {
+        let mut batches = self.archive.list_batches().await?.batches;
+        batches.retain(|batch| !self.damaged.contains(&batch.name));
+        loop {
+            let sizes: Vec<_> = batches.iter().map(|batch| (batch.name, batch.bytes())).collect();
+            let Some(plan) =
+                plan::next(&sizes, self.clock.wall_time(), batch_for, self.config.sizes)
+            else {
+                return Ok(());
+            };
+            let is_input = |batch: &mut Arc<Batch>| match &plan {
+                Plan::Merge(names) => names.contains(&batch.name),
+                Plan::Split => true,
+            };
+            let inputs: Vec<_> = batches.extract_if(.., is_input).collect();
+            self.compact(&inputs, &plan).await?;
+        }
+    }
+
+    async fn compact(&mut self, batches: &[Arc<Batch>], plan: &Plan) -> anyhow::Result<()> {
+        self.archive.confirm().await?;
+        if self.archive.planted.has(PlantedBug::DropBatchEarly) {
+            self.remove(batches).await?;
+        }
+        let mut inputs: Vec<Input<'_>> = batches
+            .iter()
+            .flat_map(|batch| batch.sections.iter().map(|one| (&**batch, one)))
+            .collect();
+        inputs.sort_by_key(|(_, section)| (section.log, section.piece));
+        let mut rest = &inputs[..];
+        while !rest.is_empty() {
+            let sums = rest.iter().scan(0, |sum, (_, section)| {
+                *sum += section.bytes();
+                Some(*sum)
+            });
+            let count = sums.take_while(|sum| *sum <= self.config.sizes.bytes).count().max(1);
+            let joined = self.join(&rest[..count]).await?;
+            self.write(joined, plan).await?;
+            rest = &rest[count..];
+        }
+        // A listing that began before the new objects existed gets time to end.
+        self.clock.sleep(self.config.lag / 2).await;
+        self.archive.confirm().await?;
+        Ok(self.remove(batches).await?)
+    }
+
+    /// Joins the consecutive sections of each partition. The inputs are ascending, so each batch takes one request.
+    async fn join(&mut self, inputs: &[Input<'_>]) -> Result<Sections, ArchiveError> {
+        let mut ranges = BTreeMap::<BatchName, (&Batch, Range<u64>)>::new();
+        for (batch, section) in inputs {
+            ranges.entry(batch.name).or_insert((batch, section.place.clone())).1.end =
+                section.place.end;
+        }
+        let mut parts = BTreeMap::new();
+        for (name, (batch, range)) in ranges {
+            parts.insert(name, (range.start, self.archive.get_part(batch, range).await?));
+        }
+        let mut joiner =
+            Joiner { most_bytes: self.config.sizes.bytes, open: None, joined: Sections::new() };
+        for (batch, section) in inputs {
+            let (offset, bytes) = &parts[&batch.name];
+            let verified = section
+                .cut(bytes, *offset)
+                .and_then(|bytes| SoundPiece::verify(section.log, section.piece, bytes));
+            if let Err(source) = verified.and_then(|records| joiner.add(section.log, records)) {
+                self.damaged.insert(batch.name);
+                return Err(self.archive.damaged_batch(batch.name, source));
+            }
+            yield_now().await;
+        }
+        joiner.cut();
+        Ok(joiner.joined)
+    }
+
+    async fn write(&self, joined: Sections, plan: &Plan) -> anyhow::Result<()> {
+        let waiting = (self.clock, self.config.pause());
+        if let Plan::Merge(names) = plan {
+            return store_batch(
+                self.archive,
+                (names[0].level + 1, names[0].since),
+                &joined,
+                waiting,
+            )
+            .await
+            .map(drop);
+        }
+        let folders = &self.archive.without_batches();
+        let writes = stream::iter(joined).map(|((log, piece), bytes)| async move {
+            store(folders, (log, piece), &bytes).await?;
+            Ok(wait_until_listed(folders, (log, piece), piece.first, waiting).await?)
+        });
+        writes.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
+    }
+
+    async fn remove(&self, batches: &[Arc<Batch>]) -> Result<(), ArchiveError> {
+        let names: Vec<_> = batches.iter().map(|batch| batch.name).collect();
+        stream::iter(names)
+            .map(|name| self.archive.remove_batch(name))
+            .buffer_unordered(CONCURRENT_REQUESTS)
+            .try_collect()
+            .await
+    }
+}
+
+/// Joins sections that are added in ascending order. They may overlap, or leave holes.
+struct Joiner {
+    most_bytes: u64,
+    /// The piece that is being filled, and the section that has its last transaction.
+    open: Option<(LogName, PieceWriter, SoundPiece)>,
+    joined: Sections,
+}
+
+impl Joiner {
+    fn add(&mut self, log: LogName, section: SoundPiece) -> Result<(), StreamError> {
+        let piece = section.piece();
+        if let Some((_, _, last)) = self.open.as_ref().filter(|(open, ..)| *open == log) {
+            section.check_agrees(last)?;
+            if piece.last <= last.piece().last {
+                return Ok(());
+            }
+        }
+        let continued = self.open.take_if(|(open, writer, _)| {
+            *open == log
+                && piece.contains(writer.next())
+                && writer.unpacked_bytes() < self.most_bytes
+        });
+        self.cut();
+        let mut writer = match continued {
+            Some((_, writer, _)) => writer,
+            None => PieceWriter::new(PieceFormat::Compressed, log, piece.first),
+        };
+        section.views(writer.next()).for_each(|record| writer.push(&record));
+        assert_eq!(writer.next(), piece.last.next(), "a compaction leaves no transaction out");
+        self.open = Some((log, writer, section));
+        Ok(())
+    }
+
+    fn cut(&mut self) {
+        let Some((log, writer, _)) = self.open.take() else { return };
+        self.joined.extend(writer.end().map(|(piece, bytes)| ((log, piece), bytes)));
+    }
+}
+
+/// Lets the archiver and its client run, which share this thread.
+async fn yield_now() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}

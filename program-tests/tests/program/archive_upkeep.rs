@@ -1,0 +1,136 @@
+//! Tests the expiry of an archive, its move to another place, and the questions and checks before a takeover.
+
+use std::fs;
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+use super::archive_follow::{append, bounds, log, wait_until};
+use super::restore::{Site, assert_refuses_appends, done, identity, now};
+use super::support::{Node, WALTZ, assert_fails, json_lines, stdout, waltz};
+
+#[test]
+fn old_restore_points_expire_and_only_named_logs_lose_what_nobody_needs() {
+    let site = Site::new();
+    let (node, archive) =
+        (site.archiving_with("node", &["--archive-batch-for=0s"]), site.archive("node"));
+    let times = [1, 2, 3, 4].map(|round| {
+        append(&node, 0, 10);
+        site.until_whole("node", 10 * round);
+        now()
+    });
+    done(node.run(["consumer", "set", "--partition=0", "--name=audit", "--applied=9"]));
+    done(node.run(["admin", "partition", "trim", "--partition=0", "--to=19", "--yes"]));
+    wait_until(|| bounds(&node, 0).0 >= 20, "it is trimmed");
+    append(&node, 0, 1);
+    site.until_whole("node", 41);
+    let (before, all) = (times[2].replace("--at", "--before"), log(&node, 0));
+    let first =
+        || json_lines(&done(waltz(["archive", "verify", &archive, "--json"])))[0]["first"].clone();
+
+    assert_fails(
+        &waltz(["archive", "expire", &archive, &before, "--log=typo", "--yes"]),
+        1,
+        "has no log typo",
+    );
+    done(waltz(["archive", "expire", &archive, &before, "--log=*"]));
+    done(waltz(["archive", "expire", &archive, &before, "--yes"]));
+    assert_eq!(first(), 0);
+    done(waltz(["archive", "expire", &archive, &before, "--log=default", "--yes"]));
+    assert_eq!(first(), 10, "the consumer has applied no more");
+
+    let new = site.plain("new");
+    assert_fails(&new.run(["restore", &archive, &times[1]]), 1, "has nothing that old");
+    assert_fails(
+        &new.run(["restore", &archive, &times[3]]),
+        0,
+        "without its first 10 transactions",
+    );
+    assert_eq!(
+        json_lines(&new.run(["feed", "--partition=0", "--after=9", "--data", "--json"])),
+        all[10..40]
+    );
+
+    let folder = format!("{archive}/partition-0/creation-{}", identity(&archive));
+    fs::remove_file(fs::read_dir(folder).unwrap().map(|file| file.unwrap().path()).min().unwrap())
+        .unwrap();
+    assert_fails(&waltz(["archive", "verify", &archive]), 1, "transactions 10 to");
+}
+
+#[test]
+fn an_archive_moves_while_its_cluster_runs_and_the_old_place_is_refused() {
+    let site = Site::new();
+    let (node, old, new) = (site.archiving("node"), site.archive("node"), site.archive("new"));
+    append(&node, 0, 200);
+    site.until_whole("node", 200);
+    assert_fails(&waltz(["archive", "move", &old, "--to", &old]), 1, "is not empty");
+    for _ in 0..2 {
+        done(waltz(["archive", "move", &old, "--to", &new]));
+    }
+    append(&node, 0, 100);
+    wait_until(
+        || fs::read_to_string(site.path("node.log")).unwrap().contains("has moved to"),
+        "the node says why",
+    );
+    let other = site.plain("other");
+    assert_fails(&other.run(["restore", &old]), 1, "has moved to");
+    assert_fails(
+        &node.run([
+            "admin",
+            "partition",
+            "trim",
+            "--partition=0",
+            "--to=299",
+            "--archive",
+            &old,
+            "--yes",
+        ]),
+        1,
+        "has moved to",
+    );
+
+    drop(node);
+    fs::remove_dir_all(old).unwrap();
+    let node = Node::start(
+        &site.path("node"),
+        &["--archive", &new, "--archive-keep=1K", "--archive-lag=200ms"],
+    );
+    site.until_whole("new", 300);
+    done(waltz(["archive", "verify", &new]));
+    done(other.run(["restore", &new]));
+    assert_eq!(log(&other, 0), log(&node, 0));
+}
+
+#[test]
+fn a_takeover_asks_at_a_terminal_and_seals_only_the_cluster_that_writes_the_archive() {
+    let site = Site::new();
+    let (old, new, bystander, archive) =
+        (site.archiving("old"), site.plain("new"), site.plain("bystander"), site.archive("old"));
+    append(&old, 0, 5);
+    site.until_whole("old", 5);
+    let take_over = |original: &Node| {
+        new.run(["restore", &archive, "--take-over", "--stop-original", &original.address])
+    };
+    assert_fails(&take_over(&bystander), 1, "does not write");
+    append(&bystander, 0, 1);
+
+    let command = format!("'{WALTZ}' restore '{archive}' --take-over --server {}", new.address);
+    let mut terminal = Command::new("script")
+        .args(["-qec", &command, "/dev/null"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut keyboard = terminal.stdin.take().unwrap();
+    keyboard.write_all(b"no\n").unwrap();
+    let screen = stdout(&terminal.wait_with_output().unwrap());
+    assert!(screen.contains("Take over?") && screen.contains("nothing was changed"), "{screen}");
+
+    append(&old, 0, 5);
+    done(take_over(&old));
+    assert_eq!((log(&new, 0).len(), log(&new, 0)), (10, log(&old, 0)));
+    drop(old);
+    let old = site.archiving("old");
+    assert_refuses_appends(&old, "default", "the cluster is sealed");
+    done(old.run(["admin", "cluster", "seal", "--undo", "--yes"]));
+    append(&old, 0, 1);
+}
