@@ -41,4 +41,8 @@ pub async fn own_log(node: &str, name: &str) -> anyhow::Result<ClientConfig> {
 /// The guide's programs are compiled and run.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide.md")]
+#[doc = include_str!("../../docs/guide-entities.md")]
+#[doc = include_str!("../../docs/guide-applying.md")]
+#[doc = include_str!("../../docs/guide-carriers.md")]
+#[doc = include_str!("../../docs/guide-failures.md")]
 mod guide {}

@@ -7,8 +7,14 @@ use std::process::Command;
 use clap::Parser;
 use waltz_server::cli::args::Cli;
 
-const GUIDE: &str =
-    concat!(include_str!("../../docs/guide.md"), include_str!("../../docs/languages.md"));
+const GUIDE: &str = concat!(
+    include_str!("../../docs/guide.md"),
+    include_str!("../../docs/guide-entities.md"),
+    include_str!("../../docs/guide-applying.md"),
+    include_str!("../../docs/guide-carriers.md"),
+    include_str!("../../docs/guide-failures.md"),
+    include_str!("../../docs/languages.md")
+);
 
 /// The blocks of this kind, each with the line before it.
 fn blocks(kind: &str) -> Vec<(&'static str, &'static str)> {

@@ -1,4 +1,4 @@
-//! Tests faults of disks, one by one, over real files. `docs/operations.md` lists how each of them
+//! Tests faults of disks, one by one, over real files. `docs/troubleshooting.md` lists how each of them
 //! ends.
 
 mod faulty;
