@@ -145,7 +145,8 @@ impl Archive {
                     (shortened.objects, shortened.bytes) =
                         (shortened.objects + 1, shortened.bytes + bytes);
                     first.start = first.start.max(piece.last.mark());
-                    expiry.ends.insert(folder, Some(first.start));
+                    let end = expiry.ends.entry(folder).or_default();
+                    *end = Some(piece.last.mark()).max(*end);
                 }
             }
         }

@@ -62,6 +62,6 @@ fn the_requests_of_a_trickle_do_not_grow_with_its_partitions() {
         &directory,
     ]));
     let writes = json_lines(&output)[0]["cost"]["requests_per_hour"]["writes"].as_f64().unwrap();
-    // Objects of each partition's own take 34,560. Three nodes take 720 for their batches.
-    assert!((14.0..8_000.0).contains(&writes), "{writes}");
+    // Objects of each partition's own take 34,560. Three nodes take 720 for their batches, and more after a failover.
+    assert!((14.0..17_000.0).contains(&writes), "{writes}");
 }

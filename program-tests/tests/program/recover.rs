@@ -7,6 +7,7 @@ use waltz_databases::Held;
 
 use super::archive_follow::{append, log, wait_until};
 use super::recollection::{run, run_soon, said, start};
+use super::restore::{Site, identity};
 use super::support::{Node, assert_fails, json_lines, stdout};
 
 /// Three voters, with one transaction on all replicas of `default` and of `orders`.
@@ -76,10 +77,7 @@ fn a_survivor_that_was_restarted_recovers_the_metadata_with_a_partition() {
     let directory = tempfile::tempdir().unwrap();
     drop(voters(directory.path()));
     let first = start(directory.path(), 1, &[]);
-    assert_eq!(
-        json_lines(&first.run(["recover", "--json"]))[0]["missing"],
-        serde_json::json!([2, 3])
-    );
+    let diagnosis = json_lines(&first.run(["recover", "--json"]));
     run(
         &first,
         [
@@ -93,6 +91,7 @@ fn a_survivor_that_was_restarted_recovers_the_metadata_with_a_partition() {
         ],
     );
     assert_eq!(data_of(&first, "orders"), "old");
+    assert_eq!(diagnosis[0]["missing"], serde_json::json!([2, 3]));
     assert_eq!(json_lines(&first.run(["recover", "--json"]))[0]["problem"], "no_partition_quorum");
 }
 
@@ -103,7 +102,7 @@ fn renames_and_a_deletion_that_the_survivor_missed_come_back_from_another_disk()
     create(&first, "next", "new");
     create(&first, "drafts", "draft");
     let fourth = start(directory.path(), 4, &["--coordinator", &first.address]);
-    for name in ["default", "orders", "next"] {
+    for name in ["default", "orders", "next", "drafts"] {
         run_soon(
             &first,
             ["admin", "partition", "assign", "--log", name, "--partition=0", "--set=4"],
@@ -152,4 +151,17 @@ fn a_node_that_once_ran_alone_serves_nothing_while_its_coordinator_is_down() {
     wait_until(|| said(directory.path(), 7, "has a cluster of its own"), "it says why");
     drop(node);
     assert_eq!(log(&start(directory.path(), 7, &[]), 0).len(), 1);
+}
+
+#[test]
+fn an_append_may_name_a_mark_from_before_a_fork() {
+    let site = Site::new();
+    let (old, new, archive) = (site.archiving("old"), site.plain("new"), site.archive("old"));
+    append(&old, 0, 5);
+    site.until_whole("old", 5);
+    run(&new, ["restore", &archive]);
+    append(&new, 0, 2);
+    let [before, beyond] = [2, 5].map(|mark| format!("--at={mark}@{}", identity(&archive)));
+    run(&new, ["append", "--partition=0", "--data=x", &before]);
+    assert_fails(&new.run(["append", "--partition=0", "--data=x", &beyond]), 1, "forked after 4");
 }

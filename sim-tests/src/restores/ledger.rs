@@ -91,6 +91,26 @@ impl Ledger {
         }
     }
 
+    /// A follower excludes a log from its own archive while the original does, and may trim it meanwhile. So that archive
+    /// can have a gap, and before the gap transactions that the cluster no longer shows.
+    pub(super) fn inherit_exclusions(&mut self, original: &Self) {
+        for (id, log) in &mut self.logs {
+            let mut shapes = original.logs[id].changes.iter().flat_map(|(_, shape)| shape);
+            if shapes.any(|shape| shape.is_excluded) {
+                log.may_have_gaps = true;
+                for (key, append) in
+                    original.appends.iter().filter(|((partition, _), _)| partition.log() == *id)
+                {
+                    self.appends.entry(*key).or_insert(Append {
+                        span: *append.span.start()..=NEVER,
+                        given_up: None,
+                        ..*append
+                    });
+                }
+            }
+        }
+    }
+
     pub(super) fn log(&mut self, log: LogId) -> &mut LogHistory {
         self.logs.entry(log).or_default()
     }

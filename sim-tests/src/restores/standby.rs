@@ -117,6 +117,7 @@ impl Standby {
             false => restore.take_over_without_archive().await?,
         };
         let mut next = lost.hand_over(self.site.clone(), newest..=time).await?;
+        next.ledger.borrow_mut().inherit_exclusions(&lost.ledger.borrow());
         if next.site.folder.is_none() {
             self.check_leftover_follower(&mut next).await.context("with a leftover follower")?;
         }
@@ -138,7 +139,9 @@ impl Standby {
         original.lose_site();
         self.stop_followers();
         let now = self.scene.now();
-        original.hand_over(self.site, now..=now).await
+        let next = original.hand_over(self.site, now..=now).await?;
+        next.ledger.borrow_mut().inherit_exclusions(&original.ledger.borrow());
+        Ok(next)
     }
 
     /// The operator renames a log or creates one, and then a follower resumes that has hung since before the takeover.

@@ -46,6 +46,8 @@ struct Compactor<'a> {
     config: ArchiverConfig,
     /// The batches that are damaged or contradict another one. They stay as they are, for verification to name.
     damaged: BTreeSet<BatchName>,
+    /// The batches that are compacted and not removed yet. If the store refuses that, they are not written again.
+    replaced: Vec<BatchName>,
 }
 
 /// Runs until it is dropped, which is safe at any point.
@@ -55,8 +57,13 @@ pub(super) async fn run(
     archive: &Archive,
     statistics: &ArchiveStatistics,
 ) {
-    let mut compactor =
-        Compactor { archive, clock: client.clock(), config, damaged: BTreeSet::new() };
+    let mut compactor = Compactor {
+        archive,
+        clock: client.clock(),
+        config,
+        damaged: BTreeSet::new(),
+        replaced: Vec::new(),
+    };
     let interval =
         (batch_for / 4).clamp(config.lag, config.lag.saturating_mul(LAGS_BETWEEN_ROUNDS));
     loop {
@@ -77,7 +84,8 @@ pub(super) async fn run(
 /// Splits all batches at once, for a command that removes some of their transactions.
 pub(crate) async fn split_all(archive: &Archive, clock: &Clock) -> anyhow::Result<()> {
     let config = ArchiverConfig::new(NodeId(0), Duration::from_secs(1));
-    let mut compactor = Compactor { archive, clock, config, damaged: BTreeSet::new() };
+    let mut compactor =
+        Compactor { archive, clock, config, damaged: BTreeSet::new(), replaced: Vec::new() };
     let mut attempts = 1..4;
     loop {
         match compactor.round(Duration::ZERO).await {
@@ -94,6 +102,7 @@ fn is_overtaken(error: &anyhow::Error) -> bool {
 
 impl Compactor<'_> {
     async fn round(&mut self, batch_for: Duration) -> anyhow::Result<()> {
+        self.remove(&[]).await?;
         let mut batches = self.archive.list_batches().await?.batches;
         batches.retain(|batch| !self.damaged.contains(&batch.name));
         loop {
@@ -135,7 +144,6 @@ impl Compactor<'_> {
         }
         // A listing that began before the new objects existed gets time to end.
         self.clock.sleep(self.config.lag / 2).await;
-        self.archive.confirm().await?;
         Ok(self.remove(batches).await?)
     }
 
@@ -187,13 +195,18 @@ impl Compactor<'_> {
         writes.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
     }
 
-    async fn remove(&self, batches: &[Arc<Batch>]) -> Result<(), ArchiveError> {
-        let names: Vec<_> = batches.iter().map(|batch| batch.name).collect();
-        stream::iter(names)
-            .map(|name| self.archive.remove_batch(name))
-            .buffer_unordered(CONCURRENT_REQUESTS)
-            .try_collect()
-            .await
+    /// Removes these batches, and those that an earlier call could not remove.
+    async fn remove(&mut self, batches: &[Arc<Batch>]) -> Result<(), ArchiveError> {
+        self.replaced.extend(batches.iter().map(|batch| batch.name));
+        if self.replaced.is_empty() {
+            return Ok(());
+        }
+        self.archive.confirm().await?;
+        let removals =
+            stream::iter(self.replaced.clone()).map(|name| self.archive.remove_batch(name));
+        removals.buffer_unordered(CONCURRENT_REQUESTS).try_collect::<()>().await?;
+        self.replaced.clear();
+        Ok(())
     }
 }
 

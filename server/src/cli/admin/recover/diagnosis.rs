@@ -90,7 +90,8 @@ impl Problem {
         };
         match self {
 Self::NoCoordinator => "No node reaches a coordinator. Check the network between the nodes and their --coordinator. If \
-                 etcd or ZooKeeper is down, start it; if it is lost, start an empty one and run this command again.".to_owned(),
+                 etcd or ZooKeeper is down, start it; if it is lost, start an empty one and run this command again. \
+                 Nodes that are not upgraded from 0.1.0 name no voters: see `waltz admin cluster recover --help`.".to_owned(),
 Self::MetadataLost => "The coordinator has no cluster metadata. The nodes' disks can rebuild it, without losing \
                  transactions. Start all storage nodes, and run: waltz recover --apply".to_owned(),
 Self::NoMetadataQuorum { missing, survivors } if survivors.is_empty() => format!(
