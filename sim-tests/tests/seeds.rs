@@ -171,6 +171,10 @@ fn every_restore_point_restores() {
     let committed: u64 = outcomes.values().map(|outcome| outcome.summary.committed).sum();
     assert!(committed > 8_000, "only {committed} transactions were committed");
     assert_eq!(run(with("restores=1")(0)), outcomes[&0], "a seed repeats its run");
+    // A manifest is listed late during a move; a follower stays ahead of a takeover, or renames a log beside it.
+    for seed in [1077, 1163, 1935] {
+        assert_all_hold(seed..seed + 1, with("restores=1"));
+    }
     for bug in RESTORE_BUGS {
         assert_caught(bug, 300, with("restores=1"));
     }

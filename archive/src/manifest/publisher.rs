@@ -223,7 +223,7 @@ async fn find_starts(
 }
 
 /// The archive's newest restore point, unless its manifest is missing or can't be read.
-async fn stored_newest(archive: &Archive) -> Result<Option<Catalog>, ArchiveError> {
+pub(crate) async fn stored_newest(archive: &Archive) -> Result<Option<Catalog>, ArchiveError> {
     match archive.newest_catalog().await {
         Err(error) if error.is_of_object() => Ok(None),
         read => read,

@@ -23,7 +23,7 @@ use waltz_client::tools::shown_moment;
 use waltz_core::time::WallTime;
 
 use crate::{Archive, ArchiveError, Moment, MomentError, Omitted, Progress, State};
-use target::Target;
+use target::{AHEAD, Target};
 
 /// The settings of a restore.
 #[derive(Clone, Copy)]
@@ -101,10 +101,10 @@ impl<'a> Restore<'a> {
     pub async fn take_over(mut self, archive: &Archive) -> anyhow::Result<Restored> {
         let cluster = self.target.identity().await?;
         archive.check_takeover(&cluster).await?;
-        self.copy_newest(archive).await?;
+        self.copy_newest(archive, true).await?;
         // Only now: a takeover that can't succeed must leave the original alone.
         archive.claim_takeover(&cluster, &shown_moment(self.target.clock().wall_time())).await?;
-        let state = self.copy_newest(archive).await?;
+        let state = self.copy_newest(archive, false).await?;
         self.open(archive, Some(&state)).await
     }
 
@@ -162,14 +162,18 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
-    /// While the original runs, a follower may get ahead of this copy. Then the newer restore point is copied.
-    async fn copy_newest(&mut self, archive: &Archive) -> anyhow::Result<State> {
+    /// Copies the newest restore point, and a later one if a follower has overtaken that copy. While the original
+    /// `goes_on` publishing, the follower may always be ahead, and then the copying is left to it.
+    async fn copy_newest(&mut self, archive: &Archive, goes_on: bool) -> anyhow::Result<State> {
         let mut attempts = 1..16;
         loop {
             let mut state = self.begin(archive, archive.newest_readable().await?).await?;
             let Err(error) = self.copy(archive, &mut state).await else { return Ok(state) };
             let newest = archive.newest_catalog().await.ok().flatten().map(|newest| newest.time);
             ensure!(newest > state.time && attempts.next().is_some(), error);
+            if goes_on && error.root_cause().to_string().ends_with(AHEAD) {
+                return Ok(state);
+            }
         }
     }
 

@@ -59,6 +59,12 @@ impl Asker {
         let (end, mut pause) = (clock.now() + self.timeout, PAUSE);
         loop {
             match self.client.operate(request.clone()).await {
+                // Another follower has renamed the log, so the caller has to list the logs again.
+                answer @ Err(OperateError::Refused(UnknownLog { .. }))
+                    if matches!(request, OperatorRequest::AlterLog { .. }) =>
+                {
+                    return answer;
+                }
                 Err(OperateError::Refused(
                     FormerLogName { .. } | NoCopy | UnknownLog { .. } | UnknownPartition { .. },
                 )) if clock.now() < end => clock.sleep(pause).await,
@@ -180,7 +186,8 @@ impl Target {
         let limit = if self.is_following { Duration::ZERO } else { self.asker.timeout };
         retry_for(self.clock(), limit, async || logs::make(&self.asker, &state.logs).await).await?;
         self.fill(state, archive.planted, progress).await?;
-        logs::configure(&self.asker, &state.logs).await
+        retry_for(self.clock(), limit, async || logs::configure(&self.asker, &state.logs).await)
+            .await
     }
 
     /// Copies transactions and consumers into logs that exist. Consumers are registered before their transactions come,

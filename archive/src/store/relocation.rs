@@ -14,7 +14,8 @@ use object_store::ObjectMeta;
 use waltz_core::planted::PlantedBug;
 
 use super::{Archive, IDENTITY, OWNER, SUCCESSOR};
-use crate::manifest::NEWEST;
+use crate::manifest::publisher::stored_newest;
+use crate::manifest::{NEWEST, name_of};
 use crate::{ArchiveError, Progress};
 
 const INCOMING: &str = "archive-incoming";
@@ -23,6 +24,8 @@ const MOVED_TO: &str = "moved to ";
 const CONCURRENT_COPIES: usize = 8;
 /// Writes that were in flight may change the archive for a moment after it was closed.
 const MAX_PASSES: usize = 16;
+/// So many of the last manifests are copied whether or not the store lists them.
+const RECENT_MANIFESTS: usize = 32;
 
 /// The names of objects, with their sizes.
 type Names = BTreeMap<String, u64>;
@@ -64,6 +67,7 @@ impl Archive {
             // The restore point is read first, so that all of its objects are listed after it.
             let newest = source.note(NEWEST).await?;
             if source.copy_missing(target, progress).await? == source.names().await? {
+                source.copy_recent_manifests(target).await?;
                 if let Some(newest) = newest {
                     target.put_checked(NEWEST, newest).await?;
                 }
@@ -84,6 +88,21 @@ impl Archive {
             Ok(Some(when)) => Err(ArchiveError::TakenOver { url: self.url.clone(), when }),
             open => open.map(|_| false),
         }
+    }
+
+    /// Unlike other objects, a manifest counts before the store lists it. Its successor has its name.
+    async fn copy_recent_manifests(&self, target: &Self) -> Result<(), ArchiveError> {
+        let mut times = self.catalogs().await?.times;
+        times.extend(stored_newest(self).await?.and_then(|newest| newest.previous));
+        for _ in 0..RECENT_MANIFESTS {
+            let Some(time) = times.pop_last() else { break };
+            match self.catalog(time).await {
+                Err(error) if error.is_of_object() => continue,
+                read => times.extend(read?.previous),
+            }
+            target.put_checked(&name_of(time), self.required_note(&name_of(time)).await?).await?;
+        }
+        Ok(())
     }
 
     /// All objects that a move copies by their names.
