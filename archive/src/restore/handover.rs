@@ -46,8 +46,10 @@ impl Restore<'_> {
             }
             self.take_over(archive).await
         };
-        handed_over.await.context("the takeover is not complete, and the original may be sealed: run the command again, or give up with \
-            `waltz admin cluster seal --undo` on the original")
+        handed_over.await.context(
+            "the takeover is not complete, and the original may be sealed: run the command \
+             again, or give up with `waltz admin cluster seal --undo` on the original",
+        )
     }
 }
 

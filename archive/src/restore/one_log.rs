@@ -101,9 +101,11 @@ impl Restore<'_> {
         let mut state = self.accept(archive, state)?;
         // If two logs had the name around that time, the newer one is there only if it had begun.
         let log = state.logs.pop().with_context(|| {
-let time = state.time.map_or_else(String::new, |time| format!(" as of {}", shown_moment(time)));
-format!("{url} has no log {name}{time}: name the log as it was called then, or choose another time")
-})?;
+            let time = state
+                .time
+                .map_or_else(String::new, |time| format!(" as of {}", shown_moment(time)));
+            format!("{url} has no log {name}{time}: name the log as it was called then, or choose another time")
+        })?;
         ensure!(
             !log.is_exempt,
             "log {name} was excluded from archiving: choose a time before that with --at"

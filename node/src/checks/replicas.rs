@@ -105,7 +105,10 @@ pub(super) fn versions(survey: &Survey) -> Check {
     if let Some(version) =
         survey.versions.values().max().filter(|version| **version < Version::NEWEST)
     {
-        check.warn(format!("the cluster speaks version {version}: once all nodes run this release, run `waltz admin cluster upgrade`"));
+        check.warn(format!(
+            "the cluster speaks version {version}: once all nodes run this release, run \
+             `waltz admin cluster upgrade`"
+        ));
     }
     for (status, replica) in replicas(survey) {
         if let Some((_, version)) = replica.state.split_once(", protocol ") {

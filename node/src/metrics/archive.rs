@@ -43,7 +43,12 @@ pub(super) fn metrics(snapshot: &Snapshot<'_>) -> Vec<Metric> {
             "Requests that the archive's store did not answer before their deadline. They are retried.",
         )
         .value(archive.map(|archive| archive.stalled_requests())),
-Metric::counter("waltz_archive_write_requests", "PUT and LIST requests to the archive's store.").value(archive.map(|archive| archive.write_requests())),
-Metric::counter("waltz_archive_read_requests", "GET requests to the archive's store.").value(archive.map(|archive| archive.read_requests())),
+        Metric::counter(
+            "waltz_archive_write_requests",
+            "PUT and LIST requests to the archive's store.",
+        )
+        .value(archive.map(|archive| archive.write_requests())),
+        Metric::counter("waltz_archive_read_requests", "GET requests to the archive's store.")
+            .value(archive.map(|archive| archive.read_requests())),
     ]
 }

@@ -165,7 +165,10 @@ impl Cost {
             dollars_per_month,
             longest_wait,
         } = self;
-        output.line(format_args!("trickle  into {partitions} partitions on {NODES} nodes, archived within {:.0}% of the lag", longest_wait * 100.0))?;
+        output.line(format_args!(
+            "trickle  into {partitions} partitions on {NODES} nodes, archived within {:.0}% of the lag",
+            longest_wait * 100.0
+        ))?;
         output.line(format_args!(
             "requests {writes:.0} PUT or LIST and {reads:.0} GET an hour at a lag of 1m: \
              ${dollars_per_month:.2} a month in S3"

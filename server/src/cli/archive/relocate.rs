@@ -49,10 +49,12 @@ pub(super) async fn run(args: &MoveArgs) -> anyhow::Result<Exit> {
     moved?;
     let (mut output, from, to) = (Output::aside(), source.url(), target.url());
     match args.archive.json {
-true => output.json(&Moved { outcome: "moved", from, to })?,
-false => output.line(format_args!("The archive has moved to {to}. Restart all nodes and followers with that address: until then \
-             nothing is archived. Remove {from} after `waltz archive verify` has passed there."))?,
-}
+        true => output.json(&Moved { outcome: "moved", from, to })?,
+        false => output.line(format_args!(
+            "The archive has moved to {to}. Restart all nodes and followers with that address: until then \
+             nothing is archived. Remove {from} after `waltz archive verify` has passed there."
+        ))?,
+    }
     output.flush()?;
     Ok(Exit::Success)
 }

@@ -50,9 +50,11 @@ pub(super) async fn run(args: &UpgradeArgs) -> anyhow::Result<Exit> {
     {
         match ask(&operator.client, node, false).await {
             Ok(is_behind) => behind.extend(is_behind.then_some(node)),
-            Err(OperateError::TimedOut(_)) => bail!(
-                "nothing was changed: {node} does not answer the request to upgrade; start it with this release first"
-            ),
+            Err(OperateError::TimedOut(_)) => {
+                bail!(
+                    "nothing was changed: {node} does not answer the request to upgrade; start it with this release first"
+                )
+            }
             Err(error) => {
                 return Err(error).context(format!("nothing was changed, because of {node}"));
             }

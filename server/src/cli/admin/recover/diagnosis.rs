@@ -89,28 +89,46 @@ impl Problem {
             first.chain(rest).collect::<Vec<_>>().join(", ")
         };
         match self {
-Self::NoCoordinator => "No node reaches a coordinator. Check the network between the nodes and their --coordinator. If \
+            Self::NoCoordinator => {
+                "No node reaches a coordinator. Check the network between the nodes and their --coordinator. If \
                  etcd or ZooKeeper is down, start it; if it is lost, start an empty one and run this command again. \
-                 Nodes that are not upgraded from 0.1.0 name no voters: see `waltz admin cluster recover --help`.".to_owned(),
-Self::MetadataLost => "The coordinator has no cluster metadata. The nodes' disks can rebuild it, without losing \
-                 transactions. Start all storage nodes, and run: waltz recover --apply".to_owned(),
-Self::NoMetadataQuorum { missing, survivors } if survivors.is_empty() => format!(
-"No voter of the cluster metadata answers. Start nodes {}, or add their addresses to --server. If \
-                 all are lost for good, fill a new cluster from the archive or a backup: waltz restore URL", nodes(missing)),
-Self::NoMetadataQuorum { missing, .. } => format!(
-"The cluster metadata has no majority. Start nodes {0}, or add their addresses to --server if they \
+                 Nodes that are not upgraded from 0.1.0 name no voters: see `waltz admin cluster recover --help`.".to_owned()
+            }
+            Self::MetadataLost => {
+                "The coordinator has no cluster metadata. The nodes' disks can rebuild it, without losing \
+                 transactions. Start all storage nodes, and run: waltz recover --apply".to_owned()
+            }
+            Self::NoMetadataQuorum { missing, survivors } if survivors.is_empty() => format!(
+                "No voter of the cluster metadata answers. Start nodes {}, or add their addresses to --server. If \
+                 all are lost for good, fill a new cluster from the archive or a backup: waltz restore URL",
+                nodes(missing)
+            ),
+            Self::NoMetadataQuorum { missing, .. } => format!(
+                "The cluster metadata has no majority. Start nodes {0}, or add their addresses to --server if they \
                  run. If they are lost for good, give up the changes that only they had: waltz recover --apply \
-                 --lost {0}", nodes(missing)),
-Self::NoPartitionQuorum { partitions, missing, survivors } if survivors.is_empty() => format!(
-"Partitions {} have no replica left. Start nodes {} with their disks. If these are lost for good, \
-                 restore each log from the archive or a backup: waltz restore URL --log NAME --as NEW", named(partitions), nodes(missing)),
-Self::NoPartitionQuorum { partitions, missing, .. } => format!(
-"Partitions {} have no majority. Start nodes {1} with their disks. If these are lost for good, give \
-                 up the transactions that only they had: waltz recover --apply --lost {1}", named(partitions), nodes(missing)),
-Self::NotOpen { partitions } => format!(
-"Partitions {} have a majority and are not open. If that lasts, check that a node with the role \
-                 server runs, and see why with: waltz admin partition describe", named(partitions)),
-}
+                 --lost {0}",
+                nodes(missing)
+            ),
+            Self::NoPartitionQuorum { partitions, missing, survivors } if survivors.is_empty() => {
+                format!(
+                    "Partitions {} have no replica left. Start nodes {} with their disks. If these are lost for good, \
+                 restore each log from the archive or a backup: waltz restore URL --log NAME --as NEW",
+                    named(partitions),
+                    nodes(missing)
+                )
+            }
+            Self::NoPartitionQuorum { partitions, missing, .. } => format!(
+                "Partitions {} have no majority. Start nodes {1} with their disks. If these are lost for good, give \
+                 up the transactions that only they had: waltz recover --apply --lost {1}",
+                named(partitions),
+                nodes(missing)
+            ),
+            Self::NotOpen { partitions } => format!(
+                "Partitions {} have a majority and are not open. If that lasts, check that a node with the role \
+                 server runs, and see why with: waltz admin partition describe",
+                named(partitions)
+            ),
+        }
     }
 }
 
