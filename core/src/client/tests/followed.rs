@@ -113,8 +113,8 @@ fn what_was_fed_beyond_a_fork_is_not_applied() {
 fn who_has_applied_something_beyond_a_fork_is_told_where_it_is() {
     let (mut rig, _) = forked(3);
     let told = rig.turn([began(2, stored(4, LOG))]);
-    let why = "its database follows log 000000000000000a, which was recovered by force and goes on as log \
-               000000000000000b after 2;";
+    let why = "its database follows log 000000000000000a, which was recovered by force or restored, \
+               and goes on as log 000000000000000b after 2;";
     assert!(told[0].starts_with(&format!("report Error: {why}")), "{told:?}");
     assert_eq!(told[1..], ["broken 2"]);
 }
