@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
 use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
-use waltz_core::archiving::ARCHIVE_CONSUMER;
 use waltz_core::id::SHARD_NUMBERS;
-use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG};
+use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG, listed_archive_hold};
 use waltz_node::status::ClusterStatus;
 use waltz_node::survey::{Survey, inspect_all};
 
@@ -110,7 +109,7 @@ impl Day {
     async fn until_archived(&self) -> anyhow::Result<()> {
         until(async || {
             for status in self.survey().await?.served().values() {
-                let archive = status.consumers.iter().find(|(name, _)| name == ARCHIVE_CONSUMER);
+                let archive = listed_archive_hold(&status.consumers);
                 let archived = archive.map_or(status.start, |(_, mark)| *mark);
                 ensure!(archived == status.committed, "the archive is behind: {status:?}");
             }
