@@ -111,8 +111,10 @@ impl Day {
         if moves {
             self.assign(&log, &set_of(&others[..1])).await?;
         } else if stays {
+            // Without the flag, the trim could overtake the nodes' archive and leave a gap in it.
+            let archive = if self.site.archives { " --archive=archive" } else { "" };
             self.site
-                .admin(&format!("partition trim --log={log} --partition=0 --to={last}"))
+                .admin(&format!("partition trim --log={log} --partition=0 --to={last}{archive}"))
                 .await?;
         } else {
             self.delete(&log).await?;
