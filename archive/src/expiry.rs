@@ -25,9 +25,9 @@ pub struct Expiry {
     pub first: Catalog,
     /// The logs that lose their oldest transactions.
     pub shortened: Vec<Shortened>,
-    /// The logs that were deleted before the horizon, and go entirely.
+    /// The logs that were deleted before the horizon, which are removed entirely.
     pub deleted: Vec<DeletedLog>,
-    /// Up to where the objects of each folder go.
+    /// For each folder, the mark up to which objects are removed.
     ends: BTreeMap<LogName, Option<Mark>>,
 }
 

@@ -113,7 +113,7 @@ impl Restore<'_> {
         Ok(State { logs: vec![log], ..state })
     }
 
-    /// Whether the newest restore point is the last word on a log. If the log was deleted just now, that point still
+    /// Whether a log is in the newest restore point and has not been deleted since. After a deletion, that point still
     /// has it, and lacks its last transactions.
     async fn still_exists(
         &self,

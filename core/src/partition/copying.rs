@@ -36,7 +36,7 @@ pub(super) struct Copying {
     is_sealed: bool,
     /// The attempt of the log's last record, unless that was trimmed before the session.
     pub(super) last: Option<ReqId>,
-    /// Who is answered once the log is committed up to a mark, in the order of these marks.
+    /// Requests that are answered once the log is committed up to their mark, ordered by mark.
     waiting: VecDeque<(ConnectionId, u64, Mark)>,
 }
 

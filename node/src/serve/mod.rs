@@ -131,7 +131,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     let runtime = runtime.context("could not start the process' runtime")?;
     // Whoever hears that the node is ready may want it to stop at once.
     let signals = runtime.block_on(async { StopSignals::hear() })?;
-    // Whoever read the first ready line may have closed standard output since.
+    // A restart prints no second ready line, because the parent process may have closed standard output.
     if args.restarted_on.is_none() {
         announce(&settings, addresses, args.json)?;
     }

@@ -34,8 +34,8 @@ struct StrandedLine<'a> {
     survivors: Vec<u32>,
 }
 
-/// Waits until all partitions are open, and shows how many are. Those whose nodes stay away are not waited for: it says
-/// what is left to do for them. After partitions were `created`, up to this total, it waits for as long as they take.
+/// Waits until all partitions are open, and shows progress. For partitions whose nodes stay down, it stops and prints
+/// the remaining steps. If the command has `created` partitions, up to this total, the wait has no time limit.
 ///
 /// # Errors
 /// When the cluster can't be reached any more, or after a recovery no further partition opens within the timeout.

@@ -81,7 +81,7 @@ impl Problem {
         }
     }
 
-    /// What is wrong, and what to do.
+    /// Describes the problem and its remedy for the operator.
     pub(super) fn advice(&self, names: &LogNames) -> String {
         let named = |all: &[PartitionId]| {
             let first = all.iter().take(NAMED).map(|one| names.partition(*one));
