@@ -216,6 +216,15 @@ impl<'a> Restore<'a> {
             );
             tracing::warn!("{url} {gap}");
         }
+        // Without a recorded end, the loss of a log's last transactions does not show as a gap.
+        if let Some(error) = state.damaged_batches.first()
+            && (state.time.is_none() || state.partitions().any(|one| one.is_end_unproven))
+        {
+            ensure!(
+                self.options.accept_gap,
+                "{error}. It may have a log's last transactions: put an intact copy back, or say --accept-gap"
+            );
+        }
         warn_of_limits(&state);
         for omitted in state.older().into_iter().filter(|_| self.target.ends().is_empty()) {
             tracing::warn!(

@@ -79,6 +79,8 @@ pub struct State {
     pub unlisted: Vec<LogName>,
     /// The logs that are left out because they were restored into the cluster shortly before or after the time.
     pub undated: Vec<String>,
+    /// The errors of batches whose index is damaged. Such a batch could have transactions of any log.
+    pub damaged_batches: Vec<String>,
 }
 
 /// A log at a moment.
@@ -148,7 +150,8 @@ impl State {
         pruned: &[LogId],
         is_wanted: impl Fn(&CatalogLog) -> bool,
     ) -> Result<Self, MomentError> {
-        for error in archive.list_batches().await?.damaged {
+        let damaged = archive.list_batches().await?.damaged;
+        for error in &damaged {
             tracing::warn!("{error}");
         }
         let (time, copied) = (Some(around.time).filter(|time| time.0 < u64::MAX), around.copied);
@@ -171,6 +174,7 @@ impl State {
             marks_time,
             unlisted: Vec::new(),
             undated: Vec::new(),
+            damaged_batches: damaged.iter().map(ToString::to_string).collect(),
         };
         let catalogs = around.next.iter().chain(&around.then);
         let logs: BTreeMap<_, _> = catalogs.flat_map(|it| &it.logs).map(|it| (it.id, it)).collect();

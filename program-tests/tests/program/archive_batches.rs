@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::archive_follow::{append, bounds, log, wait_until};
-use super::restore::{Site, done};
+use super::restore::{Site, done, order};
 use super::support::{assert_fails, json_lines, waltz};
 
 fn batches(archive: &str) -> Vec<PathBuf> {
@@ -43,6 +43,25 @@ fn batches_are_read_and_verified_and_end_as_objects_of_their_partitions() {
     let listed = json_lines(&done(waltz(["archive", "verify", &archive, "--json"])));
     assert!(listed.len() == 2 && listed.iter().all(|one| one["objects"] == 1), "{listed:?}");
     assert_eq!(log(&node, 1), all);
+}
+
+#[test]
+fn a_damaged_batch_fails_a_restore_whose_end_no_manifest_records() {
+    let site = Site::new();
+    let (node, archive) = (site.archiving("node"), site.archive("node"));
+    done(node.run(["admin", "log", "create", "orders", "--partitions=2"]));
+    order(&node, "orders", "first");
+    site.until_whole("node", 1);
+    done(node.run(["admin", "log", "delete", "orders", "--yes"]));
+
+    // Without its index, a batch could have later transactions of any log.
+    let intact = batches(&archive).remove(0);
+    let name = intact.file_name().unwrap().to_str().unwrap().replace(char::is_numeric, "0");
+    fs::write(intact.with_file_name(name), [0; 64]).unwrap();
+    assert_fails(&node.run(["restore", &archive, "--log=orders"]), 1, "--accept-gap");
+    let other = site.plain("other");
+    assert_fails(&other.run(["restore", &archive, "--everything"]), 1, "--accept-gap");
+    done(node.run(["restore", &archive, "--log=orders", "--accept-gap"]));
 }
 
 #[test]
