@@ -8,21 +8,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use waltz_core::cluster::ALL_LOGS;
 use waltz_core::id::{LogId, Mark};
-use waltz_core::membership::ALL_LOGS;
 use waltz_core::time::WallTime;
 use waltz_runtime::Clock;
 
 use crate::{
-    Archive, Catalog, CatalogLog, CatalogPartition, DeletedLog, LogName, Moment, State, StateLog,
-    StatePartition,
+    Archive, DeletedLog, LogName, Manifest, ManifestLog, ManifestPartition, RestoreTime, State,
+    StateLog, StatePartition,
 };
 
 /// An expiry that is planned, and has changed nothing yet.
 #[derive(Debug)]
 pub struct Expiry {
     /// The archive's new first manifest. No earlier time can be restored.
-    pub first: Catalog,
+    pub first: Manifest,
     /// The logs that lose their oldest transactions.
     pub shortened: Vec<Shortened>,
     /// The logs that were deleted before the horizon, which are removed entirely.
@@ -105,7 +105,7 @@ impl Archive {
     }
 
     async fn state_at_horizon(&self, horizon: WallTime, accept_gap: bool) -> anyhow::Result<State> {
-        let state = State::of(self, Moment::At(horizon), &BTreeMap::new()).await?;
+        let state = State::of(self, RestoreTime::At(horizon), &BTreeMap::new()).await?;
         if let Some(gap) = state.gaps().next().filter(|_| !accept_gap) {
             bail!("{} {gap}: put the missing objects back, or say --accept-gap", self.url());
         }
@@ -121,7 +121,7 @@ impl Archive {
     async fn shorten(
         &self,
         expiry: &mut Expiry,
-        (log, now): (&StateLog, &CatalogLog),
+        (log, now): (&StateLog, &ManifestLog),
         own: &BTreeSet<LogName>,
     ) -> anyhow::Result<()> {
         let mut shortened = Shortened { id: log.id, name: now.name.clone(), objects: 0, bytes: 0 };
@@ -177,7 +177,7 @@ fn folders(one: &StatePartition) -> impl Iterator<Item = LogName> {
 
 /// The mark up to which a partition may lose transactions. It keeps all that the nodes or a registered consumer
 /// still need, and its last transaction, by which a follower recognizes the log.
-fn expirable(then: &StatePartition, now: &CatalogPartition) -> Mark {
+fn expirable(then: &StatePartition, now: &ManifestPartition) -> Mark {
     let before_last = then.end.id().map_or(Mark::NONE, Mark::before);
     let shared = now.lineage.translated(then.chain.lineage().log(), before_last);
     then.consumers
@@ -188,15 +188,15 @@ fn expirable(then: &StatePartition, now: &CatalogPartition) -> Mark {
 }
 
 /// The manifest of a state. It keeps the pruned logs of the manifest before it, so that restores still name them.
-fn first_manifest(state: &State, time: WallTime, previous: Catalog) -> Catalog {
-    let partition = |one: &StatePartition| CatalogPartition {
+fn first_manifest(state: &State, time: WallTime, previous: Manifest) -> Manifest {
+    let partition = |one: &StatePartition| ManifestPartition {
         lineage: one.chain.lineage().clone(),
         start: one.start,
         before: one.end,
         after: one.end,
         consumers: one.consumers.clone(),
     };
-    let log = |log: &StateLog| CatalogLog {
+    let log = |log: &StateLog| ManifestLog {
         id: log.id,
         name: log.name.clone(),
         settings: log.settings.clone(),
@@ -209,7 +209,7 @@ fn first_manifest(state: &State, time: WallTime, previous: Catalog) -> Catalog {
         .chain(state.logs.iter().map(log))
         .map(|log| (log.id, log))
         .collect();
-    Catalog {
+    Manifest {
         time,
         logs: logs.into_values().collect(),
         previous: Some(previous.time).filter(|previous| *previous < time),

@@ -20,6 +20,7 @@
 //! | `prune.rs`, `expiry.rs` | the removal of deleted logs, and of old restore points and transactions |
 
 pub mod backup;
+mod compat;
 mod error;
 mod expiry;
 mod format;
@@ -36,26 +37,28 @@ mod verify;
 mod write;
 
 pub use backup::BACKUP_CONSUMER;
+#[doc(hidden)]
+pub use compat::*;
 pub use error::ArchiveError;
 pub use expiry::{Expiry, Shortened};
+pub use format::object::{ArchiveObject, LogName, ObjectFormat, ObjectWriter, PIECE_BYTES};
 pub use format::packer::Packer;
-pub use format::piece::{LogName, PIECE_BYTES, Piece, PieceFormat, PieceWriter};
-pub use format::sound::SoundPiece;
 pub use format::stream;
+pub use format::verified::VerifiedObject;
 pub use manifest::stall::Stall;
-pub use manifest::{Catalog, CatalogLog, CatalogPartition, Catalogs, census};
+pub use manifest::{Manifest, ManifestLog, ManifestPartition, Manifests, census};
 pub use prune::DeletedLog;
 pub use read::chain::Chain;
 pub use read::port::StorePort;
 pub use read::reader::ArchiveReader;
 pub use restore::gaps::{Omitted, RestoreGap};
 pub use restore::one_log::LogRestore;
-pub use restore::point::{Moment, MomentError, State, StateLog, StatePartition};
+pub use restore::point::{RestoreTime, RestoreTimeError, State, StateLog, StatePartition};
 pub use restore::takeover::TakeoverError;
 pub use restore::{FollowRound, Restore, RestoreOptions, Restored};
 pub use statistics::ArchiveStatistics;
 pub use store::Archive;
-pub use store::objects::PieceStore;
+pub use store::objects::ObjectSource;
 pub use verify::audit::RestoreWindow;
 pub use verify::finding::{Finding, Gap, GapCause};
 pub use verify::inventory::{Inventory, LogLine};

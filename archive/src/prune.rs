@@ -10,7 +10,7 @@ use waltz_core::time::WallTime;
 use waltz_runtime::Clock;
 
 use crate::write::compaction::split_all;
-use crate::{Archive, LogName, Piece, PieceStore};
+use crate::{Archive, ArchiveObject, LogName, ObjectSource};
 
 /// A deleted log that still has objects in the archive.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub struct DeletedLog {
     /// The time of the first manifest without it.
     pub deleted: WallTime,
     /// Its objects, with their sizes in bytes.
-    pub objects: BTreeMap<(LogName, Piece), u64>,
+    pub objects: BTreeMap<(LogName, ArchiveObject), u64>,
 }
 
 /// A log that some catalog has.
@@ -79,7 +79,7 @@ impl Archive {
         ends: &BTreeMap<LogName, Option<Mark>>,
         clock: &Clock,
     ) -> anyhow::Result<()> {
-        let is_due = |folder, piece: Piece| {
+        let is_due = |folder, piece: ArchiveObject| {
             ends.get(&folder).is_some_and(|end| end.is_none_or(|end| end.includes(piece.last)))
         };
         let batches = self.list_batches().await?.batches;

@@ -1,6 +1,7 @@
 //! Counts the reads and writes of an archive, for code that watches the node from another thread.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Counts since the node began to use an archive. Each is exact; those that belong together may be
 /// read a moment apart.

@@ -3,11 +3,11 @@
 use bytes::{Bytes, BytesMut};
 use waltz_core::id::{ClientId, CreationId, Generation, Mark, PartitionId, ReqId, TransactionId};
 use waltz_core::limits::Limits;
-use waltz_core::lock::{LockId, LockKind};
+use waltz_core::locks::{LockId, LockKind};
 use waltz_core::record::{Labels, NewRecord, RecordView, append_with_id, parse};
 use waltz_core::time::WallTime;
 
-use crate::format::piece::{LogName, Piece, PieceFormat, PieceWriter};
+use crate::format::object::{ArchiveObject, LogName, ObjectFormat, ObjectWriter};
 
 pub(crate) const LOG: LogName = LogName { partition: PartitionId(3), creation: CreationId(0xc5) };
 
@@ -32,14 +32,14 @@ pub(crate) fn record_at(id: u64, time: Option<WallTime>) -> Bytes {
     out.freeze()
 }
 
-pub(crate) const FORMATS: [PieceFormat; 2] = [PieceFormat::Plain, PieceFormat::Compressed];
+pub(crate) const FORMATS: [ObjectFormat; 2] = [ObjectFormat::Plain, ObjectFormat::Compressed];
 
-pub(crate) fn piece(ids: std::ops::Range<u64>) -> (Piece, Bytes) {
-    piece_in(PieceFormat::Compressed, ids)
+pub(crate) fn piece(ids: std::ops::Range<u64>) -> (ArchiveObject, Bytes) {
+    piece_in(ObjectFormat::Compressed, ids)
 }
 
-pub(crate) fn piece_in(format: PieceFormat, ids: std::ops::Range<u64>) -> (Piece, Bytes) {
-    let mut writer = PieceWriter::new(format, LOG, TransactionId(ids.start));
+pub(crate) fn piece_in(format: ObjectFormat, ids: std::ops::Range<u64>) -> (ArchiveObject, Bytes) {
+    let mut writer = ObjectWriter::new(format, LOG, TransactionId(ids.start));
     ids.for_each(|id| writer.push(&RecordView::parse(&record(id)).unwrap().0));
     writer.end().unwrap()
 }

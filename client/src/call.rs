@@ -13,7 +13,7 @@ use bytes::Bytes;
 use tokio::sync::{oneshot, watch};
 use tracing::Span;
 use waltz_core::client::{
-    Answer, CallId, Conflict, Draft, InDoubt, NodeQuestion, Partitions, Patience, Unanswered,
+    Answer, CallId, CallLimits, Conflict, Draft, InDoubt, NodeQuestion, Partitions, Unanswered,
 };
 use waltz_core::id::{ClusterKey, LogId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_core::query::Search;
@@ -24,9 +24,9 @@ use crate::context::{SubmitOptions, TransactionContext, compute};
 use crate::error::{AppendError, CallbackError, ClientEnd, FetchError, SubmitError};
 use crate::feed::Begun;
 use crate::health::Monitor;
+use crate::permits::{CallPermits, Taken};
 use crate::queue::CallSender;
-use crate::room::{Room, Taken};
-use crate::standstill::Standstills;
+use crate::stall::Stalls;
 use crate::telemetry::Telemetry;
 use crate::waiter::{End, Waiter};
 use crate::watches::Watches;
@@ -42,7 +42,7 @@ pub(crate) enum Call {
         partition: PartitionId,
         draft: Draft,
         at: Option<Mark>,
-        patience: Patience,
+        patience: CallLimits,
         append: Appended,
     },
     /// The handle of a call was dropped.
@@ -233,7 +233,7 @@ pub(crate) struct Shared {
     /// What was applied of each mounted partition.
     pub(crate) marks: HighWaterMarks,
     /// What is not applied of them.
-    pub(crate) standstills: Standstills,
+    pub(crate) standstills: Stalls,
     /// Wakes tasks that wait for a transaction to be applied.
     pub(crate) progress: ProgressSignals,
     pub(crate) monitor: Monitor,
@@ -242,7 +242,7 @@ pub(crate) struct Shared {
     /// Why the client has ended, once it has.
     pub(crate) end: watch::Sender<Option<ClientEnd>>,
     pub(crate) telemetry: Telemetry,
-    pub(crate) room: Arc<Room>,
+    pub(crate) room: Arc<CallPermits>,
 }
 
 impl Shared {
@@ -258,12 +258,12 @@ impl Shared {
             log: OnceLock::new(),
             spent: AtomicBool::new(false),
             marks: HighWaterMarks::default(),
-            standstills: Standstills::default(),
+            standstills: Stalls::default(),
             progress: ProgressSignals::default(),
             monitor: Monitor::default(),
             watches: Watches::default(),
             end: watch::Sender::new(None),
-            room: Room::new(most, telemetry.pending.clone()),
+            room: CallPermits::new(most, telemetry.pending.clone()),
             telemetry,
         })
     }

@@ -11,11 +11,11 @@ use waltz_core::client::{
     Answer, ClientConfig, ClientMachine, InDoubt, NodeQuestion, Partitions, Resolution, Start,
     Unanswered,
 };
+use waltz_core::cluster::{Log, MetadataCopy, RetentionHolds};
 use waltz_core::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_core::locks::HotLock;
-use waltz_core::membership::{Log, Recollection, Terms};
 use waltz_core::wire::{
-    ClusterView, ConsumerStatus, Lineages, NodeInspection, NodeStanding, NodeStatus, NodeTrend,
+    ClusterView, ConsumerStatus, Lineages, NodeInfo, NodeInspection, NodeStatus, NodeTrend,
     OperatorRequest, Version,
 };
 use waltz_runtime::{Clock, Runtime};
@@ -23,7 +23,8 @@ use waltz_runtime::{Clock, Runtime};
 use crate::call::{self, Appended, Call, Question, Shared, Submitted, ask};
 use crate::callbacks::ClientCallbacks;
 use crate::context::{AppendRequest, SubmitOptions, TransactionContext};
-use crate::driver::{self, erased::AnyCallbacks};
+use crate::driver::erased::AnyCallbacks;
+use crate::driver::{self};
 use crate::error::{
     AppendError, ClientEnd, ClientError, ConnectError, FeedError, FetchError, OperateError,
     Outcome, RefusedAppend, SubmitError,
@@ -31,8 +32,8 @@ use crate::error::{
 use crate::feed::{Begun, Feed, FeedAll, FeedOptions};
 use crate::marks::Marks;
 use crate::named::NamedLog;
+use crate::permits::Admitted;
 use crate::queue::{CallSender, TooLate, call_queue};
-use crate::room::Admitted;
 use crate::submission::{Append, Submission};
 use crate::telemetry::{Count, Telemetry, append_span, submission_span};
 use crate::transaction::{Loader, Transaction};
@@ -423,7 +424,7 @@ impl Client {
     ///
     /// # Errors
     /// When no node answers in time, or it is of a release without them.
-    pub async fn terms(&self) -> Result<Terms, ClientError> {
+    pub async fn terms(&self) -> Result<RetentionHolds, ClientError> {
         match self.ask_node(None, NodeQuestion::Terms).await? {
             Answer::Terms(terms) => Ok(terms),
             other => unreachable!("terms are told, not {other:?}"),
@@ -446,7 +447,7 @@ impl Client {
     ///
     /// # Errors
     /// When it does not answer in time, or is of a release that remembers none.
-    pub async fn recollection(&self, node: NodeId) -> Result<Recollection, ClientError> {
+    pub async fn recollection(&self, node: NodeId) -> Result<MetadataCopy, ClientError> {
         match self.ask_node(Some(node), NodeQuestion::Recollection).await? {
             Answer::Recollection(recollection) => Ok(*recollection),
             other => unreachable!("a recollection is told, not {other:?}"),
@@ -457,7 +458,7 @@ impl Client {
     ///
     /// # Errors
     /// When it does not answer in time, or is of a release that does not tell.
-    pub async fn standing(&self, node: NodeId) -> Result<NodeStanding, ClientError> {
+    pub async fn standing(&self, node: NodeId) -> Result<NodeInfo, ClientError> {
         match self.ask_node(Some(node), NodeQuestion::Standing).await? {
             Answer::Standing(standing) => Ok(*standing),
             other => unreachable!("a standing is told, not {other:?}"),

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thiserror::Error;
-use waltz_core::client::{Conflict, Draft, InDoubt, Patience};
+use waltz_core::client::{CallLimits, Conflict, Draft, InDoubt};
 use waltz_core::id::{Mark, PartitionId};
-use waltz_core::lock::{LockId, LockKind};
+use waltz_core::locks::{LockId, LockKind};
 use waltz_core::query::Query;
 use waltz_core::record::ReservedLabel;
 
@@ -64,7 +64,7 @@ pub trait TransactionContext: Send + 'static {
 /// How long and how often a context may try. By default, for ever.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SubmitOptions {
-    pub(crate) patience: Patience,
+    pub(crate) patience: CallLimits,
     pub(crate) timeout_covers_apply: bool,
     pub(crate) order_key: Option<u64>,
 }
@@ -265,7 +265,7 @@ pub(crate) async fn compute<C: TransactionContext>(
 pub struct AppendRequest {
     pub(crate) draft: Draft,
     pub(crate) at: Option<Mark>,
-    pub(crate) patience: Patience,
+    pub(crate) patience: CallLimits,
     /// The first label that could not be set. A request with one is refused.
     pub(crate) reserved_label: Option<ReservedLabel>,
 }

@@ -5,7 +5,7 @@ use waltz_core::access::{AccessRefusal, Role};
 use waltz_core::client::{Conflict, Failure, InDoubt, LogFork, Unanswered};
 use waltz_core::id::{ClusterKey, CreationId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_core::io::Address;
-use waltz_core::lock::LockId;
+use waltz_core::locks::LockId;
 use waltz_core::record::RecordError;
 use waltz_core::wire::{AppendRefusal, FetchRefusal, OperatorRefusal, Refusal, TooLong, Version};
 

@@ -5,11 +5,11 @@ mod monitor;
 use std::collections::BTreeMap;
 use std::fmt;
 
+pub(crate) use monitor::{Monitor, SharedMachine};
 use waltz_core::client::Obstacle;
 use waltz_core::id::{Mark, PartitionId};
 
 use crate::client::Client;
-pub(crate) use monitor::{Monitor, SharedMachine};
 
 /// The state of a client at one moment; see [`Client::health`].
 #[derive(Debug, Clone, PartialEq, Eq)]

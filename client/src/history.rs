@@ -2,7 +2,7 @@
 
 mod archived;
 
-use waltz_core::client::{Answer, Found, Unanswered};
+use waltz_core::client::{Answer, SearchPage, Unanswered};
 use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_core::query::{Order, Query, Search};
 use waltz_core::wire::FetchRefusal;
@@ -248,7 +248,7 @@ pub(crate) async fn page(
         }
         Err(why) => return Err(FeedError::loading(partition, why)),
     };
-    let Found { log, upto, ref page } = found;
+    let SearchPage { log, upto, ref page } = found;
     if let Some(client) = followed.filter(|followed| *followed != log) {
         return Err(FeedError::OtherLog { partition, client, log });
     }

@@ -51,6 +51,7 @@ mod callbacks;
 mod carrier;
 mod client;
 mod closure;
+mod compat;
 mod consumers;
 mod context;
 mod driver;
@@ -62,18 +63,18 @@ mod health;
 mod history;
 mod lock;
 mod marks;
-mod moment;
 mod named;
 mod newest;
 mod notices;
 mod partitioning;
+mod permits;
 mod queue;
-mod room;
 mod serializer;
 mod settings;
-mod standstill;
+mod stall;
 mod submission;
 mod telemetry;
+mod time_search;
 #[cfg(feature = "tools")]
 #[doc(hidden)]
 pub mod tools;
@@ -97,6 +98,8 @@ pub use carrier::{
 };
 pub use client::Client;
 pub use closure::{Decided, Deciding, Decision};
+#[doc(hidden)]
+pub use compat::*;
 pub use context::{
     AppendRequest, EmptyCondition, SubmitOptions, TransactionBuilder, TransactionContext,
 };
@@ -121,37 +124,35 @@ pub use serializer::Json;
 pub use serializer::Postcard;
 pub use serializer::{RawBytes, Serializer, Utf8};
 pub use settings::{FromSettings, SettingsError, read_settings};
-pub use standstill::{DatabaseWentBack, NotYetKnown};
+pub use stall::{DatabaseWentBack, NotYetKnown};
 pub use submission::{Append, Submission};
 pub use trace::TraceContext;
 pub use transaction::Transaction;
-
 pub use waltz_core::access::{AccessRefusal, Role};
 pub use waltz_core::client::{
     ClientConfig, Conflict, FeedStart, InDoubt, LogFork, Partitions, Resolution, Start, Token,
 };
+pub use waltz_core::cluster::{
+    ArchiveHold, Cluster, CopyStep, HoldsChange, Locality, Log, LogChange, LogHolds, LogSettings,
+    Operations, PartitionMeta, PlacementStorage, RetentionHolds,
+};
+pub use waltz_core::diagnostics::measure::TrendStep;
 pub use waltz_core::id::{
     ArchiveId, ClientId, ClusterKey, CreationId, Epoch, Generation, LogId, Mark, Member, NodeId,
     PartitionId, ReplicaSet, ReqId, SessionId, SetVersion, StorageId, TransactionId,
 };
 pub use waltz_core::io::Address;
+pub use waltz_core::io::tls::{CertificateFiles, TlsFiles};
 pub use waltz_core::limits::Limits;
-pub use waltz_core::lineage::Lineage;
-pub use waltz_core::lock::{LockId, LockKind};
-pub use waltz_core::locks::HotLock;
-pub use waltz_core::measure::TrendStep;
-pub use waltz_core::membership::{
-    ArchiveTerms, Cluster, CopyStep, Locality, Log, LogChange, LogSettings, LogTerms, Operations,
-    PartitionMeta, PlacementStorage, Terms, TermsChange,
-};
+pub use waltz_core::locks::{HotLock, LockId, LockKind};
+pub use waltz_core::log::lineage::Lineage;
 pub use waltz_core::planted::Planted;
 pub use waltz_core::query::{Alternative, Query, QueryError};
 pub use waltz_core::record::{RecordError, ReservedLabel};
-pub use waltz_core::tls::{CertificateFiles, TlsFiles};
 pub use waltz_core::wire::{
     AppendRefusal, ClusterView, ConsumerLag, ConsumerStatus, FeedMode, KnownPartition, Lineages,
-    NodeInspection, NodeRegistration, NodeStanding, NodeStatus, NodeTrend, NodeView,
-    OperatorRefusal, OperatorRequest, PartitionStatus, PartitionView, Refusal, ReplicaInspection,
-    ReplicaStatus, TooLong, Version,
+    NodeInfo, NodeInspection, NodeRegistration, NodeStatus, NodeTrend, NodeView, OperatorRefusal,
+    OperatorRequest, PartitionStatus, PartitionView, Refusal, ReplicaInspection, ReplicaStatus,
+    TooLong, Version,
 };
 pub use waltz_runtime::Runtime;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use waltz_core::lock::LockId;
+use waltz_core::locks::LockId;
 
 /// A lock within a partition, named by what it stands for and a number or a key: `account` and 42,
 /// `user` and `ada`. People write these locks `account:42` and `user=ada`, and so may programs, whose text

@@ -20,7 +20,7 @@ type Filter = Arc<dyn Fn(&Transaction) -> bool + Send + Sync>;
 
 /// Some consecutive transactions of a partition.
 #[derive(Clone, Copy)]
-struct Piece {
+struct Chunk {
     partition: PartitionId,
     after: Mark,
     /// The last one.
@@ -67,7 +67,7 @@ impl Client {
         let (mut found, mut look) = (VecDeque::new(), FIRST_LOOK);
         while let Some(last) = end.id().filter(|_| found.len() < count) {
             let after = Mark::before(TransactionId(end.count().saturating_sub(look)));
-            let piece = Piece { partition, after, last };
+            let piece = Chunk { partition, after, last };
             let (start, mut older) = self.look(piece, count - found.len(), &passes).await?;
             older.append(&mut found);
             found = older;
@@ -80,7 +80,7 @@ impl Client {
     /// The last ones of a piece that pass, and what is to be looked at before it.
     async fn look(
         &self,
-        mut piece: Piece,
+        mut piece: Chunk,
         count: usize,
         passes: &Filter,
     ) -> Result<(Mark, VecDeque<Transaction>), FeedError> {
@@ -117,8 +117,8 @@ impl Client {
     }
 
     /// Its last transaction passes in any case, and tells that there are no more.
-    fn read(&self, piece: Piece, passes: &Filter) -> Feed {
-        let Piece { partition, after, last } = piece;
+    fn read(&self, piece: Chunk, passes: &Filter) -> Feed {
+        let Chunk { partition, after, last } = piece;
         let passes = passes.clone();
         let options = FeedOptions::new().headers_only();
         self.feed_with(partition, after, options.filter(move |one| one.id() == last || passes(one)))

@@ -11,7 +11,7 @@
 //! are.
 
 use thiserror::Error;
-use waltz_core::hash::stable_hash;
+use waltz_core::codec::hash::stable_hash;
 use waltz_core::id::PartitionId;
 
 /// Returns the partition of a key out of this many partitions.

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 use waltz_core::client::{ClientConfig, Partitions};
-use waltz_core::duration::parse_duration;
 use waltz_core::id::{ClusterKey, PartitionId};
 use waltz_core::io::Address;
-use waltz_core::secret::redact;
+use waltz_core::io::tls::TlsFiles;
 use waltz_core::text;
-use waltz_core::tls::TlsFiles;
+use waltz_core::text::duration::parse_duration;
+use waltz_core::text::secret::redact;
 
 /// What all variables begin with.
 const PREFIX: &str = "WALTZ_CLIENT_";

@@ -134,7 +134,7 @@ mod tests {
     use tokio::task::{LocalSet, spawn_local, yield_now};
 
     use super::*;
-    use crate::room::tests::room;
+    use crate::permits::tests::room;
 
     #[tokio::test]
     async fn a_task_whose_calls_have_all_ended_lets_others_work() {

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use bytes::{Bytes, BytesMut};
 use waltz_core::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
 use waltz_core::limits::Limits;
-use waltz_core::lock::{LockId, LockKind};
+use waltz_core::locks::{LockId, LockKind};
 use waltz_core::query::Query;
 use waltz_core::record::{NewRecord, RecordError, RecordHead, RecordView, Run, append_with_id};
 use waltz_core::time::WallTime;

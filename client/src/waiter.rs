@@ -15,8 +15,8 @@ use waltz_core::id::TransactionId;
 
 use crate::call::Call;
 use crate::error::{AppendError, Outcome};
+use crate::permits::{CallPermits, Taken};
 use crate::queue::WeakCallSender;
-use crate::room::{Room, Taken};
 
 /// So many calls share a sheet. One handle that is kept keeps all of it, about a kibibyte.
 const CALLS: usize = 32;
@@ -49,26 +49,26 @@ enum Note {
 
 /// The ends of some calls.
 #[derive(Debug)]
-pub(crate) struct Sheet {
+pub(crate) struct CompletionSlab {
     cells: [AtomicU64; CALLS],
     notes: Mutex<[Note; CALLS]>,
-    room: Arc<Room>,
+    room: Arc<CallPermits>,
     /// A weak sender: handles don't keep a client open.
     calls: WeakCallSender,
 }
 
 /// The sheet of the last call, while anybody uses it.
 #[derive(Debug, Default)]
-pub(crate) struct OpenSheet {
+pub(crate) struct OpenSlab {
     number: u64,
-    sheet: Weak<Sheet>,
+    sheet: Weak<CompletionSlab>,
 }
 
 /// Whoever waits for a call: the driver's end. Dropping it abandons the call.
 #[derive(Debug)]
 pub(crate) struct Waiter {
     /// `None` once the call has ended.
-    sheet: Option<Arc<Sheet>>,
+    sheet: Option<Arc<CompletionSlab>>,
     call: CallId,
     /// The bytes that the call holds; `None` once its room was given back.
     bytes: Option<usize>,
@@ -78,21 +78,25 @@ pub(crate) struct Waiter {
 #[derive(Debug)]
 pub(crate) struct Awaited {
     /// `None` once the end was taken, or the call detached.
-    sheet: Option<Arc<Sheet>>,
+    sheet: Option<Arc<CompletionSlab>>,
     call: CallId,
 }
 
 /// Both ends of a call that has got room for so many bytes.
 #[inline]
-pub(crate) fn ends(sheet: Arc<Sheet>, call: CallId, bytes: usize) -> (Waiter, Awaited) {
+pub(crate) fn ends(sheet: Arc<CompletionSlab>, call: CallId, bytes: usize) -> (Waiter, Awaited) {
     let awaited = Awaited { sheet: Some(sheet.clone()), call };
     (Waiter { sheet: Some(sheet), call, bytes: Some(bytes) }, awaited)
 }
 
-impl OpenSheet {
+impl OpenSlab {
     /// The sheet of the next call.
     #[inline]
-    pub(crate) fn of(&mut self, call: CallId, new: impl FnOnce() -> Sheet) -> Arc<Sheet> {
+    pub(crate) fn of(
+        &mut self,
+        call: CallId,
+        new: impl FnOnce() -> CompletionSlab,
+    ) -> Arc<CompletionSlab> {
         let number = call.0 / CALLS as u64;
         let open = (number == self.number).then(|| self.sheet.upgrade()).flatten();
         open.unwrap_or_else(|| {
@@ -111,8 +115,8 @@ fn committed(cell: u64) -> Option<End> {
     cell.checked_sub(COMMITTED).map(|id| End::Committed(TransactionId(id)))
 }
 
-impl Sheet {
-    pub(crate) fn new(room: Arc<Room>, calls: WeakCallSender) -> Self {
+impl CompletionSlab {
+    pub(crate) fn new(room: Arc<CallPermits>, calls: WeakCallSender) -> Self {
         let (cells, notes) = Default::default();
         Self { cells, notes, room, calls }
     }
@@ -233,7 +237,7 @@ impl Awaited {
     }
 
     /// Nobody waits any more. Returns the sheet if the call is still under way.
-    fn leave(&mut self) -> Option<Arc<Sheet>> {
+    fn leave(&mut self) -> Option<Arc<CompletionSlab>> {
         self.sheet.take().filter(|sheet| sheet.end_or(place(self.call), || Note::Left).is_none())
     }
 }
@@ -259,7 +263,7 @@ mod tests {
 
     use super::*;
     use crate::error::SubmitError;
-    use crate::room::tests::room;
+    use crate::permits::tests::room;
 
     fn commit(id: u64) -> End {
         End::Committed(TransactionId(id))

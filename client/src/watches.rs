@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use waltz_core::id::{ClientId, CreationId, Mark, PartitionId};
-use waltz_core::lock::LockId;
+use waltz_core::locks::LockId;
 use waltz_core::record::Run;
 
 use crate::call::Shared;

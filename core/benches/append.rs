@@ -8,14 +8,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use waltz_core::client::{
-    CallId, ClientConfig, ClientEffect, ClientInput, ClientMachine, Draft, Patience,
+    CallId, CallLimits, ClientConfig, ClientEffect, ClientInput, ClientMachine, Draft,
 };
+use waltz_core::cluster::ControllerConfig;
 use waltz_core::id::{ClientId, ClusterKey, Mark, NodeId, PartitionId, StorageId};
 use waltz_core::io::{Address, ConnectionId, Effect, Input};
 use waltz_core::journal::Place;
 use waltz_core::limits::Limits;
-use waltz_core::lock::{LockId, LockKind};
-use waltz_core::membership::ControllerConfig;
+use waltz_core::locks::{LockId, LockKind};
 use waltz_core::node::{CoordinatorAt, Node, NodeConfig, Recovered};
 use waltz_core::planted::Planted;
 use waltz_core::time::Time;
@@ -125,7 +125,7 @@ impl Rig {
                 partition: PARTITION,
                 draft,
                 at: Some(self.customer.applied),
-                patience: Patience::default(),
+                patience: CallLimits::default(),
             });
         }
         self.run_until(|customer| customer.committed >= target);

@@ -9,7 +9,7 @@ use waltz_core::id::{
     TransactionId,
 };
 use waltz_core::limits::Limits;
-use waltz_core::lock::{LockId, LockKind};
+use waltz_core::locks::{LockId, LockKind};
 use waltz_core::record::{Labels, NewRecord, RecordView, Run, append_with_id};
 use waltz_core::wire::{Frame, Message, ReplicaRequest, ToReplica, split_frame};
 

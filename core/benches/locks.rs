@@ -1,12 +1,12 @@
 //! Measures lock tables with full windows: the cost of one append's locks.
 
+use std::hint::black_box;
+
 use bytes::BytesMut;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use std::hint::black_box;
 use waltz_core::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
 use waltz_core::limits::Limits;
-use waltz_core::lock::{LockId, LockKind};
-use waltz_core::locks::{LockTable, LockWindow};
+use waltz_core::locks::{LockId, LockKind, LockTable, LockWindow};
 use waltz_core::record::{Labels, NewRecord, RecordView};
 use waltz_core::time::Random;
 

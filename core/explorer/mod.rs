@@ -16,9 +16,10 @@ pub(crate) mod sessions;
 
 use std::fmt;
 
-use crate::planted::{Planted, PlantedBug};
 pub use explore::Violation;
 pub use sessions::{Counterexample, Exploration, Start, sessions_story};
+
+use crate::planted::{Planted, PlantedBug};
 
 /// Which machines run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

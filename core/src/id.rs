@@ -10,8 +10,8 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::hash::stable_hash;
-use crate::lock::LockId;
+use crate::codec::hash::stable_hash;
+use crate::locks::LockId;
 
 macro_rules! names {
     ($($(#[$doc:meta])* $name:ident($inner:ty), $format:literal;)*) => {$(

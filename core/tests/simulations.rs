@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use waltz_core::diagnostics::recorder::Recording;
 use waltz_core::explorer::{Simulation, Start, Violation, sessions_story};
 use waltz_core::planted::{Planted, PlantedBug};
-use waltz_core::recorder::Recording;
 use waltz_sim_tests::{Request, assert_all_hold, run, sweep};
 
 /// `sim-tests` runs the seeds below these.

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use madsim::runtime::Handle;
 use madsim::task::{JoinHandle, NodeId};
-use waltz_chronicle::Kind;
 use waltz_core::io::Address;
 use waltz_core::journal::Fold;
 use waltz_core::time::{Random, Time};
 use waltz_runtime::journal::{JournalConfig, JournalError, Recovery};
+use waltz_trace_viewer::Kind;
 
 use crate::alarm::{TrueTimer, VirtualTime};
 use crate::chance::Crash;

@@ -18,17 +18,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rustix::buffer::spare_capacity;
-use rustix::fs::{StatVfs, statvfs};
-use rustix::io::Errno;
-use thiserror::Error;
-use waltz_runtime::disk::{Disk, ReadDisk};
-
 use descriptor::with_descriptor;
 use entries::{Entries, create_directory};
 pub use read_only::ReadOnlyDisk;
 use reserver::Reserver;
+use rustix::buffer::spare_capacity;
+use rustix::fs::{StatVfs, statvfs};
+use rustix::io::Errno;
+use thiserror::Error;
 use uncached::Uncached;
+use waltz_runtime::disk::{Disk, ReadDisk};
 
 const LOCK: &str = "lock";
 /// What a file is called until it is durable as a whole.

@@ -77,8 +77,9 @@ impl Timer for TokioTimer {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::future::poll_fn;
+
+    use super::*;
 
     #[tokio::test]
     async fn an_alarm_is_never_early_and_a_later_one_replaces_it() {

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use waltz_core::io::{Effect, Input, Level, Report};
 use waltz_core::node::{Node, STOPS_TO_UPGRADE};
+use waltz_core::text::lists::LogNames;
 use waltz_core::time::Time;
-use waltz_core::words::LogNames;
 
 use crate::recorder::{FlightRecorder, RecordedNode};
 use crate::world::{

@@ -9,9 +9,9 @@ mod tests;
 use std::fmt;
 use std::task::{Context, Poll};
 
+use waltz_core::diagnostics::recorder::Recorder;
 use waltz_core::io::{Effect, Input};
 use waltz_core::node::Node;
-use waltz_core::recorder::Recorder;
 use waltz_core::time::Time;
 
 /// Why a recording is written out.

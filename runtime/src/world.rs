@@ -8,14 +8,14 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use waltz_core::access::{AccessConfig, Identity};
+use waltz_core::diagnostics::measure::Measurements;
+use waltz_core::io::tls::TlsFiles;
 use waltz_core::io::{
     Address, ArchiveFailure, ArchiveRead, ArchiveTicket, ConnectionId, CoordinatorEvent, Ticket,
 };
 use waltz_core::journal::{Entry, Place};
-use waltz_core::measure::Measurements;
 use waltz_core::node::Node;
 use waltz_core::time::{Time, WallTime};
-use waltz_core::tls::TlsFiles;
 use waltz_core::wire::{Frame, ToCoordinator};
 
 /// Something that happened on the network.

@@ -18,20 +18,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use bytes::{Bytes, BytesMut};
+use waltz_admin::command::output::Output;
 use waltz_core::id::{
     ClientId, Epoch, Generation, Mark, MountId, NodeId, PartitionId, ReqId, SessionId,
     TransactionId,
 };
 use waltz_core::io::Address;
 use waltz_core::limits::Limits;
-use waltz_core::lock::{LockId, LockKind};
-use waltz_core::locks::LockWindow;
+use waltz_core::locks::{LockId, LockKind, LockWindow};
 use waltz_core::record::{Encoding, Labels, NewRecord, RunWriter};
 use waltz_core::wire::{
     ClientRequest, ClusterView, FeedMode, Hello, Message, ServerReply, Version, Who, preface,
     split_frame,
 };
-use waltz_node::output::Output;
 
 /// The most records of a message.
 const IN_MESSAGE: usize = 1024;

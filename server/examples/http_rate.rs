@@ -13,7 +13,7 @@ use std::net::TcpStream;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use waltz_node::output::Output;
+use waltz_admin::command::output::Output;
 
 const CONNECTIONS: usize = 64;
 const PAYLOAD: [u8; 100] = [b'x'; 100];

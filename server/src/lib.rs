@@ -1,10 +1,17 @@
-//! The `waltz` program.
+//! The Waltz server, and the entry point of the `waltz` program.
 //!
-//! Everything here is the outermost shell: it parses what people type, wires the crates below
-//! together, and prints. It decides nothing about the log.
-//!
-//! Nodes are in `waltz-node`, demo and benchmarks in `waltz-lab`.
+//! [`serve`] assembles a node from its [`config`] and runs it on tokio, with the HTTP interface, [`health`] checks and
+//! [`metrics`]. All decisions about the log are made in `waltz-core`. [`cli`] parses the command line and hands other
+//! commands to `waltz-cli` and `waltz-bench`.
 
 #![allow(missing_docs, reason = "only this workspace reads it")]
 
 pub mod cli;
+pub mod config;
+pub mod endpoint;
+pub mod health;
+#[cfg(feature = "http")]
+mod http;
+mod listener;
+pub mod metrics;
+pub mod serve;

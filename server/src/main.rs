@@ -3,7 +3,8 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use waltz_node::exit::{self, Exit, is_reader_gone};
+use waltz_admin::command::exit;
+use waltz_admin::command::exit::{Exit, is_reader_gone};
 use waltz_server::cli::args::{Cli, without_secrets};
 use waltz_server::cli::{self, usage};
 

@@ -1,4 +1,4 @@
-//! Tests the program's main job once. `program-tests/` has all other tests of the program.
+//! Tests the program's main job once. `e2e-tests/` has all other tests of the program.
 
 use std::process::Command;
 

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use waltz_archive::stream::StreamError;
-use waltz_archive::{ArchiveReader, LogName, Piece, PieceStore, PieceWriter};
+use waltz_archive::{ArchiveObject, ArchiveReader, LogName, ObjectSource, ObjectWriter};
 use waltz_core::id::TransactionId;
 use waltz_core::io::{ArchiveFailure, ArchiveRead, ArchiveTicket};
 use waltz_core::record::parse;
@@ -83,7 +83,7 @@ impl Archive {
     ///
     /// # Errors
     /// When that can't be done now, in words.
-    pub(crate) async fn finish(&self, log: LogName, writer: PieceWriter) -> Result<(), String> {
+    pub(crate) async fn finish(&self, log: LogName, writer: ObjectWriter) -> Result<(), String> {
         let Some((piece, bytes)) = writer.end() else { return Ok(()) };
         self.write(log, piece, bytes).await.map_err(|error| error.to_string())
     }
@@ -111,12 +111,12 @@ impl Usage {
 
 /// Why a piece can't be had.
 #[derive(Debug)]
-pub(crate) enum PieceError {
+pub(crate) enum ObjectError {
     Store(StoreError),
     Damaged(StreamError),
 }
 
-impl fmt::Display for PieceError {
+impl fmt::Display for ObjectError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Store(error) => error.fmt(f),
@@ -125,51 +125,61 @@ impl fmt::Display for PieceError {
     }
 }
 
-impl PieceStore for Archive {
-    type Error = PieceError;
+impl ObjectSource for Archive {
+    type Error = ObjectError;
 
-    async fn list(&self, log: LogName, from: TransactionId) -> Result<Vec<Piece>, PieceError> {
+    async fn list(
+        &self,
+        log: LogName,
+        from: TransactionId,
+    ) -> Result<Vec<ArchiveObject>, ObjectError> {
         let folder = folder(log);
-        let names = self.store.list(&folder).await.map_err(PieceError::Store)?;
-        let pieces = names.iter().filter_map(|name| Piece::parse(name.strip_prefix(&folder)?));
+        let names = self.store.list(&folder).await.map_err(ObjectError::Store)?;
+        let pieces =
+            names.iter().filter_map(|name| ArchiveObject::parse(name.strip_prefix(&folder)?));
         Ok(pieces.filter(|piece| piece.first >= from).collect())
     }
 
     async fn get(
         &self,
         log: LogName,
-        piece: Piece,
+        piece: ArchiveObject,
         range: Option<Range<u64>>,
-    ) -> Result<Bytes, PieceError> {
-        let bytes = self.store.get(&object(log, piece)).await.map_err(PieceError::Store)?;
+    ) -> Result<Bytes, ObjectError> {
+        let bytes = self.store.get(&object(log, piece)).await.map_err(ObjectError::Store)?;
         let Range { start, end } = range.unwrap_or(0..u64::MAX);
         let [start, end] = [start, end].map(|at| at.min(bytes.len() as u64) as usize);
         Ok(bytes.slice(start..end))
     }
 
-    async fn put(&self, log: LogName, piece: Piece, bytes: Bytes) -> Result<(), PieceError> {
-        self.store.put(&object(log, piece), bytes).await.map_err(PieceError::Store)?;
+    async fn put(
+        &self,
+        log: LogName,
+        piece: ArchiveObject,
+        bytes: Bytes,
+    ) -> Result<(), ObjectError> {
+        self.store.put(&object(log, piece), bytes).await.map_err(ObjectError::Store)?;
         self.used.lock().pieces += 1;
         Ok(())
     }
 
-    async fn remove(&self, log: LogName, piece: Piece) -> Result<(), PieceError> {
-        self.store.remove(&object(log, piece)).await.map_err(PieceError::Store)?;
+    async fn remove(&self, log: LogName, piece: ArchiveObject) -> Result<(), ObjectError> {
+        self.store.remove(&object(log, piece)).await.map_err(ObjectError::Store)?;
         self.used.lock().removed += 1;
         Ok(())
     }
 
     /// A run has one store, and nobody mounts another.
-    async fn confirm(&self) -> Result<(), PieceError> {
+    async fn confirm(&self) -> Result<(), ObjectError> {
         Ok(())
     }
 
-    fn damaged(&self, _: LogName, _: Piece, source: StreamError) -> PieceError {
-        PieceError::Damaged(source)
+    fn damaged(&self, _: LogName, _: ArchiveObject, source: StreamError) -> ObjectError {
+        ObjectError::Damaged(source)
     }
 
-    fn is_of_piece(error: &PieceError) -> bool {
-        matches!(error, PieceError::Store(StoreError::Absent) | PieceError::Damaged(_))
+    fn is_of_piece(error: &ObjectError) -> bool {
+        matches!(error, ObjectError::Store(StoreError::Absent) | ObjectError::Damaged(_))
     }
 }
 
@@ -178,7 +188,7 @@ fn folder(log: LogName) -> String {
     format!("{partition}/{creation}/")
 }
 
-fn object(log: LogName, piece: Piece) -> String {
+fn object(log: LogName, piece: ArchiveObject) -> String {
     folder(log) + &piece.file_name()
 }
 
@@ -195,14 +205,14 @@ pub(crate) struct SimArchivePort<S> {
     answered: UnboundedReceiver<ArchiveEvent>,
 }
 
-impl<S: PieceStore> SimArchivePort<S> {
+impl<S: ObjectSource> SimArchivePort<S> {
     pub(crate) fn new(store: S, used: Usage) -> Self {
         let (answers, answered) = unbounded_channel();
         Self { used, reader: Arc::new(ArchiveReader::new(store)), answers, answered }
     }
 }
 
-impl<S: PieceStore + fmt::Debug> ArchivePort for SimArchivePort<S> {
+impl<S: ObjectSource + fmt::Debug> ArchivePort for SimArchivePort<S> {
     fn read(&mut self, ticket: ArchiveTicket, read: ArchiveRead) {
         let (used, reader) = (self.used.clone(), self.reader.clone());
         let answers = self.answers.clone();

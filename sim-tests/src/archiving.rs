@@ -10,19 +10,19 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use madsim::time::{Instant, sleep};
-use waltz_archive::{Archiver, ArchiverConfig, LogName, Packer, Piece, PieceStore};
+use waltz_archive::{ArchiveObject, Archiver, ArchiverConfig, LogName, ObjectSource, Packer};
 use waltz_client::{Client, ClientConfig, NoDatabase, PartitionStatus, Partitions};
-use waltz_core::archiving::{ARCHIVE_CONSUMER, PieceSizes};
+use waltz_core::cluster::ALL_LOGS;
 use waltz_core::id::{NodeId, TransactionId};
 use waltz_core::io::{Address, Report};
-use waltz_core::membership::ALL_LOGS;
+use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ObjectSizes};
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::planted::Planted;
-use waltz_core::words::LogNames;
+use waltz_core::text::lists::LogNames;
 use waltz_runtime::Runtime;
 
 use crate::archive::Archive;
-use crate::history::History;
+use crate::history::JournalHistory;
 use crate::plan::{FaultKind, Plan, Strength};
 use crate::witness::Witness;
 
@@ -45,7 +45,7 @@ pub(crate) fn prepare(plan: &mut Plan) {
 
 /// The settings of a node's archiver: pieces are so small that a run has full ones, and joins others.
 pub(crate) fn config(planted: Planted, node: NodeId) -> ArchiverConfig {
-    let sizes = PieceSizes { bytes: 4 << 10, joined: 3 };
+    let sizes = ObjectSizes { bytes: 4 << 10, joined: 3 };
     let config = ArchiverConfig::new(node, Duration::from_secs(1));
     ArchiverConfig { sizes, planted, ..config }
 }
@@ -96,7 +96,7 @@ async fn use_legacy_name(client: Client, node: NodeId) {
 /// Waits until the archive has each record once that anybody was shown. What is wrong if it never has.
 pub(crate) async fn comes_to_order(
     archive: &Archive,
-    history: &History,
+    history: &JournalHistory,
     witness: &Witness,
 ) -> Vec<String> {
     let end = Instant::now() + PATIENCE;
@@ -119,7 +119,7 @@ pub(crate) async fn comes_to_order(
 async fn fault(archive: &Archive, log: LogName, records: u64) -> Result<(), String> {
     let mut next = TransactionId::FIRST;
     let pieces = archive.list(log, next).await.map_err(|error| format!("is away: {error}"))?;
-    for piece @ Piece { first, last } in pieces {
+    for piece @ ArchiveObject { first, last } in pieces {
         match first.cmp(&next) {
             std::cmp::Ordering::Less => return Err(format!("has {first} twice")),
             std::cmp::Ordering::Greater => return Err(format!("lacks {next}, and has {first}")),

@@ -6,16 +6,16 @@ use std::task::Context;
 use std::time::Duration;
 
 use waltz_core::coordinator::{Coordinator, Revision};
-use waltz_core::measure::Measurements;
+use waltz_core::diagnostics::measure::Measurements;
 use waltz_core::node::Node;
 use waltz_core::time::Time;
 use waltz_runtime::Observer;
 
 use crate::calm::Calm;
+use crate::disasters::Pace;
 use crate::plan::Plan;
 use crate::record::RecordHistory;
 use crate::scribe::Scribe;
-use crate::upheaval::Pace;
 
 /// The whole state is looked at after every so many turns: it would take longer than the turns.
 const EVERY: u64 = 16;

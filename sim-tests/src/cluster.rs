@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use waltz_core::cluster::PartitionMeta;
 use waltz_core::id::{ClusterKey, Member, NodeId, PartitionId, SHARD_NUMBERS};
 use waltz_core::io::{Address, Report};
 use waltz_core::journal::{Place, segment_name};
 use waltz_core::limits::Limits;
-use waltz_core::membership::PartitionMeta;
 use waltz_core::node::{Node, Recovered};
+use waltz_core::text::lists::LogNames;
 use waltz_core::wire::Version;
-use waltz_core::words::LogNames;
 use waltz_runtime::journal::{JournalConfig, JournalError};
 use waltz_runtime::node::{World, run_recorded_node};
 use waltz_runtime::{ArchivePort, CoordinatorPort, JournalPort};
@@ -27,7 +27,7 @@ use crate::auditor::Auditor;
 use crate::coordinator::Outside;
 use crate::copies::Copies;
 use crate::disk_log::DiskLog;
-use crate::history::{DiskHistory, History, Opened, Watched};
+use crate::history::{DiskHistory, JournalHistory, Opened, Watched};
 use crate::opening::Opening;
 use crate::plan::{FaultKind, Plan};
 use crate::record::RecordHistory;
@@ -89,7 +89,7 @@ pub(crate) struct NodeCopy {
 pub(crate) struct Cluster {
     world: SimWorld,
     plan: Plan,
-    history: History,
+    history: JournalHistory,
     state: Arc<Mutex<State>>,
     /// The coordinator, if it is outside.
     outside: Option<Outside>,
@@ -99,7 +99,12 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn new(world: SimWorld, plan: Plan, history: History, remains: Remains) -> Self {
+    pub(crate) fn new(
+        world: SimWorld,
+        plan: Plan,
+        history: JournalHistory,
+        remains: Remains,
+    ) -> Self {
         let outside = plan.outside.then(|| Outside::start(world.clone()));
         let nodes = if plan.old { plan.shape.nodes } else { 0 };
         let state = State { old: (0..nodes).collect(), ..State::default() };

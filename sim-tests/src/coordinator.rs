@@ -11,9 +11,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use waltz_coordinators::{MemoryCoordinator, MemoryPort};
+use waltz_core::cluster::{MetadataEntry, Name, PartitionMeta};
 use waltz_core::id::{NodeId, PartitionId};
 use waltz_core::io::{ConnectionId, CoordinatorEvent};
-use waltz_core::membership::{Fact, Name, PartitionMeta};
 use waltz_core::time::{Random, Time};
 use waltz_core::wire::ToCoordinator;
 use waltz_runtime::{CoordinatorPort, Timer};
@@ -78,7 +78,7 @@ impl Outside {
     /// What it says of a partition.
     pub(crate) fn recorded(&self, partition: PartitionId) -> Option<PartitionMeta> {
         match self.fact(Name::Partition(partition))? {
-            Fact::Partition(_, meta) => Some(meta),
+            MetadataEntry::Partition(_, meta) => Some(meta),
             other => unreachable!("{other:?} stands under another name"),
         }
     }
@@ -86,14 +86,14 @@ impl Outside {
     /// Who serves a partition, as it says.
     pub(crate) fn server(&self, partition: PartitionId) -> Option<NodeId> {
         match self.fact(Name::Assignment(partition))? {
-            Fact::Assignment(_, assignment) => Some(assignment.server),
+            MetadataEntry::Assignment(_, assignment) => Some(assignment.server),
             other => unreachable!("{other:?} stands under another name"),
         }
     }
 
-    fn fact(&self, name: Name) -> Option<Fact> {
+    fn fact(&self, name: Name) -> Option<MetadataEntry> {
         let value = self.machine.value(&name.key())?;
-        Some(Fact::decode(name, &value).expect("a node wrote it"))
+        Some(MetadataEntry::decode(name, &value).expect("a node wrote it"))
     }
 
     fn lock(&self) -> MutexGuard<'_, Lines> {

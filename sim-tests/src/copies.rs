@@ -13,7 +13,7 @@ use waltz_core::record::parse;
 use waltz_core::time::Random;
 
 use crate::disk_log::{DiskLog, Stored};
-use crate::history::{History, Logs};
+use crate::history::{JournalHistory, Logs};
 use crate::replicas::Replicas;
 
 /// What a disk writes whole.
@@ -35,7 +35,7 @@ pub(crate) struct Copies<'a> {
 
 impl<'a> Copies<'a> {
     pub(crate) fn new(
-        history: &History,
+        history: &JournalHistory,
         lasts: &'a dyn Fn(PartitionId, Member) -> bool,
         read: Read<'a>,
     ) -> Self {
@@ -240,8 +240,8 @@ mod tests {
     }
 
     /// Disks of nodes 1 and up that hold these bytes as the data of their records.
-    fn history(disks: &[&[u8]]) -> History {
-        let history = History::default();
+    fn history(disks: &[&[u8]]) -> JournalHistory {
+        let history = JournalHistory::default();
         for (node, bytes) in (1..).zip(disks) {
             let mut journal = Watched::new(Prompt::default(), disk(node), history.clone());
             journal.append(create(disks.len()), Ticket(1));
@@ -259,7 +259,7 @@ mod tests {
     }
 
     /// Which places are picked, when it is tried for long.
-    fn picked(history: &History) -> Vec<(Member, Place)> {
+    fn picked(history: &JournalHistory) -> Vec<(Member, Place)> {
         let (harmed, mut random) = (RefCell::new(BTreeSet::new()), Random::new(1));
         let logs = history.logs();
         let read = |disk: Member, place: Place| {

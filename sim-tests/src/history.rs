@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use tokio::sync::oneshot;
+use waltz_core::cluster::{MetadataEntry, Name, PartitionMeta};
 use waltz_core::coordinator::Change;
-use waltz_core::council::changes_in;
 use waltz_core::id::{CreationId, Fork, Member, PartitionId, SessionId, TransactionId};
 use waltz_core::io::Ticket;
 use waltz_core::journal::{Entry, EntryHead, Place};
 use waltz_core::log::SetChange;
-use waltz_core::membership::{Fact, Name, PartitionMeta};
+use waltz_core::metadata_quorum::changes_in;
 use waltz_runtime::{JournalEvent, JournalPort};
 
 use crate::disk_log::{DiskLog, Stored};
@@ -60,7 +60,7 @@ pub(crate) type Trimmed = BTreeMap<(PartitionId, TransactionId), Stored>;
 
 /// All journals; clones share them.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct History(Arc<Mutex<State>>);
+pub(crate) struct JournalHistory(Arc<Mutex<State>>);
 
 /// What an opening read of a journal.
 #[derive(Debug, Default)]
@@ -73,7 +73,7 @@ pub(crate) struct Opened {
     pub(crate) suspect: bool,
 }
 
-impl History {
+impl JournalHistory {
     /// Compares what recovery read with what must be there: everything that was durable, then
     /// some of what was on its way, nothing else. What was released may be missing at the
     /// beginning, and of a suspect journal anything.
@@ -193,8 +193,8 @@ impl History {
     pub(crate) fn recorded(&self, partition: PartitionId) -> Option<PartitionMeta> {
         let name = Name::Partition(partition);
         let key = name.key();
-        let meta = |change: Change| match Fact::decode(name, &change.value?.0) {
-            Ok(Fact::Partition(_, meta)) => Some(meta),
+        let meta = |change: Change| match MetadataEntry::decode(name, &change.value?.0) {
+            Ok(MetadataEntry::Partition(_, meta)) => Some(meta),
             _ => None,
         };
         let logs = self.logs_of(PartitionId::RECORD);
@@ -354,11 +354,11 @@ fn is_brink(head: &EntryHead) -> bool {
 pub(crate) struct Watched<J> {
     journal: J,
     disk: Member,
-    history: History,
+    history: JournalHistory,
 }
 
 impl<J> Watched<J> {
-    pub(crate) fn new(journal: J, disk: Member, history: History) -> Self {
+    pub(crate) fn new(journal: J, disk: Member, history: JournalHistory) -> Self {
         Self { journal, disk, history }
     }
 }

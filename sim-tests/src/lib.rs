@@ -29,6 +29,7 @@ mod coordinator;
 mod copies;
 mod copying;
 mod databases;
+mod disasters;
 mod disk_log;
 mod history;
 mod opening;
@@ -49,7 +50,6 @@ mod story;
 mod sweep;
 #[cfg(test)]
 mod testing;
-mod upheaval;
 mod witness;
 mod workloads;
 

@@ -11,11 +11,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use waltz_chronicle::Kind;
 use waltz_client::{Conflict, Mark, PartitionId, Query, Resolution, TransactionId};
 use waltz_core::query::Search;
 use waltz_core::time::Time;
 use waltz_runtime_sim::{Event, SimWorld};
+use waltz_trace_viewer::Kind;
 
 /// What became of a doubt that was asked about and did not come true.
 const RULED_OUT: &str = "resolved as not committed";

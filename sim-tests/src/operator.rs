@@ -22,7 +22,7 @@ use waltz_runtime_sim::{Event, SimWorld};
 
 use crate::cluster::{Cluster, address};
 use crate::copies::Copies;
-use crate::history::History;
+use crate::history::JournalHistory;
 use crate::plan::Plan;
 use crate::replicas::Replicas;
 use crate::workloads::followers::Followers;
@@ -59,7 +59,7 @@ pub(crate) struct Operator {
     pub(crate) world: SimWorld,
     pub(crate) cluster: Cluster,
     pub(crate) plan: Plan,
-    pub(crate) history: History,
+    pub(crate) history: JournalHistory,
     followers: Followers,
     state: Arc<Mutex<State>>,
 }
@@ -68,7 +68,7 @@ impl Operator {
     pub(crate) fn new(
         world: SimWorld,
         (cluster, plan): (Cluster, Plan),
-        history: History,
+        history: JournalHistory,
         followers: Followers,
     ) -> Self {
         Self { world, cluster, plan, history, followers, state: Arc::default() }

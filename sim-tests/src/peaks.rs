@@ -7,7 +7,7 @@ use madsim::time::sleep;
 use waltz_core::io::Address;
 use waltz_runtime_sim::SimWorld;
 
-use crate::history::History;
+use crate::history::JournalHistory;
 use crate::plan::Plan;
 
 const EVERY: Duration = Duration::from_millis(100);
@@ -28,7 +28,7 @@ pub(crate) struct Peaks {
 
 impl Peaks {
     /// Looks now and then, for as long as the run lasts.
-    pub(crate) fn watch(world: SimWorld, history: History) -> Arc<Mutex<Self>> {
+    pub(crate) fn watch(world: SimWorld, history: JournalHistory) -> Arc<Mutex<Self>> {
         let peaks = Arc::new(Mutex::new(Self::default()));
         let watched = Arc::downgrade(&peaks);
         drop(madsim::task::spawn(async move {
@@ -57,7 +57,7 @@ impl Peaks {
     }
 }
 
-fn look(peaks: &Mutex<Peaks>, world: &SimWorld, history: &History) {
+fn look(peaks: &Mutex<Peaks>, world: &SimWorld, history: &JournalHistory) {
     let (connection, journal) = (world.network().most_under_way(), history.most_pending_bytes());
     let mut peaks = peaks.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((bytes, from, to)) = connection.filter(|found| found.0 > peaks.connection_bytes) {

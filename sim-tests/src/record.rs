@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use waltz_core::cluster::{MetadataEntry, Name};
 use waltz_core::coordinator::{Coordinator, Key, Revision, Versioned};
 use waltz_core::id::CreationId;
-use waltz_core::membership::{Fact, Name};
 
 /// Changes by the log and the revision that they were recorded at.
 type Changes = BTreeMap<(CreationId, Revision), (Key, Versioned)>;
@@ -42,8 +42,8 @@ impl RecordHistory {
 /// The log that the record is in, where nodes of the cluster keep it.
 fn log_of(coordinator: &Coordinator) -> CreationId {
     let value = coordinator.value(&Name::Council.key());
-    match value.and_then(|entry| Fact::decode(Name::Council, &entry.value).ok()) {
-        Some(Fact::Council(seats)) => seats.log.forked(seats.version.fork()),
+    match value.and_then(|entry| MetadataEntry::decode(Name::Council, &entry.value).ok()) {
+        Some(MetadataEntry::Council(seats)) => seats.log.forked(seats.version.fork()),
         _ => CreationId(0),
     }
 }

@@ -10,8 +10,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use madsim::time::sleep;
+use waltz_core::diagnostics::recorder::Recorder;
 use waltz_core::node::Node;
-use waltz_core::recorder::Recorder;
 use waltz_runtime::recorder::FlightRecorder;
 
 /// More than any node of a run takes in.

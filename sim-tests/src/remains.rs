@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use waltz_chronicle::Chronicle;
 use waltz_runtime_sim::Trace;
+use waltz_trace_viewer::Timeline;
 
 use crate::plan::FaultKind;
 use crate::recordings::Recordings;
@@ -37,7 +37,7 @@ impl Remains {
 
     /// What was noted, if anything was. Broken promises that nobody noticed at the time are found at the
     /// end.
-    pub(crate) fn chronicle(&self, violations: &[String]) -> Option<Chronicle> {
+    pub(crate) fn chronicle(&self, violations: &[String]) -> Option<Timeline> {
         let mut notes = self.trace.get()?.take_notes()?;
         let end = notes.now();
         violations.iter().for_each(|violation| notes.accuse(end, violation));

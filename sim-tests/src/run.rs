@@ -8,28 +8,27 @@ use std::time::Duration;
 
 use madsim::time::{sleep, timeout};
 use tokio::sync::watch;
-use waltz_chronicle::Chronicle;
 use waltz_core::id::PartitionId;
 use waltz_core::planted::Planted;
 use waltz_core::time::Time;
 use waltz_runtime_sim::{SimWorld, simulate};
+use waltz_trace_viewer::Timeline;
 
 use crate::archive::{Archive, ArchiveUse};
-use crate::archiving;
 use crate::calm::Calm;
 use crate::chaos::storm;
 use crate::checks::{self, Evidence, longest_logs};
 use crate::cluster::Cluster;
-use crate::history::History;
+use crate::disasters::Pace;
+use crate::history::JournalHistory;
 use crate::operations::{Doubts, Operations};
 use crate::peaks::Peaks;
 use crate::plan::{FaultKind, Overrides, Plan, Size};
 use crate::remains::Remains;
-use crate::upheaval::Pace;
 use crate::witness::Witness;
 use crate::workloads::followers::Followers;
 use crate::workloads::{self, Stage};
-use crate::{copying, restores, shards, upheaval};
+use crate::{archiving, copying, disasters, restores, shards};
 
 /// No run takes this long of virtual time beside the hours that it is to last; a live-lock ends here.
 const LIMIT: Duration = Duration::from_secs(900);
@@ -149,7 +148,7 @@ pub struct Outcome {
     /// How often each fault struck, those that were left out included.
     pub struck: BTreeMap<FaultKind, u32>,
     /// What happened, if somebody is to read it.
-    pub chronicle: Option<Chronicle>,
+    pub chronicle: Option<Timeline>,
     /// The recordings of nodes by the names of their files, if they were asked for.
     pub recordings: BTreeMap<String, Vec<u8>>,
 }
@@ -198,13 +197,13 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     if request.overrides.restores.is_some_and(|restores| restores != 0) {
         return restores::perform(&world, plan.planted).await;
     }
-    let history = History::default();
+    let history = JournalHistory::default();
     let cluster = Cluster::new(world.clone(), plan.clone(), history.clone(), remains.clone());
     for index in 0..plan.shape.nodes {
         cluster.boot(index);
     }
     if let Some(pace) = plan.upheaval {
-        let aftermath = upheaval::happen(&world, (&cluster, &plan, pace), &history).await;
+        let aftermath = disasters::happen(&world, (&cluster, &plan, pace), &history).await;
         let mut violations = cluster.violations();
         violations.extend(history.violations());
         violations.extend(aftermath.violations);

@@ -7,17 +7,17 @@ use waltz_core::node::Node;
 use waltz_core::time::Time;
 use waltz_runtime_sim::SimWorld;
 
-use crate::history::History;
+use crate::history::JournalHistory;
 
 /// Writes for one life of a node.
 pub(crate) struct Scribe {
     world: SimWorld,
-    history: History,
+    history: JournalHistory,
     node: NodeId,
 }
 
 impl Scribe {
-    pub(crate) fn new(world: SimWorld, history: History, node: NodeId) -> Self {
+    pub(crate) fn new(world: SimWorld, history: JournalHistory, node: NodeId) -> Self {
         Self { world, history, node }
     }
 

@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use madsim::time::sleep;
+use waltz_core::cluster::Processes;
 use waltz_core::id::{NodeId, PartitionId, SHARD_NUMBERS};
 use waltz_core::io::Address;
-use waltz_core::membership::Processes;
 
 use crate::cluster::{Cluster, host_of};
 use crate::plan::Plan;

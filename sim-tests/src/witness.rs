@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use waltz_chronicle::Kind;
 use waltz_client::Transaction;
 use waltz_core::id::{PartitionId, ReqId, TransactionId};
 use waltz_core::io::Address;
 use waltz_runtime_sim::{Event, SimWorld};
+use waltz_trace_viewer::Kind;
 
-use crate::history::History;
+use crate::history::JournalHistory;
 use crate::plan::{FaultKind, Plan};
 use crate::replicas::Replicas;
 use crate::workloads::WorkloadKind;
@@ -39,7 +39,7 @@ struct State {
 pub(crate) struct Witness {
     state: Arc<Mutex<State>>,
     world: SimWorld,
-    history: History,
+    history: JournalHistory,
     /// Whether the records of the run have events: all nodes know them, and the workload sets them.
     has_events: bool,
     /// Whether most records have one of a few events, and not a few have one each.
@@ -47,7 +47,7 @@ pub(crate) struct Witness {
 }
 
 impl Witness {
-    pub(crate) fn new(world: SimWorld, history: History, plan: &Plan) -> Self {
+    pub(crate) fn new(world: SimWorld, history: JournalHistory, plan: &Plan) -> Self {
         let is_upgraded = !plan.faults.contains_key(&FaultKind::Roll);
         let has_events = is_upgraded && plan.workload != WorkloadKind::Bank;
         Self {

@@ -5,17 +5,17 @@ use std::process::{Command, Output};
 use std::sync::LazyLock;
 
 use serde_json::Value;
-use waltz_chronicle::{Chronicle, Event, Filter, Kind};
 use waltz_core::id::{PartitionId, TransactionId};
 use waltz_core::planted::{Planted, PlantedBug};
 use waltz_sim_tests::{Request, run};
+use waltz_trace_viewer::{Event, Filter, Kind, Timeline};
 
 /// What a promise's check says of a record that was shown too early.
 const SHOWN_EARLY: &str = "was shown while";
 
 /// A run whose replicas acknowledge what is not on their disks, and that shows a record too early. With
 /// several replicas, it takes an acknowledgement to do so.
-static EARLY: LazyLock<(u64, Chronicle)> = LazyLock::new(|| {
+static EARLY: LazyLock<(u64, Timeline)> = LazyLock::new(|| {
     let planted = Planted::bug(PlantedBug::AcknowledgeBeforeSync);
     let requests = (0..200).map(|seed| Request { planted, is_told: true, ..Request::new(seed) });
     let replicated = requests.filter(|request| request.plan().shape.replicas > 1);
@@ -25,7 +25,7 @@ static EARLY: LazyLock<(u64, Chronicle)> = LazyLock::new(|| {
 });
 
 /// The first record that was shown too early.
-fn violation(chronicle: &Chronicle) -> Option<usize> {
+fn violation(chronicle: &Timeline) -> Option<usize> {
     let is_early =
         |event: &Event| event.kind == Kind::Violation && event.text.contains(SHOWN_EARLY);
     chronicle.events().iter().position(is_early)

@@ -5,6 +5,7 @@ mod source;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+pub use source::{Source, while_held};
 use waltz_client::tools::survey::describe;
 use waltz_client::{Client, FeedError, Mark, PartitionId};
 use waltz_core::planted::PlantedBug;
@@ -12,9 +13,8 @@ use waltz_core::planted::PlantedBug;
 use crate::census::Census;
 use crate::polling::retry_for;
 use crate::{
-    Archive, CatalogLog, CatalogPartition, LogName, PieceFormat, PieceStore, Progress, Upload,
+    Archive, LogName, ManifestLog, ManifestPartition, ObjectFormat, ObjectSource, Progress, Upload,
 };
-pub use source::{Source, while_held};
 
 /// The consumer that keeps partitions from being trimmed while a backup reads them. It is never restored.
 pub const BACKUP_CONSUMER: &str = "backup-create";
@@ -59,7 +59,7 @@ impl Backup<'_> {
         let census = self.census().await.context("the cluster can't be backed up now")?;
         let mut catalog = census.context("the cluster is being copied from an archive")?.catalog;
         let archive = self.to.clone().expecting(self.to.identify().await?);
-        for CatalogLog { name, partitions, .. } in &mut catalog.logs {
+        for ManifestLog { name, partitions, .. } in &mut catalog.logs {
             let client = &connect(name).await?;
             for (partition, one) in (0..).map(PartitionId).zip(partitions) {
                 one.consumers.remove(BACKUP_CONSUMER);
@@ -88,7 +88,7 @@ impl Backup<'_> {
         &self,
         source: &Source<'_>,
         archive: &Archive,
-        listed: &CatalogPartition,
+        listed: &ManifestPartition,
     ) -> anyhow::Result<Mark> {
         let Some(to) = listed.after.id() else { return Ok(Mark::NONE) };
         let Source { client, partition, timeout } = *source;
@@ -100,7 +100,7 @@ impl Backup<'_> {
                 start <= listed.start || start < listed.before,
                 "it was trimmed up to {start} before the backup had read it"
             );
-            let format = PieceFormat::Compressed;
+            let format = ObjectFormat::Compressed;
             let upload =
                 Upload { client, archive, format, log, start, to, accept_gap: false, timeout };
             let written = upload.write(start.next(), self.progress).await;

@@ -27,11 +27,11 @@ use std::fmt;
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
-use waltz_core::crc::crc32c;
+use waltz_core::codec::crc::crc32c;
 use waltz_core::id::{CreationId, PartitionId, TransactionId};
 use waltz_core::time::WallTime;
 
-use super::piece::{LogName, Piece};
+use super::object::{ArchiveObject, LogName};
 use super::stream::StreamError;
 
 const MAGIC: [u8; 8] = *b"WALTZBAT";
@@ -40,7 +40,7 @@ const FIXED_BYTES: usize = 16;
 const ENTRY_BYTES: usize = 36;
 
 /// The encoded sections of a new batch.
-pub(crate) type Sections = BTreeMap<(LogName, Piece), Bytes>;
+pub(crate) type Sections = BTreeMap<(LogName, ArchiveObject), Bytes>;
 
 /// The name of a batch. A merged batch sorts after its inputs, so a listing that runs beside a merge finds either.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,7 +71,7 @@ impl fmt::Display for BatchName {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Section {
     pub(crate) log: LogName,
-    pub(crate) piece: Piece,
+    pub(crate) piece: ArchiveObject,
     /// Its bytes within the batch.
     pub(crate) place: Range<u64>,
     checksum: u32,
@@ -88,7 +88,7 @@ impl Section {
         if bytes.get(place.clone()).map(crc32c) == Some(self.checksum) {
             return Ok(bytes.slice(place));
         }
-        let Self { log, piece: Piece { first, last }, .. } = self;
+        let Self { log, piece: ArchiveObject { first, last }, .. } = self;
         let reason = format!(
             "the checksum of transactions {first} to {last} of {log} is not what was written"
         );
@@ -140,7 +140,7 @@ pub(crate) fn parse_index(head: &[u8]) -> Result<Vec<Section>, StreamError> {
             partition: PartitionId(entry.get_u32_le()),
             creation: CreationId(entry.get_u64_le()),
         };
-        let piece = Piece {
+        let piece = ArchiveObject {
             first: TransactionId(entry.get_u64_le()),
             last: TransactionId(entry.get_u64_le()),
         };
@@ -158,7 +158,7 @@ pub(crate) fn parse_index(head: &[u8]) -> Result<Vec<Section>, StreamError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::SoundPiece;
+    use crate::VerifiedObject;
     use crate::testing::{LOG, piece};
 
     const GOLDEN: &[u8] = include_bytes!("../../golden/1.batch");
@@ -178,7 +178,7 @@ mod tests {
         assert_eq!(sections.len(), 2);
         for (((log, name), bytes), data) in sections.into_iter().zip(["first", "ten euros"]) {
             assert_eq!(
-                SoundPiece::verify(log, name, bytes)
+                VerifiedObject::verify(log, name, bytes)
                     .unwrap()
                     .views(name.first)
                     .next()

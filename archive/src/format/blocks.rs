@@ -26,16 +26,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
-use waltz_core::crc::crc32c;
+use waltz_core::codec::crc::crc32c;
 use waltz_core::id::TransactionId;
 use waltz_core::record::{Encoding, RecordView, Run, RunWriter, parse, said_extent};
 use waltz_core::time::WallTime;
 use zstd::bulk::Decompressor;
 
+use crate::format::object::{ArchiveObject, LogName, MAGIC, PIECE_BYTES};
 use crate::format::packer::{Packer, Packing, Press};
-use crate::format::piece::{LogName, MAGIC, PIECE_BYTES, Piece};
-use crate::format::sound::{Seams, SoundPiece};
 use crate::format::stream::{LONGEST_RECORD, StreamError};
+use crate::format::verified::{Seams, VerifiedObject};
 
 pub(crate) const VERSION: u32 = 2;
 const BLOCK_BYTES: usize = 128 << 10;
@@ -174,7 +174,7 @@ impl BlockWriter {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Block {
-    ids: Piece,
+    ids: ArchiveObject,
     unpacked: usize,
     /// Where it is in the piece.
     place: Range<u64>,
@@ -195,7 +195,7 @@ impl Index {
     /// The index in the first bytes of this piece of this log; none if they are not of this format.
     pub(crate) fn parse(
         log: LogName,
-        piece: Piece,
+        piece: ArchiveObject,
         head: &[u8],
     ) -> Result<Option<Self>, StreamError> {
         let damaged =
@@ -222,7 +222,10 @@ impl Index {
                 return Err(damaged(FIXED_BYTES, reason));
             }
             let first = TransactionId(piece.first.0.saturating_add(records));
-            let ids = Piece { first, last: TransactionId(first.0.saturating_add(held as u64 - 1)) };
+            let ids = ArchiveObject {
+                first,
+                last: TransactionId(first.0.saturating_add(held as u64 - 1)),
+            };
             let (place, unpacked) = (offset..offset + u64::from(stored), unpacked as usize);
             (records, offset, left) = (records + u64::from(held), place.end, left - unpacked);
             let time = u64::from(u32_at(entry, 16)) | u64::from(u32_at(entry, 20)) << 32;
@@ -263,7 +266,7 @@ impl Index {
         &self,
         blocks: Range<usize>,
         bytes: &[u8],
-    ) -> Result<SoundPiece, StreamError> {
+    ) -> Result<VerifiedObject, StreamError> {
         let (place, blocks) = (self.place(&blocks), &self.blocks[blocks]);
         if bytes.len() as u64 != place.end - place.start {
             let reason = format!("its blocks are to end at byte {}", place.end);
@@ -288,8 +291,9 @@ impl Index {
             self.check(block, records, &mut seams).map_err(damaged)?;
             std::thread::yield_now();
         }
-        let ids = Piece { first: blocks[0].ids.first, last: blocks[blocks.len() - 1].ids.last };
-        Ok(SoundPiece::of_verified(ids, Bytes::from(unpacked), seams, bytes.len()))
+        let ids =
+            ArchiveObject { first: blocks[0].ids.first, last: blocks[blocks.len() - 1].ids.last };
+        Ok(VerifiedObject::of_verified(ids, Bytes::from(unpacked), seams, bytes.len()))
     }
 
     /// Verifies a whole piece, one block at a time, and keeps nothing of it.

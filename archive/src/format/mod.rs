@@ -2,7 +2,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod blocks;
+pub(crate) mod object;
 pub(crate) mod packer;
-pub(crate) mod piece;
-pub(crate) mod sound;
 pub mod stream;
+pub(crate) mod verified;

@@ -112,7 +112,7 @@ mod tests {
     use waltz_core::record::RecordView;
 
     use super::*;
-    use crate::format::piece::{PieceFormat, PieceWriter};
+    use crate::format::object::{ObjectFormat, ObjectWriter};
     use crate::testing::{LOG, piece, record};
 
     #[test]
@@ -123,8 +123,8 @@ mod tests {
             thread::park();
         };
         for packer in [Packer::start(|| ()).unwrap(), Packer::start(starve).unwrap()] {
-            let (lead, format) = (packer.lead() as u64, PieceFormat::Compressed);
-            let mut writer = PieceWriter::packed_by(packer, format, LOG, TransactionId::FIRST);
+            let (lead, format) = (packer.lead() as u64, ObjectFormat::Compressed);
+            let mut writer = ObjectWriter::packed_by(packer, format, LOG, TransactionId::FIRST);
             ids.clone().for_each(|id| writer.push(&RecordView::parse(&record(id)).unwrap().0));
             assert!(writer.unpacked_bytes() > (lead + 2) << 17, "more blocks than may wait");
             assert!(writer.end().unwrap() == alone);

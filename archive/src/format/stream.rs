@@ -18,7 +18,7 @@ use std::io::{self, Read, Write};
 
 use bytes::Bytes;
 use thiserror::Error;
-use waltz_core::crc::crc32c_append;
+use waltz_core::codec::crc::crc32c_append;
 use waltz_core::id::{PartitionId, TransactionId};
 use waltz_core::record::{HEADER_BYTES, RecordView};
 

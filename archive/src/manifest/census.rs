@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use anyhow::{Context, ensure};
 use waltz_client::tools::survey::{Survey, ask_all};
 use waltz_client::{Client, ConsumerStatus, LogId, LogSettings, Mark, PartitionId};
-use waltz_core::membership::{DEFAULT_LOG, is_system_consumer, listed_archive_hold};
+use waltz_core::cluster::{DEFAULT_LOG, is_system_consumer, listed_archive_hold};
 
-use crate::{Catalog, CatalogLog, CatalogPartition};
+use crate::{Manifest, ManifestLog, ManifestPartition};
 
 /// A cluster as it is now.
 #[derive(Debug)]
 pub struct Census {
     /// Its logs.
-    pub catalog: Catalog,
+    pub catalog: Manifest,
     /// How far the nodes' archive has each partition in which it is registered.
     pub archived: BTreeMap<PartitionId, Mark>,
 }
@@ -62,7 +62,7 @@ impl Census {
             }
             let (start, before) = (before.start, before.committed);
             let after = after.committed.max(before);
-            Some(CatalogPartition { lineage, start, before, after, consumers: applied })
+            Some(ManifestPartition { lineage, start, before, after, consumers: applied })
         };
         let count = lineages.keys().filter(|id| id.log() == LogId::DEFAULT).count().max(1) as u32;
         let default = (LogId::DEFAULT, DEFAULT_LOG.to_owned(), LogSettings::default(), count);
@@ -75,7 +75,7 @@ impl Census {
                     .with_context(|| format!("nobody serves partition {number} of log {name}"))
             });
             let partitions = partitions.collect::<Result<_, _>>()?;
-            logs.push(CatalogLog {
+            logs.push(ManifestLog {
                 id,
                 name,
                 settings,
@@ -83,7 +83,7 @@ impl Census {
                 partitions,
             });
         }
-        Ok(Some(Self { catalog: Catalog::new(time, logs), archived }))
+        Ok(Some(Self { catalog: Manifest::new(time, logs), archived }))
     }
 }
 

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The number is the moment, in microseconds since 1970. The first line of a catalog is `waltz catalog 1` and the
-//! CRC-32C of the rest in 8 hexadecimal digits. The rest is [`Catalog`] in JSON, where a mark is the number of
+//! CRC-32C of the rest in 8 hexadecimal digits. The rest is [`Manifest`] in JSON, where a mark is the number of
 //! transactions up to it. Readers ignore fields that they don't know.
 
 pub mod census;
@@ -19,10 +19,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use waltz_core::crc::crc32c;
+use waltz_core::cluster::{LogSettings, MAX_PARTITIONS};
+use waltz_core::codec::crc::crc32c;
 use waltz_core::id::{LogId, Mark, PartitionId};
-use waltz_core::lineage::Lineage;
-use waltz_core::membership::{LogSettings, MAX_PARTITIONS};
+use waltz_core::log::lineage::Lineage;
 use waltz_core::time::WallTime;
 
 use crate::error::ArchiveError;
@@ -36,11 +36,11 @@ const VERSION: u32 = 1;
 
 /// A cluster at one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Catalog {
+pub struct Manifest {
     /// The moment.
     pub time: WallTime,
     /// All logs, ascending; the first one is `default`.
-    pub logs: Vec<CatalogLog>,
+    pub logs: Vec<ManifestLog>,
     /// The time of the timestamped manifest before this one, by which its loss is noticed. Version 0.1.1 wrote none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<WallTime>,
@@ -52,7 +52,7 @@ pub struct Catalog {
 
 /// A log at a catalog's moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CatalogLog {
+pub struct ManifestLog {
     /// Its number.
     pub id: LogId,
     /// Its name.
@@ -62,13 +62,13 @@ pub struct CatalogLog {
     /// Whether the nodes leave it out of the archive.
     pub is_exempt: bool,
     /// Its partitions, from 0 on.
-    pub partitions: Vec<CatalogPartition>,
+    pub partitions: Vec<ManifestPartition>,
 }
 
 /// A partition at a catalog's moment. Partitions can't be asked all at once, so each is asked before that moment and
 /// after it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CatalogPartition {
+pub struct ManifestPartition {
     /// The names that its log has had.
     pub lineage: Lineage,
     /// What was trimmed. In a partition's first manifest, only what was trimmed before its first object.
@@ -81,24 +81,24 @@ pub struct CatalogPartition {
     pub consumers: BTreeMap<String, Mark>,
 }
 
-impl Catalog {
+impl Manifest {
     /// A manifest that has no predecessor.
-    pub fn new(time: WallTime, logs: Vec<CatalogLog>) -> Self {
+    pub fn new(time: WallTime, logs: Vec<ManifestLog>) -> Self {
         Self { time, logs, previous: None, is_kept_point: false }
     }
 
     /// The log of this number.
-    pub fn log(&self, id: LogId) -> Option<&CatalogLog> {
+    pub fn log(&self, id: LogId) -> Option<&ManifestLog> {
         self.logs.binary_search_by_key(&id, |log| log.id).ok().map(|index| &self.logs[index])
     }
 
     /// One partition.
-    pub fn partition(&self, id: PartitionId) -> Option<&CatalogPartition> {
+    pub fn partition(&self, id: PartitionId) -> Option<&ManifestPartition> {
         self.log(id.log())?.partitions.get(id.within_log().0 as usize)
     }
 
     /// All partitions, ascending.
-    pub fn partitions(&self) -> impl Iterator<Item = (PartitionId, &CatalogPartition)> {
+    pub fn partitions(&self) -> impl Iterator<Item = (PartitionId, &ManifestPartition)> {
         self.logs.iter().flat_map(|log| {
             (0..).map(|number| PartitionId::of(log.id, number)).zip(&log.partitions)
         })
@@ -106,7 +106,7 @@ impl Catalog {
 
     /// Whether another one differs in nothing but its moment and its marks.
     pub fn is_like(&self, other: &Self) -> bool {
-        let has_like = |one: &CatalogLog, other: &CatalogLog| {
+        let has_like = |one: &ManifestLog, other: &ManifestLog| {
             let mut pairs = one.partitions.iter().zip(&other.partitions);
             (one.id, &one.name, &one.settings) == (other.id, &other.name, &other.settings)
                 && one.is_exempt == other.is_exempt
@@ -159,7 +159,7 @@ impl Catalog {
 
 /// The catalogs in an archive, beside the newest one.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Catalogs {
+pub struct Manifests {
     /// Their moments.
     pub times: BTreeSet<WallTime>,
     /// The deleted logs whose pieces were removed.
@@ -173,7 +173,7 @@ impl Archive {
     ///
     /// # Errors
     /// When the store can't tell.
-    pub async fn catalogs(&self) -> Result<Catalogs, ArchiveError> {
+    pub async fn catalogs(&self) -> Result<Manifests, ArchiveError> {
         let mut all = self.stored_catalogs().await?;
         if let Some(horizon) = all.horizon {
             all.times = all.times.split_off(&horizon);
@@ -184,7 +184,7 @@ impl Archive {
     }
 
     /// Makes a manifest the archive's first one, and removes those before it.
-    pub(crate) async fn begin_with(&self, first: &Catalog) -> Result<(), ArchiveError> {
+    pub(crate) async fn begin_with(&self, first: &Manifest) -> Result<(), ArchiveError> {
         self.add_catalog(first).await?;
         self.catalog(first.time).await?;
         self.put_note(&format!("{FOLDER}/horizon-{:020}", first.time.0), Bytes::from_static(b"\n"))
@@ -196,7 +196,7 @@ impl Archive {
     }
 
     /// Also lists the expired manifests that an interrupted command has left.
-    async fn stored_catalogs(&self) -> Result<Catalogs, ArchiveError> {
+    async fn stored_catalogs(&self) -> Result<Manifests, ArchiveError> {
         let names = self.notes(FOLDER).await?;
         let time = |name: &String| name.strip_suffix(".catalog")?.parse().ok().map(WallTime);
         let log = |name: &String| name.strip_prefix("pruned-")?.parse().ok().map(LogId);
@@ -206,14 +206,14 @@ impl Archive {
             .filter_map(|name| name.strip_prefix("horizon-")?.parse().ok())
             .max()
             .map(WallTime);
-        Ok(Catalogs { times, horizon, pruned: names.iter().filter_map(log).collect() })
+        Ok(Manifests { times, horizon, pruned: names.iter().filter_map(log).collect() })
     }
 
     /// The catalog of one of those moments.
     ///
     /// # Errors
     /// When it can't be read, or is not sound.
-    pub async fn catalog(&self, time: WallTime) -> Result<Catalog, ArchiveError> {
+    pub async fn catalog(&self, time: WallTime) -> Result<Manifest, ArchiveError> {
         let name = name_of(time);
         let bytes = self.required_note(&name).await?;
         self.decoded(&name, &bytes)
@@ -223,7 +223,7 @@ impl Archive {
     ///
     /// # Errors
     /// When it can't be read, or is not sound.
-    pub async fn newest_catalog(&self) -> Result<Option<Catalog>, ArchiveError> {
+    pub async fn newest_catalog(&self) -> Result<Option<Manifest>, ArchiveError> {
         self.note(NEWEST).await?.map(|bytes| self.decoded(NEWEST, &bytes)).transpose()
     }
 
@@ -231,7 +231,7 @@ impl Archive {
     ///
     /// # Errors
     /// When the store takes nothing.
-    pub async fn add_catalog(&self, catalog: &Catalog) -> Result<(), ArchiveError> {
+    pub async fn add_catalog(&self, catalog: &Manifest) -> Result<(), ArchiveError> {
         self.put_note(&name_of(catalog.time), catalog.encode()).await
     }
 
@@ -239,7 +239,7 @@ impl Archive {
     ///
     /// # Errors
     /// When the store takes nothing.
-    pub async fn complete(&self, catalog: &Catalog) -> Result<(), ArchiveError> {
+    pub async fn complete(&self, catalog: &Manifest) -> Result<(), ArchiveError> {
         self.put_note(NEWEST, catalog.encode()).await
     }
 
@@ -251,9 +251,9 @@ impl Archive {
         self.put_note(&format!("{FOLDER}/pruned-{}", log.0), Bytes::from_static(b"\n")).await
     }
 
-    fn decoded(&self, name: &str, bytes: &[u8]) -> Result<Catalog, ArchiveError> {
+    fn decoded(&self, name: &str, bytes: &[u8]) -> Result<Manifest, ArchiveError> {
         let object = format!("{}/{name}", self.url().trim_end_matches('/'));
-        Catalog::decode(bytes).map_err(|source| ArchiveError::Damaged { object, source })
+        Manifest::decode(bytes).map_err(|source| ArchiveError::Damaged { object, source })
     }
 }
 
@@ -271,9 +271,9 @@ mod tests {
 
     const GOLDEN: &[u8] = include_bytes!("../../golden/1.catalog");
 
-    fn catalog() -> Catalog {
+    fn catalog() -> Manifest {
         let mark = |count| Mark::before(TransactionId(count));
-        let partition = CatalogPartition {
+        let partition = ManifestPartition {
             lineage: Lineage::new(CreationId(u64::MAX), vec![(CreationId(7), mark(3))]),
             start: mark(2),
             before: mark(10),
@@ -282,7 +282,7 @@ mod tests {
         };
         let log = |id, name: &str, settings| {
             let (name, partitions) = (name.to_owned(), vec![partition.clone()]);
-            CatalogLog { id: LogId(id), name, settings, is_exempt: false, partitions }
+            ManifestLog { id: LogId(id), name, settings, is_exempt: false, partitions }
         };
         let settings = LogSettings {
             retain_bytes: Some(1024),
@@ -291,12 +291,12 @@ mod tests {
             region: Some("eu".to_owned()),
         };
         let logs = vec![log(0, "default", LogSettings::default()), log(3, "orders", settings)];
-        Catalog::new(WallTime(1_798_270_000_000_000), logs)
+        Manifest::new(WallTime(1_798_270_000_000_000), logs)
     }
 
     #[test]
     fn the_first_format_is_read_and_written_as_it_was() {
-        assert_eq!(Catalog::decode(GOLDEN).unwrap(), catalog());
+        assert_eq!(Manifest::decode(GOLDEN).unwrap(), catalog());
         assert_eq!(catalog().encode(), GOLDEN);
     }
 
@@ -304,8 +304,8 @@ mod tests {
     fn the_optional_fields_are_read_and_written_as_they_were() {
         let golden = include_bytes!("../../golden/1-linked.catalog");
         let previous = Some(WallTime(1_798_260_000_000_000));
-        let linked = Catalog { previous, is_kept_point: true, ..catalog() };
-        assert_eq!(Catalog::decode(golden).unwrap(), linked);
+        let linked = Manifest { previous, is_kept_point: true, ..catalog() };
+        assert_eq!(Manifest::decode(golden).unwrap(), linked);
         assert_eq!(linked.encode(), golden[..]);
     }
 
@@ -314,10 +314,10 @@ mod tests {
         for at in 0..GOLDEN.len() {
             let mut bytes = GOLDEN.to_vec();
             bytes[at] ^= 1;
-            assert!(Catalog::decode(&bytes).is_err(), "{at}");
-            assert!(Catalog::decode(&GOLDEN[..at]).is_err(), "{at}");
+            assert!(Manifest::decode(&bytes).is_err(), "{at}");
+            assert!(Manifest::decode(&GOLDEN[..at]).is_err(), "{at}");
         }
-        let unsound = Catalog { logs: catalog().logs.split_off(1), ..catalog() };
-        assert!(Catalog::decode(&unsound.encode()).is_err());
+        let unsound = Manifest { logs: catalog().logs.split_off(1), ..catalog() };
+        assert!(Manifest::decode(&unsound.encode()).is_err());
     }
 }

@@ -9,7 +9,7 @@ use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
 use crate::census::Census;
-use crate::{Archive, ArchiveError, ArchiveStatistics, Catalog, Chain, PieceStore, Stall};
+use crate::{Archive, ArchiveError, ArchiveStatistics, Chain, Manifest, ObjectSource, Stall};
 
 /// So many catalogs are taken within the archive's lag.
 const WITHIN_LAG: u32 = 8;
@@ -24,7 +24,7 @@ const BETWEEN_REPORTS: Duration = Duration::from_secs(60);
 /// this weighs their number against what consumers read again after a point-in-time restore.
 const LAGS_BETWEEN_MARKS: u32 = 15;
 
-impl Catalog {
+impl Manifest {
     /// Whether this manifest has to be added to an archive whose last one is `last`.
     pub fn is_due_after(&self, last: &Self, lag: Duration) -> bool {
         let is_old = self.time.since(last.time) >= lag.saturating_mul(LAGS_BETWEEN_MARKS);
@@ -44,13 +44,13 @@ impl Catalog {
 #[derive(Debug, Default)]
 struct Written {
     /// The last catalog under its own moment.
-    added: Option<Catalog>,
+    added: Option<Manifest>,
     /// The last one that was taken, whether or not it was stored.
-    last_census: Option<Catalog>,
+    last_census: Option<Manifest>,
     /// The last one that was complete.
-    newest: Option<Catalog>,
+    newest: Option<Manifest>,
     /// Those of which the archive lacks transactions, the oldest one first.
-    waiting: Vec<Catalog>,
+    waiting: Vec<Manifest>,
     /// The stored `newest` is checked each time this number has doubled.
     rounds_since_newest: u64,
 }
@@ -153,7 +153,7 @@ impl Written {
     /// Stores a timestamped manifest. If partitions have come or gone, the last restore point and the last census
     /// before that change are stored too. Nothing else would say where a deleted log ended, or until when a new log
     /// did not exist.
-    async fn add(&mut self, archive: &Archive, now: &mut Catalog) -> Result<(), ArchiveError> {
+    async fn add(&mut self, archive: &Archive, now: &mut Manifest) -> Result<(), ArchiveError> {
         archive.confirm().await?;
         // A write that fails may still take effect. Then another manifest has to follow, whatever the cluster does.
         let added = self.added.take();
@@ -164,7 +164,7 @@ impl Written {
         find_starts(archive, now, added.as_ref().or(newest.as_ref())).await?;
         // The listing may lag.
         now.previous = now.previous.max(newest.as_ref().and_then(|newest| newest.previous));
-        let point = newest.map(|newest| Catalog { is_kept_point: true, ..newest });
+        let point = newest.map(|newest| Manifest { is_kept_point: true, ..newest });
         let mut before: Vec<_> = point.into_iter().chain(self.last_census.clone()).collect();
         before.dedup_by_key(|earlier| earlier.time);
         before.retain(|earlier| {
@@ -201,8 +201,8 @@ impl Written {
 /// is moved back over the transactions that were archived and trimmed before the manifest was taken.
 async fn find_starts(
     archive: &Archive,
-    now: &mut Catalog,
-    earlier: Option<&Catalog>,
+    now: &mut Manifest,
+    earlier: Option<&Manifest>,
 ) -> Result<(), ArchiveError> {
     for log in &mut now.logs {
         for (id, one) in
@@ -223,7 +223,7 @@ async fn find_starts(
 }
 
 /// The archive's newest restore point, unless its manifest is missing or can't be read.
-pub(crate) async fn stored_newest(archive: &Archive) -> Result<Option<Catalog>, ArchiveError> {
+pub(crate) async fn stored_newest(archive: &Archive) -> Result<Option<Manifest>, ArchiveError> {
     match archive.newest_catalog().await {
         Err(error) if error.is_of_object() => Ok(None),
         read => read,
@@ -231,7 +231,7 @@ pub(crate) async fn stored_newest(archive: &Archive) -> Result<Option<Catalog>, 
 }
 
 /// The archive gets no more of a log that was deleted, has forked, or is left out by now.
-fn can_be_completed(catalog: &Catalog, now: &Catalog) -> bool {
+fn can_be_completed(catalog: &Manifest, now: &Manifest) -> bool {
     let mut partitions = catalog.partitions();
     partitions.all(|(id, then)| {
         now.partition(id).is_some_and(|now| now.lineage == then.lineage && now.after >= then.after)
@@ -239,7 +239,7 @@ fn can_be_completed(catalog: &Catalog, now: &Catalog) -> bool {
 }
 
 /// What was trimmed by command, the archive will never have.
-fn is_complete(catalog: &Catalog, now: &Census) -> bool {
+fn is_complete(catalog: &Manifest, now: &Census) -> bool {
     catalog.partitions().all(|(id, then)| {
         let trimmed = now.catalog.partition(id).map(|now| now.start);
         then.after <= now.archived.get(&id).copied().max(trimmed).unwrap_or(Mark::NONE)

@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 use waltz_core::id::{IdRange, Mark, PartitionId, TransactionId};
-use waltz_core::lineage::Lineage;
+use waltz_core::log::lineage::Lineage;
 use waltz_core::time::WallTime;
 
 use super::resolver::{Link, Resolver};
 use crate::error::ArchiveError;
 use crate::format::blocks::{HEAD_BYTES, Index};
-use crate::format::piece::{LogName, Piece};
-use crate::format::sound::SoundPiece;
+use crate::format::object::{ArchiveObject, LogName};
+use crate::format::verified::VerifiedObject;
 use crate::store::Archive;
-use crate::store::objects::PieceStore;
+use crate::store::objects::ObjectSource;
 
 /// Hardly any piece has more records. Pieces are listed by their first ids.
 const MOST_RECORDS: u64 = 1 << 20;
@@ -28,10 +28,10 @@ pub(crate) struct Packed {
 
 impl Packed {
     /// Returns `None` if it is damaged. An object of the first format has no blocks, and is returned whole.
-    fn unpack(&self, id: TransactionId, bytes: usize) -> Option<SoundPiece> {
+    fn unpack(&self, id: TransactionId, bytes: usize) -> Option<VerifiedObject> {
         let Link { log, piece, .. } = self.link;
         let Some(index) = Index::parse(log, piece, &self.bytes).ok()? else {
-            return SoundPiece::verify(log, piece, self.bytes.clone()).ok();
+            return VerifiedObject::verify(log, piece, self.bytes.clone()).ok();
         };
         let blocks = index.from(id, bytes);
         let place = index.place(&blocks);
@@ -113,7 +113,7 @@ impl Chain {
     pub async fn read(
         &mut self,
         id: TransactionId,
-    ) -> Result<Option<(SoundPiece, Mark)>, ArchiveError> {
+    ) -> Result<Option<(VerifiedObject, Mark)>, ArchiveError> {
         match self.read_listed(id).await {
             // Nodes may have joined it with others.
             Ok(None) | Err(ArchiveError::Missing { .. }) => {
@@ -130,7 +130,7 @@ impl Chain {
         id: TransactionId,
         bytes: usize,
         packed: &mut Option<Packed>,
-    ) -> Result<Option<(SoundPiece, Mark)>, ArchiveError> {
+    ) -> Result<Option<(VerifiedObject, Mark)>, ArchiveError> {
         // Objects that overlap are compared whole, and may stand in for each other.
         if let Some(link) =
             self.objects.link(id).filter(|link| self.objects.overlapping(*link).is_empty())
@@ -152,7 +152,7 @@ impl Chain {
     async fn read_listed(
         &mut self,
         id: TransactionId,
-    ) -> Result<Option<(SoundPiece, Mark)>, ArchiveError> {
+    ) -> Result<Option<(VerifiedObject, Mark)>, ArchiveError> {
         while let Some(link) = self.objects.link(id) {
             match self.archive.read(link.log, link.piece).await {
                 Ok(piece) => {
@@ -166,7 +166,11 @@ impl Chain {
     }
 
     /// Fails if two objects have different transactions under one id. Nothing says which of them is the log's.
-    async fn check_overlaps(&self, link: Link, object: &SoundPiece) -> Result<(), ArchiveError> {
+    async fn check_overlaps(
+        &self,
+        link: Link,
+        object: &VerifiedObject,
+    ) -> Result<(), ArchiveError> {
         for piece in self.objects.overlapping(link) {
             match self.archive.read(link.log, piece).await {
                 Err(error) if error.is_of_object() => {}
@@ -234,7 +238,7 @@ impl Chain {
 pub(crate) async fn first_time(
     archive: &Archive,
     log: LogName,
-    piece: Piece,
+    piece: ArchiveObject,
 ) -> Result<Option<WallTime>, ArchiveError> {
     let head = archive.get(log, piece, Some(0..HEAD_BYTES)).await?;
     match Index::parse(log, piece, &head) {

@@ -127,7 +127,7 @@ mod tests {
     use waltz_core::id::{Epoch, Mark, NodeId, SessionId, TransactionId};
 
     use super::*;
-    use crate::store::objects::PieceStore;
+    use crate::store::objects::ObjectSource;
     use crate::testing::{LOG, piece, plain, record};
 
     #[tokio::test]

@@ -11,10 +11,10 @@ use waltz_core::io::{ArchiveFailure, ArchiveRead};
 
 use super::resolver::Resolver;
 use crate::format::blocks::{HEAD_BYTES, Index};
-use crate::format::piece::{LogName, PIECE_BYTES, Piece};
-use crate::format::sound::SoundPiece;
+use crate::format::object::{ArchiveObject, LogName, PIECE_BYTES};
+use crate::format::verified::VerifiedObject;
 use crate::statistics::ArchiveStatistics;
-use crate::store::objects::PieceStore;
+use crate::store::objects::ObjectSource;
 
 /// So many bytes of records are kept, unless the reader is given another size.
 const KEPT_BYTES: u64 = 4 * PIECE_BYTES as u64;
@@ -44,14 +44,14 @@ struct Memory {
     /// The pieces of logs, as they were listed last.
     listed: BTreeMap<LogName, Resolver>,
     /// The one read last is the last one.
-    indexes: VecDeque<(LogName, Piece, Index)>,
+    indexes: VecDeque<(LogName, ArchiveObject, Index)>,
     /// Here, too.
-    kept: VecDeque<(LogName, SoundPiece)>,
+    kept: VecDeque<(LogName, VerifiedObject)>,
     /// Who loads a record holds its lock, so that another read of it waits and loads nothing.
     loading: BTreeMap<(LogName, TransactionId), Arc<tokio::sync::Mutex<()>>>,
 }
 
-impl<A: PieceStore> ArchiveReader<A> {
+impl<A: ObjectSource> ArchiveReader<A> {
     /// Reads of this archive.
     pub fn new(archive: A) -> Self {
         Self::counting_in(archive, KEPT_BYTES, Arc::default())
@@ -128,7 +128,11 @@ impl<A: PieceStore> ArchiveReader<A> {
     }
 
     /// Loads a record and its neighbours, from the first piece that has them sound.
-    async fn load(&self, log: LogName, id: TransactionId) -> Result<Option<SoundPiece>, A::Error> {
+    async fn load(
+        &self,
+        log: LogName,
+        id: TransactionId,
+    ) -> Result<Option<VerifiedObject>, A::Error> {
         let mut failure = None;
         for piece in self.holding(log, id).await? {
             let wanted = (self.lock().bytes_before(log, id) * GROWTH).min(LONGEST_LOAD);
@@ -153,10 +157,10 @@ impl<A: PieceStore> ArchiveReader<A> {
     async fn load_from(
         &self,
         log: LogName,
-        piece: Piece,
+        piece: ArchiveObject,
         id: TransactionId,
         unpacked_bytes: usize,
-    ) -> Result<SoundPiece, A::Error> {
+    ) -> Result<VerifiedObject, A::Error> {
         let damaged = |source| self.archive.damaged(log, piece, source);
         // It comes back if it fits what the store has now.
         let known = self.lock().take_index(log, piece);
@@ -167,7 +171,7 @@ impl<A: PieceStore> ArchiveReader<A> {
                 match Index::parse(log, piece, &head).map_err(damaged)? {
                     Some(index) => (index, head),
                     None if (head.len() as u64) < HEAD_BYTES => {
-                        return SoundPiece::verify(log, piece, head).map_err(damaged);
+                        return VerifiedObject::verify(log, piece, head).map_err(damaged);
                     }
                     None => return self.archive.read(log, piece).await,
                 }
@@ -185,7 +189,11 @@ impl<A: PieceStore> ArchiveReader<A> {
     }
 
     /// The pieces that hold a record by their names, the ones that reach furthest first.
-    async fn holding(&self, log: LogName, id: TransactionId) -> Result<Vec<Piece>, A::Error> {
+    async fn holding(
+        &self,
+        log: LogName,
+        id: TransactionId,
+    ) -> Result<Vec<ArchiveObject>, A::Error> {
         let known = self.lock().holding(log, id);
         if !known.is_empty() {
             return Ok(known);
@@ -213,7 +221,7 @@ impl Memory {
         max_bytes: u32,
     ) -> Option<Bytes> {
         let holds =
-            |(of, sound): &(LogName, SoundPiece)| *of == log && sound.piece().contains(first);
+            |(of, sound): &(LogName, VerifiedObject)| *of == log && sound.piece().contains(first);
         let at = self.kept.iter().rposition(holds)?;
         let (_, sound) = self.kept.remove(at)?;
         let records = sound.records(first, to, max_bytes);
@@ -221,7 +229,7 @@ impl Memory {
         records
     }
 
-    fn keep(&mut self, log: LogName, sound: SoundPiece, cache_bytes: u64) {
+    fn keep(&mut self, log: LogName, sound: VerifiedObject, cache_bytes: u64) {
         self.kept.push_back((log, sound));
         let mut bytes: u64 = self.kept.iter().map(|(_, sound)| sound.unpacked_bytes()).sum();
         while self.kept.len() > KEPT || bytes > cache_bytes && self.kept.len() > 1 {
@@ -229,7 +237,7 @@ impl Memory {
         }
     }
 
-    fn kept_of(&self, log: LogName) -> impl Iterator<Item = &SoundPiece> {
+    fn kept_of(&self, log: LogName) -> impl Iterator<Item = &VerifiedObject> {
         self.kept.iter().rev().filter(move |(of, _)| *of == log).map(|(_, sound)| sound)
     }
 
@@ -242,7 +250,7 @@ impl Memory {
     /// The first record after the load that has this one, if that was part of a scan and nobody loads the next.
     fn after_scanned(&self, log: LogName, id: TransactionId) -> Option<TransactionId> {
         let sound = self.kept_of(log).find(|sound| sound.piece().contains(id))?;
-        let (Piece { first, last }, bytes) = (sound.piece(), sound.unpacked_bytes());
+        let (ArchiveObject { first, last }, bytes) = (sound.piece(), sound.unpacked_bytes());
         let is_scan = bytes >= SCAN_BYTES && self.bytes_before(log, first) > 0;
         let lock = self.loading.get(&(log, last.next()));
         let is_loading = lock.is_some_and(|lock| Arc::strong_count(lock) > 1);
@@ -254,12 +262,12 @@ impl Memory {
         self.loading.entry((log, id)).or_default().clone()
     }
 
-    fn take_index(&mut self, log: LogName, piece: Piece) -> Option<Index> {
+    fn take_index(&mut self, log: LogName, piece: ArchiveObject) -> Option<Index> {
         let at = self.indexes.iter().rposition(|known| (known.0, known.1) == (log, piece))?;
         self.indexes.remove(at).map(|(.., index)| index)
     }
 
-    fn keep_index(&mut self, log: LogName, piece: Piece, index: Index) {
+    fn keep_index(&mut self, log: LogName, piece: ArchiveObject, index: Index) {
         self.take_index(log, piece);
         if self.indexes.len() >= KEPT {
             self.indexes.pop_front();
@@ -267,7 +275,7 @@ impl Memory {
         self.indexes.push_back((log, piece, index));
     }
 
-    fn holding(&self, log: LogName, id: TransactionId) -> Vec<Piece> {
+    fn holding(&self, log: LogName, id: TransactionId) -> Vec<ArchiveObject> {
         self.listed.get(&log).map_or_else(Vec::new, |objects| objects.holding(id))
     }
 }
@@ -276,7 +284,7 @@ impl Memory {
 mod tests {
     use super::*;
     use crate::error::ArchiveError;
-    use crate::format::piece::PieceFormat;
+    use crate::format::object::ObjectFormat;
     use crate::store::Archive;
     use crate::testing::{LOG, piece, piece_in, plain, record};
 
@@ -346,7 +354,7 @@ mod tests {
     async fn pieces_of_both_formats_follow_each_other() {
         let (_directory, reader) = rig(&[0..10, 1000..1010]).await;
         for ids in [10..20, 20..1000] {
-            let (name, bytes) = piece_in(PieceFormat::Plain, ids);
+            let (name, bytes) = piece_in(ObjectFormat::Plain, ids);
             reader.archive.write(LOG, name, bytes).await.unwrap();
         }
         assert!(all(&reader, 1010).await.0 == records(0..1010));

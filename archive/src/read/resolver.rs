@@ -7,13 +7,13 @@ use std::cmp::Reverse;
 
 use waltz_core::id::{IdRange, Mark, TransactionId};
 
-use crate::{LogName, Piece};
+use crate::{ArchiveObject, LogName};
 
 /// An object, and the last of its transactions that belong to the partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Link {
     pub(crate) log: LogName,
-    pub(crate) piece: Piece,
+    pub(crate) piece: ArchiveObject,
     pub(crate) last: TransactionId,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct Resolver {
 
 impl Resolver {
     /// Resolves the objects of a single folder.
-    pub(crate) fn of(log: LogName, pieces: impl IntoIterator<Item = Piece>) -> Self {
+    pub(crate) fn of(log: LogName, pieces: impl IntoIterator<Item = ArchiveObject>) -> Self {
         let mut resolver = Self::default();
         resolver.add(log, None, pieces);
         resolver
@@ -45,9 +45,10 @@ impl Resolver {
         &mut self,
         log: LogName,
         shared: Option<Mark>,
-        pieces: impl IntoIterator<Item = Piece>,
+        pieces: impl IntoIterator<Item = ArchiveObject>,
     ) {
-        let link = |piece: Piece| piece.last_within(shared).map(|last| Link { log, piece, last });
+        let link =
+            |piece: ArchiveObject| piece.last_within(shared).map(|last| Link { log, piece, last });
         self.listed.extend(pieces.into_iter().filter_map(link));
         self.listed.sort_by_key(|link| (link.piece.first, Reverse(link.last)));
         self.choose_links();
@@ -78,7 +79,7 @@ impl Resolver {
     }
 
     /// All objects that hold a transaction, beginning with the one that reaches furthest.
-    pub(crate) fn holding(&self, id: TransactionId) -> Vec<Piece> {
+    pub(crate) fn holding(&self, id: TransactionId) -> Vec<ArchiveObject> {
         let begun = self.listed.iter().take_while(|link| link.piece.first <= id);
         let mut holding: Vec<_> = begun.filter(|link| id <= link.last).collect();
         holding.sort_by_key(|link| Reverse(link.last));
@@ -86,7 +87,7 @@ impl Resolver {
     }
 
     /// The other objects of the same folder that have some of an object's ids.
-    pub(crate) fn overlapping(&self, link: Link) -> Vec<Piece> {
+    pub(crate) fn overlapping(&self, link: Link) -> Vec<ArchiveObject> {
         // An object that overlaps this one lies within a link that does.
         let earliest = self.links.partition_point(|other| other.last < link.piece.first);
         let from = self.links.get(earliest).map_or(link.piece.first, |other| other.piece.first);

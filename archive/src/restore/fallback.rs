@@ -2,7 +2,7 @@
 
 use waltz_core::id::ArchiveId;
 
-use crate::{Archive, ArchiveError, Moment, State};
+use crate::{Archive, ArchiveError, RestoreTime, State};
 
 impl Archive {
     /// The newest restore point or, if its manifest is damaged, all archived transactions. The other manifests are
@@ -10,7 +10,7 @@ impl Archive {
     ///
     /// # Errors
     /// When the store can't be read.
-    pub async fn newest_readable(&self) -> Result<Moment, ArchiveError> {
+    pub async fn newest_readable(&self) -> Result<RestoreTime, ArchiveError> {
         match self.newest_catalog().await {
             Err(ArchiveError::Damaged { .. }) => {
                 tracing::warn!(
@@ -18,9 +18,9 @@ impl Archive {
                      archive has it, as with --everything. Partitions may end at different times; --at \
                      restores all of them to one time"
                 );
-                Ok(Moment::Everything)
+                Ok(RestoreTime::Everything)
             }
-            read => read.map(|_| Moment::Newest),
+            read => read.map(|_| RestoreTime::Newest),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
-use waltz_client::{CopyStep, Log, LogChange, LogId, OperatorRequest, TermsChange};
+use waltz_client::{CopyStep, HoldsChange, Log, LogChange, LogId, OperatorRequest};
 use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
@@ -135,7 +135,7 @@ pub(super) async fn configure(asker: &Asker, wanted: &[StateLog]) -> anyhow::Res
     let terms = asker.client.terms().await?;
     for log in wanted {
         if terms.is_exempt(log.id) != log.is_exempt {
-            let change = TermsChange::Exempt { log: log.id, is_exempt: log.is_exempt };
+            let change = HoldsChange::Exempt { log: log.id, is_exempt: log.is_exempt };
             asker.ask(OperatorRequest::ChangeTerms { change }).await?;
         }
         if log.id != LogId::DEFAULT

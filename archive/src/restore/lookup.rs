@@ -4,27 +4,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use waltz_core::id::{LogId, Mark, PartitionId};
-use waltz_core::lineage::Lineage;
+use waltz_core::log::lineage::Lineage;
 use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
-use super::point::{AT_ONCE, Moment, MomentError, StateLog, StatePartition};
+use super::point::{AT_ONCE, RestoreTime, RestoreTimeError, StateLog, StatePartition};
 use crate::error::ArchiveError;
-use crate::manifest::{Catalog, CatalogLog, CatalogPartition};
+use crate::manifest::{Manifest, ManifestLog, ManifestPartition};
 use crate::read::chain::{Chain, first_time};
 use crate::store::Archive;
-use crate::{BACKUP_CONSUMER, LogName, Piece, PieceStore};
+use crate::{ArchiveObject, BACKUP_CONSUMER, LogName, ObjectSource};
 
 /// The catalogs that tell of a moment.
 pub(super) struct Around<'a> {
     archive: &'a Archive,
     pub(super) time: WallTime,
     /// The last one up to the moment.
-    pub(super) then: Option<Catalog>,
+    pub(super) then: Option<Manifest>,
     /// The first one after it, unless `then` is of that very time.
-    pub(super) next: Option<Catalog>,
+    pub(super) next: Option<Manifest>,
     /// The archive has every transaction of this one, which is not before the moment.
-    complete: Option<Catalog>,
+    complete: Option<Manifest>,
     /// The times of the catalogs beside the newest one. They are not listed for the newest state.
     times: BTreeSet<WallTime>,
     pub(super) copied: &'a BTreeMap<PartitionId, Mark>,
@@ -34,11 +34,11 @@ impl<'a> Around<'a> {
     /// Also tells which logs were pruned.
     pub(super) async fn read(
         archive: &'a Archive,
-        moment: Moment,
+        moment: RestoreTime,
         copied: &'a BTreeMap<PartitionId, Mark>,
-    ) -> Result<(Self, Vec<LogId>), MomentError> {
+    ) -> Result<(Self, Vec<LogId>), RestoreTimeError> {
         let (newest, is_damaged) = match archive.newest_catalog().await {
-            Err(error @ ArchiveError::Damaged { .. }) if moment != Moment::Newest => {
+            Err(error @ ArchiveError::Damaged { .. }) if moment != RestoreTime::Newest => {
                 tracing::warn!(
                     "{error}; the other manifests are used. They don't say how far the archive is \
                      complete, so the latest transactions may be missing without notice"
@@ -48,24 +48,24 @@ impl<'a> Around<'a> {
             read => (read?, false),
         };
         let time = match (moment, &newest) {
-            (Moment::Everything, _) => WallTime(u64::MAX),
-            (Moment::At(time), None) if is_damaged => time,
-            (_, None) => return Err(MomentError::NoCatalog),
-            (Moment::Newest, Some(newest)) => newest.time,
-            (Moment::At(time), Some(newest)) if time <= newest.time => time,
-            (Moment::At(_), Some(newest)) => {
-                return Err(MomentError::TooLate { newest: newest.time });
+            (RestoreTime::Everything, _) => WallTime(u64::MAX),
+            (RestoreTime::At(time), None) if is_damaged => time,
+            (_, None) => return Err(RestoreTimeError::NoCatalog),
+            (RestoreTime::Newest, Some(newest)) => newest.time,
+            (RestoreTime::At(time), Some(newest)) if time <= newest.time => time,
+            (RestoreTime::At(_), Some(newest)) => {
+                return Err(RestoreTimeError::TooLate { newest: newest.time });
             }
         };
         let complete = newest.clone().filter(|newest| newest.time >= time);
         let times = BTreeSet::new();
         let mut around = Self { archive, time, then: None, next: None, complete, times, copied };
-        if moment == Moment::Newest {
+        if moment == RestoreTime::Newest {
             return Ok((Self { then: newest, ..around }, Vec::new()));
         }
         let mut catalogs = archive.catalogs().await?;
         if let Some(first) = catalogs.horizon.filter(|first| time < *first) {
-            return Err(MomentError::TooEarly { first });
+            return Err(RestoreTimeError::TooEarly { first });
         }
         around.times.clone_from(&catalogs.times);
         catalogs.times.extend(newest.as_ref().map(|newest| newest.time));
@@ -93,7 +93,7 @@ impl<'a> Around<'a> {
             around.next = Some(found);
         }
         if around.then.is_none() && around.next.is_none() {
-            return Err(MomentError::NoCatalog);
+            return Err(RestoreTimeError::NoCatalog);
         }
         Ok((around, catalogs.pruned.into_iter().collect()))
     }
@@ -101,7 +101,7 @@ impl<'a> Around<'a> {
     /// For all transactions that the archive has of a manifest's logs.
     pub(super) fn after(
         archive: &'a Archive,
-        last: Catalog,
+        last: Manifest,
         copied: &'a BTreeMap<PartitionId, Mark>,
     ) -> Self {
         Self {
@@ -117,7 +117,7 @@ impl<'a> Around<'a> {
 
     /// Nodes write catalogs of the empty cluster that a restore begins with, and none during the restore. These say
     /// nothing about the logs of their time, although the restored transactions are that old.
-    pub(super) async fn check_not_before_restore(&self) -> Result<(), MomentError> {
+    pub(super) async fn check_not_before_restore(&self) -> Result<(), RestoreTimeError> {
         let Some(empty) = self.then.as_ref().or(self.next.as_ref()).filter(|it| is_empty(it))
         else {
             return Ok(());
@@ -129,7 +129,7 @@ impl<'a> Around<'a> {
                 // A restore gives a log former names. A fork gives it a new one, too.
                 let lineage = &later.logs[0].partitions[0].lineage;
                 return match has_past(lineage) && lineage.log() == own.log() {
-                    true => Err(MomentError::BeforeRestore { first: later.time }),
+                    true => Err(RestoreTimeError::BeforeRestore { first: later.time }),
                     false => Ok(()),
                 };
             }
@@ -141,7 +141,7 @@ impl<'a> Around<'a> {
     /// one gives the same numbers to other logs.
     pub(super) async fn is_pruned(
         &self,
-        log: &CatalogLog,
+        log: &ManifestLog,
         found: Option<&StateLog>,
     ) -> Result<bool, ArchiveError> {
         let latest = self.complete.as_ref().or(self.then.as_ref());
@@ -171,7 +171,7 @@ impl<'a> Around<'a> {
         };
         let (mut folders, mut unlisted) = (self.archive.logs().await?, Vec::new());
         for (id, one) in
-            self.next.iter().chain(&self.complete).chain([then]).flat_map(Catalog::partitions)
+            self.next.iter().chain(&self.complete).chain([then]).flat_map(Manifest::partitions)
         {
             for (creation, _) in one.lineage.names() {
                 folders.remove(&LogName { partition: id.within_log(), creation });
@@ -206,7 +206,7 @@ impl<'a> Around<'a> {
         &self,
         then: WallTime,
         folder: LogName,
-        (first, last): (Piece, Piece),
+        (first, last): (ArchiveObject, ArchiveObject),
     ) -> Result<bool, ArchiveError> {
         let begun = first_time(self.archive, folder, first).await?;
         if begun >= Some(then) {
@@ -218,9 +218,9 @@ impl<'a> Around<'a> {
     }
 
     /// What was made between two catalogs is there if it has a record by then.
-    pub(super) async fn log(&self, log: &CatalogLog) -> Result<Option<StateLog>, ArchiveError> {
+    pub(super) async fn log(&self, log: &ManifestLog) -> Result<Option<StateLog>, ArchiveError> {
         let count =
-            |catalog: &Option<Catalog>| Some(catalog.as_ref()?.log(log.id)?.partitions.len());
+            |catalog: &Option<Manifest>| Some(catalog.as_ref()?.log(log.id)?.partitions.len());
         let (then, next) = (count(&self.then), count(&self.next));
         let ids = (0..then.max(next).unwrap_or(0) as u32).map(|it| PartitionId::of(log.id, it));
         let looked_up = stream::iter(ids).map(|id| self.partition(id)).buffered(AT_ONCE);
@@ -281,17 +281,17 @@ impl<'a> Around<'a> {
     async fn as_named(
         &self,
         id: PartitionId,
-        named: &CatalogPartition,
-        then: Option<&CatalogPartition>,
+        named: &ManifestPartition,
+        then: Option<&ManifestPartition>,
     ) -> Result<(StatePartition, Option<WallTime>), ArchiveError> {
         let lineage = &named.lineage;
-        let known = |then: &CatalogPartition, mark| lineage.translated(then.lineage.log(), mark);
+        let known = |then: &ManifestPartition, mark| lineage.translated(then.lineage.log(), mark);
         let least = then.map_or(Mark::NONE, |then| known(then, then.before));
         // A log that was left out of the archive later has no end there.
-        let is_exempt = |catalog: &Catalog| catalog.log(id.log()).is_some_and(|log| log.is_exempt);
+        let is_exempt = |catalog: &Manifest| catalog.log(id.log()).is_some_and(|log| log.is_exempt);
         let was_exempt = self.then.iter().chain(&self.next).find(|it| it.log(id.log()).is_some());
         let was_exempt = was_exempt.is_some_and(is_exempt);
-        let end_in = |catalog: &Catalog| {
+        let end_in = |catalog: &Manifest| {
             let listed = catalog.partition(id).filter(|_| was_exempt || !is_exempt(catalog))?;
             (listed.lineage.log() == lineage.log() && listed.after >= least).then_some(listed.after)
         };
@@ -345,13 +345,13 @@ pub(super) fn has_past(lineage: &Lineage) -> bool {
 }
 
 /// Whether a cluster is as a restore needs it: new, and without logs or transactions.
-fn is_empty(catalog: &Catalog) -> bool {
+fn is_empty(catalog: &Manifest) -> bool {
     catalog.logs.len() == 1
         && catalog.partitions().all(|(_, one)| one.after == Mark::NONE && !has_past(&one.lineage))
 }
 
 /// Whether two logs of one number are the same log, or one has forked or was restored from the other.
-fn is_same_log(one: &CatalogLog, other: &CatalogLog) -> bool {
+fn is_same_log(one: &ManifestLog, other: &ManifestLog) -> bool {
     let [one, other] = [one, other].map(|log| &log.partitions[0].lineage);
     one.names().any(|(name, _)| other.names().any(|(known, _)| known == name))
 }

@@ -18,12 +18,12 @@ mod target;
 use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
+use target::{AHEAD, Target};
 use waltz_client::Client;
 use waltz_client::tools::shown_moment;
 use waltz_core::time::WallTime;
 
-use crate::{Archive, ArchiveError, Moment, MomentError, Omitted, Progress, State};
-use target::{AHEAD, Target};
+use crate::{Archive, ArchiveError, Omitted, Progress, RestoreTime, RestoreTimeError, State};
 
 /// The settings of a restore.
 #[derive(Clone, Copy)]
@@ -75,7 +75,7 @@ pub enum FollowRound {
 }
 
 impl<'a> Restore<'a> {
-    /// `client` must be connected with the log name [`ALL_LOGS_OF_COPY`](waltz_core::membership::ALL_LOGS_OF_COPY), so
+    /// `client` must be connected with the log name [`ALL_LOGS_OF_COPY`](waltz_core::cluster::ALL_LOGS_OF_COPY), so
     /// that nodes refuse its requests after a takeover.
     pub fn new(client: Client, options: RestoreOptions<'a>) -> Self {
         let target = Target::new(client, options.timeout);
@@ -86,8 +86,8 @@ impl<'a> Restore<'a> {
     ///
     /// # Errors
     /// When the archive lacks anything of that state, or the cluster is not new and empty.
-    pub async fn to(mut self, archive: &Archive, moment: Moment) -> anyhow::Result<Restored> {
-        let is_newest = moment == Moment::Newest;
+    pub async fn to(mut self, archive: &Archive, moment: RestoreTime) -> anyhow::Result<Restored> {
+        let is_newest = moment == RestoreTime::Newest;
         let moment = if is_newest { archive.newest_readable().await? } else { moment };
         let mut state = self.begin(archive, moment).await?;
         self.copy(archive, &mut state).await?;
@@ -123,7 +123,7 @@ impl<'a> Restore<'a> {
     /// As [`Self::to`].
     pub async fn begin_following(&mut self, archive: &Archive) -> anyhow::Result<()> {
         self.target.is_following = true;
-        self.begin(archive, Moment::Newest).await.map(drop)
+        self.begin(archive, RestoreTime::Newest).await.map(drop)
     }
 
     /// Copies the newest restore point, if it is new.
@@ -135,11 +135,11 @@ impl<'a> Restore<'a> {
             return Ok(FollowRound::TakenOver);
         }
         if archive.newest_catalog().await?.is_none_or(|newest| Some(newest.time) > self.reached) {
-            let mut state = self.look_up(archive, Moment::Newest).await?;
+            let mut state = self.look_up(archive, RestoreTime::Newest).await?;
             self.copy(archive, &mut state).await?;
             return Ok(FollowRound::Copied(self.restored()));
         }
-        check_current(archive, Moment::Newest).await?;
+        check_current(archive, RestoreTime::Newest).await?;
         if let Some(point) = self.reached.filter(|point| self.stall_reported != Some(*point))
             && let Some(stall) = archive.stall_after(point).await?
         {
@@ -150,7 +150,7 @@ impl<'a> Restore<'a> {
         Ok(FollowRound::Unchanged)
     }
 
-    async fn begin(&self, archive: &Archive, moment: Moment) -> anyhow::Result<State> {
+    async fn begin(&self, archive: &Archive, moment: RestoreTime) -> anyhow::Result<State> {
         let state = self.look_up(archive, moment).await?;
         self.target.begin(archive.identity_for_restore(&state).await?, &state).await?;
         Ok(state)
@@ -197,7 +197,7 @@ impl<'a> Restore<'a> {
     }
 
     /// The state at a moment, if the archive has all of it or gaps are accepted.
-    async fn look_up(&self, archive: &Archive, moment: Moment) -> anyhow::Result<State> {
+    async fn look_up(&self, archive: &Archive, moment: RestoreTime) -> anyhow::Result<State> {
         check_current(archive, moment).await?;
         self.accept(archive, State::of(archive, moment, self.target.ends()).await)
     }
@@ -206,7 +206,7 @@ impl<'a> Restore<'a> {
     fn accept(
         &self,
         archive: &Archive,
-        state: Result<State, MomentError>,
+        state: Result<State, RestoreTimeError>,
     ) -> anyhow::Result<State> {
         let (state, url) = (state.map_err(|error| with_advice(archive, error))?, archive.url());
         for gap in state.gaps() {
@@ -238,33 +238,33 @@ impl<'a> Restore<'a> {
 }
 
 /// The place that an archive has moved from has only old restore points.
-async fn check_current(archive: &Archive, moment: Moment) -> Result<(), ArchiveError> {
+async fn check_current(archive: &Archive, moment: RestoreTime) -> Result<(), ArchiveError> {
     match moment {
-        Moment::At(_) => Ok(()),
-        Moment::Newest | Moment::Everything => archive.successor().await.map(drop),
+        RestoreTime::At(_) => Ok(()),
+        RestoreTime::Newest | RestoreTime::Everything => archive.successor().await.map(drop),
     }
 }
 
-fn with_advice(archive: &Archive, error: MomentError) -> anyhow::Error {
+fn with_advice(archive: &Archive, error: RestoreTimeError) -> anyhow::Error {
     match error {
-        MomentError::TooLate { newest } => anyhow!(
+        RestoreTimeError::TooLate { newest } => anyhow!(
             "the newest moment that {} has whole is {}: name that or an earlier one, or leave --at out",
             archive.url(),
             shown_moment(newest)
         ),
-        MomentError::TooEarly { first } => anyhow!(
+        RestoreTimeError::TooEarly { first } => anyhow!(
             "{} has nothing that old: its first restore point is {}. Name that or a later time",
             archive.url(),
             shown_moment(first)
         ),
-        MomentError::BeforeRestore { first } => anyhow!(
+        RestoreTimeError::BeforeRestore { first } => anyhow!(
             "{} is the archive of a restored cluster, and its first restore point is {}: name that or \
              a later time, or restore from the archive of the original cluster",
             archive.url(),
             shown_moment(first)
         ),
-        MomentError::NoCatalog => anyhow!("{} can't be restored: {error}", archive.url()),
-        MomentError::Archive(error) => error.into(),
+        RestoreTimeError::NoCatalog => anyhow!("{} can't be restored: {error}", archive.url()),
+        RestoreTimeError::Archive(error) => error.into(),
     }
 }
 

@@ -8,14 +8,16 @@ use std::collections::BTreeMap;
 use anyhow::{Context, ensure};
 use waltz_client::tools::shown_moment;
 use waltz_client::{CopyStep, LogId, OperateError, OperatorRefusal, PartitionId};
-use waltz_core::hash::stable_hash;
-use waltz_core::membership::{DEFAULT_LOG, MAX_LOG_NAME, STAGING_PREFIX, is_log_name};
+use waltz_core::cluster::{DEFAULT_LOG, MAX_LOG_NAME, STAGING_PREFIX, is_log_name};
+use waltz_core::codec::hash::stable_hash;
 
 use super::handover::is_written_by;
 use super::lookup::Around;
 use super::target::Asker;
 use super::{Restore, Restored, check_current, logs};
-use crate::{Archive, ArchiveError, Catalog, CatalogLog, Moment, MomentError, State, StateLog};
+use crate::{
+    Archive, ArchiveError, Manifest, ManifestLog, RestoreTime, RestoreTimeError, State, StateLog,
+};
 
 /// Which log is restored, and how it is to be called.
 #[derive(Debug, Clone, Copy)]
@@ -24,13 +26,13 @@ pub struct LogRestore<'a> {
     pub name: &'a str,
     /// Its name in the running cluster, which must be free.
     pub new_name: &'a str,
-    /// The time. For a deleted log, [`Moment::Newest`] means all of its transactions.
-    pub moment: Moment,
+    /// The time. For a deleted log, [`RestoreTime::Newest`] means all of its transactions.
+    pub moment: RestoreTime,
 }
 
 impl Restore<'_> {
     /// Restores a log with its ids, times, settings and consumers. For this, the client must be connected with the
-    /// log name [`ALL_LOGS`](waltz_core::membership::ALL_LOGS). It writes nothing to the archive.
+    /// log name [`ALL_LOGS`](waltz_core::cluster::ALL_LOGS). It writes nothing to the archive.
     ///
     /// # Errors
     /// When the new name is taken, or the archive lacks the log or some of its transactions.
@@ -50,7 +52,8 @@ impl Restore<'_> {
             "the cluster has a log {name}: rename that log first, or choose another name with --as"
         );
         let mut state = self.look_up_log(archive, wanted).await?;
-        let newer = if wanted.moment == Moment::Newest { state.newer().await? } else { Vec::new() };
+        let newer =
+            if wanted.moment == RestoreTime::Newest { state.newer().await? } else { Vec::new() };
         let log = &mut state.logs[0];
         log.id = stage(&self.target.asker, log, name).await?;
         for one in &mut log.partitions {
@@ -78,7 +81,7 @@ impl Restore<'_> {
     ) -> anyhow::Result<State> {
         check_current(archive, moment).await?;
         let url = archive.url();
-        let state = if let Moment::At(_) = moment {
+        let state = if let RestoreTime::At(_) = moment {
             State::of_logs(archive, moment, &BTreeMap::new(), |log| log.name == name).await
         } else {
             let (last, id) = last_manifest_with(archive, name).await?.with_context(|| {
@@ -137,7 +140,7 @@ impl Restore<'_> {
 }
 
 /// All that the archive has of a log, with its settings in the last manifest that has it.
-async fn all_of(archive: &Archive, last: Catalog, id: LogId) -> Result<State, MomentError> {
+async fn all_of(archive: &Archive, last: Manifest, id: LogId) -> Result<State, RestoreTimeError> {
     let nothing = BTreeMap::new();
     let around = Around::after(archive, last, &nothing);
     let state = State::from_manifests(archive, &around, &[], |log| log.id == id).await?;
@@ -148,7 +151,7 @@ async fn all_of(archive: &Archive, last: Catalog, id: LogId) -> Result<State, Mo
 async fn last_manifest_with(
     archive: &Archive,
     name: &str,
-) -> Result<Option<(Catalog, LogId)>, ArchiveError> {
+) -> Result<Option<(Manifest, LogId)>, ArchiveError> {
     let (newest, listed) = (archive.newest_catalog().await?, archive.catalogs().await?);
     let read = async |time| match &newest {
         Some(newest) if newest.time == time => Ok(newest.clone()),
@@ -164,7 +167,7 @@ async fn last_manifest_with(
                 .previous
                 .filter(|previous| *previous < time && Some(*previous) >= listed.horizon),
         );
-        for CatalogLog { id, name: called, .. } in manifest.logs {
+        for ManifestLog { id, name: called, .. } in manifest.logs {
             let last = *last_seen.entry(id).or_insert(time);
             if called == name {
                 return Ok(Some((read(last).await?, id)));

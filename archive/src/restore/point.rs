@@ -7,20 +7,20 @@
 use std::collections::BTreeMap;
 
 use thiserror::Error;
+use waltz_core::cluster::LogSettings;
 use waltz_core::id::{LogId, Mark, PartitionId, TransactionId};
-use waltz_core::membership::LogSettings;
 use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
 use super::lookup::{Around, has_past};
-use crate::{Archive, ArchiveError, CatalogLog, Catalogs, Chain, LogName};
+use crate::{Archive, ArchiveError, Chain, LogName, ManifestLog, Manifests};
 
 /// So many partitions are looked up at a time.
 pub(crate) const AT_ONCE: usize = 8;
 
 /// Which state is wanted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Moment {
+pub enum RestoreTime {
     /// The last one of which the archive has every transaction.
     Newest,
     /// An earlier one.
@@ -31,7 +31,7 @@ pub enum Moment {
 
 /// Why an archive can't tell a state.
 #[derive(Debug, Error)]
-pub enum MomentError {
+pub enum RestoreTimeError {
     /// It can't be read.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
@@ -125,19 +125,19 @@ impl State {
     /// When the archive can't be read, or does not have that moment.
     pub async fn of(
         archive: &Archive,
-        moment: Moment,
+        moment: RestoreTime,
         copied: &BTreeMap<PartitionId, Mark>,
-    ) -> Result<Self, MomentError> {
+    ) -> Result<Self, RestoreTimeError> {
         Self::of_logs(archive, moment, copied, |_| true).await
     }
 
     /// The same for the logs that `is_wanted` selects.
     pub(super) async fn of_logs(
         archive: &Archive,
-        moment: Moment,
+        moment: RestoreTime,
         copied: &BTreeMap<PartitionId, Mark>,
-        is_wanted: impl Fn(&CatalogLog) -> bool,
-    ) -> Result<Self, MomentError> {
+        is_wanted: impl Fn(&ManifestLog) -> bool,
+    ) -> Result<Self, RestoreTimeError> {
         let (around, pruned) = Around::read(archive, moment, copied).await?;
         let state = Self::from_manifests(archive, &around, &pruned, is_wanted).await?;
         Ok(Self { unlisted: around.unlisted().await?, ..state })
@@ -148,8 +148,8 @@ impl State {
         archive: &Archive,
         around: &Around<'_>,
         pruned: &[LogId],
-        is_wanted: impl Fn(&CatalogLog) -> bool,
-    ) -> Result<Self, MomentError> {
+        is_wanted: impl Fn(&ManifestLog) -> bool,
+    ) -> Result<Self, RestoreTimeError> {
         let damaged = archive.list_batches().await?.damaged;
         for error in &damaged {
             tracing::warn!("{error}");
@@ -191,7 +191,7 @@ impl State {
         if let Some(first) = before_first.filter(|_| checks_time)
             && state.partitions().all(|one| one.end == Mark::NONE)
         {
-            return Err(MomentError::TooEarly { first });
+            return Err(RestoreTimeError::TooEarly { first });
         }
         state.excuse_old_trims(archive).await?;
         for one in state.logs.iter_mut().flat_map(|log| &mut log.partitions) {
@@ -215,7 +215,7 @@ impl State {
         if open.is_empty() {
             return Ok(());
         }
-        let Catalogs { times, horizon, .. } = archive.catalogs().await?;
+        let Manifests { times, horizon, .. } = archive.catalogs().await?;
         for (index, time) in times.iter().enumerate() {
             let catalog = archive.catalog(*time).await?;
             // A lost manifest may have shown that the archive began earlier.

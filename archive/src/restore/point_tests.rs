@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use waltz_core::cluster::LogSettings;
 use waltz_core::id::{CreationId, LogId, Mark, PartitionId, TransactionId};
-use waltz_core::lineage::Lineage;
-use waltz_core::membership::LogSettings;
+use waltz_core::log::lineage::Lineage;
 use waltz_core::record::RecordView;
 use waltz_core::time::WallTime;
 
 use crate::testing::{FORMATS, LOG, record_at};
 use crate::{
-    Archive, Catalog, CatalogLog, CatalogPartition, LogName, Moment, MomentError, PieceStore,
-    PieceWriter, State,
+    Archive, LogName, Manifest, ManifestLog, ManifestPartition, ObjectSource, ObjectWriter,
+    RestoreTime, RestoreTimeError, State,
 };
 
 fn mark(count: u64) -> Mark {
@@ -21,22 +21,22 @@ fn mark(count: u64) -> Mark {
 }
 
 /// A partition that has so many records, of the log of this name.
-fn partition(name: u64, count: u64) -> CatalogPartition {
+fn partition(name: u64, count: u64) -> ManifestPartition {
     let (lineage, end) = (Lineage::unforked(CreationId(name)), mark(count));
     let consumers = [("audit".to_owned(), end)].into();
-    CatalogPartition { lineage, start: Mark::NONE, before: end, after: end, consumers }
+    ManifestPartition { lineage, start: Mark::NONE, before: end, after: end, consumers }
 }
 
 /// The last of four partitions of each log is given. The others are empty.
-fn catalog(time: u64, logs: &[(u32, CatalogPartition)]) -> Catalog {
-    let log = |(id, last): &(u32, CatalogPartition)| CatalogLog {
+fn catalog(time: u64, logs: &[(u32, ManifestPartition)]) -> Manifest {
+    let log = |(id, last): &(u32, ManifestPartition)| ManifestLog {
         id: LogId(*id),
         name: format!("log-{id}"),
         settings: LogSettings::default(),
         is_exempt: false,
         partitions: vec![partition(0, 0), partition(0, 0), partition(0, 0), last.clone()],
     };
-    Catalog::new(WallTime(time), logs.iter().map(log).collect())
+    Manifest::new(WallTime(time), logs.iter().map(log).collect())
 }
 
 struct Site(tempfile::TempDir);
@@ -54,7 +54,7 @@ impl Site {
     async fn write(&self, name: u64, ids: Range<u64>, late: u64) {
         let log = LogName { creation: CreationId(name), ..LOG };
         let format = FORMATS[ids.start as usize % 2];
-        let mut writer = PieceWriter::new(format, log, TransactionId(ids.start));
+        let mut writer = ObjectWriter::new(format, log, TransactionId(ids.start));
         for record in ids.map(|id| record_at(id, Some(WallTime(10 * id + late)))) {
             writer.push(&RecordView::parse(&record).unwrap().0);
         }
@@ -63,19 +63,19 @@ impl Site {
     }
 
     /// The last one is complete.
-    async fn list(&self, catalogs: &[Catalog]) {
+    async fn list(&self, catalogs: &[Manifest]) {
         for catalog in catalogs {
             self.archive().add_catalog(catalog).await.unwrap();
         }
         self.archive().complete(catalogs.last().unwrap()).await.unwrap();
     }
 
-    async fn state(&self, moment: Moment) -> Result<State, MomentError> {
+    async fn state(&self, moment: RestoreTime) -> Result<State, RestoreTimeError> {
         State::of(&self.archive(), moment, &BTreeMap::new()).await
     }
 
     /// Of each log's last partition: the log's name, how many records precede its start and its end, and what lacks.
-    async fn told(&self, moment: Moment) -> Vec<(u64, u64, u64, Option<u64>)> {
+    async fn told(&self, moment: RestoreTime) -> Vec<(u64, u64, u64, Option<u64>)> {
         let state = self.state(moment).await.unwrap();
         let last = state.partitions().filter(|one| one.id.within_log() == PartitionId(3));
         last.map(|one| {
@@ -87,28 +87,31 @@ impl Site {
     }
 }
 
-fn at(time: u64) -> Moment {
-    Moment::At(WallTime(time))
+fn at(time: u64) -> RestoreTime {
+    RestoreTime::At(WallTime(time))
 }
 
 #[tokio::test]
 async fn a_partition_ends_with_its_last_record_by_then_however_pieces_overlap() {
     let site = Site::new();
-    assert!(matches!(site.state(Moment::Newest).await, Err(MomentError::NoCatalog)));
+    assert!(matches!(site.state(RestoreTime::Newest).await, Err(RestoreTimeError::NoCatalog)));
     for ids in [0..7, 3..5, 5..12, 12..13, 13..30] {
         site.write(1, ids, 5).await;
     }
-    let newest = CatalogPartition { after: mark(22), ..partition(1, 18) };
+    let newest = ManifestPartition { after: mark(22), ..partition(1, 18) };
     site.list(&[catalog(50, &[(0, partition(1, 5))]), catalog(200, &[(0, newest)])]).await;
-    assert!(matches!(site.state(at(4)).await, Err(MomentError::TooEarly { first: WallTime(50) })));
+    assert!(matches!(
+        site.state(at(4)).await,
+        Err(RestoreTimeError::TooEarly { first: WallTime(50) })
+    ));
     assert_eq!(site.state(at(5)).await.unwrap().before_first, Some(WallTime(50)));
     for time in 5..=200 {
         assert_eq!(site.told(at(time)).await, [(1, 0, (time + 5) / 10, None)], "{time}");
     }
-    assert_eq!(site.told(Moment::Newest).await, [(1, 0, 20, None)]);
-    assert_eq!(site.told(Moment::Everything).await, [(1, 0, 30, None)]);
+    assert_eq!(site.told(RestoreTime::Newest).await, [(1, 0, 20, None)]);
+    assert_eq!(site.told(RestoreTime::Everything).await, [(1, 0, 30, None)]);
     let late = site.state(at(201)).await;
-    assert!(matches!(late, Err(MomentError::TooLate { newest: WallTime(200) })));
+    assert!(matches!(late, Err(RestoreTimeError::TooLate { newest: WallTime(200) })));
 }
 
 #[tokio::test]
@@ -116,7 +119,7 @@ async fn the_newest_state_has_what_was_committed_by_a_clock_that_is_ahead() {
     let site = Site::new();
     site.write(1, 0..10, 1_000_000).await;
     site.list(&[catalog(200, &[(0, partition(1, 8))])]).await;
-    assert_eq!(site.told(Moment::Newest).await, [(1, 0, 8, None)]);
+    assert_eq!(site.told(RestoreTime::Newest).await, [(1, 0, 8, None)]);
 }
 
 #[tokio::test]
@@ -125,11 +128,11 @@ async fn a_moment_before_a_recovery_by_force_has_what_was_lost_in_it() {
     site.write(1, 0..10, 5).await;
     site.write(2, 6..12, 105).await;
     let lineage = Lineage::new(CreationId(2), vec![(CreationId(1), mark(6))]);
-    let forked = CatalogPartition { lineage, ..partition(2, 12) };
+    let forked = ManifestPartition { lineage, ..partition(2, 12) };
     site.list(&[catalog(20, &[(0, partition(1, 2))]), catalog(300, &[(0, forked)])]).await;
     assert_eq!(site.told(at(150)).await, [(1, 0, 10, None)]);
     assert_eq!(site.told(at(175)).await, [(2, 0, 8, None)]);
-    assert_eq!(site.told(Moment::Newest).await, [(2, 0, 12, None)]);
+    assert_eq!(site.told(RestoreTime::Newest).await, [(2, 0, 12, None)]);
 }
 
 #[tokio::test]
@@ -153,7 +156,7 @@ async fn what_the_archive_lacks_is_told_unless_it_was_trimmed_before_the_archive
     for ids in [3..10, 15..20] {
         site.write(1, ids, 5).await;
     }
-    let first = CatalogPartition { start: mark(3), ..partition(1, 4) };
+    let first = ManifestPartition { start: mark(3), ..partition(1, 4) };
     site.list(&[catalog(40, &[(0, first)]), catalog(300, &[(0, partition(1, 25))])]).await;
     for (time, told) in [
         (80, (1, 3, 8, None)),
@@ -164,7 +167,7 @@ async fn what_the_archive_lacks_is_told_unless_it_was_trimmed_before_the_archive
     ] {
         assert_eq!(site.told(at(time)).await, [told], "{time}");
     }
-    assert!(matches!(site.state(at(10)).await, Err(MomentError::TooEarly { .. })));
+    assert!(matches!(site.state(at(10)).await, Err(RestoreTimeError::TooEarly { .. })));
 }
 
 #[tokio::test]
@@ -173,9 +176,9 @@ async fn a_restored_log_lacks_nothing_before_its_start_and_a_forked_one_does() {
         let site = Site::new();
         site.write(name, 3..10, 5).await;
         let lineage = Lineage::new(CreationId(name), vec![(CreationId(3 - name), mark(10))]);
-        let later = CatalogPartition { lineage, start: mark(3), ..partition(name, 10) };
+        let later = ManifestPartition { lineage, start: mark(3), ..partition(name, 10) };
         site.list(&[catalog(1, &[(0, partition(1, 0))]), catalog(200, &[(0, later)])]).await;
-        assert_eq!(site.told(Moment::Newest).await, [(name, 3, 10, lacks)]);
+        assert_eq!(site.told(RestoreTime::Newest).await, [(name, 3, 10, lacks)]);
     }
 }
 
@@ -190,7 +193,7 @@ async fn a_restored_cluster_has_no_restore_point_before_its_restore() {
     for time in [50, 100, 199] {
         let state = site.state(at(time)).await;
         assert!(
-            matches!(state, Err(MomentError::BeforeRestore { first: WallTime(200) })),
+            matches!(state, Err(RestoreTimeError::BeforeRestore { first: WallTime(200) })),
             "{time}"
         );
     }
@@ -210,7 +213,7 @@ async fn a_pruned_log_does_not_hide_a_later_one_with_its_number() {
     site.list(&[with(10, 2), without(20), with(200, 3), with(300, 3)]).await;
     site.archive().give_up(LogId(4)).await.unwrap();
     assert_eq!(site.state(at(15)).await.unwrap().pruned, ["log-4"]);
-    for moment in [at(250), Moment::Everything] {
+    for moment in [at(250), RestoreTime::Everything] {
         assert_eq!(site.told(moment).await[1], (3, 0, 3, None));
     }
     site.list(&[without(400)]).await;
@@ -225,7 +228,7 @@ async fn a_log_is_restored_to_a_time_before_it_was_excluded_from_archiving() {
     excluded.logs[0].is_exempt = true;
     site.list(&[catalog(1, &[(0, partition(1, 0))]), excluded]).await;
     assert_eq!(site.told(at(150)).await, [(1, 0, 10, None)]);
-    assert_eq!(site.told(Moment::Newest).await, [(1, 0, 0, None)]);
+    assert_eq!(site.told(RestoreTime::Newest).await, [(1, 0, 0, None)]);
 }
 
 #[tokio::test]
@@ -235,7 +238,7 @@ async fn a_copy_that_has_begun_ends_before_a_gap() {
         site.write(1, ids, 5).await;
     }
     site.list(&[catalog(300, &[(0, partition(1, 20))])]).await;
-    let mut state = site.state(Moment::Newest).await.unwrap();
+    let mut state = site.state(RestoreTime::Newest).await.unwrap();
     let one = &mut state.logs[0].partitions[3];
     assert!(one.continue_after(mark(4), false));
     assert_eq!((one.end, one.consumers["audit"]), (mark(10), mark(10)));
@@ -257,7 +260,7 @@ async fn consumer_marks_that_move_are_recorded_again_and_their_age_is_told() {
 #[tokio::test]
 async fn a_lost_manifest_fails_the_times_that_depend_on_it() {
     let site = Site::new();
-    let of = |time, previous: Option<u64>| Catalog {
+    let of = |time, previous: Option<u64>| Manifest {
         previous: previous.map(WallTime),
         ..catalog(time, &[(0, partition(1, 0))])
     };

@@ -15,7 +15,7 @@ use waltz_core::wire::Version;
 
 use super::target::{AHEAD, Asker};
 use crate::read::chain::Packed;
-use crate::{Progress, SoundPiece, State, StatePartition};
+use crate::{Progress, State, StatePartition, VerifiedObject};
 
 /// The bytes of one request at most, unless it has a single record.
 const BATCH_BYTES: u32 = 900 << 10;
@@ -136,7 +136,7 @@ async fn send_from(
 #[derive(Default)]
 struct Held {
     object: Option<Packed>,
-    part: Option<(SoundPiece, Mark)>,
+    part: Option<(VerifiedObject, Mark)>,
 }
 
 /// The records of one request.
@@ -175,7 +175,7 @@ impl Batch {
 }
 
 /// One batch of an object's records, and the last of them. A copy takes no bundles.
-fn plain_records(object: &SoundPiece, first: TransactionId, to: Mark) -> (Bytes, Mark) {
+fn plain_records(object: &VerifiedObject, first: TransactionId, to: Mark) -> (Bytes, Mark) {
     let run = object.records(first, to, BATCH_BYTES).expect("the object has the first record");
     let (mut rest, mut next) = (&run[..], first);
     while let Some((length, count)) = said_extent(rest) {
@@ -207,7 +207,7 @@ async fn with<'a>(
     wanted: &mut StatePartition,
     id: TransactionId,
     held: &'a mut Held,
-) -> anyhow::Result<Option<&'a (SoundPiece, Mark)>> {
+) -> anyhow::Result<Option<&'a (VerifiedObject, Mark)>> {
     if held
         .part
         .as_ref()

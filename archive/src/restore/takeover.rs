@@ -4,7 +4,7 @@
 //! so that this cluster can repeat a takeover that was interrupted.
 
 use thiserror::Error;
-use waltz_core::lineage::Lineage;
+use waltz_core::log::lineage::Lineage;
 
 use crate::error::ArchiveError;
 use crate::store::{Archive, SUCCESSOR};

@@ -7,8 +7,8 @@ use anyhow::{Context, bail, ensure};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use waltz_client::tools::survey::describe;
 use waltz_client::{
-    ArchiveId, Client, CopyStep, Lineage, LogId, Mark, OperateError, OperatorRefusal,
-    OperatorRequest, PartitionId, TermsChange,
+    ArchiveId, Client, CopyStep, HoldsChange, Lineage, LogId, Mark, OperateError, OperatorRefusal,
+    OperatorRequest, PartitionId,
 };
 use waltz_core::planted::{Planted, PlantedBug};
 use waltz_runtime::Clock;
@@ -273,7 +273,7 @@ impl Target {
         if logs.is_empty() || !self.asker.client.terms().await?.new_logs().is_empty() {
             return Ok(());
         }
-        let change = TermsChange::Hold { logs: logs.clone() };
+        let change = HoldsChange::Hold { logs: logs.clone() };
         self.asker.ask(OperatorRequest::ChangeTerms { change }).await?;
         self.held.extend(logs);
         Ok(())

@@ -13,10 +13,10 @@ use object_store::path::Path;
 use waltz_core::time::WallTime;
 
 use super::Archive;
-use super::directory::Former;
+use super::directory::IfExists;
 use crate::format::batch::{BatchName, Section, Sections, encode, index_bytes, parse_index};
 use crate::stream::StreamError;
-use crate::{ArchiveError, LogName, Piece};
+use crate::{ArchiveError, ArchiveObject, LogName};
 
 const FOLDER: &str = "batches";
 /// The first request for a batch reads this much, which is usually all of a new one.
@@ -141,7 +141,7 @@ impl Archive {
     }
 
     /// The known batch that has this piece, for messages.
-    pub(super) fn batch_with(&self, log: LogName, piece: Piece) -> Option<Path> {
+    pub(super) fn batch_with(&self, log: LogName, piece: ArchiveObject) -> Option<Path> {
         let (batch, _) =
             self.known_sections(log).into_iter().find(|(_, one)| one.piece == piece)?;
         Some(self.batch_path(batch.name))
@@ -151,7 +151,7 @@ impl Archive {
     pub(super) async fn get_batched(
         &self,
         log: LogName,
-        piece: Piece,
+        piece: ArchiveObject,
     ) -> Result<Option<Bytes>, ArchiveError> {
         for _ in 0..MAX_LISTINGS {
             let (mut damaged, mut has_moved) = (None, false);
@@ -203,7 +203,7 @@ impl Archive {
     ) -> Result<BatchName, ArchiveError> {
         let (name, bytes) = (BatchName { level, since, random: (self.random)() }, encode(sections));
         let object = self.batch_path(name);
-        self.put_object(&object, bytes.clone(), Former::Replaced).await?;
+        self.put_object(&object, bytes.clone(), IfExists::Replaced).await?;
         self.check_written(&object, &bytes).await?;
         self.remember(name, &bytes).map(|_| name)
     }

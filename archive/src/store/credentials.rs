@@ -1,7 +1,7 @@
 //! Removes credentials from URLs and from a store's error responses, before they can reach a message.
 
 use url::Url;
-use waltz_core::secret::has_user_info;
+use waltz_core::text::secret::has_user_info;
 
 /// Parses a URL and drops its user info, query and fragment. No store uses them: keys come from `AWS_*`.
 pub(crate) fn parse_without_credentials(text: &str) -> Result<Url, String> {

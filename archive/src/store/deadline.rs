@@ -3,10 +3,11 @@
 //! A client can't see how far an upload has got, so a slow link looks like a stalled request. The first attempt
 //! assumes a fast link, and each retry a slower one. The speed that a large upload had is remembered for the next.
 
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use crate::format::piece::PIECE_BYTES;
+use crate::format::object::PIECE_BYTES;
 
 /// The link speeds that successive attempts assume, in bytes per second.
 const RATES: [u64; 4] = [1 << 20, 128 << 10, 16 << 10, 2 << 10];

@@ -13,7 +13,7 @@ use rustix::io::Errno;
 
 /// What becomes of a file that has the name already.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Former {
+pub(crate) enum IfExists {
     Replaced,
     Stays,
 }
@@ -43,7 +43,7 @@ impl Directory {
     }
 
     /// Writes a file below it, whole or not at all, and syncs it. Folders on the way are made.
-    pub(crate) fn write(&self, path: &str, bytes: &[u8], former: Former) -> io::Result<()> {
+    pub(crate) fn write(&self, path: &str, bytes: &[u8], former: IfExists) -> io::Result<()> {
         if let Some((folder, rest)) = path.split_once('/') {
             return self.folder(folder)?.write(rest, bytes, former);
         }
@@ -79,10 +79,10 @@ impl Directory {
         }
     }
 
-    fn name(&self, draft: &str, name: &str, former: Former) -> Result<(), Errno> {
+    fn name(&self, draft: &str, name: &str, former: IfExists) -> Result<(), Errno> {
         let link = || linkat(&self.0, draft, &self.0, name, AtFlags::empty());
         // Some file systems have no links. There the last writer wins.
-        match former == Former::Stays && matches!(link(), Ok(()) | Err(Errno::EXIST)) {
+        match former == IfExists::Stays && matches!(link(), Ok(()) | Err(Errno::EXIST)) {
             true => unlinkat(&self.0, draft, AtFlags::empty()),
             false => renameat(&self.0, draft, &self.0, name),
         }
@@ -102,7 +102,7 @@ mod tests {
         fs::create_dir(&mount).unwrap();
         let directory = Directory::open(&mount).unwrap();
         fs::rename(&mount, &disk).unwrap();
-        directory.write("one/two/file", b"text", Former::Replaced).unwrap();
+        directory.write("one/two/file", b"text", IfExists::Replaced).unwrap();
         assert_eq!(fs::read(disk.join("one/two/file")).unwrap(), b"text");
         assert!(!mount.exists());
     }
@@ -115,14 +115,14 @@ mod tests {
         let directory = Directory::open(site.path()).unwrap();
         assert_eq!(directory.read("file", 9).unwrap(), b"");
         for (text, former, expected) in [
-            ("one", Former::Stays, "one"),
-            ("two", Former::Stays, "one"),
-            ("three", Former::Replaced, "thre"),
+            ("one", IfExists::Stays, "one"),
+            ("two", IfExists::Stays, "one"),
+            ("three", IfExists::Replaced, "thre"),
         ] {
             directory.write("file", text.as_bytes(), former).unwrap();
             assert_eq!(directory.read("file", 4).unwrap(), expected.as_bytes());
         }
-        assert!(directory.write("folder", b"text", Former::Replaced).is_err());
+        assert!(directory.write("folder", b"text", IfExists::Replaced).is_err());
         assert_eq!(fs::read_dir(site.path()).unwrap().count(), 3);
     }
 }

@@ -11,8 +11,8 @@ use waltz_core::id::{ArchiveId, Mark};
 use super::requests::{can_not_create, on_disk};
 use super::{Archive, IDENTITY};
 use crate::error::ArchiveError;
-use crate::format::piece::{LogName, Piece};
-use crate::store::directory::Former;
+use crate::format::object::{ArchiveObject, LogName};
+use crate::store::directory::IfExists;
 use crate::verify::audit::Objects;
 
 const PROPOSALS: &str = "proposed-ids";
@@ -32,7 +32,7 @@ impl Archive {
         }
         let (id, body) = (ArchiveId((self.random)()), Bytes::from_static(b"\n"));
         let proposal = self.beside(&format!("{PROPOSALS}/{id}"));
-        self.put_object(&proposal, body.clone(), Former::Replaced).await?;
+        self.put_object(&proposal, body.clone(), IfExists::Replaced).await?;
         // Some stores reject the condition, and others ignore it.
         match self.send_put(&proposal, &body, PutMode::Create).await? {
             Err(object_store::Error::AlreadyExists { .. }) => {
@@ -84,7 +84,7 @@ impl Archive {
             if directory.read(&witness, 1)?.is_empty() {
                 return Ok(false);
             }
-            directory.write(IDENTITY, text.as_bytes(), Former::Stays).map(|()| true)
+            directory.write(IDENTITY, text.as_bytes(), IfExists::Stays).map(|()| true)
         });
         written.await.map_err(|source| self.failed("write", &self.beside(IDENTITY), source))
     }
@@ -92,7 +92,7 @@ impl Archive {
 
 /// An object that holds the last archived transaction of a partition, unless some partition's objects end too early.
 /// An unmounted volume and another cluster's archive have no such object, and an older copy ends too early.
-fn witness(archived: &[(LogName, Mark)], objects: &Objects) -> Option<(LogName, Piece)> {
+fn witness(archived: &[(LogName, Mark)], objects: &Objects) -> Option<(LogName, ArchiveObject)> {
     let mut witness = None;
     for (log, mark) in archived {
         let (Some(last), Some(pieces)) = (mark.id(), objects.get(log)) else { continue };

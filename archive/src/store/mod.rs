@@ -29,16 +29,16 @@ use object_store::path::{Path, PathPart};
 use object_store::{ObjectMeta, ObjectStore};
 use waltz_core::id::{ArchiveId, TransactionId};
 use waltz_core::planted::Planted;
-use waltz_core::secret::redact;
+use waltz_core::text::secret::redact;
 
 use crate::error::ArchiveError;
-use crate::format::piece::{LogName, Piece};
+use crate::format::object::{ArchiveObject, LogName};
 use crate::format::stream::StreamError;
 use crate::statistics::ArchiveStatistics;
 use crate::store::batches::BatchCache;
 use crate::store::credentials::parse_without_credentials;
-use crate::store::directory::{Directory, Former};
-use crate::store::objects::PieceStore;
+use crate::store::directory::{Directory, IfExists};
+use crate::store::objects::ObjectSource;
 use crate::store::requests::of_disk;
 use crate::store::retry::Requests;
 
@@ -189,7 +189,9 @@ impl Archive {
     ///
     /// # Errors
     /// When the store can't tell.
-    pub async fn logs(&self) -> Result<BTreeMap<LogName, BTreeMap<Piece, u64>>, ArchiveError> {
+    pub async fn logs(
+        &self,
+    ) -> Result<BTreeMap<LogName, BTreeMap<ArchiveObject, u64>>, ArchiveError> {
         let batches = self.visible_batches().await?;
         let mut logs = self.list_in(&self.folder, None).await?;
         for section in batches.iter().flat_map(|batch| &batch.sections) {
@@ -202,7 +204,7 @@ impl Archive {
     ///
     /// # Errors
     /// When the store can't tell.
-    pub async fn pieces(&self, log: LogName) -> Result<BTreeMap<Piece, u64>, ArchiveError> {
+    pub async fn pieces(&self, log: LogName) -> Result<BTreeMap<ArchiveObject, u64>, ArchiveError> {
         self.pieces_from(log, TransactionId::FIRST).await
     }
 
@@ -211,7 +213,7 @@ impl Archive {
         &self,
         log: LogName,
         from: TransactionId,
-    ) -> Result<BTreeMap<Piece, u64>, ArchiveError> {
+    ) -> Result<BTreeMap<ArchiveObject, u64>, ArchiveError> {
         let batches = self.visible_batches().await?;
         let after =
             (from > TransactionId::FIRST).then(|| self.of_log(log).join(format!("{:020}", from.0)));
@@ -229,7 +231,7 @@ impl Archive {
         &self,
         folder: &Path,
         after: Option<&Path>,
-    ) -> Result<BTreeMap<LogName, BTreeMap<Piece, u64>>, ArchiveError> {
+    ) -> Result<BTreeMap<LogName, BTreeMap<ArchiveObject, u64>>, ArchiveError> {
         let mut logs = BTreeMap::<_, BTreeMap<_, _>>::new();
         let named = |object: ObjectMeta| Some((self.named(&object.location)?, object.size));
         for ((log, piece), bytes) in self.select(folder, after, usize::MAX, named).await? {
@@ -244,13 +246,13 @@ impl Archive {
     }
 
     /// The piece that an object is by its name, if it is one.
-    fn named(&self, object: &Path) -> Option<(LogName, Piece)> {
+    fn named(&self, object: &Path) -> Option<(LogName, ArchiveObject)> {
         let parts: Vec<PathPart<'_>> = object.prefix_match(&self.folder)?.collect();
         let [partition, creation, file] = &parts[..] else {
             return None;
         };
         let log = LogName::parse(partition.as_ref(), creation.as_ref())?;
-        Some((log, Piece::parse(file.as_ref())?))
+        Some((log, ArchiveObject::parse(file.as_ref())?))
     }
 
     /// Which archive it is, wherever it is mounted or copied to. `None`: it is empty, or was only written to by
@@ -319,7 +321,7 @@ impl Archive {
 
     /// Writes an object beside the logs, in place of a former one.
     pub(crate) async fn put_note(&self, name: &str, bytes: Bytes) -> Result<(), ArchiveError> {
-        self.put_object(&self.beside(name), bytes, Former::Replaced).await
+        self.put_object(&self.beside(name), bytes, IfExists::Replaced).await
     }
 
     pub(crate) async fn remove_note(&self, name: &str) -> Result<(), ArchiveError> {
@@ -346,7 +348,7 @@ impl Archive {
 
     /// Writes an object beside the logs, unless there is one of this name.
     async fn create(&self, name: &str, text: String) -> Result<(), ArchiveError> {
-        self.put_object(&self.beside(name), text.into(), Former::Stays).await
+        self.put_object(&self.beside(name), text.into(), IfExists::Stays).await
     }
 
     async fn read_identity(&self) -> Result<ArchiveId, ArchiveError> {
@@ -360,12 +362,12 @@ impl Archive {
     }
 
     /// Where a piece is, for people.
-    pub fn place(&self, log: LogName, piece: Piece) -> String {
+    pub fn place(&self, log: LogName, piece: ArchiveObject) -> String {
         self.shown(&self.holder(log, piece))
     }
 
     /// The batch that has a piece, or else its own object.
-    fn holder(&self, log: LogName, piece: Piece) -> Path {
+    fn holder(&self, log: LogName, piece: ArchiveObject) -> Path {
         self.batch_with(log, piece).unwrap_or_else(|| self.object(log, piece))
     }
 
@@ -374,7 +376,7 @@ impl Archive {
         self.folder.clone().join(partition).join(creation)
     }
 
-    fn object(&self, log: LogName, piece: Piece) -> Path {
+    fn object(&self, log: LogName, piece: ArchiveObject) -> Path {
         self.of_log(log).join(piece.file_name())
     }
 
@@ -419,17 +421,21 @@ fn identity_in(bytes: &[u8]) -> Option<ArchiveId> {
     u64::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 16).map(ArchiveId)
 }
 
-impl PieceStore for Archive {
+impl ObjectSource for Archive {
     type Error = ArchiveError;
 
-    async fn list(&self, log: LogName, from: TransactionId) -> Result<Vec<Piece>, ArchiveError> {
+    async fn list(
+        &self,
+        log: LogName,
+        from: TransactionId,
+    ) -> Result<Vec<ArchiveObject>, ArchiveError> {
         Ok(self.pieces_from(log, from).await?.into_keys().collect())
     }
 
     async fn get(
         &self,
         log: LogName,
-        piece: Piece,
+        piece: ArchiveObject,
         range: Option<Range<u64>>,
     ) -> Result<Bytes, ArchiveError> {
         match self.get_batched(log, piece).await {
@@ -443,11 +449,16 @@ impl PieceStore for Archive {
         }
     }
 
-    async fn put(&self, log: LogName, piece: Piece, bytes: Bytes) -> Result<(), ArchiveError> {
-        self.put_object(&self.object(log, piece), bytes, Former::Replaced).await
+    async fn put(
+        &self,
+        log: LogName,
+        piece: ArchiveObject,
+        bytes: Bytes,
+    ) -> Result<(), ArchiveError> {
+        self.put_object(&self.object(log, piece), bytes, IfExists::Replaced).await
     }
 
-    async fn remove(&self, log: LogName, piece: Piece) -> Result<(), ArchiveError> {
+    async fn remove(&self, log: LogName, piece: ArchiveObject) -> Result<(), ArchiveError> {
         self.delete(&self.object(log, piece)).await
     }
 
@@ -461,7 +472,7 @@ impl PieceStore for Archive {
         taken_over.map_or(Ok(()), |when| Err(ArchiveError::TakenOver { url, when }))
     }
 
-    fn damaged(&self, log: LogName, piece: Piece, source: StreamError) -> ArchiveError {
+    fn damaged(&self, log: LogName, piece: ArchiveObject, source: StreamError) -> ArchiveError {
         ArchiveError::Damaged { object: self.place(log, piece), source }
     }
 

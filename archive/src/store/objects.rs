@@ -7,12 +7,12 @@ use std::ops::Range;
 use bytes::Bytes;
 use waltz_core::id::TransactionId;
 
-use crate::format::piece::{LogName, Piece};
-use crate::format::sound::SoundPiece;
+use crate::format::object::{ArchiveObject, LogName};
 use crate::format::stream::StreamError;
+use crate::format::verified::VerifiedObject;
 
 /// Where pieces are.
-pub trait PieceStore: Send + Sync + 'static {
+pub trait ObjectSource: Send + Sync + 'static {
     /// Why it can't be asked, or a piece is not sound.
     type Error: fmt::Display + Send;
 
@@ -21,13 +21,13 @@ pub trait PieceStore: Send + Sync + 'static {
         &self,
         log: LogName,
         from: TransactionId,
-    ) -> impl Future<Output = Result<Vec<Piece>, Self::Error>> + Send;
+    ) -> impl Future<Output = Result<Vec<ArchiveObject>, Self::Error>> + Send;
 
     /// A piece's bytes within a range, as far as it has any; without a range all of them.
     fn get(
         &self,
         log: LogName,
-        piece: Piece,
+        piece: ArchiveObject,
         range: Option<Range<u64>>,
     ) -> impl Future<Output = Result<Bytes, Self::Error>> + Send;
 
@@ -35,7 +35,7 @@ pub trait PieceStore: Send + Sync + 'static {
     fn put(
         &self,
         log: LogName,
-        piece: Piece,
+        piece: ArchiveObject,
         bytes: Bytes,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
@@ -43,14 +43,14 @@ pub trait PieceStore: Send + Sync + 'static {
     fn remove(
         &self,
         log: LogName,
-        piece: Piece,
+        piece: ArchiveObject,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
     /// Makes sure that it is still the archive that it was, and not an empty directory in its place.
     fn confirm(&self) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
     /// The error that a piece is not sound.
-    fn damaged(&self, log: LogName, piece: Piece, source: StreamError) -> Self::Error;
+    fn damaged(&self, log: LogName, piece: ArchiveObject, source: StreamError) -> Self::Error;
 
     /// Whether an error tells of one piece, and not of the store: it is missing or damaged.
     fn is_of_piece(error: &Self::Error) -> bool;
@@ -59,10 +59,10 @@ pub trait PieceStore: Send + Sync + 'static {
     fn read(
         &self,
         log: LogName,
-        piece: Piece,
-    ) -> impl Future<Output = Result<SoundPiece, Self::Error>> + Send {
+        piece: ArchiveObject,
+    ) -> impl Future<Output = Result<VerifiedObject, Self::Error>> + Send {
         async move {
-            let sound = SoundPiece::verify(log, piece, self.get(log, piece, None).await?);
+            let sound = VerifiedObject::verify(log, piece, self.get(log, piece, None).await?);
             sound.map_err(|source| self.damaged(log, piece, source))
         }
     }
@@ -71,12 +71,12 @@ pub trait PieceStore: Send + Sync + 'static {
     fn write(
         &self,
         log: LogName,
-        piece: Piece,
+        piece: ArchiveObject,
         bytes: Bytes,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send {
         async move {
             self.put(log, piece, bytes).await?;
-            let checked = SoundPiece::check(log, piece, &self.get(log, piece, None).await?);
+            let checked = VerifiedObject::check(log, piece, &self.get(log, piece, None).await?);
             checked.map_err(|source| self.damaged(log, piece, source))
         }
     }

@@ -10,7 +10,7 @@ use object_store::path::Path;
 use object_store::{GetOptions, GetResult, GetResultPayload, ObjectMeta, ObjectStoreExt, PutMode};
 
 use super::Archive;
-use super::directory::Former;
+use super::directory::IfExists;
 use crate::ArchiveError;
 use crate::stream::StreamError;
 
@@ -52,7 +52,7 @@ impl Archive {
         &self,
         object: &Path,
         bytes: Bytes,
-        former: Former,
+        former: IfExists,
     ) -> Result<(), ArchiveError> {
         let written = match self.in_place()? {
             Some(directory) => {
@@ -69,9 +69,9 @@ impl Archive {
         &self,
         object: &Path,
         bytes: Bytes,
-        former: Former,
+        former: IfExists,
     ) -> Result<object_store::Result<()>, ArchiveError> {
-        if former == Former::Stays {
+        if former == IfExists::Stays {
             match self.send_put(object, &bytes, PutMode::Create).await? {
                 Ok(()) | Err(object_store::Error::AlreadyExists { .. }) => return Ok(Ok(())),
                 Err(error) if !can_not_create(&error) => return Ok(Err(error)),

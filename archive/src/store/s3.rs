@@ -6,7 +6,7 @@ use std::time::Duration;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::{ClientConfigKey, ClientOptions, ObjectStore, RetryConfig};
 use url::Url;
-use waltz_core::secret::{has_user_info, redact};
+use waltz_core::text::secret::{has_user_info, redact};
 
 use crate::store::credentials::parse_without_credentials;
 

@@ -10,7 +10,7 @@ use crate::error::ArchiveError;
 use crate::read::reader::ArchiveReader;
 use crate::statistics::ArchiveStatistics;
 use crate::store::Archive;
-use crate::store::objects::PieceStore;
+use crate::store::objects::ObjectSource;
 use crate::testing::{LOG, piece, plain, record};
 
 /// A server with the bucket of [`open`].

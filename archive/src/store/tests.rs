@@ -5,7 +5,7 @@ use waltz_core::id::TransactionId;
 
 use crate::error::ArchiveError;
 use crate::store::Archive;
-use crate::store::objects::PieceStore;
+use crate::store::objects::ObjectSource;
 use crate::testing::{LOG, piece};
 
 #[tokio::test]

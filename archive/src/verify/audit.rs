@@ -12,16 +12,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use waltz_core::id::{LogId, Mark, PartitionId};
-use waltz_core::lineage::Lineage;
+use waltz_core::log::lineage::Lineage;
 use waltz_core::time::WallTime;
 
-use crate::format::piece::{LogName, Piece};
-use crate::manifest::{Catalog, CatalogLog, CatalogPartition};
+use crate::format::object::{ArchiveObject, LogName};
+use crate::manifest::{Manifest, ManifestLog, ManifestPartition};
 use crate::read::resolver::Resolver;
 use crate::verify::finding::{Finding, Gap, GapCause};
 
 /// The objects in each folder of an archive, with their sizes in bytes.
-pub(crate) type Objects = BTreeMap<LogName, BTreeMap<Piece, u64>>;
+pub(crate) type Objects = BTreeMap<LogName, BTreeMap<ArchiveObject, u64>>;
 
 /// The first and the last time that can be restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,8 +36,8 @@ pub struct RestoreWindow {
 #[derive(Debug, Default)]
 pub(crate) struct Manifests {
     timelines: BTreeMap<LogName, Timeline>,
-    first: Option<Catalog>,
-    last: Option<Catalog>,
+    first: Option<Manifest>,
+    last: Option<Manifest>,
     /// The time of `newest.catalog`.
     restore_point: Option<WallTime>,
     /// Whether no manifest before `newest.catalog` has the same logs and settings.
@@ -76,11 +76,11 @@ struct Timeline {
 pub(crate) struct ManifestsBuilder {
     manifests: Manifests,
     /// `newest.catalog`, until its place in that order is reached.
-    newest: Option<Catalog>,
+    newest: Option<Manifest>,
 }
 
 impl ManifestsBuilder {
-    pub(crate) fn new(newest: Option<Catalog>) -> Self {
+    pub(crate) fn new(newest: Option<Manifest>) -> Self {
         let restore_point = newest.as_ref().map(|newest| newest.time);
         let lacks_predecessor = newest.is_some();
         Self { manifests: Manifests { restore_point, lacks_predecessor, ..<_>::default() }, newest }
@@ -92,7 +92,7 @@ impl ManifestsBuilder {
             self.newest.as_ref().is_some_and(|newest| newest.previous >= horizon);
     }
 
-    pub(crate) fn add(&mut self, catalog: Catalog) {
+    pub(crate) fn add(&mut self, catalog: Manifest) {
         if let Some(newest) = self.newest.take_if(|newest| newest.time < catalog.time) {
             self.manifests.add(newest, true);
         }
@@ -112,7 +112,7 @@ impl ManifestsBuilder {
 }
 
 impl Manifests {
-    fn add(&mut self, catalog: Catalog, is_newest: bool) {
+    fn add(&mut self, catalog: Manifest, is_newest: bool) {
         self.named.extend(catalog.previous.filter(|previous| Some(*previous) >= self.horizon));
         // Another cluster may have written to this folder before.
         let is_first = self.last.as_ref().is_none_or(|last| !is_same_cluster(last, &catalog));
@@ -149,9 +149,9 @@ impl Manifests {
 
     fn timeline(
         &mut self,
-        log: &CatalogLog,
+        log: &ManifestLog,
         number: PartitionId,
-        partition: &CatalogPartition,
+        partition: &ManifestPartition,
         time: WallTime,
     ) -> &mut Timeline {
         let folder = |creation| LogName { partition: number, creation };
@@ -216,7 +216,7 @@ impl Manifests {
     }
 
     /// Whether a partition that is still archived ends before the first manifest says.
-    fn is_uploading(&self, first: &Catalog, objects: &Objects) -> bool {
+    fn is_uploading(&self, first: &Manifest, objects: &Objects) -> bool {
         first.partitions().any(|(id, partition)| {
             let folder = LogName { partition: id.within_log(), creation: partition.lineage.log() };
             let timeline = &self.timelines[&folder];
@@ -293,7 +293,7 @@ fn descends_from(later: &Lineage, earlier: &Lineage) -> bool {
     later.names().any(|(creation, _)| creation == earlier.log())
 }
 
-fn is_same_cluster(earlier: &Catalog, later: &Catalog) -> bool {
+fn is_same_cluster(earlier: &Manifest, later: &Manifest) -> bool {
     let both = later.partition(PartitionId(0)).zip(earlier.partition(PartitionId(0)));
     both.is_some_and(|(later, earlier)| descends_from(&later.lineage, &earlier.lineage))
 }

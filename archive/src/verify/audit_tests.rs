@@ -2,14 +2,14 @@
 
 use std::ops::Range;
 
+use waltz_core::cluster::LogSettings;
 use waltz_core::id::{CreationId, LogId, Mark, PartitionId, TransactionId};
-use waltz_core::lineage::Lineage;
-use waltz_core::membership::LogSettings;
+use waltz_core::log::lineage::Lineage;
 use waltz_core::time::WallTime;
 
 use crate::GapCause::{Abandoned, Excluded, Lost};
 use crate::verify::audit::{Manifests, ManifestsBuilder, Objects};
-use crate::{Catalog, CatalogLog, CatalogPartition, Finding, GapCause, LogName, Piece};
+use crate::{ArchiveObject, Finding, GapCause, LogName, Manifest, ManifestLog, ManifestPartition};
 
 fn mark(count: u64) -> Mark {
     Mark::before(TransactionId(count))
@@ -20,28 +20,28 @@ fn folder(creation: u64) -> LogName {
 }
 
 /// A log with one partition, which has the transactions `ids`.
-fn log(id: u32, creation: u64, ids: Range<u64>) -> CatalogLog {
+fn log(id: u32, creation: u64, ids: Range<u64>) -> ManifestLog {
     let (start, end) = (mark(ids.start), mark(ids.end));
     let lineage = Lineage::unforked(CreationId(creation));
     let partitions =
-        vec![CatalogPartition { lineage, start, before: end, after: end, consumers: [].into() }];
+        vec![ManifestPartition { lineage, start, before: end, after: end, consumers: [].into() }];
     let (name, settings) = (format!("log-{id}"), LogSettings::default());
-    CatalogLog { id: LogId(id), name, settings, is_exempt: false, partitions }
+    ManifestLog { id: LogId(id), name, settings, is_exempt: false, partitions }
 }
 
-fn forked(mut log: CatalogLog, from: u64, shared: u64) -> CatalogLog {
+fn forked(mut log: ManifestLog, from: u64, shared: u64) -> ManifestLog {
     let lineage = &mut log.partitions[0].lineage;
     *lineage = Lineage::new(lineage.log(), vec![(CreationId(from), mark(shared))]);
     log
 }
 
-fn excluded(id: u32, creation: u64) -> CatalogLog {
-    CatalogLog { is_exempt: true, ..log(id, creation, 0..0) }
+fn excluded(id: u32, creation: u64) -> ManifestLog {
+    ManifestLog { is_exempt: true, ..log(id, creation, 0..0) }
 }
 
 /// The timestamped manifests are of the times 10, 20 and so on, and `newest.catalog` is of the given time.
-fn manifests(timed: &[&[CatalogLog]], newest: Option<(u64, &[CatalogLog])>) -> Manifests {
-    let catalog = |time, logs: &[CatalogLog]| Catalog::new(WallTime(time), logs.to_vec());
+fn manifests(timed: &[&[ManifestLog]], newest: Option<(u64, &[ManifestLog])>) -> Manifests {
+    let catalog = |time, logs: &[ManifestLog]| Manifest::new(WallTime(time), logs.to_vec());
     let mut builder = ManifestsBuilder::new(newest.map(|(time, logs)| catalog(time, logs)));
     (1..).zip(timed).for_each(|(index, logs)| builder.add(catalog(10 * index, logs)));
     builder.finish()
@@ -50,7 +50,8 @@ fn manifests(timed: &[&[CatalogLog]], newest: Option<(u64, &[CatalogLog])>) -> M
 fn objects(pieces: &[(u64, Range<u64>)]) -> Objects {
     let mut objects = Objects::new();
     for (creation, ids) in pieces {
-        let piece = Piece { first: TransactionId(ids.start), last: TransactionId(ids.end - 1) };
+        let piece =
+            ArchiveObject { first: TransactionId(ids.start), last: TransactionId(ids.end - 1) };
         objects.entry(folder(*creation)).or_default().insert(piece, 1);
     }
     objects

@@ -5,7 +5,7 @@ use std::fmt;
 use waltz_core::id::IdRange;
 use waltz_core::time::WallTime;
 
-use crate::format::piece::LogName;
+use crate::format::object::LogName;
 use crate::manifest::name_of;
 
 /// Something that is wrong with an archive, or that its operator should know.

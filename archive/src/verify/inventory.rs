@@ -10,7 +10,8 @@ use crate::format::blocks::{HEAD_BYTES, Index};
 use crate::read::resolver::Resolver;
 use crate::verify::audit::{Manifests, ManifestsBuilder, Objects, RestoreWindow};
 use crate::{
-    Archive, ArchiveError, Finding, Gap, GapCause, LogName, Piece, PieceStore, SoundPiece,
+    Archive, ArchiveError, ArchiveObject, Finding, Gap, GapCause, LogName, ObjectSource,
+    VerifiedObject,
 };
 
 /// How many manifests are read at a time.
@@ -29,7 +30,7 @@ pub struct Inventory {
     has_owner: bool,
     gaps: Vec<Gap>,
     /// Those that are not sound, once all were read.
-    unsound: Option<BTreeSet<(LogName, Piece)>>,
+    unsound: Option<BTreeSet<(LogName, ArchiveObject)>>,
 }
 
 /// One log of an archive.
@@ -175,15 +176,15 @@ impl Inventory {
         self.logs.iter().filter_map(|(log, pieces)| self.line(*log, pieces)).collect()
     }
 
-    fn line(&self, log: LogName, pieces: &BTreeMap<Piece, u64>) -> Option<LogLine> {
-        let is_unsound = |piece: &Piece| {
+    fn line(&self, log: LogName, pieces: &BTreeMap<ArchiveObject, u64>) -> Option<LogLine> {
+        let is_unsound = |piece: &ArchiveObject| {
             self.unsound.as_ref().is_some_and(|unsound| unsound.contains(&(log, *piece)))
         };
         let (first, last) = (pieces.keys().next()?.first.0, pieces.keys().map(|p| p.last.0).max()?);
         let sound = pieces.keys().filter(|piece| !is_unsound(piece));
         let absent = missing(log, first, last, pieces.keys());
         let absent: u64 = absent.iter().map(|(first, last)| last - first + 1).sum();
-        let stored = pieces.keys().map(Piece::count).fold(0, u64::saturating_add);
+        let stored = pieces.keys().map(ArchiveObject::count).fold(0, u64::saturating_add);
         Some(LogLine {
             log: self.manifests.log_name(log).map(str::to_owned),
             window: self.manifests.window_of(log),
@@ -221,8 +222,8 @@ async fn damaged_batches(archive: &Archive) -> Result<Vec<ArchiveError>, Archive
 fn compare(
     archive: &Archive,
     log: LogName,
-    object: SoundPiece,
-    furthest: &mut Option<SoundPiece>,
+    object: VerifiedObject,
+    furthest: &mut Option<VerifiedObject>,
 ) -> Result<(), ArchiveError> {
     if let Some(earlier) = furthest {
         object
@@ -237,15 +238,16 @@ fn compare(
 async fn read_or_joined(
     archive: &Archive,
     log: LogName,
-    mut piece: Piece,
-) -> Result<SoundPiece, ArchiveError> {
+    mut piece: ArchiveObject,
+) -> Result<VerifiedObject, ArchiveError> {
     loop {
         let missing = match archive.read(log, piece).await {
             Err(missing @ ArchiveError::Missing { .. }) => missing,
             read => return read,
         };
-        let is_around =
-            |one: &Piece| *one != piece && one.contains(piece.first) && one.contains(piece.last);
+        let is_around = |one: &ArchiveObject| {
+            *one != piece && one.contains(piece.first) && one.contains(piece.last)
+        };
         piece = archive.pieces(log).await?.into_keys().find(is_around).ok_or(missing)?;
     }
 }
@@ -255,7 +257,7 @@ fn missing<'a>(
     log: LogName,
     first: u64,
     last: u64,
-    pieces: impl Iterator<Item = &'a Piece>,
+    pieces: impl Iterator<Item = &'a ArchiveObject>,
 ) -> Vec<(u64, u64)> {
     let held = Resolver::of(log, pieces.copied());
     let gaps = held.missing(Mark::before(TransactionId(first)), TransactionId(last).mark());

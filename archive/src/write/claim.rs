@@ -4,11 +4,11 @@
 use anyhow::{Context, anyhow, bail};
 use waltz_client::tools::survey::terms;
 use waltz_client::{
-    ArchiveId, ArchiveTerms, Client, ClientError, LogId, Mark, OperateError, OperatorRefusal,
-    OperatorRequest, PartitionStatus, TermsChange,
+    ArchiveHold, ArchiveId, Client, ClientError, HoldsChange, LogId, Mark, OperateError,
+    OperatorRefusal, OperatorRequest, PartitionStatus,
 };
-use waltz_core::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
-use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG, SYSTEM_PREFIX};
+use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG, SYSTEM_PREFIX};
+use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 
 use crate::Archive;
 
@@ -47,17 +47,17 @@ impl Claim<'_> {
             }
         }
         let identity = archive.propose_identity().await?;
-        let wanted = ArchiveTerms { archive: identity, is_whole };
+        let wanted = ArchiveHold { archive: identity, is_whole };
         let mut changes = Vec::new();
         if log == Some(ALL_LOGS) && is_whole && !terms.new_logs().contains_key(consumer) {
             let consumer = consumer.to_owned();
-            changes.push(TermsChange::ArchiveNewLogs { consumer, archive: identity });
+            changes.push(HoldsChange::ArchiveNewLogs { consumer, archive: identity });
         }
         for (log, _) in &logs {
             let known = terms.of(*log).and_then(|terms| terms.archives.get(consumer));
             if known.is_none_or(|known| !known.is_whole && is_whole) {
                 let (log, consumer) = (*log, consumer.to_owned());
-                changes.push(TermsChange::Archive { log, consumer, terms: wanted });
+                changes.push(HoldsChange::Archive { log, consumer, terms: wanted });
             }
         }
         for change in changes {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::bail;
 use waltz_client::tools::survey::{Survey, terms};
 use waltz_client::{Client, Log, LogId, Mark, PartitionId};
-use waltz_core::archiving::ARCHIVE_HOLD;
-use waltz_core::membership::listed_archive_hold;
+use waltz_core::cluster::listed_archive_hold;
+use waltz_core::log::archiving::ARCHIVE_HOLD;
 
 /// How often the archive's progress is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

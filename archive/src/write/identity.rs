@@ -6,7 +6,7 @@ use std::time::Duration;
 use waltz_client::tools::explain;
 use waltz_client::tools::survey::{Survey, terms};
 use waltz_client::{Client, LogId, NoDatabase};
-use waltz_core::archiving::ARCHIVE_CONSUMER;
+use waltz_core::log::archiving::ARCHIVE_CONSUMER;
 use waltz_runtime::{Clock, Runtime};
 
 use super::claim::{listed_name, progress_of};

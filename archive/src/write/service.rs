@@ -8,13 +8,13 @@ use futures_util::future::{join, join4};
 use waltz_client::tools::explain;
 use waltz_client::tools::survey::terms;
 use waltz_client::{
-    ArchiveId, Client, ClientConfig, LogId, NoDatabase, OperatorRequest, TermsChange,
+    ArchiveId, Client, ClientConfig, HoldsChange, LogId, NoDatabase, OperatorRequest,
 };
-use waltz_core::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
+use waltz_core::cluster::ALL_LOGS;
 use waltz_core::io::Report;
-use waltz_core::membership::ALL_LOGS;
+use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
+use waltz_core::text::lists::LogNames;
 use waltz_core::wire::Version;
-use waltz_core::words::LogNames;
 use waltz_runtime::{Clock, Runtime};
 
 use super::archiver::batch::Batching;
@@ -161,7 +161,7 @@ async fn keep_claim(client: Client, archive: ArchiveId) {
             terms.new_logs().contains_key(ARCHIVE_HOLD) && !terms.is_moving_archive_hold()
         });
         if !is_settled {
-            let change = TermsChange::ArchiveNewLogs { consumer: ARCHIVE_HOLD.to_owned(), archive };
+            let change = HoldsChange::ArchiveNewLogs { consumer: ARCHIVE_HOLD.to_owned(), archive };
             if let Err(error) = client.operate(OperatorRequest::ChangeTerms { change }).await {
                 tracing::debug!("the archive's retention hold keeps its legacy name: {error}");
             }

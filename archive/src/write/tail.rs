@@ -9,16 +9,16 @@ use waltz_client::{Feed, FeedError};
 use waltz_core::id::{Mark, TransactionId};
 use waltz_core::record::Run;
 
+use crate::format::object::{LogName, ObjectFormat, ObjectWriter};
 use crate::format::packer::Packer;
-use crate::format::piece::{LogName, PieceFormat, PieceWriter};
 
 #[derive(Debug)]
 pub(super) struct Tail {
     log: LogName,
     /// The piece begins after this.
     after: Mark,
-    writer: PieceWriter,
-    format: PieceFormat,
+    writer: ObjectWriter,
+    format: ObjectFormat,
     /// It is full with so many bytes.
     most_bytes: u64,
     /// What has come, and is for later pieces.
@@ -33,10 +33,10 @@ impl Tail {
         log: LogName,
         after: Mark,
         feed: Feed,
-        (format, most_bytes): (PieceFormat, u64),
+        (format, most_bytes): (ObjectFormat, u64),
         packer: Packer,
     ) -> Self {
-        let writer = PieceWriter::packed_by(packer.clone(), format, log, after.next());
+        let writer = ObjectWriter::packed_by(packer.clone(), format, log, after.next());
         Self { log, after, writer, format, most_bytes, surplus: VecDeque::new(), feed, packer }
     }
 
@@ -80,9 +80,9 @@ impl Tail {
     }
 
     /// Takes its piece, and begins the next one.
-    pub(super) fn cut(&mut self) -> PieceWriter {
+    pub(super) fn cut(&mut self) -> ObjectWriter {
         self.after = Mark::before(self.next());
-        let next = PieceWriter::packed_by(self.packer.clone(), self.format, self.log, self.next());
+        let next = ObjectWriter::packed_by(self.packer.clone(), self.format, self.log, self.next());
         std::mem::replace(&mut self.writer, next)
     }
 }

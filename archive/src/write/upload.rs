@@ -14,8 +14,8 @@ use super::tail::Tail;
 use super::writer::{check_own, store, wait_until_listed};
 use crate::read::resolver::Resolver;
 use crate::{
-    Archive, ArchiveError, LogName, PIECE_BYTES, Packer, PieceFormat, PieceStore, Progress,
-    SoundPiece,
+    Archive, ArchiveError, LogName, ObjectFormat, ObjectSource, PIECE_BYTES, Packer, Progress,
+    VerifiedObject,
 };
 
 /// The pause before a store is asked again whether it lists a new object.
@@ -29,7 +29,7 @@ pub struct Upload<'a> {
     /// Where it goes.
     pub archive: &'a Archive,
     /// In which format.
-    pub format: PieceFormat,
+    pub format: ObjectFormat,
     /// Whose log it is.
     pub log: LogName,
     /// What was trimmed of it.
@@ -132,7 +132,7 @@ impl Upload<'_> {
         &self,
         objects: &Resolver,
         id: TransactionId,
-    ) -> Result<Option<SoundPiece>, ArchiveError> {
+    ) -> Result<Option<VerifiedObject>, ArchiveError> {
         for piece in objects.holding(id) {
             match self.archive.read(self.log, piece).await {
                 Err(error) if error.is_of_object() => {

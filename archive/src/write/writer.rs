@@ -13,7 +13,7 @@ use waltz_runtime::Clock;
 
 use crate::format::batch::{BatchName, Sections};
 use crate::read::resolver::Resolver;
-use crate::{Archive, LogName, Piece, PieceStore, SoundPiece};
+use crate::{Archive, ArchiveObject, LogName, ObjectSource, VerifiedObject};
 
 /// How often a store is asked whether it lists a new object.
 const LISTINGS: usize = 8;
@@ -24,7 +24,7 @@ pub(super) enum Unlisted<E> {
     #[error("{0}")]
     Store(E),
     #[error("the store has taken {0}/{1}, and does not list it")]
-    Absent(LogName, Piece),
+    Absent(LogName, ArchiveObject),
 }
 
 /// The archive has a transaction that is not the log's.
@@ -41,17 +41,17 @@ pub(super) struct Foreign {
 /// Checks that an object has the log's own request at `id`. Two logs that agree there agree on everything before it.
 pub(super) fn check_own(
     log: LogName,
-    object: &SoundPiece,
+    object: &VerifiedObject,
     id: TransactionId,
     own: Option<ReqId>,
 ) -> Result<(), Foreign> {
     if object.attempt(id) == own { Ok(()) } else { Err(Foreign { log, id }) }
 }
 
-/// Stores an object that a [`PieceWriter`](crate::PieceWriter) has encoded, and reads it back.
-pub(super) async fn store<S: PieceStore>(
+/// Stores an object that a [`ObjectWriter`](crate::PieceWriter) has encoded, and reads it back.
+pub(super) async fn store<S: ObjectSource>(
     store: &S,
-    (log, piece): (LogName, Piece),
+    (log, piece): (LogName, ArchiveObject),
     bytes: &Bytes,
 ) -> Result<(), S::Error> {
     store.put(log, piece, bytes.clone()).await?;
@@ -60,13 +60,13 @@ pub(super) async fn store<S: PieceStore>(
     if found == bytes {
         return Ok(());
     }
-    SoundPiece::check(log, piece, &found).map_err(|source| store.damaged(log, piece, source))
+    VerifiedObject::check(log, piece, &found).map_err(|source| store.damaged(log, piece, source))
 }
 
 /// Waits until a listing from `from` on covers a new object. Readers find objects only by listing them.
-pub(super) async fn wait_until_listed<S: PieceStore>(
+pub(super) async fn wait_until_listed<S: ObjectSource>(
     store: &S,
-    (log, piece): (LogName, Piece),
+    (log, piece): (LogName, ArchiveObject),
     from: TransactionId,
     (clock, pause): (&Clock, Duration),
 ) -> Result<(), Unlisted<S::Error>> {

@@ -13,7 +13,7 @@ use crate::asking::Asking;
 use crate::call::Call;
 use crate::callbacks::Callbacks;
 use crate::cluster::Cluster;
-use crate::draft::{Draft, Patience, take_query};
+use crate::draft::{CallOptions, Draft, take_query};
 use crate::engine::{Engine, Signal};
 use crate::fault::{Fault, parse_attempt};
 use crate::feed::{Wanted, end_of};
@@ -108,7 +108,7 @@ impl Connection {
 
     fn append(&self, client: &Client, mut arguments: Arguments) -> Result<Call, Fault> {
         let (partition, at) = (arguments.partition()?, arguments.optional(Arguments::mark)?);
-        let patience = Patience::take(&mut arguments)?;
+        let patience = CallOptions::take(&mut arguments)?;
         let mut draft = Draft::take(&mut arguments)?;
         let unless = draft.unless.take();
         let request = patience.of_append(draft.into_request());
@@ -129,7 +129,7 @@ impl Connection {
 
     fn submit(&self, client: &Client, mut arguments: Arguments) -> Result<Call, Fault> {
         let partition = arguments.partition()?;
-        let options = Patience::take(&mut arguments)?.of_submission();
+        let options = CallOptions::take(&mut arguments)?.of_submission();
         let reporter = arguments
             .optional(|it| Ok(Reporter { tasks: self.asking()?, number: it.number("it")? }))?;
         let order_key =

@@ -59,12 +59,12 @@ impl Draft {
 }
 
 /// How long and how often a call may try.
-pub(crate) struct Patience {
+pub(crate) struct CallOptions {
     timeout: Option<Duration>,
     retries: Option<u32>,
 }
 
-impl Patience {
+impl CallOptions {
     pub(crate) fn take(arguments: &mut Arguments) -> Result<Self, Fault> {
         let timeout = arguments.optional(|it| it.duration("a timeout"))?;
         Ok(Self { timeout, retries: arguments.optional(|it| it.number("retries"))? })

@@ -4,11 +4,10 @@ use std::fmt;
 
 use tokio::task::JoinError;
 use waltz_client::{
-    AppendError, AppendRefusal, ClientError, ClusterKey, Conflict, ConnectError, FeedError,
-    FetchError, InDoubt, Mark, OperateError, OperatorRefusal, Refusal, RefusedAppend, ReqId,
-    SubmitError, WaitError,
+    AppendError, AppendRefusal, ClientError, ClientId, ClusterKey, Conflict, ConnectError,
+    FeedError, FetchError, Generation, InDoubt, Mark, OperateError, OperatorRefusal, PartitionId,
+    Refusal, RefusedAppend, ReqId, SubmitError, TransactionId, WaitError,
 };
-use waltz_client::{ClientId, Generation, PartitionId, TransactionId};
 
 use crate::value::{Value, list};
 

@@ -6,7 +6,7 @@ use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
-use waltz_core::escape::Escaped;
+use waltz_core::text::escape::Escaped;
 
 use crate::asking::Asking;
 use crate::value::list;

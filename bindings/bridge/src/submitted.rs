@@ -22,9 +22,9 @@ use crate::value::{Arguments, Target, Value, list};
 const EXECUTE: &str = "execute";
 
 /// Dropping it withdraws the decision. `None` once it has ended.
-pub(crate) struct Submitted(Mutex<Option<UnderWay>>);
+pub(crate) struct Submitted(Mutex<Option<InFlight>>);
 
-struct UnderWay {
+struct InFlight {
     submission: Submission,
     /// Kept until the conflicts before it are told.
     outcome: Option<Outcome>,
@@ -53,7 +53,7 @@ impl Submitted {
         let decision =
             Decision { partition, steps: asking, reporter, is_applied: is_applied.clone() };
         let submission = client.submit_with(decision, options);
-        Self(Mutex::new(Some(UnderWay {
+        Self(Mutex::new(Some(InFlight {
             submission,
             outcome: None,
             is_applied,

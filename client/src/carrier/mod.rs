@@ -26,21 +26,21 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
+pub use all::Carriers;
 use futures_core::Stream;
+pub use origin::{Origin, OriginError};
+use recipient::Give;
+pub use recipient::{Delivery, Recipient};
 use thiserror::Error;
 use tokio::sync::watch;
 use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
-use waltz_core::lineage::Lineage;
+use waltz_core::log::lineage::Lineage;
 
 use crate::client::Client;
 use crate::error::{CallbackError, ClientError, FeedError, FetchError, Outcome, SubmitError};
 use crate::feed::{Feed, FeedOptions};
 use crate::named::NamedLog;
 use crate::transaction::Transaction;
-pub use all::Carriers;
-pub use origin::{Origin, OriginError};
-use recipient::Give;
-pub use recipient::{Delivery, Recipient};
 
 /// How long a carrier waits before it tries something again: at first, and at most.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use waltz_core::id::PartitionId;
-use waltz_core::lineage::Lineage;
+use waltz_core::log::lineage::Lineage;
 
 use super::origin::Origin;
 use crate::context::{TransactionBuilder, TransactionContext};

@@ -4,10 +4,10 @@
 //!
 //! It decides nothing about the protocol.
 
+mod context_slot;
 pub(crate) mod erased;
 mod execution;
 mod order;
-mod seat;
 mod seeker;
 mod slots;
 mod worker;
@@ -19,19 +19,25 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use context_slot::ContextSlot;
+use erased::AnyCallbacks;
+use execution::{Due, Executed};
+use order::SubmitOrder;
+use slots::Slots;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
 use waltz_core::client::{
     Answer, Attachment, CallId, ClientConfig, ClientEffect, ClientInput, ClientMachine, Ending,
     Failure, FeedStart, InDoubt, NotApplied, Partitions, Unanswered,
 };
+use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
 use waltz_core::id::{ClientId, Mark, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
-use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG};
 use waltz_core::record::Run;
 use waltz_core::time::Time;
 use waltz_core::wire::FeedMode;
 use waltz_runtime::{Net, NetEvent, Runtime, Timer};
+use worker::{Committed, Owned, Work, Worker};
 
 use crate::call::{AnyContext, Appended, Call, Question, Shared};
 use crate::error::{AppendError, CallbackError, ClientEnd, FeedError};
@@ -40,12 +46,6 @@ use crate::health::SharedMachine;
 use crate::queue::{CallReceiver, WeakCallSender};
 use crate::telemetry::{Count, Tally, Telemetry};
 use crate::transaction::Loader;
-use erased::AnyCallbacks;
-use execution::{Due, Executed};
-use order::SubmitOrder;
-use seat::Seat;
-use slots::Slots;
-use worker::{Committed, Owned, Work, Worker};
 
 /// How many calls and events are taken in at once.
 const PER_TURN: usize = 1024;
@@ -112,7 +112,7 @@ pub(crate) enum Event {
 
 /// A call that has not ended.
 enum Slot {
-    Context(Box<Seat>),
+    Context(Box<ContextSlot>),
     Append { partition: PartitionId, since: Time, append: Appended },
     Ask(oneshot::Sender<Result<Answer, Unanswered>>),
 }
@@ -335,7 +335,8 @@ impl<R: Runtime> Driver<R> {
                 let timeout = patience.timeout.filter(|_| options.timeout_covers_apply);
                 let deadline = timeout.map(|timeout| now + timeout);
                 self.apply_deadlines.extend(deadline.map(|deadline| (deadline, call)));
-                let slot = Slot::Context(Box::new(Seat::new(partition, now, deadline, submission)));
+                let slot =
+                    Slot::Context(Box::new(ContextSlot::new(partition, now, deadline, submission)));
                 (call, slot, ClientInput::Submit { call, partition, patience })
             }
             Call::Ask { question: Question::Seek(in_doubt), done } => {

@@ -17,13 +17,13 @@ use waltz_core::record::Run;
 use waltz_core::time::Time;
 use waltz_runtime::Timer;
 
+use super::context_slot::ContextSlot;
 use super::erased::{AnyCallbacks, Fed};
-use super::seat::Seat;
 use super::{Event, in_words};
 use crate::call::{Appended, Shared};
 use crate::error::FeedError;
-use crate::room::Taken;
-use crate::standstill::not_applied;
+use crate::permits::Taken;
+use crate::stall::not_applied;
 use crate::telemetry::{Count, PartitionTelemetry, Telemetry};
 use crate::transaction::{Loader, Transaction};
 use crate::waiter::{End, Waiter};
@@ -64,7 +64,7 @@ pub(crate) struct Committed {
 
 pub(crate) enum Owned {
     Append(Appended),
-    Context(Box<Seat>),
+    Context(Box<ContextSlot>),
 }
 
 pub(crate) struct Worker<T: Timer> {

@@ -17,14 +17,14 @@ use super::known::Known;
 pub(super) type Jobs<E> = VecDeque<Box<dyn Job<E>>>;
 
 /// The place of an entity; empty until it is read, and after whatever went wrong with it.
-type Seat<E> = Arc<tokio::sync::Mutex<Option<Known<E>>>>;
+type EntitySlot<E> = Arc<tokio::sync::Mutex<Option<Known<E>>>>;
 
 /// A seat that a task has to itself.
 pub(super) type Taken<E> = OwnedMutexGuard<Option<Known<E>>>;
 
 struct State<E: Entity> {
     /// Each with whether it was used since it came or had its chance.
-    seats: HashMap<String, (Seat<E>, bool)>,
+    seats: HashMap<String, (EntitySlot<E>, bool)>,
     order: VecDeque<String>,
     queues: HashMap<Arc<[String]>, Jobs<E>>,
 }
@@ -45,7 +45,7 @@ impl<E: Entity> Cache<E> {
     }
 
     /// An entity's seat. A new one takes the place of an old one.
-    fn seat(&self, key: &str) -> Seat<E> {
+    fn seat(&self, key: &str) -> EntitySlot<E> {
         let State { seats, order, .. } = &mut *self.state();
         if let Some((seat, is_used)) = seats.get_mut(key) {
             *is_used = true;
@@ -59,7 +59,7 @@ impl<E: Entity> Cache<E> {
                 false => drop(seats.remove(&oldest)),
             }
         }
-        let seat = Seat::default();
+        let seat = EntitySlot::default();
         seats.insert(key.to_owned(), (seat.clone(), false));
         order.push_back(key.to_owned());
         seat

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use waltz_core::id::{Mark, TransactionId};
-use waltz_core::lock::LockId;
+use waltz_core::locks::LockId;
 
 use super::{Entity, EntityError};
 use crate::batch::{Batch, BatchError, BatchRecord};

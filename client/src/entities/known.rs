@@ -4,7 +4,7 @@
 //! it missed one, and the history is read again from where it was.
 
 use waltz_core::id::{CreationId, Mark, PartitionId};
-use waltz_core::lock::LockId;
+use waltz_core::locks::LockId;
 use waltz_core::query::Query;
 
 use super::format::{self, Snapshots};

@@ -19,6 +19,10 @@ mod round;
 use std::fmt;
 use std::sync::Arc;
 
+use cache::{Cache, Queue};
+pub use error::{DecideError, EntityError};
+use format::Snapshots;
+use job::Decider;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
@@ -28,10 +32,6 @@ use crate::call::Call;
 use crate::client::Client;
 use crate::partitioning::partition_of;
 use crate::transaction::Transaction;
-use cache::{Cache, Queue};
-pub use error::{DecideError, EntityError};
-use format::Snapshots;
-use job::Decider;
 
 /// How many entities stay in memory, unless that is set.
 const CAPACITY: usize = 100_000;

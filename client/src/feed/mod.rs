@@ -22,7 +22,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+pub use all::FeedAll;
 use futures_core::Stream;
+pub use options::FeedOptions;
+use source::{Batch, Source};
+pub(crate) use sources::Sources;
 use tokio::sync::{mpsc, oneshot};
 use waltz_core::client::{Answer, FeedStart, LogFork, Partitions, Start, Unanswered};
 use waltz_core::id::{CreationId, Mark, PartitionId};
@@ -33,10 +37,6 @@ use crate::call::{Call, Question};
 use crate::error::FeedError;
 use crate::queue::{CallReceiver, CallSender, WeakCallSender, call_queue};
 use crate::transaction::Transaction;
-pub use all::FeedAll;
-pub use options::FeedOptions;
-use source::{Batch, Source};
-pub(crate) use sources::Sources;
 
 /// Most transactions in one [`Feed::next_batch`] or [`FeedAll::next_batch`].
 const BATCH: usize = 4096;

@@ -193,8 +193,8 @@ impl AnyCallbacks for Sources {
 
 #[cfg(test)]
 mod tests {
+    use waltz_core::cluster::{ClusterView, PartitionView};
     use waltz_core::id::{Generation, ReplicaSet, SetVersion, TransactionId};
-    use waltz_core::membership::{ClusterView, PartitionView};
 
     use super::*;
     use crate::call::Call;

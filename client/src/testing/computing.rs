@@ -1,8 +1,7 @@
 //! Executes contexts in unit tests, where there is no cluster.
 
-use waltz_core::id::Mark;
-
 pub use waltz_core::client::Draft;
+use waltz_core::id::Mark;
 
 use crate::context::{TransactionContext, compute};
 use crate::error::CallbackError;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
-use waltz_core::lock::LockId;
+use waltz_core::locks::LockId;
 use waltz_core::record::{RecordView, parse};
 use waltz_core::time::Random;
 use waltz_core::wire::{AppendRefusal, ClientRequest, Frame, Message, ServerReply};

@@ -40,17 +40,20 @@ use std::future::{Future, pending};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+pub use computing::{Draft, execute};
+use disk::{TestDisk, TestJournal};
+use network::{Network, TestNet};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use waltz_core::client::ClientConfig;
+use waltz_core::cluster::{ControllerConfig, ControllerConfigError};
 use waltz_core::id::{ClusterKey, NodeId};
 use waltz_core::io::{Address, Level, Report};
 use waltz_core::journal::DEFAULT_SEGMENT_BYTES;
 use waltz_core::limits::Limits;
-use waltz_core::membership::{ControllerConfig, ControllerConfigError};
 use waltz_core::node::{CoordinatorAt, Node, NodeConfig, Recovered};
 use waltz_core::planted::Planted;
-use waltz_core::words::LogNames;
+use waltz_core::text::lists::LogNames;
 use waltz_runtime::Runtime;
 use waltz_runtime::journal::{Journal, JournalConfig};
 use waltz_runtime::node::{World, run_node};
@@ -59,9 +62,6 @@ use waltz_runtime_tokio::{TokioRuntime, TokioTimer};
 use crate::callbacks::ClientCallbacks;
 use crate::client::Client;
 use crate::error::ConnectError;
-pub use computing::{Draft, execute};
-use disk::{TestDisk, TestJournal};
-use network::{Network, TestNet};
 
 /// The environment variable that holds the seed of a run to be replayed.
 const SEED_VARIABLE: &str = "WALTZ_TEST_SEED";

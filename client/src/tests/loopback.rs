@@ -12,7 +12,7 @@ use waltz_core::id::{
     SessionId, SetVersion, TransactionId,
 };
 use waltz_core::io::{Address, ConnectionId};
-use waltz_core::lock::LockId;
+use waltz_core::locks::LockId;
 use waltz_core::record::{append_with_id, parse};
 use waltz_core::time::Time;
 use waltz_core::wire::{

@@ -8,13 +8,13 @@ use anyhow::{Context, bail};
 use futures_util::StreamExt;
 use futures_util::future::{Either, join, select};
 use futures_util::stream::FuturesUnordered;
+use waltz_core::text::lists::LogNames;
 use waltz_core::time::Time;
 use waltz_core::wire::Version;
-use waltz_core::words::LogNames;
 
 use crate::{
-    Client, ClientError, ClusterView, ConsumerLag, LogId, NodeId, NodeInspection, NodeStanding,
-    NodeStatus, PartitionId, PartitionStatus, Terms,
+    Client, ClientError, ClusterView, ConsumerLag, LogId, NodeId, NodeInfo, NodeInspection,
+    NodeStatus, PartitionId, PartitionStatus, RetentionHolds,
 };
 
 /// How long a node that was just started has to hear of the cluster.
@@ -34,7 +34,7 @@ pub struct Survey {
     /// The protocol that is spoken with those that answered.
     pub versions: BTreeMap<NodeId, Version>,
     /// Their releases, and where they know the cluster's record to be. Former releases don't tell.
-    pub standings: BTreeMap<NodeId, NodeStanding>,
+    pub standings: BTreeMap<NodeId, NodeInfo>,
     /// What its logs are called.
     pub names: LogNames,
 }
@@ -139,9 +139,9 @@ pub async fn names(client: &Client, logs: &[LogId]) -> LogNames {
 ///
 /// # Errors
 /// When no node tells.
-pub async fn terms(client: &Client) -> Result<Terms, ClientError> {
+pub async fn terms(client: &Client) -> Result<RetentionHolds, ClientError> {
     match client.terms().await {
-        Err(ClientError::Refused(_)) => Ok(Terms::default()),
+        Err(ClientError::Refused(_)) => Ok(RetentionHolds::default()),
         terms => terms,
     }
 }

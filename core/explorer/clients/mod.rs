@@ -11,13 +11,14 @@
 mod server;
 mod world;
 
+use world::World;
+
 use super::Violation;
 use super::draw::Draw;
 use super::explore::{Broken, Explore, explore};
 use crate::client::ClientInput;
 use crate::planted::Planted;
 use crate::time::Random;
-use world::World;
 
 /// The most calls of a run, and the most things that happen between two of them.
 const CALLS: usize = 40;

@@ -9,7 +9,7 @@ use crate::client::testing::{OTHER, P, mark, records, session, view};
 use crate::explorer::draw::Draw;
 use crate::id::{CreationId, Mark, MountId, ReqId, SessionId, TransactionId};
 use crate::io::ConnectionId;
-use crate::lock::LockId;
+use crate::locks::LockId;
 use crate::record::{RecordView, append_with_id, parse};
 use crate::time::Random;
 use crate::wire::{AppendRefusal, ClientRequest, MountRefusal, ServerReply};

@@ -12,7 +12,7 @@ use crate::explorer::draw::Draw;
 use crate::explorer::explore::{Broken, ensure};
 use crate::id::{ClusterKey, Mark, NodeId, TransactionId};
 use crate::io::ConnectionId;
-use crate::lock::{LockId, LockKind};
+use crate::locks::{LockId, LockKind};
 use crate::planted::Planted;
 use crate::time::{Random, Time};
 use crate::wire::{Frame, Message, Version, Welcome};

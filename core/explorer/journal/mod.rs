@@ -11,12 +11,13 @@ mod file;
 mod model;
 mod world;
 
+use world::World;
+
 use super::Violation;
 use super::draw::Draw;
 use super::explore::{Broken, Explore, explore};
 use crate::planted::Planted;
 use crate::time::Random;
-use world::World;
 
 /// The most lives of a run, and the most things that happen in one.
 const LIVES: usize = 8;

@@ -11,7 +11,7 @@ pub(super) type Kept = (u32, Entry);
 
 /// What a recovery found.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct RecoveredEntries {
     /// The entries, each with the segment it is in, and whether its body is damaged.
     pub(super) entries: Vec<(Kept, bool)>,
     /// What was cut at the end, if anything was.
@@ -20,7 +20,7 @@ pub(super) struct Found {
     pub(super) suspect: Option<Damage>,
 }
 
-impl Found {
+impl RecoveredEntries {
     pub(super) fn push(&mut self, segment: u32, entry: FoundEntry<'_>) {
         let body = Bytes::copy_from_slice(entry.body);
         self.entries.push(((segment, Entry { head: entry.head, body }), entry.is_damaged));
@@ -93,7 +93,11 @@ impl Model {
 
     /// Compares what a recovery found with what there is, and takes it for what there is from now
     /// on.
-    pub(super) fn found(&mut self, found: &Found, expected: Expected) -> Result<(), Broken> {
+    pub(super) fn found(
+        &mut self,
+        found: &RecoveredEntries,
+        expected: Expected,
+    ) -> Result<(), Broken> {
         let may_be_damaged = expected == Expected::Damage;
         let (there, all) = (found.entries.len(), self.written.len());
         for (index, ((segment, entry), is_damaged)) in found.entries.iter().enumerate() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::file::File;
-use super::model::{Expected, Found, Model};
+use super::model::{Expected, Model, RecoveredEntries};
 use crate::explorer::draw::Draw;
 use crate::explorer::explore::Broken;
 use crate::id::{ClusterKey, Incarnation, NodeId, StorageId};
@@ -168,8 +168,8 @@ impl World {
     }
 
     /// Everything that the files tell, what a new segment is to follow, and what to write again.
-    fn recover(&self) -> Result<(Found, Option<Previous>, Option<Rewrite>), Broken> {
-        let (headers, mut found) = (self.headers()?, Found::default());
+    fn recover(&self) -> Result<(RecoveredEntries, Option<Previous>, Option<Rewrite>), Broken> {
+        let (headers, mut found) = (self.headers()?, RecoveredEntries::default());
         let mut previous = headers.first().and_then(|header| header.previous);
         let mut rewrite = None;
         for (index, header) in headers.iter().enumerate() {

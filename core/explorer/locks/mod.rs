@@ -13,16 +13,16 @@ mod oracle;
 mod scan;
 mod world;
 
+use world::World;
+
 use super::Violation;
 use super::draw::Draw;
 use super::explore::{Broken, Explore, explore};
 use crate::id::ClientId;
-use crate::lock::{LockId, LockKind};
-use crate::locks::LockWindow;
 use crate::locks::testing::Locks;
+use crate::locks::{LockId, LockKind, LockWindow};
 use crate::planted::Planted;
 use crate::time::Random;
-use world::World;
 
 const STEPS: usize = 400;
 /// How many locks there are.

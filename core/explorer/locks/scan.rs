@@ -1,9 +1,8 @@
 //! Locks by their definition: what may follow a log, found by reading all of it.
 
 use crate::id::TransactionId;
-use crate::lock::LockId;
 use crate::locks::testing::Locks;
-use crate::locks::{LockConflict, LockWindow};
+use crate::locks::{LockConflict, LockId, LockWindow};
 
 /// The newest record from `computed_at` on that changed a lock which these locks check.
 pub(super) fn newest_in_the_way(log: &[Locks], locks: &Locks) -> Option<(usize, u64)> {

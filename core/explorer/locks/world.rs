@@ -10,11 +10,11 @@ use super::client::Client;
 use super::oracle::Oracle;
 use crate::explorer::explore::{Broken, ensure};
 use crate::id::{ClientId, Epoch, Generation, Mark, NodeId, ReplicaSet, SetVersion, TransactionId};
+use crate::io::outputs::OutboundMessage;
 use crate::io::{Caller, ConnectionId, Context, Tickets};
 use crate::limits::Limits;
 use crate::locks::{LockConflict, LockWindow};
 use crate::log::SetChange;
-use crate::outputs::Letter;
 use crate::partition::mounts::MountsConfig;
 use crate::partition::retention::RetentionConfig;
 use crate::partition::server::{
@@ -211,14 +211,14 @@ impl World {
         outputs.news.into_iter().try_for_each(|output| self.perform(output))
     }
 
-    fn post(&mut self, letter: Letter) -> Result<(), Broken> {
+    fn post(&mut self, letter: OutboundMessage) -> Result<(), Broken> {
         match letter {
-            Letter::ToReplica { request, payload, .. } => {
+            OutboundMessage::ToReplica { request, payload, .. } => {
                 self.requests.push_back((request, payload));
                 Ok(())
             }
-            Letter::Reply { conn, reply, payload } => self.told(conn, reply, &payload),
-            Letter::ReadArchive { .. } => Err("there is no archive".to_owned()),
+            OutboundMessage::Reply { conn, reply, payload } => self.told(conn, reply, &payload),
+            OutboundMessage::ReadArchive { .. } => Err("there is no archive".to_owned()),
         }
     }
 

@@ -6,7 +6,7 @@ use super::world::{ARCHIVE_READS, LOG, READS, World, mark};
 use crate::explorer::explore::{Broken, ensure};
 use crate::id::{Mark, TransactionId};
 use crate::io::ConnectionId;
-use crate::outputs::Letter;
+use crate::io::outputs::OutboundMessage;
 use crate::partition::mounts::{MountsOutput, NamedLog};
 use crate::partition::testing::SESSION;
 use crate::record::parse;
@@ -14,9 +14,11 @@ use crate::wire::{FeedMode, MountRefusal, ServerReply};
 
 impl World {
     /// Checks what the mounts write to a client.
-    pub(super) fn check_letter(&mut self, letter: Letter) -> Result<(), Broken> {
+    pub(super) fn check_letter(&mut self, letter: OutboundMessage) -> Result<(), Broken> {
         match letter {
-            Letter::Reply { conn, reply, payload } => self.check_reply(conn, reply, &payload),
+            OutboundMessage::Reply { conn, reply, payload } => {
+                self.check_reply(conn, reply, &payload)
+            }
             other => Err(format!("mounts write to clients alone: {other:?}")),
         }
     }

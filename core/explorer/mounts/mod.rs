@@ -12,13 +12,14 @@ mod check;
 mod step;
 mod world;
 
+use step::{Step, WEIGHTS};
+use world::World;
+
 use super::Violation;
 use super::draw::Draw;
 use super::explore::{Broken, Explore, explore};
 use crate::planted::Planted;
 use crate::time::Random;
-use step::{Step, WEIGHTS};
-use world::World;
 
 /// The most things that happen in a run.
 const STEPS: usize = 120;

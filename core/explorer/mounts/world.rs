@@ -6,8 +6,7 @@ use super::step::Step;
 use crate::explorer::explore::Broken;
 use crate::id::{ClientId, CreationId, Generation, Mark, MountId, PartitionId, TransactionId};
 use crate::io::ConnectionId;
-use crate::lock::LockId;
-use crate::locks::LockConflict;
+use crate::locks::{LockConflict, LockId};
 use crate::partition::mounts::{
     MountName, MountRequest, Mounts, MountsConfig, MountsOutputs, NamedLog,
 };

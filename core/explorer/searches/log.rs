@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use crate::explorer::draw::Draw;
 use crate::id::{ClientId, Generation, Mark, ReqId, SessionId, TransactionId};
 use crate::limits::Limits;
-use crate::lock::{LockId, LockKind};
+use crate::locks::{LockId, LockKind};
 use crate::query::{Alternative, Order, Query, Search};
 use crate::record::{Encoding, Labels, NewRecord, RecordView, Run, RunWriter};
 use crate::storage::testing::{PARTITION, Rig};

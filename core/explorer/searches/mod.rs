@@ -10,6 +10,7 @@ mod log;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use log::Log;
 
 use super::Violation;
 use super::draw::Draw;
@@ -23,7 +24,6 @@ use crate::storage::testing::{PARTITION, Rig, append, member, open, replicas, se
 use crate::storage::{Replica, StorageReply};
 use crate::time::Random;
 use crate::wire::{ReplicaAnswer, ReplicaRequest};
-use log::Log;
 
 const STEPS: usize = 120;
 

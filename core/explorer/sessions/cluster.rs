@@ -17,10 +17,10 @@ use crate::id::{
     ClientId, Epoch, Generation, Mark, NodeId, ReplicaSet, ReqId, SessionId, SetVersion,
     TransactionId,
 };
+use crate::io::outputs::OutboundMessage;
 use crate::io::{Caller, ConnectionId};
 use crate::limits::Limits;
 use crate::log::SetChange;
-use crate::outputs::Letter;
 use crate::planted::Planted;
 use crate::record::{Labels, NewRecord, RecordView};
 use crate::sequencer::{Sequencer, SequencerConfig, SequencerOutput, SequencerOutputs};
@@ -374,7 +374,7 @@ impl Cluster {
         action(sequencer, &mut outputs);
         sequencer.assert_sound();
         for letter in outputs.letters {
-            let Letter::ToReplica { node, request, payload } = letter else {
+            let OutboundMessage::ToReplica { node, request, payload } = letter else {
                 panic!("a session writes to replicas: {letter:?}");
             };
             let number = self

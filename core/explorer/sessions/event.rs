@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::diagnostics::transcript::{answer_text, entry_text, output_text, request_text, short};
 use crate::id::{NodeId, SessionId};
 use crate::io::Report;
 use crate::journal::EntryHead;
 use crate::sequencer::SequencerOutput;
-use crate::transcript::{answer_text, entry_text, output_text, request_text, short};
 use crate::wire::{ReplicaAnswer, ReplicaRequest};
 
 /// Something that happened, in the order it did.

@@ -20,15 +20,14 @@ mod wear;
 
 use std::collections::BTreeMap;
 
+pub use exhaustive::{Counterexample, Exploration, Start};
+use run::Run;
+#[cfg(test)]
+pub(crate) use {cluster::Cluster, event::Event, script::play};
+
 use super::Violation;
 use super::explore::explore;
 use crate::planted::Planted;
-use run::Run;
-
-pub use exhaustive::{Counterexample, Exploration, Start};
-
-#[cfg(test)]
-pub(crate) use {cluster::Cluster, event::Event, script::play};
 
 /// One run.
 pub(super) fn run(seed: u64, planted: Planted) -> Result<(), Violation> {

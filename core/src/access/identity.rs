@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::escape::Quoted;
+use crate::text::escape::Quoted;
 
 /// The names in a peer's certificate: its subject's common name and its alternative names, as DNS
 /// names and URIs. The runtime has verified the certificate before anybody sees this.

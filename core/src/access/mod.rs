@@ -10,6 +10,7 @@
 
 mod identity;
 mod logs;
+pub mod rate;
 mod refusal;
 mod rules;
 mod token;

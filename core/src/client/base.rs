@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::call::{Answer, CallId, Ending, Unanswered};
+use super::config::ClientConfig;
+use super::io::ClientEffect;
 use crate::id::{ClientId, ClusterKey, LogId, PartitionId};
 use crate::io::{ConnectionId, Level, Report};
 use crate::time::{Random, Time};
 use crate::wire::{ClientRequest, Message, TooLong};
-
-use super::call::{Answer, CallId, Ending, Unanswered};
-use super::config::ClientConfig;
-use super::io::ClientEffect;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Base {

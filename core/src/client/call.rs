@@ -7,15 +7,14 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::access::AccessRefusal;
+use crate::cluster::{Log, MetadataCopy, RetentionHolds};
 use crate::id::{ClusterKey, CreationId, LogId, Mark, NodeId, PartitionId, ReqId, TransactionId};
-use crate::lock::{LockId, LockKind};
-use crate::locks::HotLock;
-use crate::membership::{Log, Recollection, Terms};
+use crate::locks::{HotLock, LockId, LockKind};
 use crate::query::Page;
 use crate::record::{Labels, RecordError, Records, said_count};
 use crate::wire::{
-    AppendRefusal, ClusterView, ConsumerStatus, FetchRefusal, Lineages, NodeInspection,
-    NodeStanding, NodeStatus, NodeTrend, OperatorRefusal, Refusal, TooLong, Version,
+    AppendRefusal, ClusterView, ConsumerStatus, FetchRefusal, Lineages, NodeInfo, NodeInspection,
+    NodeStatus, NodeTrend, OperatorRefusal, Refusal, TooLong, Version,
 };
 
 /// Numbers the calls of one client; ascending in the order they were made.
@@ -37,7 +36,7 @@ pub struct Draft {
 
 /// How long and how often a call may try.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Patience {
+pub struct CallLimits {
     /// The application gives up after this long.
     pub timeout: Option<Duration>,
     /// How many times a context may be executed again: without a number, without end. How many times an
@@ -45,7 +44,7 @@ pub struct Patience {
     pub retries: Option<u32>,
 }
 
-impl Patience {
+impl CallLimits {
     /// Whether there is no time at all.
     pub(super) fn is_over(&self) -> bool {
         self.timeout.is_some_and(|timeout| timeout.is_zero())
@@ -284,11 +283,11 @@ pub enum Answer {
     /// The locks that refused most transactions, in the partitions that one node serves.
     HotLocks(Vec<(PartitionId, HotLock)>),
     /// On which terms logs are kept.
-    Terms(Terms),
+    Terms(RetentionHolds),
     /// What one node's disk remembers of the record's logs.
-    Recollection(Box<Recollection>),
+    Recollection(Box<MetadataCopy>),
     /// Which release one node runs, and who keeps the cluster's record.
-    Standing(Box<NodeStanding>),
+    Standing(Box<NodeInfo>),
     /// What one node's partitions did in the last hour.
     Trend(NodeTrend),
     /// The names that logs have had.
@@ -296,12 +295,12 @@ pub enum Answer {
     /// What became of an attempt.
     Resolved(Resolution),
     /// The first page of a search.
-    Found(Found),
+    Found(SearchPage),
 }
 
 /// The first page of a search, verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Found {
+pub struct SearchPage {
     /// Which log was searched.
     pub log: CreationId,
     /// Where the search ends: where it was to, or at the log's end.
@@ -310,7 +309,7 @@ pub struct Found {
     pub page: Page,
 }
 
-impl Found {
+impl SearchPage {
     /// How many records the page has.
     pub fn matches(&self) -> usize {
         said_count(&self.page.records)

@@ -3,11 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use super::config::Partitions;
 use crate::id::{Generation, NodeId, PartitionId};
 use crate::io::Address;
 use crate::wire::{ClusterView, NodeView, PartitionView};
-
-use super::config::Partitions;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Cluster {

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crate::id::{ClusterKey, PartitionId};
 use crate::io::Address;
+use crate::io::tls::TlsFiles;
 use crate::limits::Limits;
 use crate::planted::Planted;
-use crate::secret::Secret;
-use crate::tls::TlsFiles;
+use crate::text::secret::Secret;
 use crate::wire::FeedMode;
 
 /// Which partitions a client mounts.
@@ -149,7 +149,7 @@ impl ClientConfig {
     ///
     /// ```
     /// use waltz_core::client::ClientConfig;
-    /// use waltz_core::tls::TlsFiles;
+    /// use waltz_core::io::tls::TlsFiles;
     ///
     /// let files = TlsFiles::new("ca.pem").certificate("service.pem", "service.key");
     /// let config = ClientConfig::new(["node-1.example:7400"]).tls(files);

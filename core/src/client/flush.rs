@@ -6,13 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::id::{Mark, PartitionId};
-use crate::time::Time;
-
 use super::base::Base;
 use super::call::{Answer, CallId, Unanswered};
 use super::partition::Partition;
 use super::requests::{MarkPurpose, Requests};
+use crate::id::{Mark, PartitionId};
+use crate::time::Time;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Flush {

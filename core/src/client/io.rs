@@ -1,17 +1,16 @@
 //! The inputs and effects that pass between the client's machine and its driver.
 
+use super::call::{
+    Answer, CallId, CallLimits, Conflict, Draft, Ending, Executed, Failure, FeedStart, InDoubt,
+    LogFork, Unanswered,
+};
+use super::config::Partitions;
 use crate::id::{CreationId, Mark, NodeId, PartitionId, TransactionId};
 use crate::io::{Address, ConnectionId, Report};
 use crate::query::Search;
 use crate::record::Run;
 use crate::time::Time;
 use crate::wire::{Frame, OperatorRequest};
-
-use super::call::{
-    Answer, CallId, Conflict, Draft, Ending, Executed, Failure, FeedStart, InDoubt, LogFork,
-    Patience, Unanswered,
-};
-use super::config::Partitions;
 
 /// One attachment to a partition, from when it was chosen until it no longer is. What comes back
 /// for an earlier one is ignored.
@@ -88,7 +87,7 @@ pub enum ClientInput {
         /// Where to append.
         partition: PartitionId,
         /// Its bounds.
-        patience: Patience,
+        patience: CallLimits,
     },
     /// Append once; ended like a context.
     Append {
@@ -101,7 +100,7 @@ pub enum ClientInput {
         /// The mark it was computed at; none: where the client's feed started.
         at: Option<Mark>,
         /// Its bounds; it is never tried again.
-        patience: Patience,
+        patience: CallLimits,
     },
     /// The application no longer wants a context or an append: what was not sent ends as
     /// cancelled, what was in doubt. One that has ended is not known any more.

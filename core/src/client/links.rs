@@ -8,19 +8,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::access::AccessRefusal;
-use crate::id::NodeId;
-use crate::io::{Address, ConnectionId, Level};
-use crate::membership::{ALL_LOGS, ALL_LOGS_OF_COPY, DEFAULT_LOG, WHILE_NAMED};
-use crate::time::Time;
-use crate::wire::{
-    ClientRequest, Frame, Hello, Message, Refusal, ServerReply, Version, Welcome, Who,
-};
-
 use super::base::Base;
 use super::cluster::Cluster;
 use super::config::Token;
 use super::io::ClientEffect;
+use crate::access::AccessRefusal;
+use crate::cluster::{ALL_LOGS, ALL_LOGS_OF_COPY, DEFAULT_LOG, WHILE_NAMED};
+use crate::id::NodeId;
+use crate::io::{Address, ConnectionId, Level};
+use crate::time::Time;
+use crate::wire::{
+    ClientRequest, Frame, Hello, Message, Refusal, ServerReply, Version, Welcome, Who,
+};
 
 /// A silent peer is asked whether it is there after this long.
 const PING_AFTER: Duration = Duration::from_secs(1);

@@ -32,13 +32,16 @@ mod partition;
 mod requests;
 
 pub use call::{
-    Answer, CallId, Conflict, Draft, Ending, Executed, Failure, FeedStart, Found, InDoubt, LogFork,
-    Patience, Resolution, Start, Unanswered,
+    Answer, CallId, CallLimits, Conflict, Draft, Ending, Executed, Failure, FeedStart, InDoubt,
+    LogFork, Resolution, SearchPage, Start, Unanswered,
 };
 pub use config::{ClientConfig, Partitions, Token};
 pub use io::{Attachment, ClientEffect, ClientInput, NodeQuestion, NotApplied};
 pub use machine::ClientMachine;
 pub use partition::{Obstacle, PartitionProgress};
+
+#[doc(hidden)]
+pub use crate::compat::old_client::*;
 
 #[cfg(any(test, feature = "planted-bugs"))]
 pub(crate) mod testing;

@@ -6,6 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::base::Base;
+use super::call::{Answer, CallId, SearchPage, Unanswered};
+use super::cluster::Cluster;
+use super::io::{Attachment, NodeQuestion};
+use super::links::Links;
+use super::partition::Violation;
 use crate::access::AccessRefusal;
 use crate::id::{Mark, NodeId, PartitionId, TransactionId};
 use crate::io::ConnectionId;
@@ -13,13 +19,6 @@ use crate::query::Search;
 use crate::record::RecordView;
 use crate::time::Time;
 use crate::wire::{ClientRequest, FetchRefusal, OperatorRefusal, OperatorRequest};
-
-use super::base::Base;
-use super::call::{Answer, CallId, Found, Unanswered};
-use super::cluster::Cluster;
-use super::io::{Attachment, NodeQuestion};
-use super::links::Links;
-use super::partition::Violation;
 
 /// How long to wait before asking again a server that does not serve the partition.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -200,7 +199,7 @@ impl Requests {
         base: &mut Base,
         conn: ConnectionId,
         number: u64,
-        found: Found,
+        found: SearchPage,
     ) -> Result<(), Violation> {
         let Some(What::Search { partition, search, .. }) = self.sent(conn, number) else {
             return Ok(());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use super::Patience;
+use super::CallLimits;
 use crate::id::{
     ClientId, Epoch, Generation, Mark, NodeId, PartitionId, ReplicaSet, ReqId, SessionId,
     SetVersion, TransactionId,
@@ -76,6 +76,6 @@ pub(crate) fn records(first: u64, by: &[(ClientId, u64)]) -> Bytes {
     run.freeze()
 }
 
-pub(crate) fn patience(timeout: Option<u64>, retries: Option<u32>) -> Patience {
-    Patience { timeout: timeout.map(seconds), retries }
+pub(crate) fn patience(timeout: Option<u64>, retries: Option<u32>) -> CallLimits {
+    CallLimits { timeout: timeout.map(seconds), retries }
 }

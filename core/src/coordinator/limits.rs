@@ -1,8 +1,7 @@
 //! The coordinator's limits: its whole state must fit one snapshot message, and that one frame's
 //! payload.
 
-use crate::coordinator::Key;
-use crate::coordinator::{CoordinatorRefusal, ToCoordinator};
+use crate::coordinator::{CoordinatorRefusal, Key, ToCoordinator};
 
 const KEY_BYTES: usize = 128;
 const VALUE_BYTES: usize = 128 << 10;

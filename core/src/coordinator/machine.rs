@@ -8,8 +8,10 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::coordinator::leases::{LEASE_GRACE, Leases};
-use crate::coordinator::{Change, Key, LeaseId, Revision, Snapshot, Versioned, limits};
-use crate::coordinator::{CoordinatorRefusal, FromCoordinator, ToCoordinator};
+use crate::coordinator::{
+    Change, CoordinatorRefusal, FromCoordinator, Key, LeaseId, Revision, Snapshot, ToCoordinator,
+    Versioned, limits,
+};
 use crate::io::{Caller, Context, Level};
 use crate::planted::{Planted, PlantedBug};
 use crate::time::Time;

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::{Key, LeaseId, Revision, Versioned};
-use crate::address::Address;
+use crate::io::address::Address;
 
 /// A node asks the coordinator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

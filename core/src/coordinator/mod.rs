@@ -1,7 +1,7 @@
 //! The embedded coordinator: versioned values with compare-and-set, leases, watches.
 //!
 //! Its state is a fold over the [`Change`]s in the log of the cluster's record, which the node that
-//! coordinates writes ([`council`](crate::council)). A request is decided at once
+//! coordinates writes ([`council`](crate::metadata_quorum)). A request is decided at once
 //! against everything decided before it; its answer and the events for watchers leave only when all
 //! of that is durable. So nobody ever sees a value that a crash could take back.
 //!

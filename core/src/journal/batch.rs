@@ -23,14 +23,13 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-use crate::crc::crc32c_append;
-use crate::encoding;
-use crate::id::Incarnation;
-
 use super::layout::{BLOCK_BYTES, Layout, align};
 use super::seal::{Sectors, encode_seal, seal_bytes};
 use super::segment::Identity;
 use super::{Entry, Place};
+use crate::codec::crc::crc32c_append;
+use crate::codec::encoding;
+use crate::id::Incarnation;
 
 pub(super) const BATCH_HEADER_BYTES: usize = 64;
 pub(super) const TABLE_ENTRY_BYTES: usize = 12;

@@ -2,8 +2,6 @@
 
 use bytes::{Buf, Bytes};
 
-use crate::planted::{Planted, PlantedBug};
-
 use super::batch::{BATCH_HEADER_BYTES, BatchHeader, TABLE_ENTRY_BYTES, entry_checksum};
 use super::damage::BatchFault;
 use super::found::FoundEntry;
@@ -11,6 +9,7 @@ use super::layout::{BLOCK_BYTES, Layout, align};
 use super::seal::{Seal, Sectors, encode_seal};
 use super::segment::{Identity, SegmentEnd};
 use super::{Place, SegmentHeader};
+use crate::planted::{Planted, PlantedBug};
 
 /// A segment's bytes, and what tells its batches from others.
 #[derive(Debug, Clone, Copy)]

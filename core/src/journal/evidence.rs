@@ -8,8 +8,7 @@ use super::decode::Contents;
 use super::layout::{BLOCK_BYTES, SEAL_STEP, SECTOR_BYTES, align};
 use super::seal::Seal;
 use super::segment::SegmentEnd;
-
-use crate::crc::crc32c;
+use crate::codec::crc::crc32c;
 
 /// Where the readable seals of a segment are, by the numbers of their batches.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -12,10 +12,9 @@
 
 use std::ops::Range;
 
-use crate::limits::Limits;
-
 use super::batch::{BATCH_HEADER_BYTES, TABLE_ENTRY_BYTES};
 use super::seal::SEAL_HEADER_BYTES;
+use crate::limits::Limits;
 
 /// Batches start at multiples of this; the header and its copy have one each for themselves.
 pub const BLOCK_BYTES: u32 = 4096;

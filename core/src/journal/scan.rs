@@ -19,14 +19,13 @@
 use bytes::Bytes;
 use thiserror::Error;
 
-use crate::planted::Planted;
-
 use super::damage::{BatchFault, Damage, Evidence, Fault, Lost, Torn};
 use super::decode::{Contents, Decoded};
 use super::evidence::Seals;
 use super::found::FoundBatch;
 use super::layout::segment_name;
 use super::segment::{Identity, SegmentEnd, SegmentHeader};
+use crate::planted::Planted;
 
 /// Walks the batches of one segment.
 #[derive(Debug, Clone, PartialEq, Eq)]

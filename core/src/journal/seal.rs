@@ -23,12 +23,11 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-use crate::crc::crc32c_append;
-use crate::id::Incarnation;
-
 use super::batch::{BATCH_HEADER_BYTES, BatchHeader};
 use super::layout::SECTOR_BYTES;
 use super::segment::Identity;
+use crate::codec::crc::crc32c_append;
+use crate::id::Incarnation;
 
 pub(super) const SEAL_HEADER_BYTES: usize = 64;
 const MAGIC: u32 = u32::from_le_bytes(*b"WSEA");

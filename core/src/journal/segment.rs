@@ -39,12 +39,11 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-use crate::crc::crc32c;
-use crate::id::{ClusterKey, Incarnation, NodeId, StorageId};
-use crate::version::Version;
-
 use super::header_error::HeaderError;
 use super::layout::{BLOCK_BYTES, Layout};
+use crate::codec::crc::crc32c;
+use crate::id::{ClusterKey, Incarnation, NodeId, StorageId};
+use crate::version::Version;
 
 const MAGIC: [u8; 8] = *b"WALTZSEG";
 /// How many bytes come before the checksum.

@@ -4,16 +4,15 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use crate::id::{
-    ClusterKey, Epoch, Incarnation, Mark, NodeId, PartitionId, SessionId, SetVersion, StorageId,
-};
-use crate::id::{CreationId, ReplicaSet, TransactionId};
-use crate::log::SetChange;
-use crate::planted::Planted;
-
 use super::batch::BatchHeader;
 use super::decode::Contents;
 use super::*;
+use crate::id::{
+    ClusterKey, CreationId, Epoch, Incarnation, Mark, NodeId, PartitionId, ReplicaSet, SessionId,
+    SetVersion, StorageId, TransactionId,
+};
+use crate::log::SetChange;
+use crate::planted::Planted;
 
 const SEGMENT_BYTES: u32 = 64 << 10;
 
@@ -133,14 +132,14 @@ fn a_segment_is_read_by_the_version_of_its_header() {
 
 /// An entry as it was found.
 #[derive(Debug, Clone, PartialEq)]
-struct Found {
+struct ScannedEntry {
     head: EntryHead,
     place: Option<Place>,
     body: Vec<u8>,
     is_damaged: bool,
 }
 
-impl From<FoundEntry<'_>> for Found {
+impl From<FoundEntry<'_>> for ScannedEntry {
     fn from(entry: FoundEntry<'_>) -> Self {
         let FoundEntry { head, place, body, is_damaged } = entry;
         Self { head, place, body: body.to_vec(), is_damaged }
@@ -148,11 +147,14 @@ impl From<FoundEntry<'_>> for Found {
 }
 
 /// All batches of a segment, and the scan at its end.
-fn scan(segment: &[u8], end: Option<SegmentEnd>) -> (Vec<Vec<Found>>, Vec<Damage>, SegmentScan) {
+fn scan(
+    segment: &[u8],
+    end: Option<SegmentEnd>,
+) -> (Vec<Vec<ScannedEntry>>, Vec<Damage>, SegmentScan) {
     let mut scan = SegmentScan::new(header(), Bytes::copy_from_slice(segment), end);
     let (mut batches, mut damaged) = (Vec::new(), Vec::new());
     while let Some(batch) = scan.next_batch().expect("all kinds of entries are known") {
-        batches.push(batch.entries.into_iter().map(Found::from).collect());
+        batches.push(batch.entries.into_iter().map(ScannedEntry::from).collect());
         damaged.extend(batch.damage);
     }
     (batches, damaged, scan)
@@ -193,7 +195,7 @@ fn a_damaged_batch_is_told_by_its_seal_and_written_again_as_it_is() {
     let (found, damaged, scan) = scan(&bytes, None);
     assert_eq!((scan.end(), scan.suspect(), scan.torn()), (whole.end(), None, None));
     assert_eq!((&found[0], &found[1][..2]), (&written[0], &written[1][..2]));
-    let expected = Found { body: Vec::new(), is_damaged: true, ..written[1][2].clone() };
+    let expected = ScannedEntry { body: Vec::new(), is_damaged: true, ..written[1][2].clone() };
     assert_eq!(found[1][2], expected);
     let [damage] = &damaged[..] else { panic!("one batch is damaged") };
     assert_eq!(damage.evidence, Evidence::Seal);

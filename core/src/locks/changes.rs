@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::table::Newest;
 use crate::id::Mark;
-use crate::lock::LockId;
+use crate::locks::LockId;
 
 /// One change of a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

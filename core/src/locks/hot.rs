@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::LockConflict;
 use crate::id::TransactionId;
-use crate::lock::LockId;
+use crate::locks::LockId;
 
 /// How many locks of a partition are counted.
 const PLACES: usize = 32;

@@ -17,21 +17,22 @@
 
 mod changes;
 mod hot;
+mod id;
 mod table;
 #[cfg(any(test, feature = "planted-bugs"))]
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 
+use changes::Changes;
+pub use hot::{HotLock, HotLocks};
+pub use id::{LockId, LockKind, NotALock};
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Mark, TransactionId};
-use crate::lock::LockId;
 use crate::planted::{Planted, PlantedBug};
 use crate::query::{Condition, HashedAlternative};
 use crate::record::RecordView;
-use changes::Changes;
-pub use hot::{HotLock, HotLocks};
 
 /// How much of a partition's log the lock table knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::id::Mark;
-use crate::lock::LockId;
+use crate::locks::LockId;
 
 /// A place of the map; one whose mark is [`Mark::NONE`] is free.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::id::{Mark, ReqId, TransactionId};
 use crate::limits::Limits;
-use crate::lock::{LockId, LockKind};
+use crate::locks::{LockId, LockKind};
 use crate::record::{Labels, NewRecord, RecordView};
 
 /// Locks of a record, and the mark it was computed at.

@@ -4,7 +4,8 @@
 use super::testing::Locks;
 use super::*;
 use crate::id::{ClientId, Generation, PartitionId, ReqId};
-use crate::lock::LockKind::{self, Append, Read, Write};
+use crate::locks::LockKind;
+use crate::locks::LockKind::{Append, Read, Write};
 
 fn with<T>(locks: &Locks, on: impl FnOnce(&RecordView<'_>) -> T) -> T {
     let bytes = locks.encode(ReqId {

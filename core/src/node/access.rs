@@ -5,9 +5,9 @@ use bytes::Bytes;
 
 use super::Body;
 use crate::access::{AccessConfig, AccessRefusal, Role};
+use crate::cluster::{CopyStep, Scope};
 use crate::id::ClientId;
 use crate::io::{ConnectionId, Context, Level};
-use crate::membership::{CopyStep, Scope};
 use crate::partition::refuse::refuse_appends;
 use crate::wire::{AppendRefusal, ClientRequest, Message, OperatorRequest, ServerReply};
 

@@ -5,11 +5,11 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 
 use super::Body;
+use crate::cluster::{CopyStep, Scope};
 use crate::id::{ClientId, Member, PartitionId};
+use crate::io::outputs::OutboundMessage;
 use crate::io::{ConnectionId, Context};
 use crate::locks::HotLock;
-use crate::membership::{CopyStep, Scope};
-use crate::outputs::Letter;
 use crate::partition::refuse::{refuse, refuse_appends};
 use crate::partition::server::{PartitionOutputs, PartitionServer};
 use crate::planted::PlantedBug;
@@ -154,7 +154,7 @@ impl Body {
         {
             let (mut outputs, busy) = (PartitionOutputs::new(), AppendRefusal::Busy);
             refuse_appends(client, (partition, mount), payload, &busy, |reply| {
-                outputs.send(Letter::reply(conn, reply));
+                outputs.send(OutboundMessage::reply(conn, reply));
             });
             return self.post(cx, outputs.letters);
         }

@@ -2,8 +2,8 @@
 
 use super::Body;
 use crate::access::{Rights, Role};
-use crate::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
-use crate::membership::is_system_consumer;
+use crate::cluster::is_system_consumer;
+use crate::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use crate::planted::PlantedBug;
 use crate::wire::{OperatorRefusal, OperatorRequest, Version};
 

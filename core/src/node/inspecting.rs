@@ -1,10 +1,10 @@
 //! The node's answers to an operator's tools.
 
 use super::Body;
+use crate::cluster::{Voters, seating};
 use crate::id::{Member, NodeId, PartitionId, ReplicaSet};
-use crate::membership::{Seats, seating};
 use crate::storage::Replica;
-use crate::wire::{NodeInspection, NodeRegistration, NodeStanding, ReplicaInspection};
+use crate::wire::{NodeInfo, NodeInspection, NodeRegistration, ReplicaInspection};
 
 impl Body {
     /// The cluster's record as this node knows it, and the replicas that it keeps.
@@ -30,9 +30,9 @@ impl Body {
     }
 
     /// This node's release, and where the cluster's record is and goes.
-    pub(super) fn standing(&self) -> NodeStanding {
+    pub(super) fn standing(&self) -> NodeInfo {
         let directory = self.agent.directory();
-        let current = directory.council().map(Seats::replicas);
+        let current = directory.council().map(Voters::replicas);
         let next = current.as_ref().filter(|_| self.may_move_record());
         let next = next.and_then(|current| seating(directory, current, &self.removed_keepers()));
         // A node that has started without a metadata quorum knows the voters only from its disk. If that disk is a new
@@ -42,7 +42,7 @@ impl Body {
                 |one: &Member| self.is_here(one.node) && self.storage.identity() != Some(*one);
             ReplicaSet(seats.replicas().0.into_iter().filter(|one| !is_former(one)).collect())
         });
-        NodeStanding {
+        NodeInfo {
             release: env!("CARGO_PKG_VERSION").to_owned(),
             keepers: current.or(on_disk).iter().flat_map(ReplicaSet::nodes).collect(),
             next_keepers: next.map(|next| next.nodes().collect()),

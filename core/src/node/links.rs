@@ -19,25 +19,24 @@ mod watch;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+pub(super) use access::Shown;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+pub(super) use watch::Loss;
+use watch::{Pulse, WatchTimes};
 
 use super::clock::Clocks;
 use crate::access::{AccessConfig, Rights, Role, TokenHash};
+use crate::cluster::Scope;
+use crate::diagnostics::measure::Connections;
 use crate::id::{ClientId, ClusterKey, NodeId, PartitionId};
 use crate::io::{Address, ConnectionId, Context, Effect, Level};
-use crate::measure::Connections;
-use crate::membership::Scope;
-use crate::repeats::Repeats;
+use crate::text::repeats::Repeats;
 use crate::time::Time;
 use crate::wire::{
     ClientRequest, Frame, Hello, Message, MessageError, Refusal, ReplicaRequest, ServerReply,
     Version, Who, records_for,
 };
-
-pub(super) use access::Shown;
-pub(super) use watch::Loss;
-use watch::{Pulse, WatchTimes};
 
 /// Whom this node keeps a connection to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Body;
 use crate::access::LogPattern;
+use crate::access::rate::TokenBucket;
+use crate::cluster::Scope;
 use crate::id::{LogId, PartitionId};
-use crate::membership::Scope;
-use crate::rate::TokenBucket;
 use crate::record::parse;
 use crate::time::Time;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::Body;
 use super::directory::hint;
+use crate::cluster::{ALL_LOGS_OF_COPY, LogRefusal, Scope, WHILE_NAMED};
 use crate::id::LogId;
 use crate::io::{ConnectionId, Context};
-use crate::membership::{ALL_LOGS_OF_COPY, LogRefusal, Scope, WHILE_NAMED};
 use crate::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply, Version};
 
 impl Body {

@@ -8,8 +8,8 @@ use super::Body;
 use super::links::Loss;
 use crate::id::{Epoch, NodeId, PartitionId, SessionId};
 use crate::io::{Context, Level};
+use crate::text::lists::LogNames;
 use crate::time::Time;
-use crate::words::LogNames;
 
 /// The nodes that were lost, until what this one took over from them is served again.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -1,9 +1,9 @@
 //! The measurements of a node, and whether the cluster needs what it keeps.
 
 use super::{Body, Node};
+use crate::cluster::{MissingReplicas, Scope};
+use crate::diagnostics::measure::Measurements;
 use crate::id::ReplicaSet;
-use crate::measure::Measurements;
-use crate::membership::{MissingReplicas, Scope};
 use crate::time::{Time, WallTime};
 use crate::wire::NodeTrend;
 

@@ -15,8 +15,9 @@ mod access;
 mod clients;
 mod clock;
 mod config;
-mod council;
 mod directory;
+mod disk_generation;
+mod duplicate_id;
 mod holds;
 mod inspecting;
 mod links;
@@ -24,14 +25,13 @@ mod log_rates;
 mod logs;
 mod lost_nodes;
 mod measure;
-mod namesake;
+mod metadata_quorum;
 mod operators;
 mod recent;
 mod recovered;
 mod replicas;
 mod returned;
-mod stamps;
-mod standstill;
+mod stall;
 mod tasks;
 mod timers;
 mod upgrade;
@@ -40,20 +40,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-
-use crate::coordinator::Coordinator;
-use crate::council::{Council, CouncilConfig, noted_stamps};
-use crate::id::{Mark, Member, NodeId, PartitionId, StorageId};
-use crate::io::{Address, Caller, ConnectionId, Context, Effect, Input, Ticket, Tickets};
-use crate::journal::Place;
-use crate::measure::Trend;
-use crate::membership::{Agent, AgentConfig, Control, Scope};
-use crate::partition::server::{PartitionConfig, PartitionServer};
-use crate::storage::Storage;
-use crate::time::{Random, Time};
-use crate::wire::{ClusterView, ToReplica, Version};
-use crate::words::LogNames;
 pub use config::{CoordinatorAt, NodeConfig, Roles};
 pub use links::LinkConfig;
 use links::{Links, Peer, Shown};
@@ -64,10 +50,24 @@ use operators::Operators;
 use recent::RecentRecords;
 pub use recovered::Recovered;
 use returned::Returned;
-use standstill::Standstill;
+use serde::{Deserialize, Serialize};
+use stall::StallReport;
 use tasks::Task;
 use timers::{Alarm, Timers};
 pub use upgrade::STOPS_TO_UPGRADE;
+
+use crate::cluster::{Agent, AgentConfig, Control, Scope};
+use crate::coordinator::Coordinator;
+use crate::diagnostics::measure::Trend;
+use crate::id::{Mark, Member, NodeId, PartitionId, StorageId};
+use crate::io::{Address, Caller, ConnectionId, Context, Effect, Input, Ticket, Tickets};
+use crate::journal::Place;
+use crate::metadata_quorum::{MetadataQuorum, MetadataQuorumConfig, noted_stamps};
+use crate::partition::server::{PartitionConfig, PartitionServer};
+use crate::storage::Storage;
+use crate::text::lists::LogNames;
+use crate::time::{Random, Time};
+use crate::wire::{ClusterView, ToReplica, Version};
 
 /// For how many tasks there is room between turns; what a burst took beside is given back.
 const KEPT_TASKS: usize = 256;
@@ -85,7 +85,7 @@ pub struct Node {
 struct Body {
     config: NodeConfig,
     storage: Storage,
-    council: Council,
+    council: MetadataQuorum,
     agent: Agent,
     links: Links,
     partitions: BTreeMap<PartitionId, Box<PartitionServer>>,
@@ -111,7 +111,7 @@ struct Body {
     /// What was taken over and has not opened yet.
     takeovers: Takeovers,
     trend: Trend,
-    standstill: Standstill,
+    standstill: StallReport,
     returned: Returned,
     /// Who asks replicas here while it is not known whether the disk was set back.
     waiting: BTreeMap<(Caller, PartitionId), (ToReplica, Bytes)>,
@@ -161,7 +161,7 @@ impl Node {
             config.links,
             config.access.clone(),
         );
-        let council = CouncilConfig {
+        let council = MetadataQuorumConfig {
             member: Member { node: config.node, storage },
             address: config.address.clone(),
             seeds: match &config.coordinator {
@@ -178,7 +178,7 @@ impl Node {
             (replica.creation(), replica.summary().set().clone(), replica.promise())
         });
         let body = Body {
-            council: Council::new(council, coordinator, record),
+            council: MetadataQuorum::new(council, coordinator, record),
             storage: replicas,
             agent,
             links,
@@ -195,7 +195,7 @@ impl Node {
             replaced: BTreeSet::new(),
             takeovers: Takeovers::default(),
             trend: Trend::default(),
-            standstill: Standstill::default(),
+            standstill: StallReport::default(),
             returned: Returned::default(),
             waiting: BTreeMap::new(),
             stamped_at: None,
@@ -307,7 +307,7 @@ impl Body {
         self.storage.start(cx);
         let is_inside = !matches!(self.config.coordinator, CoordinatorAt::Outside { .. });
         if is_inside {
-            self.with_council(cx, Council::start);
+            self.with_council(cx, MetadataQuorum::start);
         }
     }
 
@@ -348,7 +348,7 @@ impl Body {
         while let Some(alarm) = self.timers.due(cx.now) {
             match alarm {
                 Alarm::Links => self.with_links(|links, events| links.on_timer(cx, events)),
-                Alarm::Council => self.with_council(cx, Council::on_timer),
+                Alarm::Council => self.with_council(cx, MetadataQuorum::on_timer),
                 Alarm::Agent => {
                     let (mut out, mut events) = (Vec::new(), Vec::new());
                     self.agent.on_timer(cx, &mut out, &mut events);
@@ -395,7 +395,7 @@ impl Body {
                 server.trim_due(cx, is_current, out);
             });
         }
-        self.with_council(cx, Council::flush);
+        self.with_council(cx, MetadataQuorum::flush);
         self.run_tasks(cx);
         self.settle(cx);
         for partition in std::mem::take(&mut self.touched) {

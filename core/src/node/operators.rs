@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Body;
+use crate::cluster::{CopyStep, Edit, EditId, edits_of, edits_of_restore};
 use crate::io::{ConnectionId, Context};
-use crate::membership::{CopyStep, Edit, EditId, edits_of, edits_of_restore};
 use crate::planted::PlantedBug;
 use crate::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply, Version};
 
@@ -26,7 +26,7 @@ type Asked = (ConnectionId, u64);
 /// What operators asked for and has not ended.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Operators {
-    wishes: BTreeMap<Asked, Wish>,
+    wishes: BTreeMap<Asked, PendingRequest>,
     /// Whose part an edit is.
     edits: BTreeMap<EditId, Asked>,
     /// The connections of restores, whose requests are refused after a takeover.
@@ -45,14 +45,14 @@ impl Operators {
 
 /// One request: steps, the parts of each of which are recorded in any order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Wish {
+struct PendingRequest {
     /// Not asked for yet, in order: what is left of this step, and the steps after it.
     left: VecDeque<VecDeque<Edit>>,
     /// On their way, all of one step.
     waiting: BTreeSet<EditId>,
 }
 
-impl Wish {
+impl PendingRequest {
     fn new(steps: Vec<Vec<Edit>>) -> Self {
         Self { left: steps.into_iter().map(VecDeque::from).collect(), waiting: BTreeSet::new() }
     }
@@ -95,7 +95,7 @@ impl Body {
         let recovered = allowed.and_then(|()| self.recover_record(cx, &request));
         match recovered.and_then(|()| edits_of(self.agent.directory(), request)) {
             Ok(steps) => {
-                self.operators.wishes.insert((conn, call), Wish::new(steps));
+                self.operators.wishes.insert((conn, call), PendingRequest::new(steps));
                 self.go_on(cx, (conn, call));
             }
             Err(refusal) => self.tell_operator(cx, (conn, call), Err(refusal)),

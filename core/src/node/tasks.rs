@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 
 use super::Body;
 use super::links::{LinkEvent, Links, Origin, Peer};
-use crate::council::Council;
+use crate::cluster::AgentEvent;
 use crate::id::{NodeId, PartitionId};
+use crate::io::outputs::OutboundMessage;
 use crate::io::{Caller, ConnectionId, Context, CoordinatorEvent, Effect, Level};
-use crate::membership::AgentEvent;
-use crate::outputs::Letter;
+use crate::metadata_quorum::MetadataQuorum;
 use crate::partition::server::{PartitionOutput, PartitionOutputs, PartitionServer};
 use crate::sequencer::Driver;
 use crate::wire::{
@@ -119,19 +119,19 @@ impl Body {
 
     /// Posts letters. No machine is told anything meanwhile, so that letters leave in the order in which
     /// they were written.
-    pub(super) fn post(&mut self, cx: &mut Context<'_>, letters: Vec<Letter>) {
+    pub(super) fn post(&mut self, cx: &mut Context<'_>, letters: Vec<OutboundMessage>) {
         for letter in letters {
             match letter {
-                Letter::ToReplica { node, request, payload } if self.is_here(node) => {
+                OutboundMessage::ToReplica { node, request, payload } if self.is_here(node) => {
                     self.ask_replica(cx, Caller::Local, request, payload);
                 }
-                Letter::ToReplica { node, request, payload } => {
+                OutboundMessage::ToReplica { node, request, payload } => {
                     self.links.send_to(cx, Peer::Node(node), &Message::ToReplica(request), payload);
                 }
-                Letter::Reply { conn, reply, payload } => {
+                OutboundMessage::Reply { conn, reply, payload } => {
                     self.reply(cx, conn, reply, payload);
                 }
-                Letter::ReadArchive { ticket, read } => {
+                OutboundMessage::ReadArchive { ticket, read } => {
                     cx.effects.push(Effect::ReadArchive { ticket, read });
                 }
             }
@@ -229,7 +229,7 @@ impl Body {
                 if !self.council.is_hosting() {
                     self.agent.on_disconnected();
                 }
-                self.with_council(cx, Council::on_lost);
+                self.with_council(cx, MetadataQuorum::on_lost);
             }
             LinkEvent::Up(Peer::Node(node), version) => {
                 self.introduce(cx, Peer::Node(node));

@@ -5,10 +5,10 @@
 //! newest version.
 
 use super::{Body, Recovered};
-use crate::council::noted_recollection;
 use crate::id::{LogId, NodeId, PartitionId};
 use crate::io::{ConnectionId, Context};
 use crate::journal::HeaderVersion;
+use crate::metadata_quorum::noted_recollection;
 use crate::wire::{OperatorRefusal, Version};
 
 /// The reason with which a node stops in order to be started with the newest protocol version.

@@ -12,7 +12,7 @@ use super::server::PartitionOutputs;
 use super::serving::Serving;
 use crate::id::{Mark, ReqId};
 use crate::io::ConnectionId;
-use crate::outputs::Letter;
+use crate::io::outputs::OutboundMessage;
 use crate::planted::PlantedBug;
 use crate::record::RecordView;
 use crate::sequencer::SequencerOutputs;
@@ -151,5 +151,5 @@ fn answer(
     result: Result<(), OperatorRefusal>,
     outputs: &mut PartitionOutputs,
 ) {
-    outputs.send(Letter::reply(conn, ServerReply::Operated { call, result }));
+    outputs.send(OutboundMessage::reply(conn, ServerReply::Operated { call, result }));
 }

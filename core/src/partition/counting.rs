@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
+use crate::diagnostics::measure::PartitionCounts;
 use crate::id::{Mark, TransactionId};
-use crate::measure::PartitionCounts;
 use crate::record::Run;
 use crate::time::Time;
 

@@ -3,19 +3,19 @@
 
 use std::collections::BTreeSet;
 
-use super::former::Question;
+use serde::{Deserialize, Serialize};
+
+use super::inherited::Question;
 use super::mounts::MountsOutputs;
 use super::retention::RetentionConfig;
 use super::server::{PartitionOutput, PartitionOutputs, PartitionServer, State};
 use super::serving::{RETENTION_READ, WAITING_READ};
-use serde::{Deserialize, Serialize};
-
+use crate::cluster::{LogSettings, Target};
 use crate::id::{Fork, Mark, NodeId, ReplicaSet};
+use crate::io::outputs::OutboundMessage;
 use crate::io::{ConnectionId, Context};
-use crate::lineage::{Descent, Forks};
 use crate::log::SetChange;
-use crate::membership::{LogSettings, Target};
-use crate::outputs::Letter;
+use crate::log::lineage::{Descent, Forks};
 use crate::planted::PlantedBug;
 use crate::sequencer::{Driver, Sequencer};
 use crate::wire::{OperatorRefusal, OperatorRequest, PartitionStatus, ServerReply};
@@ -154,7 +154,7 @@ impl PartitionServer {
             _ => Err(OperatorRefusal::NotOwner),
         };
         let reply = ServerReply::Operated { call, result };
-        outputs.send(Letter::reply(conn, reply));
+        outputs.send(OutboundMessage::reply(conn, reply));
     }
 
     /// Trims what the configuration lets go at the end of a turn. Nothing goes unless the instructions are

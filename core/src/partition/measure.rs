@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use super::server::{PartitionServer, State};
+use crate::diagnostics::measure::{
+    MountMeasurements, PartitionCounts, PartitionMeasurements, ServingState,
+};
 use crate::id::Mark;
 use crate::locks::HotLock;
-use crate::measure::{MountMeasurements, PartitionCounts, PartitionMeasurements, ServingState};
 use crate::sequencer::Sequencer;
 use crate::time::WallTime;
 use crate::wire::ConsumerLag;

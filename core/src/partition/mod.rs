@@ -8,13 +8,13 @@
 mod archive;
 mod copying;
 mod counting;
-mod former;
+mod inherited;
 pub mod instructions;
 mod measure;
 pub mod mounts;
-mod patience;
 mod rebuild;
 pub(crate) mod refuse;
+mod replica_timeout;
 pub mod retention;
 #[cfg(test)]
 mod retention_tests;

@@ -6,7 +6,7 @@ use super::archive::Archive;
 use super::copying::Copying;
 use super::counting::Admissions;
 use super::mounts::Mounts;
-use super::patience::Opening;
+use super::replica_timeout::Opening;
 use super::retention::Retention;
 use super::searches::Searches;
 use super::server::{PartitionConfig, PartitionOutput, PartitionOutputs, PartitionServer, State};

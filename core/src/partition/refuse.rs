@@ -3,7 +3,7 @@
 use super::server::PartitionOutputs;
 use crate::id::{ClientId, MountId, PartitionId};
 use crate::io::ConnectionId;
-use crate::outputs::Letter;
+use crate::io::outputs::OutboundMessage;
 use crate::record::parse;
 use crate::wire::{
     AppendRefusal, ClientRequest, FetchRefusal, MountRefusal, OperatorRefusal, ServerReply,
@@ -18,7 +18,7 @@ pub(crate) fn refuse(
     reason: &MountRefusal,
     outputs: &mut PartitionOutputs,
 ) {
-    let mut reply = |reply| outputs.send(Letter::reply(conn, reply));
+    let mut reply = |reply| outputs.send(OutboundMessage::reply(conn, reply));
     match request {
         ClientRequest::Mount { partition, mount, .. }
         | ClientRequest::MountLog { partition, mount, .. }

@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::former::{Former, Question};
+use super::inherited::{InheritedLog, Question};
+use crate::cluster::LogSettings;
 use crate::id::{Mark, TransactionId};
-use crate::membership::LogSettings;
 use crate::time::{Time, WallTime};
 
 /// A sample is taken this many times in what is to be kept.
@@ -74,7 +74,7 @@ pub(super) struct Retention {
     consumed: Option<Mark>,
     looked: Time,
     /// What was there before the session, while any of it is left.
-    former: Option<Former>,
+    former: Option<InheritedLog>,
 }
 
 impl Retention {
@@ -83,7 +83,7 @@ impl Retention {
         let newest = Sample { at: now, committed, bytes: 0 };
         // Where nothing goes by them, no samples are taken.
         let (samples, former) = match config.bytes.is_some() || config.age.is_some() {
-            true => ([newest].into(), Some(Former::new(committed))),
+            true => ([newest].into(), Some(InheritedLog::new(committed))),
             false => (VecDeque::new(), None),
         };
         Self { config, newest, samples, consumed: None, looked: now, former }
@@ -138,7 +138,7 @@ impl Retention {
         // Both bytes and time ascend with the samples: those that are due come first.
         let count = self.samples.partition_point(is_due);
         let due = count.checked_sub(1).map_or(Mark::NONE, |last| self.samples[last].committed);
-        let due = due.max(self.former.as_ref().map_or(Mark::NONE, Former::due));
+        let due = due.max(self.former.as_ref().map_or(Mark::NONE, InheritedLog::due));
         let due = match self.consumed {
             Some(slowest) if consumed => due.max(forgotten).min(slowest),
             Some(slowest) => due.min(slowest),
@@ -183,7 +183,7 @@ impl Retention {
 
     /// When something may be due although nothing more is committed.
     pub(super) fn deadline(&self) -> Option<Time> {
-        let former = self.former.as_ref().and_then(Former::deadline);
+        let former = self.former.as_ref().and_then(InheritedLog::deadline);
         // While a consumer holds the oldest back, there is no use in looking all the time.
         let sampled = self
             .config

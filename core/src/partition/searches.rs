@@ -13,7 +13,7 @@ use super::server::PartitionOutputs;
 use super::serving::Serving;
 use crate::id::{CreationId, Mark};
 use crate::io::ConnectionId;
-use crate::outputs::Letter;
+use crate::io::outputs::OutboundMessage;
 use crate::planted::{Planted, PlantedBug};
 use crate::query::{Order, Page, Search};
 use crate::sequencer::SequencerOutputs;
@@ -37,13 +37,13 @@ struct SearchCall {
 }
 
 impl SearchCall {
-    fn refused(&self, reason: FetchRefusal) -> Letter {
-        Letter::reply(self.conn, ServerReply::FetchRefused { call: self.call, reason })
+    fn refused(&self, reason: FetchRefusal) -> OutboundMessage {
+        OutboundMessage::reply(self.conn, ServerReply::FetchRefused { call: self.call, reason })
     }
 
-    fn answer(&self, log: CreationId, Page { reached, records }: Page) -> Letter {
+    fn answer(&self, log: CreationId, Page { reached, records }: Page) -> OutboundMessage {
         let reply = ServerReply::Found { call: self.call, log, upto: self.search.upto, reached };
-        Letter::Reply { conn: self.conn, reply, payload: records }
+        OutboundMessage::Reply { conn: self.conn, reply, payload: records }
     }
 
     /// Whether its next page lies in what was trimmed.

@@ -19,22 +19,22 @@ use serde::{Deserialize, Serialize};
 
 use super::instructions::Instructions;
 use super::mounts::{MountName, MountRequest, MountsConfig, MountsOutputs, NamedLog};
-use super::patience::Opening;
 use super::refuse::refuse;
+use super::replica_timeout::Opening;
 use super::retention::RetentionConfig;
 use super::serving::{Append, Serving};
 use super::times::Times;
+use crate::cluster::CopyStep;
+use crate::diagnostics::measure::PartitionCounts;
 use crate::id::{
     ClientId, CreationId, Epoch, Fork, Generation, Mark, NodeId, PartitionId, ReqId, SessionId,
 };
+use crate::io::outputs::{OutboundMessage, Outputs};
 use crate::io::{ConnectionId, Context, Level};
 use crate::limits::Limits;
-use crate::lineage::{ForkPoint, Lineage};
 use crate::locks::{LockTable, LockWindow};
 use crate::log::SetChange;
-use crate::measure::PartitionCounts;
-use crate::membership::CopyStep;
-use crate::outputs::{Letter, Outputs};
+use crate::log::lineage::{ForkPoint, Lineage};
 use crate::planted::{Planted, PlantedBug};
 use crate::sequencer::{Driver, Sequencer, SequencerConfig, SequencerOutput, SequencerOutputs};
 use crate::time::Time;
@@ -460,7 +460,7 @@ impl PartitionServer {
 }
 
 impl Driver for PartitionServer {
-    type News = PartitionOutput;
+    type Event = PartitionOutput;
 
     fn sequencer_mut(&mut self) -> Option<&mut Sequencer> {
         match &mut self.state {
@@ -477,7 +477,7 @@ impl Driver for PartitionServer {
         outputs: &mut PartitionOutputs,
     ) -> Vec<SequencerOutput> {
         for letter in &said.letters {
-            let Letter::ToReplica { request, payload, .. } = letter else { continue };
+            let OutboundMessage::ToReplica { request, payload, .. } = letter else { continue };
             if matches!(request.request, ReplicaRequest::Repair { .. }) {
                 self.counted().repairs += 1;
             }

@@ -15,12 +15,12 @@ use super::searches::Searches;
 use super::server::{PartitionOutput, PartitionOutputs};
 use super::times::Times;
 use super::waiting::Waiting;
+use crate::diagnostics::measure::PartitionCounts;
 use crate::id::{Generation, Mark, PartitionId, SessionId};
+use crate::io::outputs::OutboundMessage;
 use crate::io::{ArchiveRead, ArchiveTicket};
 use crate::limits::Limits;
 use crate::locks::LockTable;
-use crate::measure::PartitionCounts;
-use crate::outputs::Letter;
 use crate::planted::{Planted, PlantedBug};
 use crate::query::Condition;
 use crate::record::{RecordView, Run, TIME_BYTES, parse};
@@ -191,9 +191,9 @@ impl Serving {
     }
 
     /// Asks the archive for what a read wants.
-    pub(super) fn archive_letter(&self, request: u64, read: ArchiveRead) -> Letter {
+    pub(super) fn archive_letter(&self, request: u64, read: ArchiveRead) -> OutboundMessage {
         let (partition, session) = (self.partition, self.sequencer.session());
-        Letter::ReadArchive { ticket: ArchiveTicket { partition, session, request }, read }
+        OutboundMessage::ReadArchive { ticket: ArchiveTicket { partition, session, request }, read }
     }
 
     /// Numbers the records of one frame, or says of each why not.
@@ -264,7 +264,7 @@ impl Serving {
                     let (first, last) = (req_id.sequence, req_id.sequence);
                     let reply =
                         ServerReply::AppendRefused { partition, mount, first, last, reason };
-                    outputs.send(Letter::reply(conn, reply));
+                    outputs.send(OutboundMessage::reply(conn, reply));
                 }
                 None => self.sequence(append, &record, time, outputs),
             }

@@ -8,7 +8,7 @@ use crate::id::{
     ClientId, Epoch, Generation, Mark, NodeId, PartitionId, ReqId, SessionId, TransactionId,
 };
 use crate::limits::Limits;
-use crate::lock::{LockId, LockKind};
+use crate::locks::{LockId, LockKind};
 use crate::record::{Encoding, Labels, NewRecord, RecordView, Run, RunWriter};
 use crate::time::WallTime;
 

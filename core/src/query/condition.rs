@@ -6,7 +6,7 @@
 use std::fmt;
 
 use super::{PARTS, Query};
-use crate::lock::LockId;
+use crate::locks::LockId;
 
 /// How many digits a hash has.
 const DIGITS: usize = 16;

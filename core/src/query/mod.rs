@@ -8,13 +8,13 @@ mod search;
 #[cfg(test)]
 mod tests;
 
+pub use condition::{Condition, HashedAlternative};
+pub use search::{Order, Page, Search};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::lock::{LockId, LockKind};
+use crate::locks::{LockId, LockKind};
 use crate::record::RecordView;
-pub use condition::{Condition, HashedAlternative};
-pub use search::{Order, Page, Search};
 
 /// How many alternatives, events and locks a query has at most, all together. With [`NAME_BYTES`] this keeps
 /// a search within the head of a frame.
@@ -26,7 +26,7 @@ const NAME_BYTES: usize = 2048;
 /// matches one of the alternatives.
 ///
 /// ```
-/// use waltz_core::lock::LockId;
+/// use waltz_core::locks::LockId;
 /// use waltz_core::query::Query;
 ///
 /// let (course, student) = (LockId::new("course", 7), LockId::new("student", 12));

@@ -32,10 +32,10 @@ use serde::{Deserialize, Serialize};
 
 use super::labels::LabelsView;
 use super::{Body, RecordError, RecordHead, RecordView, u16_at, u32_at, u64_at};
-use crate::crc::crc32c;
+use crate::codec::crc::crc32c;
+use crate::codec::varint;
 use crate::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
 use crate::time::WallTime;
-use crate::varint;
 
 /// Set in the length of a bundle, and never in that of a record by itself.
 const IS_BUNDLE: u32 = 1 << 31;

@@ -2,13 +2,15 @@
 
 use bytes::Bytes;
 
-use super::{Encoding, HEADER_BYTES, RecordError, RecordHead, RecordView, Run, RunWriter};
-use super::{Labels, NewRecord, Records, bundle, known_to, parse};
+use super::{
+    Encoding, HEADER_BYTES, Labels, NewRecord, RecordError, RecordHead, RecordView, Records, Run,
+    RunWriter, bundle, known_to, parse,
+};
 use crate::id::{
     ClientId, Epoch, Generation, Mark, NodeId, PartitionId, ReqId, SessionId, TransactionId,
 };
 use crate::limits::Limits;
-use crate::lock::{LockId, LockKind};
+use crate::locks::{LockId, LockKind};
 use crate::time::WallTime;
 use crate::version::Version;
 

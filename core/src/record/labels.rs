@@ -16,7 +16,7 @@ use bytes::{BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::lock::LockId;
+use crate::locks::LockId;
 use crate::query::{Condition, Query};
 
 /// How many bytes say how long something is.

@@ -22,18 +22,18 @@ mod run;
 mod writer;
 
 use bytes::{Bytes, BytesMut};
-use serde::{Deserialize, Serialize};
-use thiserror::Error;
-
-use crate::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
-use crate::lock::{LockId, LockKind};
-use crate::time::WallTime;
-use crate::version::Version;
 pub use labels::{Labels, LabelsView, ReservedLabel};
 pub use plain::{HEADER_BYTES, NewRecord, TIME_BYTES, append_with_id};
 pub(crate) use run::said_count;
 pub use run::{Records, Run, parse, said_extent};
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
 pub use writer::{Encoding, RunWriter};
+
+use crate::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
+use crate::locks::{LockId, LockKind};
+use crate::time::WallTime;
+use crate::version::Version;
 
 /// Why bytes are not a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]

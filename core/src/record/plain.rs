@@ -25,10 +25,10 @@ use bytes::{BufMut, BytesMut};
 
 use super::labels::{LENGTH_BYTES, Labels, LabelsView};
 use super::{Body, RecordError, RecordHead, RecordView, u16_at, u32_at, u64_at};
-use crate::crc::crc32c;
+use crate::codec::crc::crc32c;
 use crate::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
 use crate::limits::Limits;
-use crate::lock::{LockId, LockKind};
+use crate::locks::{LockId, LockKind};
 use crate::time::WallTime;
 use crate::version::Version;
 

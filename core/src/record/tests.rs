@@ -5,7 +5,7 @@ use crate::id::{
     ClientId, Epoch, Generation, Mark, NodeId, PartitionId, ReqId, SessionId, TransactionId,
 };
 use crate::limits::Limits;
-use crate::lock::{LockId, LockKind};
+use crate::locks::{LockId, LockKind};
 use crate::time::WallTime;
 use crate::version::Version;
 

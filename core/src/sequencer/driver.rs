@@ -5,13 +5,13 @@ use bytes::Bytes;
 use super::{Sequencer, SequencerOutput, SequencerOutputs};
 use crate::id::NodeId;
 use crate::io::Context;
-use crate::outputs::Outputs;
+use crate::io::outputs::Outputs;
 use crate::wire::{FromReplica, Version};
 
 /// A machine that has sessions over a log, one at a time. It says what their outputs mean to it.
 pub(crate) trait Driver {
     /// What it wants of its node.
-    type News;
+    type Event;
 
     /// Its session, if it has one.
     fn sequencer_mut(&mut self) -> Option<&mut Sequencer>;
@@ -22,14 +22,14 @@ pub(crate) trait Driver {
         cx: &mut Context<'_>,
         output: SequencerOutput,
         next: &mut SequencerOutputs,
-        out: &mut Outputs<Self::News>,
+        out: &mut Outputs<Self::Event>,
     );
 
     /// Passes the session's letters on, and returns its other outputs.
     fn pass_on(
         &mut self,
         said: SequencerOutputs,
-        out: &mut Outputs<Self::News>,
+        out: &mut Outputs<Self::Event>,
     ) -> Vec<SequencerOutput> {
         out.pass_on(said)
     }
@@ -39,7 +39,7 @@ pub(crate) trait Driver {
         &mut self,
         cx: &mut Context<'_>,
         said: SequencerOutputs,
-        out: &mut Outputs<Self::News>,
+        out: &mut Outputs<Self::Event>,
     ) {
         let mut said = self.pass_on(said, out);
         while !said.is_empty() {
@@ -55,7 +55,7 @@ pub(crate) trait Driver {
     fn with_sequencer(
         &mut self,
         cx: &mut Context<'_>,
-        out: &mut Outputs<Self::News>,
+        out: &mut Outputs<Self::Event>,
         act: impl FnOnce(&mut Sequencer, &mut SequencerOutputs),
     ) {
         if let Some(sequencer) = self.sequencer_mut() {
@@ -71,7 +71,7 @@ pub(crate) trait Driver {
         cx: &mut Context<'_>,
         node: NodeId,
         version: Option<Version>,
-        out: &mut Outputs<Self::News>,
+        out: &mut Outputs<Self::Event>,
     ) {
         let now = cx.now;
         self.with_sequencer(cx, out, |sequencer, said| match version {
@@ -87,7 +87,7 @@ pub(crate) trait Driver {
         node: NodeId,
         message: FromReplica,
         payload: Bytes,
-        out: &mut Outputs<Self::News>,
+        out: &mut Outputs<Self::Event>,
     ) {
         let now = cx.now;
         self.with_sequencer(cx, out, |sequencer, said| {

@@ -47,25 +47,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-
-use crate::id::{CreationId, Mark, NodeId, PartitionId, ReplicaSet, SessionId, TransactionId};
-use crate::lineage::ForkPoint;
-use crate::log::{LogSummary, SetChange};
-use crate::outputs::Letter;
-use crate::query::Page;
-use crate::record::{Encoding, RecordView, Run, TIME_BYTES};
-use crate::time::{Time, WallTime};
-use crate::wire::{ReplicaAnswer, ReplicaRequest, ToReplica, Version};
 use choose::{Vote, Votes};
+pub use config::SequencerConfig;
+pub(crate) use driver::Driver;
+pub use output::{SequencerOutput, SequencerOutputs};
 use pipeline::Pipeline;
 use progress::{Progress, Stage};
 use quorums::Round;
 use reads::{ReadPurpose, ReplicaReads};
+use serde::{Deserialize, Serialize};
 
-pub use config::SequencerConfig;
-pub(crate) use driver::Driver;
-pub use output::{SequencerOutput, SequencerOutputs};
+use crate::id::{CreationId, Mark, NodeId, PartitionId, ReplicaSet, SessionId, TransactionId};
+use crate::io::outputs::OutboundMessage;
+use crate::log::lineage::ForkPoint;
+use crate::log::{LogSummary, SetChange};
+use crate::query::Page;
+use crate::record::{Encoding, RecordView, Run, TIME_BYTES};
+use crate::time::{Time, WallTime};
+use crate::wire::{ReplicaAnswer, ReplicaRequest, ToReplica, Version};
 
 /// The phase of a session.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -383,7 +382,7 @@ impl Sequencer {
         assert!(request.since() <= self.replicas[&node].speaks, "{node}: {request:?}");
         let (partition, creation, session) = (self.partition, self.creation, self.session);
         let request = ToReplica { partition, creation, session, request };
-        outputs.send(Letter::ToReplica { node, request, payload });
+        outputs.send(OutboundMessage::ToReplica { node, request, payload });
     }
 }
 

@@ -10,9 +10,9 @@ use super::choose::{
     Choice, Suspects, Vote, Votes, choose, choose_by_force, choose_within_room, known_up_to,
 };
 use super::{Phase, Progress, Sequencer, SequencerOutput, SequencerOutputs, Stage};
-use crate::hash::stable_hash;
+use crate::codec::hash::stable_hash;
 use crate::id::{Mark, Member, NodeId, ReplicaSet, SetVersion, TransactionId};
-use crate::lineage::ForkPoint;
+use crate::log::lineage::ForkPoint;
 use crate::log::{LogSummary, SetChange};
 use crate::planted::PlantedBug;
 use crate::time::Time;

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Mark, NodeId, SessionId};
-use crate::lineage::ForkPoint;
+use crate::io::outputs::Outputs;
 use crate::log::SetChange;
-use crate::outputs::Outputs;
+use crate::log::lineage::ForkPoint;
 use crate::query::Page;
 use crate::record::Run;
 use crate::wire::FetchRefusal;

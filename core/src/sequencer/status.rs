@@ -1,8 +1,8 @@
 //! The status of a session's replicas, for people and for code that watches sessions.
 
 use super::{Phase, Progress, Sequencer, Stage};
+use crate::diagnostics::measure::ReplicaProgress;
 use crate::id::{Mark, NodeId};
-use crate::measure::ReplicaProgress;
 use crate::wire::ReplicaStatus;
 
 impl Sequencer {

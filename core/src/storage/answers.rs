@@ -7,11 +7,10 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
+use super::{Asker, StorageReply};
 use crate::id::SessionId;
 use crate::io::{Caller, Ticket};
 use crate::wire::ReplicaAnswer;
-
-use super::{Asker, StorageReply};
 
 /// What becomes of an answer that waited, once all that it speaks of is durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,6 +10,10 @@ mod growth;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::ranges::{RangeMap, named_ranges};
+use super::refusal::Refusal;
+use super::searches::SearchIndex;
+use super::{Asker, ReplayError, Replica, named};
 use crate::id::{Mark, SessionId, StorageId, TransactionId};
 use crate::io::Caller;
 use crate::journal::{Entry, EntryHead};
@@ -18,15 +22,9 @@ use crate::planted::{Planted, PlantedBug};
 use crate::record::Run;
 use crate::wire::{ReplicaAnswer, ReplicaRequest};
 
-use super::ranges::{RangeMap, named_ranges};
-use super::refusal::Refusal;
-use super::searches::SearchIndex;
-use super::{Asker, named};
-use super::{ReplayError, Replica};
-
 /// The terms of every decision, beside the replica itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Terms {
+pub(super) struct DecisionContext {
     /// This disk.
     pub(super) storage: StorageId,
     /// There is no room for records.
@@ -178,7 +176,7 @@ impl Hosted {
         session: SessionId,
         request: ReplicaRequest,
         payload: Bytes,
-        terms: Terms,
+        terms: DecisionContext,
     ) -> Result<Decision, Refusal> {
         if matches!(request, ReplicaRequest::Open { .. }) && Some(session) > self.replica.promise()
         {
@@ -244,14 +242,14 @@ impl Hosted {
         }
     }
 
-    fn on_open(&self, session: SessionId, terms: Terms) -> Decision {
+    fn on_open(&self, session: SessionId, terms: DecisionContext) -> Decision {
         let head = EntryHead::Promise { partition: self.replica.partition(), session };
         Decision::control(Some(head), Some(self.opened(terms)))
     }
 
     /// The log as it is now, in memory. It is sent when all of it is durable, and what changes it
     /// meanwhile can only come of the session that asked.
-    fn opened(&self, terms: Terms) -> ReplicaAnswer {
+    fn opened(&self, terms: DecisionContext) -> ReplicaAnswer {
         let replica = &self.replica;
         let mut log = replica.summary().clone();
         if terms.planted.has(PlantedBug::OpenBeforeInFlight) {

@@ -3,15 +3,14 @@
 
 use bytes::Bytes;
 
-use crate::id::{IdRange, PartitionId};
-use crate::io::{Context, Level, Ticket};
-use crate::time::Time;
-use crate::wire::ReplicaAnswer;
-
 use super::ranges::named_ranges;
 use super::reads::Wanted;
 use super::salvage::Contents;
 use super::{Storage, StorageReply};
+use crate::id::{IdRange, PartitionId};
+use crate::io::{Context, Level, Ticket};
+use crate::time::Time;
+use crate::wire::ReplicaAnswer;
 
 impl Storage {
     /// Begins after the replay: says what is wrong with what was found, and starts to look for rot.

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::id::PartitionId;
-use crate::journal::{EntryHead, Place};
-
 use super::decide::Hosted;
 use super::inconsistency::Inconsistency;
 use super::index::Body;
 use super::reads::Wanted;
 use super::salvage::Contents;
 use super::{ReplayError, Replica, Storage};
+use crate::id::PartitionId;
+use crate::journal::{EntryHead, Place};
 
 impl Storage {
     /// After the replay: finds out which records of which logs recovery could not read.

@@ -15,15 +15,14 @@ mod packed;
 
 use std::collections::VecDeque;
 
+use packed::PackedRuns;
 use serde::{Deserialize, Serialize};
-
-use crate::id::{IdRange, Mark, TransactionId};
-use crate::io::Ticket;
-use crate::journal::{BLOCK_BYTES, Place};
 
 use super::checkpoint::IndexPart;
 use super::ranges::RangeMap;
-use packed::PackedRuns;
+use crate::id::{IdRange, Mark, TransactionId};
+use crate::io::Ticket;
+use crate::journal::{BLOCK_BYTES, Place};
 
 /// The place of an entry's body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +66,7 @@ struct AwaitedRepair {
 
 /// Records of a log that are in one body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Piece {
+pub(super) struct Extent {
     /// Which records are to be read there.
     pub(super) ids: IdRange,
     /// All that was written there.
@@ -195,7 +194,7 @@ impl RunIndex {
         first: TransactionId,
         to: Mark,
         last: Mark,
-    ) -> impl Iterator<Item = Piece> {
+    ) -> impl Iterator<Item = Extent> {
         let readable = self.readable(last);
         let to = to.min(readable);
         let mut runs = self.stored.near(first).peekable();
@@ -215,7 +214,7 @@ impl RunIndex {
 
     /// Where the first ids wanted are; of the first copies, `run`, which reaches up to `end`, has
     /// the first one.
-    fn piece(&self, run: StoredRun, end: Mark, wanted: IdRange) -> Piece {
+    fn piece(&self, run: StoredRun, end: Mark, wanted: IdRange) -> Extent {
         let repaired = self.repaired.next_from(wanted.first);
         let (end, run) = match repaired {
             Some((ids, run)) if ids.first == wanted.first => (Mark::at(ids.last), run),
@@ -225,7 +224,7 @@ impl RunIndex {
             }
         };
         let last = end.id().expect("a piece has an id").min(wanted.last);
-        Piece { ids: IdRange { first: wanted.first, last }, run }
+        Extent { ids: IdRange { first: wanted.first, last }, run }
     }
 
     /// What a checkpoint tells of runs that begin from `from` on and before `end`, as far as their

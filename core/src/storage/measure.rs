@@ -3,8 +3,8 @@
 use super::Storage;
 use super::decide::Hosted;
 use super::departures::has_departed;
+use crate::diagnostics::measure::{StorageMeasurements, StoredReplica};
 use crate::id::PartitionId;
-use crate::measure::{StorageMeasurements, StoredReplica};
 
 impl Storage {
     /// What is done for all replicas.

@@ -46,7 +46,20 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use answers::{Answers, Fate};
 use bytes::Bytes;
+use checkpoint::{Checkpoints, Replay};
+pub use checkpoint::{NoCheckpoint, Replayed};
+pub use config::{CheckpointConfig, ScrubConfig, SpaceConfig, StorageConfig};
+use decide::{Decision, DecisionContext, Hosted};
+use departures::{Departures, has_departed};
+pub use inconsistency::{Inconsistency, ReplayError};
+use index::Body;
+use moving::Moves;
+use reads::{JournalReads, Query};
+pub use replica::Replica;
+use scrub::Scrub;
+use searches::Searches;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{CreationId, LogId, Mark, Member, PartitionId, SessionId};
@@ -56,21 +69,6 @@ use crate::limits::Limits;
 use crate::log::SetChange;
 use crate::planted::{Planted, PlantedBug};
 use crate::wire::{FromReplica, ReplicaAnswer, ReplicaRequest, ToReplica};
-
-use answers::{Answers, Fate};
-use checkpoint::{Checkpoints, Replay};
-use decide::{Decision, Hosted, Terms};
-use departures::{Departures, has_departed};
-use index::Body;
-use moving::Moves;
-use reads::{JournalReads, Query};
-use scrub::Scrub;
-use searches::Searches;
-
-pub use checkpoint::{NoCheckpoint, Replayed};
-pub use config::{CheckpointConfig, ScrubConfig, SpaceConfig, StorageConfig};
-pub use inconsistency::{Inconsistency, ReplayError};
-pub use replica::Replica;
 
 /// An answer on its way to whoever asked.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -233,7 +231,8 @@ impl Storage {
             has_left = self.has_left(partition, *version);
         }
         let is_full = self.is_full_for(partition);
-        let terms = Terms { storage: self.member().storage, is_full, planted: self.planted };
+        let terms =
+            DecisionContext { storage: self.member().storage, is_full, planted: self.planted };
         let known = self.hosted.get_mut(&partition).filter(|_| !has_left);
         let known = known.filter(|hosted| hosted.replica.creation() == creation);
         let Some(hosted) = known else {

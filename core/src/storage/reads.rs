@@ -6,15 +6,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::index::Extent;
+use super::salvage::Contents;
+use super::{Asker, Replica, StorageReply};
 use crate::id::{IdRange, Mark, PartitionId, SessionId, TransactionId};
 use crate::io::{Caller, Context, Ticket};
 use crate::journal::Place;
 use crate::record::Run;
 use crate::wire::ReplicaAnswer;
-
-use super::index::Piece;
-use super::salvage::Contents;
-use super::{Asker, Replica, StorageReply};
 
 /// How many reads one caller may have under way.
 const READS_PER_CALLER: usize = 64;
@@ -54,7 +53,7 @@ impl Query {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Wanted {
     pub(super) session: SessionId,
-    pub(super) piece: Piece,
+    pub(super) piece: Extent,
 }
 
 impl Wanted {
@@ -225,7 +224,7 @@ impl Read {
     /// Answers with what is sound and wanted of one piece. Whether that was all of it.
     fn serve_piece(
         &self,
-        piece: Piece,
+        piece: Extent,
         contents: &Contents,
         left: &mut Left,
         replies: &mut Vec<StorageReply>,

@@ -2,17 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::checkpoint::{IndexPart, ReplicaState};
+use super::inconsistency::{Inconsistency, ReplayError};
+use super::index::{Body, Extent, RunIndex, StoredRun};
+use super::named;
+use super::ranges::RangeMap;
 use crate::id::{CreationId, IdRange, Mark, PartitionId, Position, SessionId, TransactionId};
 use crate::io::Ticket;
 use crate::journal::Place;
 use crate::log::{LogSummary, SetChange};
 use crate::planted::{Planted, PlantedBug};
-
-use super::checkpoint::{IndexPart, ReplicaState};
-use super::inconsistency::{Inconsistency, ReplayError};
-use super::index::{Body, Piece, RunIndex, StoredRun};
-use super::named;
-use super::ranges::RangeMap;
 
 /// One storage node's replica of a partition. Everything here but the damage comes from journal
 /// entries; in a running node it is ahead of the disk by what is in flight.
@@ -209,7 +208,7 @@ impl Replica {
         let first = run.first.max(self.summary.start.next());
         let to = Mark::before(TransactionId(run.first.0 + u64::from(run.count)));
         let pieces = self.index.pieces(first, to, self.last());
-        for Piece { ids, .. } in pieces.filter(|piece| piece.run == run) {
+        for Extent { ids, .. } in pieces.filter(|piece| piece.run == run) {
             self.damage.remove(ids);
             for range in lost {
                 let (first, last) = (range.first.max(ids.first), range.last.min(ids.last));

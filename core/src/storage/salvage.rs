@@ -7,10 +7,9 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::index::StoredRun;
 use crate::id::{IdRange, SessionId, TransactionId};
 use crate::record::{Run, said_extent};
-
-use super::index::StoredRun;
 
 /// What came of reading a body.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,13 +9,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{PartitionId, TransactionId};
-use crate::io::{Context, Ticket};
-use crate::time::Time;
-
 use super::config::ScrubConfig;
 use super::decide::Hosted;
 use super::reads::Wanted;
+use crate::id::{PartitionId, TransactionId};
+use crate::io::{Context, Ticket};
+use crate::time::Time;
 
 /// How many bytes the scrub reads at once, unless a single run is longer.
 const READ_BYTES: u32 = 256 << 10;

@@ -36,16 +36,15 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::access::AccessRefusal;
+use crate::cluster::{Log, LogRefusal, MetadataCopy, RetentionHolds};
 use crate::id::{
     CreationId, Generation, LogId, Mark, MountId, PartitionId, SessionId, TransactionId,
 };
-use crate::lock::LockId;
-use crate::locks::HotLock;
-use crate::membership::{Log, LogRefusal, Recollection, Terms};
+use crate::locks::{HotLock, LockId};
 use crate::query::Search;
-use crate::secret::Secret;
+use crate::text::secret::Secret;
 use crate::wire::{
-    ClusterView, ConsumerStatus, Lineages, NodeInspection, NodeStanding, NodeStatus, NodeTrend,
+    ClusterView, ConsumerStatus, Lineages, NodeInfo, NodeInspection, NodeStatus, NodeTrend,
     OperatorRefusal, OperatorRequest,
 };
 
@@ -165,10 +164,10 @@ pub enum ClientRequest {
     /// Use this log from now on, on this connection: partitions are those of the log, by their numbers.
     /// Answered by `Log`.
     UseLog {
-        /// Its name; [`ALL_LOGS`](crate::membership::ALL_LOGS): all partitions, by their ids. After
-        /// [`WHILE_NAMED`](crate::membership::WHILE_NAMED), which nodes know since
+        /// Its name; [`ALL_LOGS`](crate::cluster::ALL_LOGS): all partitions, by their ids. After
+        /// [`WHILE_NAMED`](crate::cluster::WHILE_NAMED), which nodes know since
         /// [`Version::IDENTITIES`](crate::version::Version::IDENTITIES), the log is used only while it has this name.
-        /// Nodes know [`ALL_LOGS_OF_COPY`](crate::membership::ALL_LOGS_OF_COPY) since
+        /// Nodes know [`ALL_LOGS_OF_COPY`](crate::cluster::ALL_LOGS_OF_COPY) since
         /// [`Version::HOLDS`](crate::version::Version::HOLDS).
         name: String,
         /// Its number, if the client was told it before.
@@ -185,12 +184,12 @@ pub enum ClientRequest {
         /// Numbers the call.
         call: u64,
     },
-    /// On which terms logs are kept. Answered by `Terms`.
+    /// On which terms logs are kept. Answered by `RetentionHolds`.
     Terms {
         /// Numbers the call.
         call: u64,
     },
-    /// What this node's disk remembers of the record's logs. Answered by `Recollection`.
+    /// What this node's disk remembers of the record's logs. Answered by `MetadataCopy`.
     Recollect {
         /// Numbers the call.
         call: u64,
@@ -200,7 +199,7 @@ pub enum ClientRequest {
         /// Numbers the call.
         call: u64,
     },
-    /// The first page of a search. Answered by `Found` or `FetchRefused`.
+    /// The first page of a search. Answered by `SearchPage` or `FetchRefused`.
     Search {
         /// The partition.
         partition: PartitionId,
@@ -398,21 +397,21 @@ pub enum ServerReply {
         /// The call.
         call: u64,
         /// Those of all logs.
-        terms: Terms,
+        terms: RetentionHolds,
     },
     /// What a node's disk remembers of the record's logs.
     Recollection {
         /// The call.
         call: u64,
         /// That.
-        recollection: Recollection,
+        recollection: MetadataCopy,
     },
     /// Which release a node runs, and who keeps the cluster's record.
     Standing {
         /// The call.
         call: u64,
         /// That.
-        standing: NodeStanding,
+        standing: NodeInfo,
     },
     /// A [page](crate::query::Page) of a search; the frame's payload is its records.
     Found {

@@ -19,7 +19,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::crc::{crc32c, crc32c_append};
+use crate::codec::crc::{crc32c, crc32c_append};
 use crate::limits::Limits;
 
 /// Bytes before the head.

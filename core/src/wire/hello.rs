@@ -9,8 +9,8 @@
 //! store for each other have a connection in each direction. A side sends `Ping` on a quiet connection and
 //! closes a silent one: a node after 2.5 s, a client after 3 s.
 //!
-//! A node that has dialled another one then says `Council`: where it listens, and who keeps the cluster's record.
-//! So a node with an empty disk learns that it belongs to a cluster. A node answers with its own `Council` if it
+//! A node that has dialled another one then says `MetadataQuorum`: where it listens, and who keeps the cluster's record.
+//! So a node with an empty disk learns that it belongs to a cluster. A node answers with its own `MetadataQuorum` if it
 //! is told its own number, the seats of another cluster, or seats from before a recovery by force. A node that
 //! finds its number registered by another process asks that process in the same way. If it answers from
 //! another address, the later process ends.

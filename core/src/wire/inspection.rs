@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::address::Address;
+use crate::cluster::{Cluster, Locality, Operations, PlacementStorage};
 use crate::id::{
     CreationId, Generation, Mark, Member, NodeId, PartitionId, ReplicaSet, SessionId, SetVersion,
     StorageId,
 };
-use crate::membership::{Cluster, Locality, Operations, PlacementStorage};
+use crate::io::address::Address;
 
 /// What a node knows of its cluster, and what it keeps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ pub struct NodeInspection {
 
 /// Which release a node runs, and who keeps the cluster's record as far as it knows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeStanding {
+pub struct NodeInfo {
     /// The version of its program, such as `0.1.1`.
     pub release: String,
     /// The nodes that keep the record; none where etcd or ZooKeeper does.

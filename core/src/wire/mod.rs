@@ -29,32 +29,33 @@ mod token;
 mod versions;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-use thiserror::Error;
-
-use crate::address::Address;
-use crate::crc::crc32c;
-use crate::encoding;
-use crate::id::NodeId;
-use crate::limits::Limits;
-use crate::membership::Seats;
-use crate::time::WallTime;
-
-pub use crate::coordinator::{CoordinatorRefusal, FromCoordinator, ToCoordinator};
-pub use crate::membership::{
-    ClusterView, KnownPartition, NodeView, OperatorRefusal, OperatorRequest, PartitionView,
-};
-pub use crate::version::{Unspoken, Version};
 pub use client::{AppendRefusal, ClientRequest, FeedMode, FetchRefusal, MountRefusal, ServerReply};
 pub use frame::{FRAME_HEADER_BYTES, Frame, FrameError, announced_frame_bytes, split_frame};
 pub use hello::{Hello, Refusal, Welcome, Who, agree};
-pub use inspection::{NodeInspection, NodeRegistration, NodeStanding, ReplicaInspection};
+pub use inspection::{NodeInfo, NodeInspection, NodeRegistration, ReplicaInspection};
 pub use preface::{PREFACE_BYTES, may_be_preface, preface, shard_of};
 pub use replica::{FromReplica, MAX_RANGES, ReplicaAnswer, ReplicaRequest, ToReplica};
+use serde::{Deserialize, Serialize};
 pub use status::{
     ConsumerLag, ConsumerStatus, Lineages, NodeStatus, NodeTrend, PartitionStatus, ReplicaStatus,
 };
+use thiserror::Error;
 pub use versions::records_for;
+
+use crate::cluster::Voters;
+pub use crate::cluster::{
+    ClusterView, KnownPartition, NodeView, OperatorRefusal, OperatorRequest, PartitionView,
+};
+use crate::codec::crc::crc32c;
+use crate::codec::encoding;
+#[doc(hidden)]
+pub use crate::compat::old_wire::*;
+pub use crate::coordinator::{CoordinatorRefusal, FromCoordinator, ToCoordinator};
+use crate::id::NodeId;
+use crate::io::address::Address;
+use crate::limits::Limits;
+use crate::time::WallTime;
+pub use crate::version::{Unspoken, Version};
 
 /// The head of every frame.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,7 +101,7 @@ pub enum Message {
         /// Where it listens.
         address: Address,
         /// Who keeps the record.
-        seats: Option<Seats>,
+        seats: Option<Voters>,
     },
     /// How long has the node that accepted the connection not heard this one?
     AskHeard {

@@ -134,7 +134,7 @@ pub enum ReplicaRequest {
     },
     /// Keep an index of the log's locks and events, as searches may come. Not answered.
     Index,
-    /// The first page of a search in durable records. Sent to joined replicas; answered by `Found` or
+    /// The first page of a search in durable records. Sent to joined replicas; answered by `SearchPage` or
     /// `ReadFailed`.
     Search {
         /// Numbers the request, among the reads.

@@ -2,7 +2,7 @@
 
 use super::{ClientRequest, OperatorRequest};
 use crate::access::Role;
-use crate::membership::{TermsChange, is_system_consumer};
+use crate::cluster::{HoldsChange, is_system_consumer};
 
 impl Role {
     /// What a client's request takes; nothing where everyone may ask.
@@ -15,7 +15,7 @@ impl Role {
                 OperatorRequest::AdvanceConsumer { .. }
                 | OperatorRequest::RemoveConsumer { .. }
                 | OperatorRequest::SetConsumer { .. }
-                | OperatorRequest::ChangeTerms { change: TermsChange::Archive { .. } } => {
+                | OperatorRequest::ChangeTerms { change: HoldsChange::Archive { .. } } => {
                     Self::Writer
                 }
                 _ => Self::Admin,

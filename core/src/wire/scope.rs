@@ -1,7 +1,7 @@
 //! Partitions as a client of a log names them, and as the cluster does.
 
 use super::{ClientRequest, ServerReply};
-use crate::membership::Scope;
+use crate::cluster::Scope;
 
 impl ClientRequest {
     /// What a client asks that sees these partitions, with their ids.

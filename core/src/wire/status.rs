@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::diagnostics::measure::TrendStep;
 use crate::id::{
     ArchiveId, CreationId, Mark, NodeId, PartitionId, ReplicaSet, SessionId, SetVersion, StorageId,
 };
-use crate::lineage::Lineage;
-use crate::measure::TrendStep;
+use crate::log::lineage::Lineage;
 use crate::wire::ClusterView;
 
 /// How one node is.

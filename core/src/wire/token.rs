@@ -5,8 +5,8 @@ use serde::{Deserialize, Deserializer, Serializer};
 
 use super::{ClientRequest, Frame, Message};
 use crate::access::TokenHash;
-use crate::crc::crc32c;
-use crate::secret::Secret;
+use crate::codec::crc::crc32c;
+use crate::text::secret::Secret;
 
 /// Encodes a token as a plain string.
 pub(super) fn serialize<S: Serializer>(token: &Secret, serializer: S) -> Result<S::Ok, S::Error> {

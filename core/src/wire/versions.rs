@@ -14,7 +14,7 @@ use super::{
     OperatorRefusal, OperatorRequest, ReplicaAnswer, ReplicaRequest, ServerReply, ToReplica,
     Version,
 };
-use crate::membership::{CopyStep, LogRefusal, TermsChange, is_system_consumer};
+use crate::cluster::{CopyStep, HoldsChange, LogRefusal, is_system_consumer};
 use crate::record::known_to;
 
 impl Message {
@@ -144,10 +144,10 @@ impl OperatorRequest {
             | Self::Copy { step: CopyStep::Stage { .. } | CopyStep::Publish { .. } } => {
                 Version::HOLDS
             }
-            Self::Copy { .. } | Self::ChangeTerms { change: TermsChange::Exempt { .. } } => {
+            Self::Copy { .. } | Self::ChangeTerms { change: HoldsChange::Exempt { .. } } => {
                 Version::QUERIES
             }
-            Self::ChangeTerms { change: TermsChange::ArchiveNewLogs { consumer, .. } }
+            Self::ChangeTerms { change: HoldsChange::ArchiveNewLogs { consumer, .. } }
                 if is_system_consumer(consumer) =>
             {
                 Version::HOLDS
@@ -208,17 +208,15 @@ mod tests {
     use serde::de::DeserializeOwned;
 
     use super::*;
+    use crate::cluster::CopyStep;
     use crate::coordinator::{CoordinatorRefusal, ToCoordinator};
-    use crate::id::{ArchiveId, TransactionId};
-    use crate::id::{CreationId, Mark, MountId, NodeId, PartitionId};
-    use crate::lineage::Lineage;
-    use crate::lock::LockId;
-    use crate::measure::TrendStep;
-    use crate::membership::CopyStep;
+    use crate::diagnostics::measure::TrendStep;
+    use crate::id::{ArchiveId, CreationId, Mark, MountId, NodeId, PartitionId, TransactionId};
+    use crate::locks::LockId;
+    use crate::log::lineage::Lineage;
     use crate::query::{Alternative, Order, Search};
     use crate::time::WallTime;
-    use crate::wire::{AppendRefusal, FetchRefusal, NodeStanding, Refusal};
-    use crate::wire::{Lineages, NodeTrend};
+    use crate::wire::{AppendRefusal, FetchRefusal, Lineages, NodeInfo, NodeTrend, Refusal};
 
     /// How many messages of a kind there are.
     fn count<T: DeserializeOwned>() -> usize {
@@ -274,7 +272,7 @@ mod tests {
     #[test]
     fn the_messages_of_version_12_keep_their_bytes_and_reach_no_older_peer() {
         let (keepers, next_keepers) = ([NodeId(1), NodeId(2)].into(), Some([NodeId(1)].into()));
-        let standing = NodeStanding { release: "1".to_owned(), keepers, next_keepers };
+        let standing = NodeInfo { release: "1".to_owned(), keepers, next_keepers };
         let (request, reply) =
             (ClientRequest::Standing { call: 7 }, ServerReply::Standing { call: 7, standing });
         assert_eq!(postcard::to_stdvec(&request).unwrap(), [18, 7]);

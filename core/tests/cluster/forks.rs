@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use waltz_core::cluster::HoldsChange;
 use waltz_core::id::{CreationId, LogId, Mark, MountId, NodeId, PartitionId, TransactionId};
-use waltz_core::membership::TermsChange;
 use waltz_core::planted::Planted;
 use waltz_core::wire::{
     ClientRequest, FeedMode, MountRefusal, OperatorRefusal, OperatorRequest, ServerReply, Version,
@@ -208,7 +208,7 @@ fn a_consumer_of_the_former_log_holds_back_what_it_can_not_have_applied() {
     rig.ask(owner, conn, ClientRequest::Operate { call, request }, Bytes::new());
     recover(&mut rig);
     // The cluster's record was recovered, too: nothing is trimmed until somebody has looked at the settings.
-    let confirm = TermsChange::Confirm { log: LogId::DEFAULT };
+    let confirm = HoldsChange::Confirm { log: LogId::DEFAULT };
     assert_eq!(rig.operate(0, OperatorRequest::ChangeTerms { change: confirm }), Ok(()));
     assert_eq!(rig.partition().consumers, [("audit".to_owned(), mark(49))]);
     let newest = MountId(rig.now.0);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use waltz_core::cluster::ControllerConfig;
 use waltz_core::id::{MountId, NodeId};
-use waltz_core::membership::ControllerConfig;
 use waltz_core::node::CoordinatorAt;
 use waltz_core::wire::OperatorRequest;
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use waltz_core::access::{Bearer, Role, TokenHash};
-use waltz_core::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
+use waltz_core::cluster::{ArchiveHold, HoldsChange, MAX_CONSUMERS, RetentionHolds};
 use waltz_core::id::{ArchiveId, LogId, Mark, PartitionId, TransactionId};
-use waltz_core::membership::{ArchiveTerms, MAX_CONSUMERS, Terms, TermsChange};
+use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use waltz_core::node::NodeConfig;
 use waltz_core::wire::{ClientRequest, OperatorRefusal, OperatorRequest, ServerReply, Version};
 
@@ -39,13 +39,13 @@ fn remove(consumer: &str) -> OperatorRequest {
 }
 
 fn claim_all(consumer: &str) -> OperatorRequest {
-    let change = TermsChange::ArchiveNewLogs { consumer: consumer.to_owned(), archive: ARCHIVE };
+    let change = HoldsChange::ArchiveNewLogs { consumer: consumer.to_owned(), archive: ARCHIVE };
     OperatorRequest::ChangeTerms { change }
 }
 
 fn claim(consumer: &str, archive: ArchiveId, is_whole: bool) -> OperatorRequest {
-    let (consumer, terms) = (consumer.to_owned(), ArchiveTerms { archive, is_whole });
-    let change = TermsChange::Archive { log: LogId::DEFAULT, consumer, terms };
+    let (consumer, terms) = (consumer.to_owned(), ArchiveHold { archive, is_whole });
+    let change = HoldsChange::Archive { log: LogId::DEFAULT, consumer, terms };
     OperatorRequest::ChangeTerms { change }
 }
 
@@ -74,7 +74,7 @@ fn assert_denied(rig: &mut Rig, request: OperatorRequest) {
     assert!(matches!(reply, ServerReply::Denied { .. }), "{request:?}: {reply:?}");
 }
 
-fn terms(rig: &mut Rig) -> Terms {
+fn terms(rig: &mut Rig) -> RetentionHolds {
     match ask(rig, None, ClientRequest::Terms { call: 0 }) {
         ServerReply::Terms { terms, .. } => terms,
         other => panic!("{other:?}"),
@@ -175,7 +175,7 @@ fn once_archiving_is_off_an_admin_removes_the_hold_by_its_listed_name() {
     assert_denied(&mut rig, remove(ARCHIVE_CONSUMER));
     assert_eq!(as_admin(&mut rig, remove(ARCHIVE_CONSUMER)), Ok(()));
     assert_listed(&mut rig, &[]);
-    assert_eq!(terms(&mut rig), Terms::default());
+    assert_eq!(terms(&mut rig), RetentionHolds::default());
 }
 
 #[test]

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use waltz_core::cluster::{Log, LogSettings};
 use waltz_core::id::LogId;
-use waltz_core::membership::{Log, LogSettings};
 use waltz_core::wire::{OperatorRequest, Version};
 
 use super::rig::Rig;

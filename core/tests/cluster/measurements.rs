@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use waltz_core::diagnostics::measure::{
+    Measurements, Missing, PartitionMeasurements, ServingState,
+};
 use waltz_core::id::{Mark, MountId, TransactionId};
-use waltz_core::measure::{Measurements, Missing, PartitionMeasurements, ServingState};
 use waltz_core::node::Node;
 use waltz_core::time::WallTime;
 use waltz_core::wire::{ConsumerLag, OperatorRequest};

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use waltz_core::cluster::{Cluster, MetadataCopy, PartitionMeta};
 use waltz_core::id::{Generation, Mark, MountId, NodeId, PartitionId, TransactionId};
-use waltz_core::membership::{Cluster, PartitionMeta, Recollection, lacking};
+use waltz_core::metadata_quorum::lacking;
 use waltz_core::node::CoordinatorAt;
 use waltz_core::wire::{KnownPartition, NodeInspection, OperatorRefusal, OperatorRequest, Version};
 
@@ -131,7 +132,7 @@ fn a_recovered_record_is_told_where_replicas_have_moved() {
     let served = statuses.iter().map(|status| (status.partition, status)).collect();
     let recorded = rig.status(2).cluster.partitions;
     let recorded = recorded.iter().map(|view| (view.partition, view.version)).collect();
-    let recollection = Recollection::default();
+    let recollection = MetadataCopy::default();
     let (partitions, untold) = lacking(&inspections, &recollection, &recorded, &served);
     assert_eq!(untold, []);
     let recall = OperatorRequest::Recall { recollection, partitions };

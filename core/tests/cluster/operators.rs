@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use waltz_core::cluster::{ArchiveHold, HoldsChange};
 use waltz_core::id::{
     ArchiveId, CreationId, LogId, Mark, MountId, NodeId, PartitionId, TransactionId,
 };
-use waltz_core::membership::{ArchiveTerms, TermsChange};
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::wire::{
     ClientRequest, FetchRefusal, MountRefusal, OperatorRefusal, OperatorRequest, PartitionStatus,
@@ -208,7 +208,7 @@ fn a_log_is_kept_as_its_terms_say() {
     let mut rig = Rig::with(3, 3, |config| config.partition.retention.bytes = Some(1));
     let change = |change| OperatorRequest::ChangeTerms { change };
     let (log, logs) = (LogId::DEFAULT, [LogId::DEFAULT].into());
-    assert_eq!(rig.operate(1, change(TermsChange::Hold { logs })), Ok(()));
+    assert_eq!(rig.operate(1, change(HoldsChange::Hold { logs })), Ok(()));
     let client = Mounted::new(&mut rig);
     for ten in 0..3 {
         client.grow(&mut rig, 10 * ten, 10);
@@ -217,12 +217,12 @@ fn a_log_is_kept_as_its_terms_say() {
     assert_eq!(rig.operate(client.owner, trim(4)), Ok(()), "an operator may");
     assert_eq!(rig.partition().start, mark(4));
 
-    let terms = ArchiveTerms { archive: ArchiveId(7), is_whole: true };
+    let terms = ArchiveHold { archive: ArchiveId(7), is_whole: true };
     let consumer = "archive".to_owned();
-    let archive = TermsChange::Archive { log, consumer: consumer.clone(), terms };
+    let archive = HoldsChange::Archive { log, consumer: consumer.clone(), terms };
     assert_eq!(rig.operate(2, change(archive)), Ok(()));
     assert_eq!(rig.operate(2, advance("audit", 25)), Ok(()));
-    assert_eq!(rig.operate(1, change(TermsChange::Confirm { log })), Ok(()));
+    assert_eq!(rig.operate(1, change(HoldsChange::Confirm { log })), Ok(()));
     client.grow(&mut rig, 30, 10);
     assert_eq!(rig.partition().start, mark(4), "no archive has come yet");
     assert_eq!(rig.operate(1, advance(&consumer, 14)), Ok(()));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use waltz_core::recorder::Played;
+use waltz_core::diagnostics::recorder::Played;
 
 use crate::operators::{run_until_settled, set_replicas, trim};
 use crate::rig::{Mounted, Rig};

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use waltz_core::cluster::ControllerConfig;
+use waltz_core::diagnostics::recorder::{Recorder, Recording};
 use waltz_core::id::*;
 use waltz_core::io::{Address, ArchiveRead, ConnectionId, Effect, Input, Ticket};
 use waltz_core::journal::{Entry, EntryHead, Fold, FoundEntry, Place};
 use waltz_core::limits::Limits;
-use waltz_core::lock::{LockId, LockKind};
-use waltz_core::membership::ControllerConfig;
+use waltz_core::locks::{LockId, LockKind};
 use waltz_core::node::{CoordinatorAt, Node, NodeConfig, Recovered};
 use waltz_core::record::{Labels, NewRecord};
-use waltz_core::recorder::{Recorder, Recording};
 use waltz_core::time::{Time, WallTime};
 use waltz_core::wire::*;
 

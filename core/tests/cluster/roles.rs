@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use waltz_core::access::{AccessConfig, Bearer, Role};
-use waltz_core::membership::SYSTEM_PREFIX;
+use waltz_core::cluster::SYSTEM_PREFIX;
 use waltz_core::wire::{
     AppendRefusal, ClientRequest, Message, OperatorRequest, Refusal, ServerReply,
 };

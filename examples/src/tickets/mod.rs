@@ -15,10 +15,9 @@ pub mod report;
 pub mod rush;
 pub mod show;
 
-use waltz_client::{Client, DecideError, Entities, EntityError};
-
 use account::{Account, BOX_OFFICE, Payment};
 use show::{Refusal, Show, Stage};
+use waltz_client::{Client, DecideError, Entities, EntityError};
 
 /// The number that a customer gives to one purchase.
 pub type Order = u64;

@@ -8,10 +8,10 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
+use waltz_bench::cluster::{ClusterPlan, LocalCluster};
 use waltz_client::{Client, ClientConfig, FeedOptions, Marks, NoDatabase, Utf8, partition_of};
 use waltz_core::time::Random;
 use waltz_databases::Kind;
-use waltz_lab::cluster::{ClusterPlan, LocalCluster};
 use waltz_sql::sqlx::{self, PgPool};
 
 use crate::instance::{LANGUAGES, Site};

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use thiserror::Error;
-use waltz_core::secret::redact;
+use waltz_core::text::secret::redact;
 
 /// A kind of coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use thiserror::Error;
-use waltz_core::secret::Secret;
+use waltz_core::text::secret::Secret;
 use waltz_core::text::{self, TextError};
 use waltz_runtime_tokio::Tls;
 
@@ -14,7 +14,7 @@ use waltz_runtime_tokio::Tls;
 /// use std::path::Path;
 ///
 /// use waltz_coordinators::{Login, Security};
-/// use waltz_core::tls::TlsFiles;
+/// use waltz_core::io::tls::TlsFiles;
 /// use waltz_runtime_tokio::{ClientCertificates, Tls};
 ///
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {

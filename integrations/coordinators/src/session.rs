@@ -27,7 +27,7 @@ pub(crate) trait Service: Send {
     type Outcome: Send + 'static;
 
     /// What comes without being asked for.
-    type News: Send;
+    type Notification: Send;
 
     /// The first call of a request.
     fn begin(&mut self, request: ToCoordinator) -> Call<Self::Outcome>;
@@ -43,13 +43,17 @@ pub(crate) trait Service: Send {
     ) -> Result<Option<Call<Self::Outcome>>, String>;
 
     /// Waits for news. Nothing is lost when it is dropped.
-    fn news(&mut self) -> impl Future<Output = Result<Self::News, String>> + Send;
+    fn news(&mut self) -> impl Future<Output = Result<Self::Notification, String>> + Send;
 
     /// Takes news.
     ///
     /// # Errors
     /// When the session has to end.
-    fn hear(&mut self, news: Self::News, told: &mut Vec<FromCoordinator>) -> Result<(), String>;
+    fn hear(
+        &mut self,
+        news: Self::Notification,
+        told: &mut Vec<FromCoordinator>,
+    ) -> Result<(), String>;
 }
 
 /// Serves a node by an engine until one of them fails.
@@ -65,11 +69,11 @@ pub(crate) async fn serve(engine: impl Service, node: &mut NodeEnd) -> Ended {
 }
 
 /// A call under way, with the key that is asked about.
-type UnderWay<T> = BoxFuture<'static, (Option<Key>, Result<T, String>)>;
+type InFlight<T> = BoxFuture<'static, (Option<Key>, Result<T, String>)>;
 
 struct Session<E: Service> {
     engine: E,
-    under_way: FuturesUnordered<UnderWay<E::Outcome>>,
+    under_way: FuturesUnordered<InFlight<E::Outcome>>,
     /// Keys with a request under way: another one has to wait.
     busy: HashSet<Key>,
     /// Leases that were alive.
@@ -176,7 +180,11 @@ impl<E: Service> Session<E> {
         self.tell(node).await
     }
 
-    async fn hear(&mut self, node: &NodeEnd, news: Result<E::News, String>) -> Result<(), Ended> {
+    async fn hear(
+        &mut self,
+        node: &NodeEnd,
+        news: Result<E::Notification, String>,
+    ) -> Result<(), Ended> {
         let news = news.map_err(Ended::Failed)?;
         self.engine.hear(news, &mut self.told).map_err(Ended::Failed)?;
         self.tell(node).await

@@ -11,8 +11,10 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use sqlx::sqlite::{SqliteConnectOptions, SqlitePoolOptions};
-use sqlx::{Connection as _, Encode, Executor, IntoArguments, Type};
-use sqlx::{MySql, MySqlPool, PgPool, Pool, Postgres, Sqlite};
+use sqlx::{
+    Connection as _, Encode, Executor, IntoArguments, MySql, MySqlPool, PgPool, Pool, Postgres,
+    Sqlite, Type,
+};
 use waltz_client::{
     CallbackError, ClientCallbacks, ClientId, Mark, PartitionId, ReqId, Transaction, TransactionId,
 };

@@ -177,6 +177,5 @@ pub use connection::{Connection, StatementError};
 pub use database::SqlDatabase;
 pub use error::SqlError;
 pub use options::SqlOptions;
-pub use waltz_marks::{TableName, TableNameError};
-
 pub use sqlx;
+pub use waltz_marks::{TableName, TableNameError};

@@ -17,15 +17,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use waltz_chronicle::Kind;
+use file::SimulatedFile;
 use waltz_core::io::Address;
 use waltz_core::time::Random;
 use waltz_runtime::disk::{Disk, ReadDisk};
+use waltz_trace_viewer::Kind;
 
 use crate::alarm::VirtualTime;
 use crate::chance::{Chance, Crash, Latency};
 use crate::trace::{Event, Trace};
-use file::SimulatedFile;
 
 /// What a host's disk does wrong, and how slow it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::{Context, Poll};
 
-use waltz_chronicle::Kind;
 use waltz_core::io::{Address, ConnectionId};
 use waltz_core::wire::Frame;
 use waltz_runtime::NetEvent;
+use waltz_trace_viewer::Kind;
 
 use super::connection::{Connection, Side, State};
 use super::engine::{Content, Engine, Host, Inbox, Key};

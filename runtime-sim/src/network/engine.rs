@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use waltz_chronicle::Kind;
 use waltz_core::io::{Address, ConnectionId};
 use waltz_core::limits::Limits;
 use waltz_core::time::{Random, Time};
 use waltz_core::wire::split_frame;
 use waltz_runtime::NetEvent;
+use waltz_trace_viewer::Kind;
 
 use super::connection::{Connection, Side, State};
 use super::link::Links;

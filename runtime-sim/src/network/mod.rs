@@ -31,16 +31,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
+use engine::Engine;
+pub use link::Quality;
+pub use net::SimNet;
 use waltz_core::io::Address;
 use waltz_core::time::Random;
 
 use crate::alarm::VirtualTime;
 use crate::chance::{Chance, Crash};
 use crate::trace::Trace;
-use engine::Engine;
-
-pub use link::Quality;
-pub use net::SimNet;
 
 /// A host, by the order in which it was first named.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

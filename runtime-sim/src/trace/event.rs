@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-use waltz_chronicle::{About, Event as Told, Kind, Notes};
 use waltz_core::id::{PartitionId, TransactionId};
 use waltz_core::io::Address;
 use waltz_core::journal::EntryHead;
 use waltz_core::time::Time;
 use waltz_core::wire::Frame;
+use waltz_trace_viewer::{About, Event as Told, Kind, Notes};
 
 use super::hash::Hash;
 
@@ -127,7 +127,7 @@ impl<'a> Event<'a> {
                 return notes.durable(at, host.expect("a disk has a host"), entry);
             }
             What::Frame { connection, frame } => {
-                let (text, kind, about) = waltz_chronicle::frame(frame);
+                let (text, kind, about) = waltz_trace_viewer::frame(frame);
                 Told { connection: Some(connection), ..Told::new(at, kind, text).about(about) }
             }
             What::Text(text) => {

@@ -12,12 +12,11 @@ mod tests;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use waltz_chronicle::Notes;
-use waltz_core::time::Time;
-
 pub use event::Event;
 pub(crate) use event::name_of;
 use hash::Hash;
+use waltz_core::time::Time;
+use waltz_trace_viewer::Notes;
 
 #[derive(Debug)]
 struct State {

@@ -1,11 +1,11 @@
 //! Tests that hashes cover what happens, and that notes change nothing.
 
 use bytes::Bytes;
-use waltz_chronicle::{Filter, Kind};
 use waltz_core::id::{PartitionId, TransactionId};
 use waltz_core::io::Address;
 use waltz_core::time::Time;
 use waltz_core::wire::Message;
+use waltz_trace_viewer::{Filter, Kind};
 
 use super::{Event, Trace};
 

@@ -5,7 +5,6 @@ use std::io::Write;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::peer::{HOUR, address};
 use bytes::Bytes;
 use madsim::time::sleep;
 use waltz_core::io::ConnectionId;
@@ -13,6 +12,8 @@ use waltz_core::wire::Frame;
 use waltz_runtime::disk::Disk;
 use waltz_runtime::{Net, NetEvent, Runtime, Timer};
 use waltz_runtime_sim::{Chance, Crash, Latency, Quality, SimHost, SimWorld, simulate};
+
+use crate::peer::{HOUR, address};
 
 const HOSTS: [&str; 3] = ["a", "b", "c"];
 const SEED_VARIABLE: &str = "WALTZ_SIMULATE_SEED";

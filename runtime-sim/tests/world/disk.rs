@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 
-use crate::peer::{HOUR, address, boot};
 use bytes::Bytes;
 use waltz_runtime::disk::{Disk, ReadDisk};
 use waltz_runtime_sim::{Chance, Crash, DiskQuality, SimDisk, simulate};
+
+use crate::peer::{HOUR, address, boot};
 
 const LENGTH: usize = 4096;
 

@@ -48,9 +48,9 @@ fn entry(number: u64) -> Entry {
 
 /// The entries found, with the places of their bodies.
 #[derive(Debug, Default)]
-struct Found(Vec<(EntryHead, Option<Place>)>);
+struct RecoveredEntries(Vec<(EntryHead, Option<Place>)>);
 
-impl Fold for Found {
+impl Fold for RecoveredEntries {
     fn begin(&mut self, released: bool) -> Result<(), String> {
         assert!(!released);
         Ok(())
@@ -68,8 +68,8 @@ impl Fold for Found {
     }
 }
 
-fn open(host: &SimHost) -> Result<(SimJournal, Found), JournalError> {
-    let mut found = Found::default();
+fn open(host: &SimHost) -> Result<(SimJournal, RecoveredEntries), JournalError> {
+    let mut found = RecoveredEntries::default();
     let (journal, _) = host.journal(config(), &mut found)?;
     Ok((journal, found))
 }
@@ -89,7 +89,7 @@ struct Model {
 
 impl Model {
     /// Checks what an opening found, reads the bodies, and takes it for the truth.
-    async fn check(&mut self, journal: &mut SimJournal, found: &Found) {
+    async fn check(&mut self, journal: &mut SimJournal, found: &RecoveredEntries) {
         let count = found.0.len() as u64;
         assert!((self.durable..=self.written).contains(&count), "{count} entries, {self:?}");
         for (number, (head, _)) in found.0.iter().enumerate() {

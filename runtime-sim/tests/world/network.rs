@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use crate::peer::{HOUR, Peer, Seen, address, connected, text};
 use waltz_runtime::Net;
 use waltz_runtime_sim::{Chance, Crash, Latency, Quality, simulate};
+
+use crate::peer::{HOUR, Peer, Seen, address, connected, text};
 
 const SHORT: Duration = Duration::from_millis(10);
 const LONG: Duration = Duration::from_secs(20);

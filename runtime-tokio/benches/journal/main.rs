@@ -20,14 +20,13 @@ mod uring;
 use std::io::{self, Write};
 use std::path::Path;
 
-use waltz_runtime_tokio::FileDisk;
-
 use bare::Bare;
 use contender::{Contender, compare};
 use direct::{DirectDisk, Durability};
 use log::{Load, Log};
 use nowhere::Nowhere;
 use table::print;
+use waltz_runtime_tokio::FileDisk;
 
 /// Where to measure; else below cargo's target directory.
 const DIRECTORY: &str = "WALTZ_BENCH_DIRECTORY";

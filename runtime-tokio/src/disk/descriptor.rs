@@ -1,8 +1,7 @@
 //! Handles a lack of file descriptors, which is no fault of the disk.
 
-use std::io;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use rustix::io::Errno;
 

@@ -20,6 +20,9 @@ use std::task::{Context, Poll};
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
+use removals::Removals;
+use spares::Spares;
+pub use statistics::JournalStatistics;
 use waltz_core::io::Ticket;
 use waltz_core::journal::{Entry, Place};
 use waltz_runtime::disk::Disk;
@@ -27,10 +30,6 @@ use waltz_runtime::journal::{Journal, JournalError, Reader, Synced};
 use waltz_runtime::{JournalEvent, JournalPort};
 
 use crate::mailbox::{Disconnected, Receiver, Sender, mailbox};
-
-use removals::Removals;
-use spares::Spares;
-pub use statistics::JournalStatistics;
 
 /// The most entries and notes on their way to the writing thread, and so in a batch.
 const ENTRIES: usize = 4096;

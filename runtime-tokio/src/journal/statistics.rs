@@ -1,9 +1,10 @@
 //! The counts of the writing thread, for code that watches the node from another thread.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use waltz_core::measure::{BUCKETS, Histogram};
+use waltz_core::diagnostics::measure::{BUCKETS, Histogram};
 
 /// The first bound of sync times, in microseconds: up to 16 seconds are told apart.
 const SYNC_BOUND: u64 = 32;

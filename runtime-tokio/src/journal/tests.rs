@@ -138,9 +138,9 @@ fn entry(number: u64, body: usize) -> Entry {
 
 /// The heads of the entries found.
 #[derive(Debug, Default)]
-struct Found(Vec<EntryHead>);
+struct RecoveredEntries(Vec<EntryHead>);
 
-impl Fold for Found {
+impl Fold for RecoveredEntries {
     fn begin(&mut self, _released: bool) -> Result<(), String> {
         Ok(())
     }
@@ -157,7 +157,7 @@ impl Fold for Found {
 }
 
 fn open<D: Disk + Clone>(disk: &D) -> Result<(Journal<D>, Vec<EntryHead>), JournalError> {
-    let mut found = Found::default();
+    let mut found = RecoveredEntries::default();
     let (journal, _) = Journal::open(disk.clone(), config(), crate::runtime::random(), &mut found)?;
     Ok((journal, found.0))
 }

@@ -10,7 +10,7 @@
 //! # Frames that are not whole
 //!
 //! A connection holds [`ALLOWANCE_BYTES`] of its own. A longer frame takes room for all of itself
-//! out of what all connections share ([`FrameRoom`]) before any more of it is read, and gives it
+//! out of what all connections share ([`FramePermits`]) before any more of it is read, and gives it
 //! back when the loop's inbox has the frame, or with the connection. So connections hold no more
 //! than the allowance each and the room once; a frame longer than the whole room takes all of it,
 //! alone.
@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::sleep;
-use waltz_core::rate::Rates;
+use waltz_core::access::rate::Rates;
 
 use super::meters::SharedMeter;
 
@@ -37,12 +37,12 @@ const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
 /// Room for frames that are longer than the allowance, shared by all connections.
 #[derive(Debug)]
-pub(super) struct FrameRoom {
+pub(super) struct FramePermits {
     bytes: u32,
     free: Arc<Semaphore>,
 }
 
-impl FrameRoom {
+impl FramePermits {
     pub(super) fn new(bytes: usize) -> Self {
         let most = Semaphore::MAX_PERMITS.min(u32::MAX as usize);
         let bytes = bytes.clamp(1, most);
@@ -70,7 +70,7 @@ pub(super) struct Bounds {
     meter: Option<SharedMeter>,
     /// That of all connections of its client.
     of_client: Option<Arc<SharedMeter>>,
-    room: Arc<FrameRoom>,
+    room: Arc<FramePermits>,
     /// What it has of that, for the frame that it brings.
     taken: Option<OwnedSemaphorePermit>,
     lifted: watch::Receiver<bool>,
@@ -80,7 +80,7 @@ impl Bounds {
     pub(super) fn new(
         rates: Rates,
         of_client: Option<Arc<SharedMeter>>,
-        room: Arc<FrameRoom>,
+        room: Arc<FramePermits>,
         lifted: watch::Receiver<bool>,
     ) -> Self {
         let meter = (rates != Rates::default()).then(|| SharedMeter::new(rates));

@@ -9,8 +9,8 @@ use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::{oneshot, watch};
 use waltz_core::wire::Frame;
 
+use super::in_process::{Ends, InProcessTransport};
 use super::outgoing::Outgoing;
-use super::shortcut::{Ends, Shortcut};
 use super::stream::WriteHalf;
 
 /// One connection. Dropping it ends the connection's task and its sending direction.
@@ -45,7 +45,7 @@ enum Way {
     Undecided(Ends),
     Socket,
     /// With the frames that are queued for it.
-    Shortcut(Arc<Shortcut>, Vec<Frame>),
+    Shortcut(Arc<InProcessTransport>, Vec<Frame>),
 }
 
 impl Connection {
@@ -98,8 +98,8 @@ impl Connection {
 
     pub(super) fn queue(&mut self, frame: Frame) {
         if let Way::Undecided(ends) = self.way {
-            self.way =
-                Shortcut::take(ends).map_or(Way::Socket, |one| Way::Shortcut(one, Vec::new()));
+            self.way = InProcessTransport::take(ends)
+                .map_or(Way::Socket, |one| Way::Shortcut(one, Vec::new()));
         }
         match (&mut self.way, &self.socket) {
             (Way::Shortcut(_, queued), _) => queued.push(frame),

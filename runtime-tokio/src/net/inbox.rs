@@ -15,7 +15,7 @@ use waltz_core::access::Identity;
 use waltz_core::io::ConnectionId;
 use waltz_core::wire::Frame;
 
-use super::shortcut::Ends;
+use super::in_process::Ends;
 use super::stream::WriteHalf;
 
 /// What a connection's task tells the loop.

@@ -11,12 +11,12 @@ use waltz_core::io::ConnectionId;
 
 use super::NetConfig;
 use super::admission::{Admission, Place};
-use super::bounds::{Bounds, FrameRoom};
+use super::bounds::{Bounds, FramePermits};
 use super::dispatcher::Entrance;
+use super::in_process::Ends;
 use super::inbox::{Arrival, Inbox};
 use super::meters::Meters;
 use super::reader::{Reader, receive};
-use super::shortcut::Ends;
 use super::stream::Stream;
 use crate::tls::Tls;
 
@@ -93,7 +93,7 @@ pub(super) async fn accept(mut source: Source, accepting: Accepting) {
 pub(super) struct Accepting {
     pub(super) inbox: Arc<Inbox>,
     pub(super) config: Arc<NetConfig>,
-    pub(super) room: Arc<FrameRoom>,
+    pub(super) room: Arc<FramePermits>,
     pub(super) meters: Arc<Meters>,
 }
 

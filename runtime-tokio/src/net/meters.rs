@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use waltz_core::access::Identity;
-use waltz_core::rate::{Meter, Rates};
+use waltz_core::access::rate::{Meter, Rates};
 use waltz_core::time::Time;
 
 /// Who sends over a connection.

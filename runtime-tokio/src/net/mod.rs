@@ -19,6 +19,9 @@ mod connection;
 mod dispatcher;
 #[cfg(test)]
 mod dispatcher_tests;
+mod in_process;
+#[cfg(test)]
+mod in_process_tests;
 mod inbox;
 #[cfg(all(test, feature = "tls"))]
 mod limit_tests;
@@ -27,9 +30,6 @@ mod meters;
 mod names;
 mod outgoing;
 mod reader;
-mod shortcut;
-#[cfg(test)]
-mod shortcut_tests;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -42,24 +42,23 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tokio::net::TcpListener;
-use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
-use waltz_core::io::{Address, ConnectionId};
-use waltz_core::limits::Limits;
-use waltz_core::rate::Rates;
-use waltz_core::wire::Frame;
-use waltz_runtime::{Net, NetEvent};
-
-use bounds::FrameRoom;
+use bounds::FramePermits;
 use connection::Connection;
+pub use dispatcher::{Dispatcher, Entrance};
 use inbox::{Arrival, Inbox};
 use listener::{Accepting, Source};
 use meters::Meters;
+pub use names::Names;
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+use waltz_core::access::rate::Rates;
+use waltz_core::io::{Address, ConnectionId};
+use waltz_core::limits::Limits;
+use waltz_core::wire::Frame;
+use waltz_runtime::{Net, NetEvent};
 
 use crate::tls::Tls;
-pub use dispatcher::{Dispatcher, Entrance};
-pub use names::Names;
 
 /// How connections behave.
 #[derive(Debug, Clone)]
@@ -142,7 +141,7 @@ pub struct TcpNet {
     arrivals: Vec<Arrival>,
     accepting: Option<JoinHandle<()>>,
     /// What accepted connections share for long frames.
-    room: Arc<FrameRoom>,
+    room: Arc<FramePermits>,
     /// Whether the connections that it dials offer shortcuts.
     is_unhurried: bool,
 }
@@ -158,7 +157,7 @@ impl TcpNet {
     fn new(whole_bytes: usize, unfinished_bytes: usize, config: NetConfig) -> Self {
         Self {
             inbox: Arc::new(Inbox::new(config.incoming_bytes, whole_bytes)),
-            room: Arc::new(FrameRoom::new(unfinished_bytes)),
+            room: Arc::new(FramePermits::new(unfinished_bytes)),
             config: Arc::new(config),
             connections: HashMap::new(),
             queued: Vec::new(),

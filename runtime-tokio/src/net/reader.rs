@@ -14,9 +14,9 @@ use waltz_core::wire::{Frame, FrameError, announced_frame_bytes, preface, split_
 
 use super::NetConfig;
 use super::bounds::{ALLOWANCE_BYTES, Bounds};
+use super::in_process::{Ends, Offer};
 use super::inbox::{Arrival, Inbox, Untaken};
 use super::names::connect_to_first;
-use super::shortcut::{Ends, Offer};
 use super::stream::{ReadHalf, Stream};
 
 /// The room for a read grows and shrinks between these with what the connection brings, so that

@@ -2,7 +2,7 @@
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use waltz_core::tls::TlsFiles;
+use waltz_core::io::tls::TlsFiles;
 
 use super::tests::{End, close_with_frames_queued, encoded, exchange_frames_of_all_sizes, frame};
 use super::*;
@@ -216,7 +216,7 @@ async fn new_certificates_are_used_without_a_restart_and_old_connections_stay() 
 async fn a_shortcut_is_taken_once_both_ends_have_proved_who_they_are() {
     let (mut client, to_server, mut server, to_client) =
         pair_of(&Authority::new("ours"), true).await;
-    assert!(super::shortcut_tests::is_not_copied(&mut client, &mut server, to_client).await);
+    assert!(super::in_process_tests::is_not_copied(&mut client, &mut server, to_client).await);
     let closed = close_with_frames_queued((&mut client, to_server), (&mut server, to_client)).await;
     assert_eq!(closed.0, to_server);
 }

@@ -5,7 +5,7 @@ use thiserror::Error;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use waltz_core::access::Identity;
-use waltz_core::tls::TlsFiles;
+use waltz_core::io::tls::TlsFiles;
 
 use super::ClientCertificates;
 

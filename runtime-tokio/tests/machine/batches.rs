@@ -5,9 +5,10 @@ use std::sync;
 #[path = "../../src/mailbox.rs"]
 mod mailbox;
 
-use mailbox::{Disconnected, mailbox};
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
+
+use mailbox::{Disconnected, mailbox};
 
 fn polled<T>(poll: impl FnOnce(&Context<'_>) -> Poll<T>) -> Poll<T> {
     poll(&Context::from_waker(Waker::noop()))

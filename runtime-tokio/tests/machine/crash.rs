@@ -203,9 +203,9 @@ fn entry(number: u64) -> Entry {
 
 /// Every entry, as it was written.
 #[derive(Default)]
-struct Found(Vec<Known>);
+struct RecoveredEntries(Vec<Known>);
 
-impl Fold for Found {
+impl Fold for RecoveredEntries {
     fn begin(&mut self, _: bool) -> Result<(), String> {
         self.0.clear();
         Ok(())
@@ -246,7 +246,7 @@ fn config() -> JournalConfig {
 fn live(disk: &ForgetfulDisk, model: &mut Model, random: &mut Random, life: u64) {
     let operations = random.bits() % if life.is_multiple_of(3) { 12 } else { 120 };
     disk.live_for(operations);
-    let mut found = Found::default();
+    let mut found = RecoveredEntries::default();
     let opened = Journal::open(disk.clone(), config(), random.bits(), &mut found);
     let mut journal = match opened {
         Ok((journal, recovery)) => {
@@ -295,7 +295,7 @@ fn cycles(count: u64) {
         }
     }
     disk.live_for(u64::MAX);
-    let mut found = Found::default();
+    let mut found = RecoveredEntries::default();
     Journal::open(disk, config(), 1, &mut found).expect("no crash is taken for damage");
     model.found(found.0, count);
     assert!(deaths > count / 3 && model.next > count, "{deaths} deaths, {} entries", model.next);

@@ -6,13 +6,14 @@ use loom::sync;
 #[path = "../../src/mailbox.rs"]
 mod mailbox;
 
-use loom::thread;
-use mailbox::{Disconnected, Receiver, mailbox};
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
+
+use loom::thread;
+use mailbox::{Disconnected, Receiver, mailbox};
 
 const ITEMS: [u32; 3] = [1, 2, 3];
 

@@ -10,9 +10,8 @@ use waltz_core::journal::{
     BLOCK_BYTES, Damage, Evidence, Fault, HeaderError, Lost, SegmentHeader, segment_name,
 };
 
-use crate::disk::ReadDisk;
-
 use super::error::{JournalError, failed};
+use crate::disk::ReadDisk;
 
 /// Whose a journal has to be.
 pub(super) type Owner = (ClusterKey, NodeId);
@@ -45,12 +44,12 @@ pub(super) fn follow<D: ReadDisk>(
     while let Some(segment) = next {
         let file = segment_name(segment);
         match read_header(disk, &file)? {
-            Found::Whole(header) => next = chain.add(header, segment, segments, owner)?,
-            Found::Copy(header) => {
+            HeaderState::Whole(header) => next = chain.add(header, segment, segments, owner)?,
+            HeaderState::Copy(header) => {
                 chain.damaged.push(header_damage(segment, Lost::Nothing));
                 next = chain.add(header, segment, segments, owner)?;
             }
-            Found::Nothing(source) => {
+            HeaderState::Nothing(source) => {
                 chain.suspect = Some(header_damage(segment, Lost::Unknown));
                 chain.headers.clear();
                 unreadable.get_or_insert(JournalError::Unreadable { file, source });
@@ -125,7 +124,7 @@ fn header_damage(segment: u32, lost: Lost) -> Damage {
 }
 
 /// What there is of a segment's header.
-enum Found {
+enum HeaderState {
     /// All.
     Whole(SegmentHeader),
     /// Its copy.
@@ -134,7 +133,7 @@ enum Found {
     Nothing(HeaderError),
 }
 
-fn read_header<D: ReadDisk>(disk: &mut D, name: &str) -> Result<Found, JournalError> {
+fn read_header<D: ReadDisk>(disk: &mut D, name: &str) -> Result<HeaderState, JournalError> {
     let (file, length) = disk.open(name).map_err(failed("open", name))?;
     let block = u64::from(BLOCK_BYTES);
     let wrong_length =
@@ -150,13 +149,13 @@ fn read_header<D: ReadDisk>(disk: &mut D, name: &str) -> Result<Found, JournalEr
         Ok(header) => (header, false),
         Err(source) => match read(length - block)? {
             Ok(header) => (header, true),
-            Err(_) if source.is_damage() => return Ok(Found::Nothing(source)),
+            Err(_) if source.is_damage() => return Ok(HeaderState::Nothing(source)),
             Err(_) => return Err(JournalError::Header { file: name.to_owned(), source }),
         },
     };
     match u64::from(header.layout.segment_bytes()) {
         expected if expected != length => Err(wrong_length(expected)),
-        _ if is_copy => Ok(Found::Copy(header)),
-        _ => Ok(Found::Whole(header)),
+        _ if is_copy => Ok(HeaderState::Copy(header)),
+        _ => Ok(HeaderState::Whole(header)),
     }
 }

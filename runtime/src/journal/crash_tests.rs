@@ -9,7 +9,7 @@ use waltz_core::time::Random;
 
 use super::Synced;
 use super::memory_disk::MemoryDisk;
-use super::tests::{Found, SEGMENT_BYTES, control, entries, open, records};
+use super::tests::{RecoveredEntries, SEGMENT_BYTES, control, entries, open, records};
 
 /// How a life of the journal ends.
 #[derive(Debug, Clone, Copy)]
@@ -89,7 +89,7 @@ impl Model {
     }
 
     /// Checks what an opening found and takes it for the truth.
-    fn found(&mut self, disk: &MemoryDisk, found: &Found) {
+    fn found(&mut self, disk: &MemoryDisk, found: &RecoveredEntries) {
         let entries = entries(disk, found);
         let first = match entries.first() {
             Some(first) => self.entries.iter().position(|entry| entry == first),

@@ -10,7 +10,9 @@ use waltz_core::journal::{
 };
 
 use super::memory_disk::MemoryDisk;
-use super::tests::{Found, SEGMENT_BYTES, commit, control, opened, refused, three_batches};
+use super::tests::{
+    RecoveredEntries, SEGMENT_BYTES, commit, control, opened, refused, three_batches,
+};
 use super::{JournalError, Recovery};
 
 const BLOCK: usize = BLOCK_BYTES as usize;
@@ -42,7 +44,7 @@ fn seal(contents: &[u8], number: u64) -> Range<usize> {
 }
 
 /// What is found when one byte of one segment is another.
-pub(super) fn with_body_hit(sound: &Found, segment: u32, at: usize) -> Found {
+pub(super) fn with_body_hit(sound: &RecoveredEntries, segment: u32, at: usize) -> RecoveredEntries {
     let mut found = sound.clone();
     for one in &mut found.entries {
         let is_hit = one.place.is_some_and(|place| {

@@ -4,11 +4,11 @@ use waltz_core::journal::{FoundBatch, SegmentHeader, segment_name};
 
 use super::damage_tests::with_body_hit;
 use super::memory_disk::MemoryDisk;
-use super::tests::{Found, SEGMENT_BYTES, open, opened, refused, three_batches};
+use super::tests::{RecoveredEntries, SEGMENT_BYTES, open, opened, refused, three_batches};
 use super::{Examiner, JournalError, Recovery, examine, fold_batch};
 
 /// Takes everything through a fold, and changes nothing.
-struct Looking(Found);
+struct Looking(RecoveredEntries);
 
 impl Examiner for Looking {
     type Error = JournalError;
@@ -28,12 +28,12 @@ impl Examiner for Looking {
 }
 
 /// What an examination finds, which leaves all files as they are.
-fn examined(disk: &MemoryDisk) -> (Recovery, Found) {
+fn examined(disk: &MemoryDisk) -> (Recovery, RecoveredEntries) {
     let contents = |disk: &MemoryDisk| -> Vec<_> {
         disk.names().into_iter().map(|name| (disk.contents(&name), name)).collect()
     };
     let before = contents(disk);
-    let mut looking = Looking(Found::default());
+    let mut looking = Looking(RecoveredEntries::default());
     let examination = examine(&mut disk.clone(), &mut looking).expect("it can be looked at");
     assert_eq!(contents(disk), before);
     (examination.recovery, looking.0)

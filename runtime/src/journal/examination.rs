@@ -4,12 +4,11 @@ use waltz_core::id::StorageId;
 use waltz_core::journal::{Fold, FoundBatch, SegmentHeader, segment_name};
 use waltz_core::planted::Planted;
 
-use crate::disk::ReadDisk;
-
 use super::chain::follow;
 use super::error::JournalError;
 use super::recovery::{Recovery, list, recover};
 use super::replay::replay;
+use crate::disk::ReadDisk;
 
 /// What there is of a journal.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,14 +4,14 @@ use waltz_core::io::Ticket;
 use waltz_core::journal::Entry;
 
 use super::memory_disk::MemoryDisk;
-use super::tests::{Found, config, control, records};
+use super::tests::{RecoveredEntries, config, control, records};
 use super::{Journal, JournalConfig, JournalError};
 
 const SEGMENT_BYTES: u32 = 4 << 20;
 
 fn open(disk: &MemoryDisk, random: u64) -> Result<(Journal<MemoryDisk>, usize), JournalError> {
     let config = JournalConfig { segment_bytes: SEGMENT_BYTES, ..config() };
-    let mut found = Found::default();
+    let mut found = RecoveredEntries::default();
     let (mut journal, _) = Journal::open(disk.clone(), config, random, &mut found)?;
     make_spares(&mut journal, disk);
     Ok((journal, found.entries.len()))

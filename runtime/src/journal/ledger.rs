@@ -6,12 +6,12 @@
 
 use bytes::Bytes;
 use waltz_core::id::CheckpointNumber;
+use waltz_core::io::Ticket;
 use waltz_core::journal::{Damage, Entry, EntryHead, Fold, FoundEntry};
 
 use super::memory_disk::MemoryDisk;
 use super::tests::{config, control};
 use super::{Journal, JournalError, Recovery};
-use waltz_core::io::Ticket;
 
 /// What a journal of numbers comes to.
 #[derive(Debug, Default)]

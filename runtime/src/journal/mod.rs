@@ -40,6 +40,15 @@ mod tests;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 
+pub use error::JournalError;
+use error::failed;
+pub use examination::{Examination, Examiner, examine, fold_batch, peek};
+pub use reader::Reader;
+pub use recovery::{Abandoned, Recovery};
+pub use release::Released;
+use spare::{RESERVED, Spares};
+pub use spare::{Spare, SpareRequest, is_full};
+use tail::Tail;
 use waltz_core::id::{ClusterKey, NodeId};
 use waltz_core::io::Ticket;
 use waltz_core::journal::{
@@ -49,17 +58,6 @@ use waltz_core::limits::Limits;
 use waltz_core::planted::{Planted, PlantedBug};
 
 use crate::disk::Disk;
-
-use error::failed;
-use spare::{RESERVED, Spares};
-use tail::Tail;
-
-pub use error::JournalError;
-pub use examination::{Examination, Examiner, examine, fold_batch, peek};
-pub use reader::Reader;
-pub use recovery::{Abandoned, Recovery};
-pub use release::Released;
-pub use spare::{Spare, SpareRequest, is_full};
 
 /// Whose journal it is, and how large its files are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -18,13 +18,12 @@ use waltz_core::journal::{
 use waltz_core::planted::Planted;
 use waltz_core::time::Random;
 
-use crate::disk::{Disk, ReadDisk};
-
 use super::chain::{Chain, follow};
 use super::error::{JournalError, failed};
 use super::replay::replay;
 use super::spare::Spares;
 use super::{Journal, JournalConfig, Tail};
+use crate::disk::{Disk, ReadDisk};
 
 /// What an opening found.
 #[derive(Debug, Clone, PartialEq, Eq)]

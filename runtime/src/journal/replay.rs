@@ -10,12 +10,11 @@
 use waltz_core::journal::{Fold, FoundBatch, SegmentHeader};
 use waltz_core::planted::Planted;
 
-use crate::disk::ReadDisk;
-
 use super::chain::Chain;
 use super::error::JournalError;
 use super::examination::fold_batch;
 use super::recovery::{Abandoned, End, Recovery, recover};
+use crate::disk::ReadDisk;
 
 /// Takes the journal through the fold, as little of it as suffices.
 pub(super) fn replay<D: ReadDisk>(

@@ -11,10 +11,9 @@ use std::io;
 
 use waltz_core::journal::{Layout, SegmentHeader, are_zeros, segment_name, spare_name};
 
-use crate::disk::Disk;
-
 use super::error::{JournalError, failed};
 use super::release::Released;
+use crate::disk::Disk;
 
 /// Whether an operation failed for want of space: blocks, a quota, or the file system's records of
 /// files.

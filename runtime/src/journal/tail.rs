@@ -5,12 +5,11 @@ use waltz_core::journal::{
     Batch, Layout, Place, Previous, SegmentHeader, SegmentWriter, segment_name,
 };
 
-use crate::disk::Disk;
-
 use super::Synced;
 use super::ahead::Ahead;
 use super::error::{JournalError, failed};
 use super::spare::Spares;
+use crate::disk::Disk;
 
 /// The last segment of a journal, open for writing.
 #[derive(Debug)]

@@ -67,7 +67,7 @@ pub(super) struct FoundOne {
 
 /// Everything that a fold is told.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Found {
+pub(super) struct RecoveredEntries {
     pub(super) entries: Vec<FoundOne>,
     pub(super) released: Option<bool>,
     pub(super) suspect: Option<Damage>,
@@ -75,7 +75,7 @@ pub(super) struct Found {
     capacity: Option<usize>,
 }
 
-impl Fold for Found {
+impl Fold for RecoveredEntries {
     fn begin(&mut self, checkpoint: bool) -> Result<(), String> {
         self.entries.clear();
         self.released = Some(checkpoint);
@@ -98,10 +98,10 @@ impl Fold for Found {
     }
 }
 
-pub(super) type Opened = (Journal<MemoryDisk>, Recovery, Found);
+pub(super) type Opened = (Journal<MemoryDisk>, Recovery, RecoveredEntries);
 
 pub(super) fn open(disk: &MemoryDisk, random: u64) -> Result<Opened, JournalError> {
-    let mut found = Found::default();
+    let mut found = RecoveredEntries::default();
     let (journal, recovery) = Journal::open(disk.clone(), config(), random, &mut found)?;
     assert_eq!(found.suspect, recovery.suspect);
     Ok((journal, recovery, found))
@@ -120,7 +120,7 @@ pub(super) fn refused(disk: &MemoryDisk) -> JournalError {
 
 /// The entries that were found, none of them damaged, as they were written. Their bodies were given
 /// to the fold, and can be read where they are.
-pub(super) fn entries(disk: &MemoryDisk, found: &Found) -> Vec<Entry> {
+pub(super) fn entries(disk: &MemoryDisk, found: &RecoveredEntries) -> Vec<Entry> {
     let with_body: Vec<_> = found.entries.iter().filter(|entry| entry.place.is_some()).collect();
     let places: Vec<_> = with_body.iter().filter_map(|entry| entry.place).collect();
     let bodies = Reader::new(disk.clone()).read(&places).expect("bodies are read");
@@ -295,7 +295,7 @@ fn a_journal_of_another_owner_is_refused() {
         (JournalConfig { node: NodeId(9), ..config() }, "node"),
     ];
     for (config, differs) in others {
-        let opened = Journal::open(disk.clone(), config, 1, &mut Found::default());
+        let opened = Journal::open(disk.clone(), config, 1, &mut RecoveredEntries::default());
         let Err(JournalError::Header { source: HeaderError::Foreign { what, .. }, .. }) = opened
         else {
             panic!("not refused")
@@ -340,7 +340,7 @@ fn missing_and_short_files_are_named() {
 #[test]
 fn an_entry_that_the_fold_refuses_is_named() {
     let (disk, _) = three_batches();
-    let mut found = Found { capacity: Some(4), ..Found::default() };
+    let mut found = RecoveredEntries { capacity: Some(4), ..RecoveredEntries::default() };
     let opened = Journal::open(disk, config(), 1, &mut found);
     let Err(JournalError::Fold { file, index, reason, .. }) = opened else { panic!("refused") };
     assert_eq!((file, index, &reason[..]), (segment_name(1), 1, "no such partition"));
@@ -354,7 +354,8 @@ fn a_segment_too_small_for_the_limits_is_refused() {
         (0, config().limits),
     ] {
         let config = JournalConfig { segment_bytes, limits, ..config() };
-        let opened = Journal::open(MemoryDisk::default(), config, 1, &mut Found::default());
+        let opened =
+            Journal::open(MemoryDisk::default(), config, 1, &mut RecoveredEntries::default());
         assert!(matches!(opened, Err(JournalError::SegmentBytes { .. })));
     }
 }
@@ -363,8 +364,8 @@ fn a_segment_too_small_for_the_limits_is_refused() {
 fn the_size_of_segments_may_change_between_openings() {
     let (disk, _) = three_batches();
     let larger = JournalConfig { segment_bytes: 2 * SEGMENT_BYTES, ..config() };
-    let (mut journal, _) =
-        Journal::open(disk.clone(), larger, 1, &mut Found::default()).expect("the journal opens");
+    let (mut journal, _) = Journal::open(disk.clone(), larger, 1, &mut RecoveredEntries::default())
+        .expect("the journal opens");
     commit(&mut journal, 1, &[records(1, 20_000)]);
     drop(journal);
     assert_eq!(disk.contents(&segment_name(2)).len(), 2 * SEGMENT_BYTES as usize);

@@ -5,13 +5,13 @@ use std::pin::pin;
 use std::sync::mpsc::{Receiver, channel};
 use std::task::Waker;
 
+use waltz_core::diagnostics::recorder::{DEFAULT_GENERATION_BYTES, Played, Recording};
 use waltz_core::id::{ClusterKey, NodeId, StorageId};
 use waltz_core::io::{Address, ConnectionId, Ticket};
 use waltz_core::journal::{Entry, Place};
 use waltz_core::limits::Limits;
 use waltz_core::node::{CoordinatorAt, NodeConfig, Recovered};
 use waltz_core::planted::Planted;
-use waltz_core::recorder::{DEFAULT_GENERATION_BYTES, Played, Recording};
 use waltz_core::wire::Frame;
 
 use super::*;

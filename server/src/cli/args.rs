@@ -2,16 +2,14 @@
 
 use clap::error::ContextValue;
 use clap::{Parser, Subcommand};
-use waltz_core::secret::redact;
-use waltz_lab::{bench, demo};
-use waltz_node::serve;
-
+use waltz_bench::{bench, demo};
 #[cfg(feature = "replay")]
-use crate::cli::replay;
-use crate::cli::{
-    admin, append, archive, backup, completions, config, consumer, disk, feed, man, overview,
-    restore, status, token,
-};
+use waltz_cli::replay;
+use waltz_cli::{admin, append, archive, backup, consumer, disk, feed, restore, status, token};
+use waltz_core::text::secret::redact;
+
+use crate::cli::{completions, config, man, overview};
+use crate::serve;
 
 /// A quorum-replicated, partitioned write-ahead log with optimistic locking.
 #[derive(Debug, Parser)]
@@ -88,11 +86,45 @@ pub enum Command {
 
 #[cfg(test)]
 mod tests {
+    use waltz_admin::operate::operation::Operation;
+
     use super::*;
 
     #[test]
     fn the_command_line_is_consistent() {
         use clap::CommandFactory;
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn every_operation_is_a_command() {
+        for (json, command) in [
+            (r#"{"operation":"drain-server","node":3}"#, "waltz admin server drain 3 --detach"),
+            (
+                r#"{"operation":"drain-server","node":3,"undo":true}"#,
+                "waltz admin server drain 3 --detach --undo",
+            ),
+            (r#"{"operation":"drain-storage","node":3}"#, "waltz admin storage drain 3 --detach"),
+            (
+                r#"{"operation":"drain-storage","node":3,"undo":true}"#,
+                "waltz admin storage drain 3 --undo",
+            ),
+            (
+                r#"{"operation":"replace-storage","node":3,"with":4}"#,
+                "waltz admin storage replace 3 --with 4 --detach",
+            ),
+            (
+                r#"{"operation":"move-replicas","partitions":"0-3,7","from":1,"to":2}"#,
+                "waltz admin partition move --partition 0-3,7 --from 1 --to 2 --detach",
+            ),
+            (
+                r#"{"operation":"trim","log":"orders","partitions":"all","to":17}"#,
+                "waltz admin partition trim --partition all --to 17 --log=orders",
+            ),
+        ] {
+            let operation: Operation = serde_json::from_str(json).unwrap();
+            assert_eq!(operation.command().join(" "), command);
+            Cli::try_parse_from(operation.command()).unwrap();
+        }
     }
 }

@@ -2,8 +2,8 @@
 
 use clap::{Args, CommandFactory};
 use clap_complete::{Shell, generate};
-use waltz_node::exit::Exit;
-use waltz_node::output::Output;
+use waltz_admin::command::exit::Exit;
+use waltz_admin::command::output::Output;
 
 use super::args::Cli;
 

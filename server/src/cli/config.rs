@@ -4,10 +4,13 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
-use waltz_node::config::{Effective, Flags, Loaded, Problems, environment, example, load};
-use waltz_node::exit::Exit;
-use waltz_node::output::{Output, Table, complain};
-use waltz_node::{logging, serve};
+use waltz_admin::command::exit::Exit;
+use waltz_admin::command::logging;
+use waltz_admin::command::output::{Output, Table, complain};
+use waltz_admin::node::config_problem::Problems;
+
+use crate::config::{Effective, Flags, Loaded, environment, example, load};
+use crate::serve;
 
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {

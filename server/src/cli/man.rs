@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use anyhow::Context;
 use clap::{Args, CommandFactory};
 use clap_mangen::{Man, generate_to};
-use waltz_node::exit::Exit;
-use waltz_node::output::Output;
+use waltz_admin::command::exit::Exit;
+use waltz_admin::command::output::Output;
 
 use super::args::Cli;
 

@@ -1,40 +1,35 @@
 //! The program's commands about clusters, one module each, and the code that they share. A module has a command's
 //! arguments and `run`, which ends with everything that a person needs to know of a failure.
 
-pub mod admin;
-pub mod append;
-pub mod archive;
 pub mod args;
-pub mod backup;
 pub mod completions;
 pub mod config;
-pub mod consumer;
-pub mod disk;
-pub mod feed;
-mod log;
 pub mod man;
 mod overview;
-pub mod progress;
-#[cfg(feature = "replay")]
-pub mod replay;
-mod restore;
-mod row;
-pub mod status;
-pub mod token;
 pub mod usage;
 
 use std::pin::Pin;
 
 use anyhow::Context;
+use args::{Cli, Command};
 use clap::CommandFactory;
 use clap::error::ErrorKind;
 use tokio::runtime::Builder;
-use tokio::signal::unix::{SignalKind, signal};
-use waltz_lab::{bench, demo};
-use waltz_node::exit::Exit;
-use waltz_node::serve::{self, Conflict};
+use waltz_admin::command::exit::Exit;
+use waltz_bench::{bench, demo};
+#[cfg(feature = "replay")]
+#[doc(hidden)]
+pub use waltz_cli::replay;
+use waltz_cli::restore;
+use waltz_cli::signals::{interruptible, until_stopped};
+// The paths that these modules had in 0.1.1.
+#[doc(hidden)]
+pub use waltz_cli::{
+    admin, append, archive, backup, consumer, disk, feed, progress, status, token,
+};
 
-use args::{Cli, Command};
+use crate::serve;
+use crate::serve::Conflict;
 
 /// Runs a command to its end.
 ///
@@ -85,42 +80,6 @@ fn say_usage(error: anyhow::Error) -> anyhow::Error {
     error.downcast().map_or_else(|error| error, explain)
 }
 
-/// Ends a command that has started processes and made files when a person or a supervisor wants it
-/// to end: dropping it stops the processes and removes the files.
-async fn interruptible<T>(command: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    tokio::select! {
-        biased;
-        error = interruption() => Err(error),
-        exit = command => exit,
-    }
-}
-
-/// Waits for a signal to end the program, and returns the error that an interrupted command ends with.
-async fn interruption() -> anyhow::Error {
-    told_to_end().await.map_or_else(|error| error, anyhow::Error::msg)
-}
-
-/// Runs a command that goes on until a person or a supervisor wants it to end.
-async fn until_stopped(
-    command: impl Future<Output = anyhow::Result<Exit>>,
-) -> anyhow::Result<Exit> {
-    tokio::select! {
-        biased;
-        how = told_to_end() => how.map(|_| Exit::Success),
-        exit = command => exit,
-    }
-}
-
-/// Waits until somebody wants the program to end; says how.
-async fn told_to_end() -> anyhow::Result<&'static str> {
-    let mut terminate = signal(SignalKind::terminate()).context("could not listen for signals")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("could not listen for signals")?;
-    tokio::select! {
-        _ = terminate.recv() => Ok("terminated"),
-        _ = interrupt.recv() => Ok("interrupted"),
-    }
-}
-
 /// One thread: the least there can be between a client and its socket.
 fn on_this_thread(command: impl Future<Output = anyhow::Result<Exit>>) -> anyhow::Result<Exit> {
     to_its_end(Builder::new_current_thread(), Box::pin(command))
@@ -139,7 +98,7 @@ fn to_its_end(
     mut threads: Builder,
     command: Pin<Box<dyn Future<Output = anyhow::Result<Exit>> + '_>>,
 ) -> anyhow::Result<Exit> {
-    waltz_node::logging::start("warn");
+    waltz_admin::command::logging::start("warn");
     let runtime = threads.enable_all().build().context("could not start")?;
     let exit = runtime.block_on(command);
     // A read of standard input that never ends must not hold up the end.
@@ -149,7 +108,7 @@ fn to_its_end(
 
 /// Several threads: for services that also use a database.
 fn on_all_threads(command: impl Future<Output = anyhow::Result<Exit>>) -> anyhow::Result<Exit> {
-    waltz_node::logging::start("warn");
+    waltz_admin::command::logging::start("warn");
     let runtime = Builder::new_multi_thread().enable_all().build().context("could not start")?;
     runtime.block_on(command)
 }

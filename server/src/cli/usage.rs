@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use clap::error::ContextKind;
-use waltz_core::escape::is_control;
-use waltz_node::output::complain;
+use waltz_admin::command::output::complain;
+use waltz_core::text::escape::is_control;
 
 /// Ends the program as the parser does: with help, or with an error and the usage.
 ///

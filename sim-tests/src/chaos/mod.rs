@@ -12,10 +12,10 @@ use std::fmt;
 use std::time::Duration;
 
 use madsim::time::sleep;
-use waltz_chronicle::Kind;
 use waltz_core::io::Address;
 use waltz_core::time::Random;
 use waltz_runtime_sim::{Event, SimWorld};
+use waltz_trace_viewer::Kind;
 
 use crate::cluster::{Cluster, address};
 use crate::operator::Operator;

@@ -1,7 +1,7 @@
 //! Each history is complete and in order: it has exactly what a scan of the final log finds, up to its limit.
 //! That it reaches the log's end is judged with all other readings, by `client_history`.
 
-use waltz_core::lock::LockId;
+use waltz_core::locks::LockId;
 use waltz_core::query::{Condition, HashedAlternative, Order};
 use waltz_core::record::RecordView;
 

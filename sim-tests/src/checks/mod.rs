@@ -23,7 +23,7 @@ use waltz_core::id::{LogId, Mark, PartitionId, TransactionId};
 
 use crate::archive::ArchiveUse;
 use crate::disk_log::{DiskLog, Stored};
-use crate::history::{History, Logs};
+use crate::history::{JournalHistory, Logs};
 use crate::operations::ClientHistory;
 use crate::peaks::Peaks;
 use crate::plan::Plan;
@@ -71,7 +71,7 @@ impl Evidence {
 
 /// The longest log of each partition among its replicas, with what was trimmed. Replicas that have
 /// started over after it never had that: then it is what most disks held, lost ones as they were.
-pub(crate) fn longest_logs(history: &History) -> BTreeMap<PartitionId, Vec<Stored>> {
+pub(crate) fn longest_logs(history: &JournalHistory) -> BTreeMap<PartitionId, Vec<Stored>> {
     let (all, logs, trimmed) = (history.logs(), history.logs_left(), history.trimmed());
     let mut partitions: BTreeSet<_> = logs.values().flat_map(BTreeMap::keys).copied().collect();
     // No client writes to the record, and whoever keeps the named logs judges them.

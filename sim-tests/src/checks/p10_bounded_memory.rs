@@ -5,7 +5,6 @@
 //! durable yet. In plans with small windows both stay within what the windows allow.
 
 use super::Evidence;
-
 use crate::peaks::Peaks;
 
 pub(super) fn check(evidence: &Evidence) -> Vec<String> {

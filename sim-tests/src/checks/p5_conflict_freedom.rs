@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use waltz_core::id::TransactionId;
-use waltz_core::lock::LockId;
+use waltz_core::locks::LockId;
 use waltz_core::query::Condition;
 
 use super::Evidence;

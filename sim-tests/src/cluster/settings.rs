@@ -3,16 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use waltz_core::cluster::ControllerConfig;
 use waltz_core::id::{NodeId, SHARD_NUMBERS};
-use waltz_core::membership::ControllerConfig;
 use waltz_core::node::{CoordinatorAt, NodeConfig, Roles};
 use waltz_core::storage::{CheckpointConfig, ScrubConfig, SpaceConfig, StorageConfig};
 use waltz_core::wire::Version;
 
 use super::{CLUSTER, Cluster, LIMITS, address, host_of};
 use crate::calm::{Calm, SHORT_PATIENCE};
+use crate::disasters;
+use crate::disasters::Past;
 use crate::shards::of_process;
-use crate::upheaval::{self, Past};
 
 impl Cluster {
     /// Rot is looked for all the time, and small segments are given back soon.
@@ -73,7 +74,7 @@ impl Cluster {
         config.storage = self.storage_config();
         if let Some(pace) = self.plan.upheaval {
             pace.quieten(&mut config);
-            config.access = upheaval::access();
+            config.access = disasters::access();
         }
         config.archives = self.plan.archiving;
         if self.plan.archive {

@@ -14,8 +14,10 @@ mod service;
 
 use std::time::Duration;
 
+use database::Database;
 use futures_util::future::join_all;
 use madsim::time::{sleep, timeout};
+use service::Service;
 use waltz_client::{AppendRequest, Client, LockId, LockKind, Outcome, PartitionId, SubmitOptions};
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::time::Random;
@@ -23,8 +25,6 @@ use waltz_runtime_sim::SimHost;
 
 use crate::plan::{FaultKind, Plan};
 use crate::workloads::{PATIENCE, Stage, service_host};
-use database::Database;
-use service::Service;
 
 const PARTITIONS: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(200);

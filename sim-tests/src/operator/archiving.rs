@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use madsim::time::timeout;
-use waltz_archive::{LogName, Piece, PieceFormat, PieceStore, PieceWriter};
+use waltz_archive::{ArchiveObject, LogName, ObjectFormat, ObjectSource, ObjectWriter};
 use waltz_client::{FeedOptions, Mark, PartitionId};
 use waltz_core::id::TransactionId;
 
@@ -52,7 +52,7 @@ impl Operator {
             options = options.needs_labels();
         }
         let mut feed = client.feed_with(partition, Mark::before(next), options);
-        let mut writer = PieceWriter::new(PieceFormat::Plain, log, next);
+        let mut writer = ObjectWriter::new(ObjectFormat::Plain, log, next);
         let mut first = next;
         while to.includes(writer.next()) {
             let next = feed.next().await.ok_or("the log ends")?;
@@ -61,7 +61,7 @@ impl Operator {
             let following = writer.next();
             if following.0 - first.0 == PIECE_RECORDS || !to.includes(following) {
                 // Readers meet both formats.
-                let next = PieceWriter::new(PieceFormat::Compressed, log, following);
+                let next = ObjectWriter::new(ObjectFormat::Compressed, log, following);
                 let full = std::mem::replace(&mut writer, next);
                 archive.finish(log, full).await?;
                 first = following;
@@ -72,7 +72,7 @@ impl Operator {
 }
 
 /// The first record that is in none of the pieces that come one after another from the first one on.
-fn end(mut pieces: Vec<Piece>) -> TransactionId {
+fn end(mut pieces: Vec<ArchiveObject>) -> TransactionId {
     pieces.sort_unstable();
     pieces.iter().fold(TransactionId::FIRST, |next, piece| match piece.first <= next {
         true => next.max(TransactionId(piece.last.0 + 1)),

@@ -7,16 +7,15 @@ mod retention;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub use fault::{FaultKind, Strength};
+pub use overrides::Overrides;
 use waltz_core::locks::LockWindow;
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::planted::Planted;
 use waltz_core::time::Random;
 
-pub use fault::{FaultKind, Strength};
-pub use overrides::Overrides;
-
 use crate::calm::{self, Calm};
-use crate::upheaval::{Pace, Past};
+use crate::disasters::{Pace, Past};
 use crate::workloads::WorkloadKind;
 
 /// Sets what is drawn for faults that came later apart from all else.

@@ -9,9 +9,9 @@ use waltz_core::partition::retention::RetentionConfig;
 
 use super::{FaultKind, Plan, Strength};
 use crate::calm::{self, Calm};
-use crate::story;
-use crate::upheaval::{self, Pace};
+use crate::disasters::Pace;
 use crate::workloads::WorkloadKind;
+use crate::{disasters, story};
 
 /// What strikes one disk alone or drains a node for good, and what speaks a former version of the protocol.
 /// Runs with named logs or shards go without.
@@ -156,8 +156,8 @@ impl Overrides {
             story::prepare(plan);
         }
         match self.hours {
-            Some(hours) => upheaval::prepare(plan, Pace::Hours(hours)),
-            None if self.upheaval.is_some() => upheaval::prepare(plan, Pace::Seconds),
+            Some(hours) => disasters::prepare(plan, Pace::Hours(hours)),
+            None if self.upheaval.is_some() => disasters::prepare(plan, Pace::Seconds),
             None => {}
         }
     }

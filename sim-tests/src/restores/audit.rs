@@ -7,9 +7,9 @@ use std::future::pending;
 use anyhow::{Context, ensure};
 use waltz_archive::backup::Backup;
 use waltz_archive::census::Census;
-use waltz_archive::{Archive, Inventory, Moment, MomentError, State};
+use waltz_archive::{Archive, Inventory, RestoreTime, RestoreTimeError, State};
+use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::id::Mark;
-use waltz_core::membership::DEFAULT_LOG;
 use waltz_core::time::WallTime;
 use waltz_runtime_sim::Latency;
 
@@ -22,7 +22,7 @@ use super::{TIMEOUT, retry};
 /// How many objects are lost or damaged in a run, one after the other.
 const DAMAGES: usize = 2;
 
-async fn image_at(archive: &Archive, moment: Moment) -> anyhow::Result<Image> {
+async fn image_at(archive: &Archive, moment: RestoreTime) -> anyhow::Result<Image> {
     Image::of_state(State::of(archive, moment, &BTreeMap::new()).await?).await
 }
 
@@ -43,7 +43,8 @@ impl Operator {
     pub(super) async fn wait_for_restore_point(&self) -> anyhow::Result<WallTime> {
         let now = self.scene.now();
         let is_current = async || {
-            let state = State::of(&self.folder().open(), Moment::Newest, &BTreeMap::new()).await?;
+            let state =
+                State::of(&self.folder().open(), RestoreTime::Newest, &BTreeMap::new()).await?;
             let (time, image) =
                 (state.time.expect("it is a restore point"), Image::of_state(state).await?);
             self.ledger.borrow().check(&image, &Expected::within(now..=now)).map(|()| time)
@@ -86,7 +87,7 @@ impl Operator {
         verify(&folder.open(), false).await?;
         let time = *folder.published().last().context("it has no restore point")?;
         let mut image =
-            Image { is_backup: true, ..image_at(&folder.open(), Moment::Newest).await? };
+            Image { is_backup: true, ..image_at(&folder.open(), RestoreTime::Newest).await? };
         let mut starts = starts.take().into_iter();
         for (id, log) in &mut image.logs {
             let is_whole = !backup.without_archive && !self.ledger.borrow().logs[id].may_have_gaps;
@@ -102,16 +103,16 @@ impl Operator {
         let archive = &self.folder().open();
         let accept_gaps = self.ledger.borrow().may_have_gaps();
         verify(archive, accept_gaps).await?;
-        let too_early = State::of(archive, Moment::At(WallTime(1)), &BTreeMap::new()).await;
+        let too_early = State::of(archive, RestoreTime::At(WallTime(1)), &BTreeMap::new()).await;
         let is_refused = matches!(
             too_early,
-            Err(MomentError::TooEarly { .. } | MomentError::BeforeRestore { .. })
+            Err(RestoreTimeError::TooEarly { .. } | RestoreTimeError::BeforeRestore { .. })
         );
         ensure!(is_refused, "a time before the archive began is not refused");
         let samples = self.samples();
         for expected in &samples {
             let context = || format!("a restore to {expected:?}");
-            let image = image_at(archive, Moment::At(*expected.transactions.end()))
+            let image = image_at(archive, RestoreTime::At(*expected.transactions.end()))
                 .await
                 .with_context(context)?;
             self.ledger.borrow().check(&image, expected).with_context(context)?;
@@ -174,11 +175,12 @@ impl Operator {
         for sample in samples {
             let expected =
                 Expected { is_damaged: is_damaged || sample.is_between_points(), ..sample.clone() };
-            let checked = match image_at(archive, Moment::At(*expected.transactions.end())).await {
-                Ok(image) => self.ledger.borrow().check(&image, &expected),
-                Err(_) if is_damaged => Ok(()),
-                Err(error) => Err(error.context("verification passes")),
-            };
+            let checked =
+                match image_at(archive, RestoreTime::At(*expected.transactions.end())).await {
+                    Ok(image) => self.ledger.borrow().check(&image, &expected),
+                    Err(_) if is_damaged => Ok(()),
+                    Err(error) => Err(error.context("verification passes")),
+                };
             checked.with_context(|| format!("a restore to {expected:?}"))?;
         }
         Ok(())

@@ -8,7 +8,7 @@ use waltz_archive::backup::Source;
 use waltz_client::{
     Client, FeedError, FeedOptions, LogId, LogSettings, Mark, PartitionId, TransactionId,
 };
-use waltz_core::membership::{ALL_LOGS, DEFAULT_LOG};
+use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
 use waltz_core::record::RecordView;
 use waltz_core::time::WallTime;
 

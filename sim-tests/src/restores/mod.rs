@@ -26,8 +26,12 @@ use std::time::Duration;
 
 use anyhow::Context;
 use futures_util::future::join;
+use image::Image;
 use madsim::task::spawn_local;
 use madsim::time::{Instant, sleep};
+use operator::{Operator, Step};
+use site::Site;
+use standby::Standby;
 use waltz_core::io::Address;
 use waltz_core::planted::{Planted, PlantedBug};
 use waltz_core::time::WallTime;
@@ -35,10 +39,6 @@ use waltz_runtime::{Runtime, Timer};
 use waltz_runtime_sim::{Event, SimRuntime, SimWorld};
 
 use crate::run::Summary;
-use image::Image;
-use operator::{Operator, Step};
-use site::Site;
-use standby::Standby;
 
 /// The planted bugs that only these runs find.
 pub const RESTORE_BUGS: [PlantedBug; 14] = [

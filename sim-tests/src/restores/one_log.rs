@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use madsim::time::{sleep, timeout};
-use waltz_archive::{LogRestore, Moment, State};
+use waltz_archive::{LogRestore, RestoreTime, State};
 use waltz_client::LogId;
 use waltz_core::time::WallTime;
 
@@ -22,7 +22,7 @@ impl Operator {
             .scene
             .pick(&Vec::from_iter(self.folder().published()))
             .expect("it has a restore point");
-        let moment = Moment::At(time);
+        let moment = RestoreTime::At(time);
         let state =
             retry(async || Ok(State::of(&self.folder().open(), moment, &BTreeMap::new()).await?))
                 .await?;
@@ -55,7 +55,7 @@ impl Operator {
             self.ledger.borrow().logs[&log].changes.last().expect("it was deleted").0.clone();
         let time = WallTime(deletion.start().0 - 1);
         let wanted =
-            LogRestore { name: &shape.name, new_name: &shape.name, moment: Moment::Newest };
+            LogRestore { name: &shape.name, new_name: &shape.name, moment: RestoreTime::Newest };
         self.restore_checked(log, wanted, &Expected::within(time..=time)).await.map(drop)
     }
 

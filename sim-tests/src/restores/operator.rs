@@ -10,10 +10,10 @@ use madsim::time::sleep;
 use waltz_archive::wait_for_archive;
 use waltz_client::tools::survey::Survey;
 use waltz_client::{
-    Client, Log, LogChange, LogId, LogSettings, Mark, NodeId, OperatorRequest, PartitionId,
-    TermsChange,
+    Client, HoldsChange, Log, LogChange, LogId, LogSettings, Mark, NodeId, OperatorRequest,
+    PartitionId,
 };
-use waltz_core::membership::ALL_LOGS;
+use waltz_core::cluster::ALL_LOGS;
 use waltz_core::planted::PlantedBug;
 use waltz_runtime_sim::Latency;
 
@@ -126,7 +126,7 @@ impl Operator {
             }
             Step::ToggleArchiving => {
                 shape.is_excluded = !shape.is_excluded;
-                let change = TermsChange::Exempt { log, is_exempt: shape.is_excluded };
+                let change = HoldsChange::Exempt { log, is_exempt: shape.is_excluded };
                 OperatorRequest::ChangeTerms { change }
             }
         };

@@ -6,10 +6,10 @@ use anyhow::{Context, ensure};
 use madsim::task::spawn_local;
 use madsim::time::{sleep, timeout};
 use tokio::sync::watch;
-use waltz_archive::{Archive, FollowRound, Moment, Restore, RestoreOptions};
+use waltz_archive::{Archive, FollowRound, Restore, RestoreOptions, RestoreTime};
 use waltz_client::{Client, NoDatabase};
+use waltz_core::cluster::ALL_LOGS_OF_COPY;
 use waltz_core::io::Address;
-use waltz_core::membership::ALL_LOGS_OF_COPY;
 use waltz_core::time::WallTime;
 use waltz_runtime_sim::{Crash, Event};
 
@@ -164,7 +164,7 @@ impl Operator {
         let accept_gap = self.ledger.borrow().may_have_gaps();
         let attempt = async || {
             let client = site.connect(ALL_LOGS_OF_COPY).await?;
-            restore(client, accept_gap).to(&self.folder().open(), Moment::At(time)).await
+            restore(client, accept_gap).to(&self.folder().open(), RestoreTime::At(time)).await
         };
         let limit = Duration::from_millis(self.scene.below(1_000) as u64);
         if timeout(limit, attempt()).await.ok().transpose()?.is_none() {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use waltz_archive::DeletedLog;
-use waltz_core::membership::ALL_LOGS;
+use waltz_core::cluster::ALL_LOGS;
 use waltz_runtime::Clock;
 
 use super::operator::Operator;

@@ -5,7 +5,7 @@ use waltz_core::record::HEADER_BYTES;
 
 use super::drive::{Step, Workload};
 use super::instance::Instance;
-use super::wish::{Patience, Wish};
+use super::intent::{Intent, Timeout};
 use crate::cluster::LIMITS;
 use crate::operations::Ending;
 
@@ -27,11 +27,12 @@ impl Workload for BigRecords {
             _ => LARGEST + 1 + step.below(100),
         };
         let body = (0..length).map(|at| (at * 31 + length) as u8).collect();
-        let wish = Wish { body, ..Wish::default() }.lock(LockKind::Write, "page", step.below(8));
+        let wish =
+            Intent { body, ..Intent::default() }.lock(LockKind::Write, "page", step.below(8));
         let ending = if step.below(2) == 0 {
-            instance.append(partition, Patience::Endless, |()| wish).await
+            instance.append(partition, Timeout::Endless, |()| wish).await
         } else {
-            instance.submit(partition, Patience::Endless, move |()| Some(wish.clone())).await
+            instance.submit(partition, Timeout::Endless, move |()| Some(wish.clone())).await
         };
         if length > LARGEST && !matches!(ending, Ending::Never(_)) {
             let text = format!("a body of {length} bytes, over the limit of {LARGEST}: {ending:?}");

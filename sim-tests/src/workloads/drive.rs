@@ -11,8 +11,8 @@ use waltz_core::time::Random;
 
 use super::app::{App, State};
 use super::instance::Instance;
+use super::intent::{Intent, Numbers, Timeout};
 use super::queue::{Queue, spread};
-use super::wish::{Numbers, Patience, Wish};
 use super::{PATIENCE, Stage, late, loss, service_host};
 use crate::operations::{Ending, Number};
 
@@ -54,13 +54,13 @@ impl Step {
 
     /// How long to wait for what is asked for: to the end, or up to so many milliseconds, and often
     /// only as long as a message is on its way.
-    pub(crate) fn patience(&mut self, longest_ms: u64) -> Patience {
+    pub(crate) fn patience(&mut self, longest_ms: u64) -> Timeout {
         let longest_ms = if self.below(2) == 0 { longest_ms } else { SHORT_MS };
         let time = Duration::from_millis(1 + self.below(longest_ms));
         match self.below(4) {
-            0 => Patience::Until(time),
-            1 => Patience::Withdrawn(time),
-            _ => Patience::Endless,
+            0 => Timeout::Until(time),
+            1 => Timeout::Withdrawn(time),
+            _ => Timeout::Endless,
         }
     }
 
@@ -175,8 +175,8 @@ pub(super) async fn submit_last<S: State>(
     partition: PartitionId,
 ) -> Ending {
     loop {
-        let wish = |_: &S| Some(Wish { header: LAST, ..Wish::default() });
-        match instance.submit(partition, Patience::Endless, wish).await {
+        let wish = |_: &S| Some(Intent { header: LAST, ..Intent::default() });
+        match instance.submit(partition, Timeout::Endless, wish).await {
             Ending::Never(reason) if is_full(&reason) => sleep(UNTIL_ROOM).await,
             ending => return ending,
         }

@@ -12,7 +12,7 @@ use waltz_client::LockKind;
 use super::app::{Applied, State};
 use super::drive::{Step, Workload};
 use super::instance::Instance;
-use super::wish::{Patience, Wish};
+use super::intent::{Intent, Timeout};
 
 const CHILD: u32 = 1;
 const SUMMARY: u32 = 2;
@@ -57,9 +57,9 @@ impl Children {
         self.0.get(&parent).copied().unwrap_or_default()
     }
 
-    fn summary(&self, parent: u64, kind: LockKind) -> Wish {
+    fn summary(&self, parent: u64, kind: LockKind) -> Intent {
         let body = [parent, self.of(parent)].map(u64::to_le_bytes).concat();
-        Wish { header: SUMMARY, body, ..Wish::default() }.lock(kind, "parent", parent)
+        Intent { header: SUMMARY, body, ..Intent::default() }.lock(kind, "parent", parent)
     }
 }
 
@@ -71,22 +71,22 @@ impl Workload for Family {
         match step.below(10) {
             0..6 => {
                 let body = [parent, 0].map(u64::to_le_bytes).concat();
-                let child = Wish { header: CHILD, body, ..Wish::default() };
+                let child = Intent { header: CHILD, body, ..Intent::default() };
                 let child = child.lock(LockKind::Append, "parent", parent);
                 drop(
                     instance
-                        .submit(partition, Patience::Endless, move |_| Some(child.clone()))
+                        .submit(partition, Timeout::Endless, move |_| Some(child.clone()))
                         .await,
                 );
             }
             6 => {
                 let summary = |children: &Children| children.summary(parent, LockKind::Read);
-                drop(instance.append(partition, Patience::Endless, summary).await);
+                drop(instance.append(partition, Timeout::Endless, summary).await);
             }
             kind => {
                 let kind = if kind == 7 { LockKind::Read } else { LockKind::Write };
                 let summary = move |children: &Children| Some(children.summary(parent, kind));
-                drop(instance.submit(partition, Patience::Endless, summary).await);
+                drop(instance.submit(partition, Timeout::Endless, summary).await);
             }
         }
     }

@@ -7,7 +7,7 @@ use madsim::time::sleep;
 
 use super::drive::{Step, Workload};
 use super::instance::Instance;
-use super::wish::{Patience, Wish};
+use super::intent::{Intent, Timeout};
 
 /// How many records an instance appends, and how long after one the next one comes: less than a sync
 /// takes.
@@ -24,9 +24,9 @@ impl Workload for Flood {
         let mut appends = Vec::new();
         for _ in 0..RECORDS {
             let (instance, partition) = (instance.clone(), step.partition());
-            let wish = Wish { body: vec![step.below(256) as u8; 20], ..Wish::default() };
+            let wish = Intent { body: vec![step.below(256) as u8; 20], ..Intent::default() };
             appends.push(madsim::task::spawn(async move {
-                drop(instance.append(partition, Patience::Endless, |()| wish).await);
+                drop(instance.append(partition, Timeout::Endless, |()| wish).await);
             }));
             sleep(PAUSE).await;
         }

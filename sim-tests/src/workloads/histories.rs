@@ -11,7 +11,7 @@ use waltz_core::query::{Order, Search};
 
 use super::drive::{Step, Workload};
 use super::instance::Instance;
-use super::wish::{Patience, Wish};
+use super::intent::{Intent, Timeout};
 
 /// How many locks there are.
 const LOCKS: u64 = 5;
@@ -39,10 +39,10 @@ fn query(step: &mut Step) -> Query {
     (0..alternatives).map(alternative).collect()
 }
 
-fn wish(step: &mut Step) -> Wish {
+fn wish(step: &mut Step) -> Intent {
     let kinds = [LockKind::Append, LockKind::Append, LockKind::Write, LockKind::Read];
     let locks = (0..step.below(3)).map(|_| (kinds[step.below(4) as usize], lock(step))).collect();
-    Wish { locks, body: vec![7; step.below(300) as usize], ..Wish::default() }
+    Intent { locks, body: vec![7; step.below(300) as usize], ..Intent::default() }
 }
 
 impl Histories {
@@ -75,15 +75,15 @@ impl Workload for Histories {
         let (partition, wish) = (step.partition(), wish(&mut step));
         let (applied, mut search) = (instance.app().mark(partition), Search::new(query(&mut step)));
         let earlier = Mark::before(TransactionId(step.below(applied.count() + 1)));
-        let conditional = Wish { unless: Some(search.query.clone()), ..wish.clone() };
+        let conditional = Intent { unless: Some(search.query.clone()), ..wish.clone() };
         match step.below(8) {
-            0..2 => drop(instance.append(partition, Patience::Endless, |()| wish).await),
+            0..2 => drop(instance.append(partition, Timeout::Endless, |()| wish).await),
             2 => {
                 let compute = move |(): &()| Some(conditional.clone());
-                drop(instance.submit(partition, Patience::Endless, compute).await);
+                drop(instance.submit(partition, Timeout::Endless, compute).await);
             }
             3 => {
-                drop(instance.append_at((partition, earlier), Patience::Endless, conditional).await)
+                drop(instance.append_at((partition, earlier), Timeout::Endless, conditional).await)
             }
             4..6 => {
                 if let Some(History { mark, .. }) = self.read(instance, partition, search).await {

@@ -8,7 +8,7 @@ use waltz_client::LockKind;
 use super::app::{Applied, State};
 use super::drive::{LAST, Step, Workload};
 use super::instance::Instance;
-use super::wish::Wish;
+use super::intent::Intent;
 
 #[derive(Clone)]
 pub(super) struct HotLock;
@@ -18,9 +18,9 @@ pub(super) struct HotLock;
 pub(super) struct Counter(u64);
 
 impl Counter {
-    fn increment(&self) -> Wish {
+    fn increment(&self) -> Intent {
         let body = (self.0 + 1).to_le_bytes().to_vec();
-        Wish { body, ..Wish::default() }.lock(LockKind::Write, "counter", 0)
+        Intent { body, ..Intent::default() }.lock(LockKind::Write, "counter", 0)
     }
 }
 

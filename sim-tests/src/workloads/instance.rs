@@ -15,10 +15,10 @@ use waltz_core::query::{Order, Search};
 use waltz_runtime_sim::SimWorld;
 
 use super::app::{App, Callbacks, State};
+use super::intent::{Intent, Numbers, Timeout};
 use super::questions::Questions;
 use super::submitted::Submitted;
 use super::succession::{Living, Succession};
-use super::wish::{Numbers, Patience, Wish};
 use crate::operations::{Ending, Met, Operations, Reading, Searched};
 
 #[derive(Debug, Default)]
@@ -146,8 +146,8 @@ impl<S: State> Instance<S> {
     pub(crate) async fn submit(
         &self,
         partition: PartitionId,
-        patience: Patience,
-        compute: impl Fn(&S) -> Option<Wish> + Send + Sync + 'static,
+        patience: Timeout,
+        compute: impl Fn(&S) -> Option<Intent> + Send + Sync + 'static,
     ) -> Ending {
         let number = self.numbers.next();
         let Living { client, life } = self.clients.now();
@@ -163,7 +163,7 @@ impl<S: State> Instance<S> {
             unless: None,
         };
         let mut options = SubmitOptions::default();
-        if let Patience::Until(time) = patience {
+        if let Timeout::Until(time) = patience {
             options = options.timeout(time);
         }
         let submission = client.submit_with(context, options);
@@ -182,8 +182,8 @@ impl<S: State> Instance<S> {
     pub(crate) async fn append(
         &self,
         partition: PartitionId,
-        patience: Patience,
-        compute: impl FnOnce(&S) -> Wish,
+        patience: Timeout,
+        compute: impl FnOnce(&S) -> Intent,
     ) -> Ending {
         // The mark first: the state may be newer, which is safe.
         let computed_at = self.app.mark(partition);
@@ -195,8 +195,8 @@ impl<S: State> Instance<S> {
     pub(crate) async fn append_at(
         &self,
         (partition, computed_at): (PartitionId, Mark),
-        patience: Patience,
-        wish: Wish,
+        patience: Timeout,
+        wish: Intent,
     ) -> Ending {
         let number = self.numbers.next();
         let Living { client, life } = self.clients.now();
@@ -205,7 +205,7 @@ impl<S: State> Instance<S> {
         self.operations.sends(number, &data);
         let event = self.app.event_in(&data);
         let mut request = wish.request(data, event, computed_at);
-        if let Patience::Until(time) = patience {
+        if let Timeout::Until(time) = patience {
             request = request.timeout(time);
         }
         let append = async {
@@ -291,9 +291,9 @@ impl<S: State> Instance<S> {
 }
 
 /// Waits for the end; `None` when it was withdrawn before.
-async fn await_for<F: IntoFuture>(patience: Patience, handle: F) -> Option<F::Output> {
+async fn await_for<F: IntoFuture>(patience: Timeout, handle: F) -> Option<F::Output> {
     match patience {
-        Patience::Withdrawn(time) => timeout(time, handle.into_future()).await.ok(),
-        Patience::Endless | Patience::Until(_) => Some(handle.await),
+        Timeout::Withdrawn(time) => timeout(time, handle.into_future()).await.ok(),
+        Timeout::Endless | Timeout::Until(_) => Some(handle.await),
     }
 }

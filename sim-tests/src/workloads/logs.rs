@@ -15,7 +15,7 @@ use waltz_core::time::Random;
 use waltz_runtime::Runtime;
 
 use super::{PATIENCE, Stage};
-use crate::history::History;
+use crate::history::JournalHistory;
 
 const NAMES: [&str; 2] = ["orders", "payments"];
 const P: PartitionId = PartitionId(0);
@@ -57,7 +57,7 @@ pub(crate) async fn keep(stage: &Stage, random: Random) -> Vec<String> {
 }
 
 /// Waits until no disk has anything of the named logs, all of which were deleted. Says where something is left.
-pub(crate) async fn are_gone(history: &History) -> Vec<String> {
+pub(crate) async fn are_gone(history: &JournalHistory) -> Vec<String> {
     let left = || {
         let logs = history.logs_left();
         let named = logs.iter().flat_map(|(disk, logs)| logs.iter().map(move |log| (disk, log)));

@@ -4,7 +4,7 @@ use waltz_client::LockKind;
 
 use super::drive::{Step, Workload};
 use super::instance::Instance;
-use super::wish::{Patience, Wish};
+use super::intent::{Intent, Timeout};
 
 /// Locks that are always in somebody's hands, and those that are hardly ever.
 const LOCKS: (u64, u64) = (4, 60);
@@ -13,8 +13,8 @@ const LOCKS: (u64, u64) = (4, 60);
 pub(super) struct ManyPartitions;
 
 /// A record with up to three locks of any kind.
-pub(super) fn any_wish(step: &mut Step) -> Wish {
-    let mut wish = Wish { header: step.below(1_000) as u32, ..Wish::default() };
+pub(super) fn any_wish(step: &mut Step) -> Intent {
+    let mut wish = Intent { header: step.below(1_000) as u32, ..Intent::default() };
     for _ in 0..step.below(4) {
         let kind = [LockKind::Write, LockKind::Read, LockKind::Append][step.below(3) as usize];
         let locks = if step.below(3) == 0 { LOCKS.1 } else { LOCKS.0 };
@@ -30,9 +30,9 @@ impl Workload for ManyPartitions {
     async fn step(&self, instance: &Instance<()>, mut step: Step) {
         let (partition, wish) = (step.partition(), any_wish(&mut step));
         if step.below(2) == 0 {
-            drop(instance.append(partition, Patience::Endless, |()| wish).await);
+            drop(instance.append(partition, Timeout::Endless, |()| wish).await);
         } else {
-            drop(instance.submit(partition, Patience::Endless, move |()| Some(wish.clone())).await);
+            drop(instance.submit(partition, Timeout::Endless, move |()| Some(wish.clone())).await);
         }
     }
 }

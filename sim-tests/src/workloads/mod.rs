@@ -10,6 +10,7 @@ pub(crate) mod followers;
 pub(crate) mod histories;
 mod hot_lock;
 mod instance;
+mod intent;
 pub(crate) mod logs;
 mod loss;
 mod many_partitions;
@@ -20,26 +21,25 @@ mod slow_consumers;
 mod storms;
 mod submitted;
 mod succession;
-mod wish;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use app::{App, State};
+use bank::Bank;
+use drive::drive;
+use followers::Followers;
 use tokio::sync::watch;
 use waltz_client::ClientConfig;
 use waltz_core::io::Address;
 use waltz_runtime_sim::SimWorld;
 
 use crate::cluster::Cluster;
-use crate::history::History;
+use crate::history::JournalHistory;
 use crate::operations::Operations;
 use crate::operator::Operator;
 use crate::plan::{FaultKind, Plan};
 use crate::witness::Witness;
-use app::{App, State};
-use bank::Bank;
-use drive::drive;
-use followers::Followers;
 
 /// How long, after the faults have stopped, everything begun may take to end.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
@@ -125,7 +125,7 @@ impl Stage {
     }
 
     /// Who moves replicas and trims logs.
-    pub(crate) fn operator(&self, history: History) -> Operator {
+    pub(crate) fn operator(&self, history: JournalHistory) -> Operator {
         let what = (self.cluster.clone(), self.plan.clone());
         let operator = Operator::new(self.world.clone(), what, history, self.followers.clone());
         if self.plan.is_operated() {

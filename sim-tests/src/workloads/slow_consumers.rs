@@ -6,8 +6,8 @@ use waltz_client::ClientConfig;
 
 use super::drive::{Step, Workload};
 use super::instance::Instance;
+use super::intent::Timeout;
 use super::many_partitions::any_wish;
-use super::wish::Patience;
 
 #[derive(Clone)]
 pub(super) struct SlowConsumers;
@@ -29,7 +29,7 @@ impl Workload for SlowConsumers {
         match step.patience(500) {
             // Tried once: only a record without checked locks is sure to be committed by a client
             // that lags.
-            patience @ Patience::Withdrawn(_) if step.below(2) == 0 => {
+            patience @ Timeout::Withdrawn(_) if step.below(2) == 0 => {
                 drop(instance.submit(partition, patience, move |()| Some(wish.clone())).await);
             }
             patience => drop(instance.append(partition, patience, |()| wish).await),

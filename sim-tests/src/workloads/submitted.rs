@@ -9,8 +9,8 @@ use waltz_client::{
 };
 
 use super::app::{App, State};
+use super::intent::Intent;
 use super::questions::Questions;
-use super::wish::Wish;
 use crate::operations::{Ending, Met, Number, Operations};
 
 /// Computes its wish from what was applied, as often as it takes; `None` declines.
@@ -27,7 +27,7 @@ pub(super) struct Submitted<S, F> {
     pub(super) unless: Option<Query>,
 }
 
-impl<S: State, F: Fn(&S) -> Option<Wish> + Send + Sync + 'static> TransactionContext
+impl<S: State, F: Fn(&S) -> Option<Intent> + Send + Sync + 'static> TransactionContext
     for Submitted<S, F>
 {
     fn partition(&self, _: u32) -> PartitionId {

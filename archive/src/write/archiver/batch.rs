@@ -3,7 +3,8 @@
 //! Such a turn sends no request of its own to the store, so the cost does not grow with the number of partitions. A
 //! partition's folder is listed only after a failover or a failure, and once within `batch_for`.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
@@ -18,7 +19,7 @@ use crate::format::batch::{BatchName, Sections};
 use crate::write::compaction::plan::full_bytes;
 use crate::write::tail::Tail;
 use crate::write::writer::{check_own, store_batch};
-use crate::{Archive, LogName, Piece, PieceStore, SoundPiece};
+use crate::{Archive, ArchiveObject, LogName, ObjectSource, VerifiedObject};
 
 /// How many retention holds are advanced at a time.
 const CONCURRENT_ADVANCES: usize = 32;
@@ -72,7 +73,11 @@ impl<'a> Round<'a> {
     }
 
     /// A known section with the transaction after this mark. A replaced server or a copy of the cluster wrote it.
-    pub(super) fn section_after(&self, log: LogName, archived: Mark) -> Option<(&Archive, Piece)> {
+    pub(super) fn section_after(
+        &self,
+        log: LogName,
+        archived: Mark,
+    ) -> Option<(&Archive, ArchiveObject)> {
         let archive = &self.batching?.archive;
         let mut pieces = archive.known_sections(log).into_iter().map(|(_, section)| section.piece);
         Some((archive, pieces.find(|piece| piece.contains(archived.next()))?))
@@ -97,7 +102,7 @@ impl<'a> Round<'a> {
     }
 }
 
-impl<R: Runtime, S: PieceStore> Archiver<R, S> {
+impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
     /// Writes the collected sections and advances their holds. Returns the first failure that is worth a report.
     pub(super) async fn write_batch(
         &self,
@@ -157,10 +162,15 @@ async fn check_overlaps(
             }
             let other = match archive.get_section(&batch, &section).await {
                 Err(error) if error.is_of_object() => continue,
-                read => SoundPiece::verify(log, section.piece, read?)?,
+                read => VerifiedObject::verify(log, section.piece, read?)?,
             };
             let id = piece.last.min(section.piece.last);
-            check_own(log, &other, id, SoundPiece::verify(log, piece, bytes.clone())?.attempt(id))?;
+            check_own(
+                log,
+                &other,
+                id,
+                VerifiedObject::verify(log, piece, bytes.clone())?.attempt(id),
+            )?;
         }
     }
     Ok(())

@@ -2,14 +2,14 @@
 //!
 //! It is a client of the cluster, and the system consumer [`ARCHIVE_HOLD`] of each partition. No trim by age, size or
 //! consumers overtakes that consumer, and it advances only over pieces that the store lists and gives back sound. A
-//! new server goes on from its mark. [`waltz_core::archiving`] has the rules that make several writers safe.
+//! new server goes on from its mark. [`waltz_core::log::archiving`] has the rules that make several writers safe.
 //!
 //! This file says when a partition has its turn. `pass.rs` writes, `batch.rs` writes for many partitions at once,
 //! and `tidy.rs` joins and removes.
 
 pub(super) mod batch;
+mod compact;
 mod pass;
-mod tidy;
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -18,25 +18,25 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use batch::{Batching, Round};
 use bytes::Bytes;
 use futures_util::future::select;
 use futures_util::{StreamExt, stream};
-use waltz_client::{Client, ClientError, PartitionStatus, Terms};
-use waltz_core::archiving::{ARCHIVE_HOLD, PieceSizes};
+use waltz_client::{Client, ClientError, PartitionStatus, RetentionHolds};
+use waltz_core::cluster::listed_archive_hold;
 use waltz_core::id::{CreationId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
-use waltz_core::membership::listed_archive_hold;
+use waltz_core::log::archiving::{ARCHIVE_HOLD, ObjectSizes};
 use waltz_core::planted::Planted;
+use waltz_core::text::lists::LogNames;
 use waltz_core::time::Time;
-use waltz_core::words::LogNames;
 use waltz_runtime::{Runtime, Timer};
 
 use super::tail::{self, Tail};
+use crate::format::object::{ArchiveObject, LogName, PIECE_BYTES};
 use crate::format::packer::Packer;
-use crate::format::piece::{LogName, PIECE_BYTES, Piece};
 use crate::statistics::ArchiveStatistics;
-use crate::store::objects::PieceStore;
-use batch::{Batching, Round};
+use crate::store::objects::ObjectSource;
 
 /// So many partitions are written at a time.
 const AT_ONCE: usize = 4;
@@ -59,7 +59,7 @@ pub struct ArchiverConfig {
     /// A partition has its turn sooner once the archive lacks a piece of it, or its share of so many bytes.
     pub urgent_bytes: u64,
     /// The size of pieces.
-    pub sizes: PieceSizes,
+    pub sizes: ObjectSizes,
     /// The rule that it breaks, in tests.
     pub planted: Planted,
 }
@@ -67,7 +67,7 @@ pub struct ArchiverConfig {
 impl ArchiverConfig {
     /// The usual settings of a node with this lag.
     pub fn new(node: NodeId, lag: Duration) -> Self {
-        let sizes = PieceSizes { bytes: PIECE_BYTES as u64, joined: 16 };
+        let sizes = ObjectSizes { bytes: PIECE_BYTES as u64, joined: 16 };
         Self { node, lag, urgent_bytes: u64::MAX, sizes, planted: Planted::NONE }
     }
 
@@ -121,7 +121,7 @@ struct Followed {
     /// Pieces that begin before this id stay as they are, and are not listed.
     settled: TransactionId,
     /// The bytes of the records in later pieces, as far as they were asked for.
-    bytes: BTreeMap<Piece, u64>,
+    bytes: BTreeMap<ArchiveObject, u64>,
     /// How many more turns it gets without a new record.
     looks: u32,
     /// When it has its next turn, if there is something to do.
@@ -133,7 +133,7 @@ struct Followed {
     /// When its folder was last listed.
     listed_at: Option<Time>,
     /// Its part of the round's batch.
-    section: Option<((LogName, Piece), Bytes)>,
+    section: Option<((LogName, ArchiveObject), Bytes)>,
     /// Since when its turns fail, and how long it waits for the next one.
     failing: Option<(Time, Duration)>,
 }
@@ -186,7 +186,7 @@ impl Followed {
     }
 }
 
-impl<R: Runtime, S: PieceStore> Archiver<R, S> {
+impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
     /// Writes the archive until it is dropped, with objects of its own for each partition. It may be dropped at any point.
     pub async fn run(self, report: impl Fn(Report, &LogNames) + Send + Sync) {
         self.run_with(None, report).await;
@@ -244,11 +244,11 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
 
     /// Returns the node's partitions that are to be archived, the number of partitions in the cluster, and the
     /// retention holds. Removes the hold from logs that are excluded from the archive.
-    async fn served(&self) -> Option<(Vec<PartitionStatus>, usize, Terms)> {
+    async fn served(&self) -> Option<(Vec<PartitionStatus>, usize, RetentionHolds)> {
         let node = self.client.status(Some(self.config.node)).await.ok()?;
         let terms = match self.client.terms().await {
             // Former releases have none.
-            Err(ClientError::Refused(_)) => Terms::default(),
+            Err(ClientError::Refused(_)) => RetentionHolds::default(),
             terms => terms.ok()?,
         };
         let (exempt, mut served): (Vec<_>, _) =

@@ -4,9 +4,9 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use waltz_client::{Feed, FeedError, FeedOptions, Start};
-use waltz_core::archiving::{ARCHIVE_HOLD, Listing};
 use waltz_core::id::{LogId, Mark, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
+use waltz_core::log::archiving::{ARCHIVE_HOLD, Listing};
 use waltz_core::planted::PlantedBug;
 use waltz_core::record::Run;
 use waltz_core::time::Time;
@@ -14,8 +14,8 @@ use waltz_runtime::{Runtime, Timer};
 
 use super::batch::Round;
 use super::{Archiver, Failure, Followed, Reporter};
-use crate::format::piece::{LogName, Piece, PieceFormat, PieceWriter};
-use crate::store::objects::PieceStore;
+use crate::format::object::{ArchiveObject, LogName, ObjectFormat, ObjectWriter};
+use crate::store::objects::ObjectSource;
 use crate::write::tail::Tail;
 use crate::write::writer::{check_own, store, wait_until_listed};
 
@@ -39,7 +39,7 @@ fn whole(log: LogName) -> FeedOptions {
     FeedOptions::new().log(log.creation).needs_labels()
 }
 
-impl<R: Runtime, S: PieceStore> Archiver<R, S> {
+impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
     pub(super) async fn pass(
         &self,
         followed: &mut Followed,
@@ -145,13 +145,13 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
     }
 
     /// A piece that the consumer has not passed, if it is sound. Its writer may have died before it read it back.
-    async fn take_over<T: PieceStore>(
+    async fn take_over<T: ObjectSource>(
         &self,
         store: &T,
         followed: &Followed,
         log: LogName,
-        piece: Piece,
-    ) -> Result<Option<Piece>, Failure> {
+        piece: ArchiveObject,
+    ) -> Result<Option<ArchiveObject>, Failure> {
         let sound = match store.read(log, piece).await {
             Err(error) if T::is_of_piece(&error) => return Ok(None),
             read => read.map_err(of_store)?,
@@ -165,7 +165,7 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
             let own = own.ok_or_else(|| of_cluster(format_args!("its log ends before {id}")))?;
             check_own(log, &sound, id, Some(own.req_id())).map_err(of_store)?;
         }
-        Ok(Some(Piece { last: id, ..piece }))
+        Ok(Some(ArchiveObject { last: id, ..piece }))
     }
 
     /// Writes the next piece after a mark. Returns `None` if it is left for the batch.
@@ -175,7 +175,7 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         log: LogName,
         mut after: Mark,
         round: &Round<'_>,
-    ) -> Result<Option<Piece>, Failure> {
+    ) -> Result<Option<ArchiveObject>, Failure> {
         if self.config.planted.has(PlantedBug::ResumeAtLogEnd) && followed.failing.is_some() {
             after = after.max(Mark::before(TransactionId(followed.status.committed.count() - 1)));
         }
@@ -210,7 +210,7 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
                     log,
                     after,
                     feed,
-                    (PieceFormat::Compressed, self.config.sizes.bytes),
+                    (ObjectFormat::Compressed, self.config.sizes.bytes),
                     self.packer.clone(),
                 )
             }
@@ -226,8 +226,8 @@ impl<R: Runtime, S: PieceStore> Archiver<R, S> {
         &self,
         followed: &mut Followed,
         log: LogName,
-        writer: PieceWriter,
-    ) -> Result<Piece, Failure> {
+        writer: ObjectWriter,
+    ) -> Result<ArchiveObject, Failure> {
         let unpacked = writer.unpacked_bytes();
         let (piece, bytes) = writer.end().ok_or_else(|| of_cluster("its server gave nothing"))?;
         store(&self.store, (log, piece), &bytes).await.map_err(of_store)?;

@@ -17,6 +17,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use plan::Plan;
 use waltz_client::tools::explain;
 use waltz_client::{Client, NodeId};
 use waltz_core::planted::PlantedBug;
@@ -28,10 +29,9 @@ use crate::manifest::publisher::serves_first_partition;
 use crate::store::batches::Batch;
 use crate::stream::StreamError;
 use crate::{
-    Archive, ArchiveError, ArchiveStatistics, ArchiverConfig, LogName, PieceFormat, PieceStore,
-    PieceWriter, SoundPiece,
+    Archive, ArchiveError, ArchiveStatistics, ArchiverConfig, LogName, ObjectFormat, ObjectSource,
+    ObjectWriter, VerifiedObject,
 };
-use plan::Plan;
 
 /// The batches are looked at once in this many times the archive's lag.
 const LAGS_BETWEEN_ROUNDS: u32 = 4;
@@ -158,13 +158,16 @@ impl Compactor<'_> {
         for (name, (batch, range)) in ranges {
             parts.insert(name, (range.start, self.archive.get_part(batch, range).await?));
         }
-        let mut joiner =
-            Joiner { most_bytes: self.config.sizes.bytes, open: None, joined: Sections::new() };
+        let mut joiner = SectionMerger {
+            most_bytes: self.config.sizes.bytes,
+            open: None,
+            joined: Sections::new(),
+        };
         for (batch, section) in inputs {
             let (offset, bytes) = &parts[&batch.name];
             let verified = section
                 .cut(bytes, *offset)
-                .and_then(|bytes| SoundPiece::verify(section.log, section.piece, bytes));
+                .and_then(|bytes| VerifiedObject::verify(section.log, section.piece, bytes));
             if let Err(source) = verified.and_then(|records| joiner.add(section.log, records)) {
                 self.damaged.insert(batch.name);
                 return Err(self.archive.damaged_batch(batch.name, source));
@@ -211,15 +214,15 @@ impl Compactor<'_> {
 }
 
 /// Joins sections that are added in ascending order. They may overlap, or leave holes.
-struct Joiner {
+struct SectionMerger {
     most_bytes: u64,
     /// The piece that is being filled, and the section that has its last transaction.
-    open: Option<(LogName, PieceWriter, SoundPiece)>,
+    open: Option<(LogName, ObjectWriter, VerifiedObject)>,
     joined: Sections,
 }
 
-impl Joiner {
-    fn add(&mut self, log: LogName, section: SoundPiece) -> Result<(), StreamError> {
+impl SectionMerger {
+    fn add(&mut self, log: LogName, section: VerifiedObject) -> Result<(), StreamError> {
         let piece = section.piece();
         if let Some((_, _, last)) = self.open.as_ref().filter(|(open, ..)| *open == log) {
             section.check_agrees(last)?;
@@ -235,7 +238,7 @@ impl Joiner {
         self.cut();
         let mut writer = match continued {
             Some((_, writer, _)) => writer,
-            None => PieceWriter::new(PieceFormat::Compressed, log, piece.first),
+            None => ObjectWriter::new(ObjectFormat::Compressed, log, piece.first),
         };
         section.views(writer.next()).for_each(|record| writer.push(&record));
         assert_eq!(writer.next(), piece.last.next(), "a compaction leaves no transaction out");

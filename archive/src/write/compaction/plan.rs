@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use waltz_core::archiving::PieceSizes;
+use waltz_core::log::archiving::ObjectSizes;
 use waltz_core::time::WallTime;
 
 use crate::format::batch::BatchName;
@@ -22,7 +22,7 @@ pub(super) enum Plan {
 }
 
 /// A batch of this size is not merged any further.
-pub(crate) fn full_bytes(sizes: PieceSizes) -> u64 {
+pub(crate) fn full_bytes(sizes: ObjectSizes) -> u64 {
     sizes.bytes / 4
 }
 
@@ -31,7 +31,7 @@ pub(super) fn next(
     batches: &[(BatchName, u64)],
     now: WallTime,
     batch_for: Duration,
-    sizes: PieceSizes,
+    sizes: ObjectSizes,
 ) -> Option<Plan> {
     let small: Vec<_> = batches
         .iter()
@@ -59,7 +59,7 @@ mod tests {
     /// Runs two days of three nodes with a lag of one minute. Returns the splits, the merges and the most batches.
     fn two_days(batch_bytes: u64) -> (usize, usize, usize) {
         let (sizes, day) =
-            (PieceSizes { bytes: 32 << 20, joined: 16 }, Duration::from_secs(86_400));
+            (ObjectSizes { bytes: 32 << 20, joined: 16 }, Duration::from_secs(86_400));
         let (mut batches, mut splits, mut merges, mut most) = (Vec::new(), 0, 0, 0);
         for tick in 0..=2 * 8640 + 24 {
             let now = WallTime(tick * 10_000_000);

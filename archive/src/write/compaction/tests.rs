@@ -3,21 +3,21 @@
 use std::ops::Range;
 
 use waltz_core::id::TransactionId;
-use waltz_core::lineage::Lineage;
+use waltz_core::log::lineage::Lineage;
 use waltz_core::record::RecordView;
 use waltz_core::time::WallTime;
 
 use super::*;
 use crate::testing::{LOG, piece, record};
-use crate::{Chain, Inventory, Piece};
+use crate::{ArchiveObject, Chain, Inventory};
 
-fn sound(ids: Range<u64>) -> SoundPiece {
+fn sound(ids: Range<u64>) -> VerifiedObject {
     let (name, bytes) = piece(ids);
-    SoundPiece::verify(LOG, name, bytes).unwrap()
+    VerifiedObject::verify(LOG, name, bytes).unwrap()
 }
 
 /// A piece whose transaction 3 comes from another request.
-fn foreign() -> (Piece, bytes::Bytes) {
+fn foreign() -> (ArchiveObject, bytes::Bytes) {
     let (other, mut renumbered) = (record(99), bytes::BytesMut::new());
     waltz_core::record::append_with_id(
         &RecordView::parse(&other).unwrap().0,
@@ -25,17 +25,17 @@ fn foreign() -> (Piece, bytes::Bytes) {
         None,
         &mut renumbered,
     );
-    let mut writer = PieceWriter::new(PieceFormat::Compressed, LOG, TransactionId(3));
+    let mut writer = ObjectWriter::new(ObjectFormat::Compressed, LOG, TransactionId(3));
     writer.push(&RecordView::parse(&renumbered).unwrap().0);
     writer.end().unwrap()
 }
 
 #[test]
 fn overlapping_sections_are_joined_and_holes_are_kept() {
-    let mut joiner = Joiner { most_bytes: u64::MAX, open: None, joined: Sections::new() };
+    let mut joiner = SectionMerger { most_bytes: u64::MAX, open: None, joined: Sections::new() };
     joiner.add(LOG, sound(0..4)).unwrap();
     let (name, bytes) = foreign();
-    assert!(joiner.add(LOG, SoundPiece::verify(LOG, name, bytes).unwrap()).is_err());
+    assert!(joiner.add(LOG, VerifiedObject::verify(LOG, name, bytes).unwrap()).is_err());
     for ids in [1..2, 2..6, 6..7, 8..9] {
         joiner.add(LOG, sound(ids)).unwrap();
     }

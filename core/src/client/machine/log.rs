@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use super::{ClientMachine, Describe, Early};
 use crate::client::call::{Failure, Unanswered};
+use crate::cluster::LogRefusal;
 use crate::id::LogId;
 use crate::io::ConnectionId;
-use crate::membership::LogRefusal;
-
-use super::{ClientMachine, Describe, Early};
 
 /// A log that was made just now is known to every node after this long.
 const NEW_LOG: Duration = Duration::from_secs(1);

@@ -7,13 +7,10 @@ mod replies;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId, TransactionId};
-use crate::io::Level;
-use crate::time::Time;
-use crate::wire::{ClusterView, OperatorRequest, Version};
-
 use crate::client::base::Base;
-use crate::client::call::{Answer, CallId, Draft, Ending, Failure, InDoubt, Patience, Unanswered};
+use crate::client::call::{
+    Answer, CallId, CallLimits, Draft, Ending, Failure, InDoubt, Unanswered,
+};
 use crate::client::cluster::Cluster;
 use crate::client::config::{ClientConfig, Partitions};
 use crate::client::flush::Flush;
@@ -21,6 +18,10 @@ use crate::client::io::{Attachment, ClientEffect, ClientInput};
 use crate::client::links::Links;
 use crate::client::partition::{Partition, PartitionProgress, Past};
 use crate::client::requests::{MarkPurpose, Marked, Requests};
+use crate::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId, TransactionId};
+use crate::io::Level;
+use crate::time::Time;
+use crate::wire::{ClusterView, OperatorRequest, Version};
 
 /// While a partition is not ready, another node is asked about the cluster this often.
 const SCOUT_EVERY: Duration = Duration::from_secs(1);
@@ -314,7 +315,7 @@ impl ClientMachine {
         id: PartitionId,
         draft: Draft,
         at: Option<Mark>,
-        patience: Patience,
+        patience: CallLimits,
     ) {
         match self.partitions.get_mut(&id) {
             Some(partition) => partition.append(&mut self.base, call, draft, at, patience),

@@ -2,15 +2,14 @@
 
 use bytes::Bytes;
 
-use crate::client::call::{Answer, Conflict, Found, Unanswered};
+use super::ClientMachine;
+use crate::client::call::{Answer, Conflict, SearchPage, Unanswered};
 use crate::client::links::Incoming;
 use crate::client::partition::Violation;
 use crate::id::PartitionId;
 use crate::io::ConnectionId;
 use crate::query::Page;
 use crate::wire::{Frame, Refusal, ServerReply};
-
-use super::ClientMachine;
 
 impl ClientMachine {
     pub(super) fn on_received(&mut self, conn: ConnectionId, frame: Frame) {
@@ -67,7 +66,7 @@ impl ClientMachine {
                 return self.requests.on_fetched(base, conn, call, payload);
             }
             ServerReply::Found { call, log, upto, reached } => {
-                let found = Found { log, upto, page: Page { reached, records: payload } };
+                let found = SearchPage { log, upto, page: Page { reached, records: payload } };
                 return self.requests.on_found(base, conn, call, found);
             }
             ServerReply::FetchRefused { call, reason } => {

@@ -14,15 +14,14 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::super::base::Base;
+use super::super::call::{CallId, Ending};
+use super::super::io::{Attachment, ClientEffect, NotApplied};
 use crate::id::{Mark, MountId, PartitionId, TransactionId};
 use crate::io::{ConnectionId, Level};
 use crate::record::Run;
 use crate::time::Time;
 use crate::wire::ClientRequest;
-
-use super::super::base::Base;
-use super::super::call::{CallId, Ending};
-use super::super::io::{Attachment, ClientEffect, NotApplied};
 
 /// The first pause before a transaction that failed to apply comes again; it doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);

@@ -19,23 +19,23 @@ mod window;
 
 use std::time::Duration;
 
-use crate::id::{Mark, MountId, PartitionId, SessionId, TransactionId};
-use crate::io::{ConnectionId, Level};
-use crate::record::Run;
-use crate::time::Time;
-use crate::wire::{AppendRefusal, ClientRequest};
-
-use super::base::Base;
-use super::call::{
-    CallId, Conflict, Draft, Ending, Executed, Failure, InDoubt, LogFork, Patience, Unanswered,
-};
-use super::io::{Attachment, ClientEffect, NotApplied};
 use feed::Feed;
 use followed::Followed;
 use mount::Mount;
 use origin::Origin;
 pub use progress::{Obstacle, PartitionProgress};
 use window::{Gate, Window};
+
+use super::base::Base;
+use super::call::{
+    CallId, CallLimits, Conflict, Draft, Ending, Executed, Failure, InDoubt, LogFork, Unanswered,
+};
+use super::io::{Attachment, ClientEffect, NotApplied};
+use crate::id::{Mark, MountId, PartitionId, SessionId, TransactionId};
+use crate::io::{ConnectionId, Level};
+use crate::record::Run;
+use crate::time::Time;
+use crate::wire::{AppendRefusal, ClientRequest};
 
 /// After this long without a word a server may be gone, and another one serve.
 const QUIET: Duration = Duration::from_millis(150);
@@ -170,7 +170,7 @@ impl Partition {
 
     // Calls.
 
-    pub(super) fn submit(&mut self, base: &mut Base, call: CallId, patience: Patience) {
+    pub(super) fn submit(&mut self, base: &mut Base, call: CallId, patience: CallLimits) {
         if let Some(failure) = self.broken.clone() {
             return base.end(call, Ending::Failed(failure));
         }
@@ -184,7 +184,7 @@ impl Partition {
         call: CallId,
         draft: Draft,
         at: Option<Mark>,
-        patience: Patience,
+        patience: CallLimits,
     ) {
         if let Some(failure) = &self.broken {
             return base.end(call, Ending::Failed(failure.clone()));

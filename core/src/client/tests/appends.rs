@@ -1,7 +1,7 @@
 //! Tests how appends and contexts end.
 
 use super::rig::{ME, OTHER, P, Rig, applied, conn, executed, patience, seconds, view};
-use crate::client::{CallId, ClientConfig, ClientInput, Draft, Executed, Patience};
+use crate::client::{CallId, CallLimits, ClientConfig, ClientInput, Draft, Executed};
 use crate::id::{Mark, MountId, TransactionId};
 use crate::limits::Limits;
 use crate::wire::{AppendRefusal, Message, MountRefusal, ServerReply};
@@ -89,7 +89,7 @@ fn ready_of_a_newer_mount_says_that_everything_outstanding_is_lost() {
 #[test]
 fn an_append_that_may_be_sent_again_goes_to_the_next_server() {
     let mut rig = Rig::ready();
-    let patience = Patience { retries: Some(1), ..Patience::default() };
+    let patience = CallLimits { retries: Some(1), ..CallLimits::default() };
     let calls = [rig.append_with(patience), rig.append_with(patience)];
     rig.turn(calls);
     let reason = MountRefusal::SessionEnded;

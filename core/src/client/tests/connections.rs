@@ -7,9 +7,9 @@ use bytes::Bytes;
 use super::rig::{Rig, conn, seconds, view};
 use crate::access::AccessRefusal;
 use crate::client::{ClientConfig, ClientEffect, ClientInput};
+use crate::cluster::LogRefusal;
 use crate::id::{ClusterKey, LogId};
 use crate::io::Address;
-use crate::membership::LogRefusal;
 use crate::wire::{Frame, Message, Refusal, ServerReply, Version};
 
 #[test]

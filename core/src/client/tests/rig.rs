@@ -5,20 +5,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::client::{
-    Answer, Attachment, CallId, ClientConfig, ClientEffect, ClientInput, ClientMachine, Draft,
-    Ending, Executed, FeedStart, InDoubt, NotApplied, Partitions, Patience,
-};
-use crate::id::{ClientId, ClusterKey, CreationId, Mark, MountId, NodeId, TransactionId};
-use crate::io::ConnectionId;
-use crate::lock::LockId;
-use crate::record::{RecordView, parse};
-use crate::time::Time;
-use crate::wire::{ClientRequest, Message, ServerReply, Version, Welcome};
-
 pub(super) use crate::client::testing::{
     ME, OTHER, P, mark, patience, records, seconds, session, view,
 };
+use crate::client::{
+    Answer, Attachment, CallId, CallLimits, ClientConfig, ClientEffect, ClientInput, ClientMachine,
+    Draft, Ending, Executed, FeedStart, InDoubt, NotApplied, Partitions,
+};
+use crate::id::{ClientId, ClusterKey, CreationId, Mark, MountId, NodeId, TransactionId};
+use crate::io::ConnectionId;
+use crate::locks::LockId;
+use crate::record::{RecordView, parse};
+use crate::time::Time;
+use crate::wire::{ClientRequest, Message, ServerReply, Version, Welcome};
 
 pub(super) const CLUSTER: ClusterKey = ClusterKey(5);
 
@@ -186,18 +185,18 @@ impl Rig {
     }
 
     pub(super) fn submit(&mut self) -> ClientInput {
-        self.submit_with(Patience::default())
+        self.submit_with(CallLimits::default())
     }
 
-    pub(super) fn submit_with(&mut self, patience: Patience) -> ClientInput {
+    pub(super) fn submit_with(&mut self, patience: CallLimits) -> ClientInput {
         ClientInput::Submit { call: self.call(), partition: P, patience }
     }
 
     pub(super) fn append(&mut self) -> ClientInput {
-        self.append_with(Patience::default())
+        self.append_with(CallLimits::default())
     }
 
-    pub(super) fn append_with(&mut self, patience: Patience) -> ClientInput {
+    pub(super) fn append_with(&mut self, patience: CallLimits) -> ClientInput {
         let draft = Draft { data: Bytes::from_static(b"x"), ..Draft::default() };
         ClientInput::Append { call: self.call(), partition: P, draft, at: None, patience }
     }

@@ -2,7 +2,7 @@
 
 use super::rig::{ME, OTHER, P, Rig, applied, cancel, seconds};
 use crate::client::{CallId, ClientInput, Draft, Executed};
-use crate::lock::{LockId, LockKind};
+use crate::locks::{LockId, LockKind};
 use crate::wire::Message;
 
 const NOTHING: [&str; 0] = [];

@@ -1,8 +1,8 @@
 //! The scopes of clients: the partitions of the log that each uses, and the name that some insist on.
 
 use super::Links;
+use crate::cluster::Scope;
 use crate::io::ConnectionId;
-use crate::membership::Scope;
 
 impl Links {
     /// The partitions that a client sees.

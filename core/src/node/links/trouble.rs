@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{Links, Peer, State};
 use crate::io::{ConnectionId, Context, Level};
-use crate::repeats::Repeated;
+use crate::text::repeats::Repeated;
 
 /// A node that was there may only have been started again: for so long its absence is left to those who tell
 /// of lost nodes.

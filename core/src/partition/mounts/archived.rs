@@ -4,7 +4,7 @@
 use super::reads::{Keeper, MountReadPurpose};
 use super::{Mounts, MountsOutputs};
 use crate::id::ClientId;
-use crate::outputs::Letter;
+use crate::io::outputs::OutboundMessage;
 use crate::wire::{FetchRefusal, MountRefusal, ServerReply};
 
 impl Mounts {
@@ -26,7 +26,7 @@ impl Mounts {
             Some(MountReadPurpose::Feed(client)) => self.end_behind(client, request, out),
             Some(MountReadPurpose::Fetch(fetch)) => {
                 let reason = FetchRefusal::Trimmed { start };
-                out.send(Letter::reply(
+                out.send(OutboundMessage::reply(
                     fetch.conn,
                     ServerReply::FetchRefused { call: fetch.call, reason },
                 ));

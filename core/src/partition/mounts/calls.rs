@@ -5,7 +5,7 @@ use super::rounds::CurrentCall;
 use super::{Mounts, MountsOutput, MountsOutputs};
 use crate::id::TransactionId;
 use crate::io::ConnectionId;
-use crate::outputs::Letter;
+use crate::io::outputs::OutboundMessage;
 use crate::record::Run;
 use crate::wire::{FetchRefusal, ServerReply};
 
@@ -61,7 +61,7 @@ impl Mounts {
     }
 
     /// A call for a record came to nothing: the record was trimmed, or else for this reason.
-    pub(super) fn fetch_failed(&self, fetch: Fetch, reason: &str) -> Letter {
+    pub(super) fn fetch_failed(&self, fetch: Fetch, reason: &str) -> OutboundMessage {
         let start = self.start;
         let refusal = match start.includes(fetch.id) && !self.has_archive() {
             true => FetchRefusal::Trimmed { start },
@@ -92,13 +92,13 @@ impl Fetch {
         }
     }
 
-    fn answer(&self, run: &Run) -> Letter {
+    fn answer(&self, run: &Run) -> OutboundMessage {
         let reply = ServerReply::Fetched { call: self.call };
         let payload = run.records().next().expect("a run has a record").to_plain();
-        Letter::Reply { conn: self.conn, reply, payload }
+        OutboundMessage::Reply { conn: self.conn, reply, payload }
     }
 }
 
-fn refused(conn: ConnectionId, call: u64, reason: FetchRefusal) -> Letter {
-    Letter::reply(conn, ServerReply::FetchRefused { call, reason })
+fn refused(conn: ConnectionId, call: u64, reason: FetchRefusal) -> OutboundMessage {
+    OutboundMessage::reply(conn, ServerReply::FetchRefused { call, reason })
 }

@@ -8,9 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::{MountName, Mounts, MountsOutputs};
 use crate::id::{Mark, MountId, PartitionId, TransactionId};
 use crate::io::ConnectionId;
-use crate::lock::LockId;
-use crate::locks::LockConflict;
-use crate::outputs::Letter;
+use crate::io::outputs::OutboundMessage;
+use crate::locks::{LockConflict, LockId};
 use crate::wire::{AppendRefusal, ServerReply};
 
 /// The held conflicts, by what caused them.
@@ -84,11 +83,11 @@ impl Mounts {
 }
 
 impl Held {
-    fn told(self, partition: PartitionId, id: TransactionId) -> Letter {
+    fn told(self, partition: PartitionId, id: TransactionId) -> OutboundMessage {
         let Self { name, sequence, lock, exact } = self;
         let conflict =
             ServerReply::Conflict { partition, mount: name.mount, sequence, id, lock, exact };
-        Letter::reply(name.conn, conflict)
+        OutboundMessage::reply(name.conn, conflict)
     }
 }
 
@@ -97,7 +96,7 @@ fn refused(
     name: MountName,
     sequence: u64,
     reason: AppendRefusal,
-) -> Letter {
+) -> OutboundMessage {
     let refused = ServerReply::AppendRefused {
         partition,
         mount: name.mount,
@@ -105,5 +104,5 @@ fn refused(
         last: sequence,
         reason,
     };
-    Letter::reply(name.conn, refused)
+    OutboundMessage::reply(name.conn, refused)
 }

@@ -6,7 +6,7 @@ use super::reads::{Keeper, MountReadPurpose};
 use super::recent::Recent;
 use super::{Mounts, MountsOutput, MountsOutputs};
 use crate::id::{ClientId, Mark, PartitionId};
-use crate::outputs::Letter;
+use crate::io::outputs::OutboundMessage;
 use crate::planted::PlantedBug;
 use crate::record::Run;
 use crate::wire::{FeedMode, ServerReply};
@@ -90,7 +90,10 @@ impl Mounts {
         if mount.becomes_ready() {
             let (mount, mark, conn) = (mount.id, mount.fed(), mount.conn);
             let (partition, session) = (self.partition, self.session);
-            out.send(Letter::reply(conn, ServerReply::Ready { partition, mount, session, mark }));
+            out.send(OutboundMessage::reply(
+                conn,
+                ServerReply::Ready { partition, mount, session, mark },
+            ));
         }
         self.begin_reads(out);
     }
@@ -189,9 +192,9 @@ fn skip_run(mount: &mut Mount, recent: &Recent, committed: Mark) {
 }
 
 /// Counts a run as sent to a mount, and sends it.
-fn fed(partition: PartitionId, mount: &mut Mount, run: Run) -> Letter {
+fn fed(partition: PartitionId, mount: &mut Mount, run: Run) -> OutboundMessage {
     mount.sent(&run);
     let Run { first, count, bytes, .. } = run;
     let reply = ServerReply::Feed { partition, mount: mount.id, first, count };
-    Letter::Reply { conn: mount.conn, reply, payload: bytes }
+    OutboundMessage::Reply { conn: mount.conn, reply, payload: bytes }
 }

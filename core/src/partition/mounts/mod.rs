@@ -28,11 +28,11 @@ mod archived_tests;
 mod calls;
 mod conflicts;
 mod feeding;
+mod invariants;
 mod mount;
 mod reads;
 mod recent;
 mod rounds;
-mod sound;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
@@ -42,23 +42,23 @@ mod unsettled;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use conflicts::Conflicts;
+use mount::{Mount, MountStatus, Source};
+use reads::MountReads;
+use recent::Recent;
+use rounds::Rounds;
 use serde::{Deserialize, Serialize};
+use unsettled::Unsettled;
 
+use crate::diagnostics::measure::MountMeasurements;
 use crate::id::{
     ClientId, CreationId, Generation, Mark, MountId, PartitionId, SessionId, TransactionId,
 };
 use crate::io::ConnectionId;
-use crate::lineage::Lineage;
-use crate::measure::MountMeasurements;
-use crate::outputs::{Letter, Outputs};
+use crate::io::outputs::{OutboundMessage, Outputs};
+use crate::log::lineage::Lineage;
 use crate::planted::{Planted, PlantedBug};
 use crate::wire::{FeedMode, MountRefusal, ServerReply};
-use conflicts::Conflicts;
-use mount::{Mount, Source, Standing};
-use reads::MountReads;
-use recent::Recent;
-use rounds::Rounds;
-use unsettled::Unsettled;
 
 /// Bounds of one partition's mounts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -301,8 +301,8 @@ impl Mounts {
         let round = self.rounds.add_mount(name.client);
         let numbered = self.unsettled.take(name.client);
         let standing = match self.planted.has(PlantedBug::ReadyWithoutRound) {
-            true => Standing::Confirmed { target: numbered.max(self.committed) },
-            false => Standing::Unconfirmed { round, after },
+            true => MountStatus::Confirmed { target: numbered.max(self.committed) },
+            false => MountStatus::Unconfirmed { round, after },
         };
         let mount = Mount {
             id: name.mount,
@@ -326,7 +326,7 @@ impl Mounts {
                 ServerReply::MountedLog { partition, mount, session, log: self.lineage.log() }
             }
         };
-        out.send(Letter::reply(name.conn, mounted));
+        out.send(OutboundMessage::reply(name.conn, mounted));
         self.feed(name.client, out);
         self.begin_round(out);
     }
@@ -408,7 +408,7 @@ impl Mounts {
             && self.mounts.get(&name.client).is_some_and(|mount| {
                 let is_newest = (mount.id, mount.conn) == (name.mount, name.conn);
                 (is_newest || self.planted.has(PlantedBug::AcceptStaleMount))
-                    && mount.standing == Standing::Ready
+                    && mount.standing == MountStatus::Ready
             })
     }
 
@@ -441,7 +441,10 @@ impl Mounts {
             return;
         };
         for call in calls {
-            out.send(Letter::reply(call.conn, ServerReply::Current { call: call.call, mark }));
+            out.send(OutboundMessage::reply(
+                call.conn,
+                ServerReply::Current { call: call.call, mark },
+            ));
         }
         for client in clients {
             self.confirm_mount(client, mark, out);
@@ -453,7 +456,7 @@ impl Mounts {
         let Some(mount) = self.mounts.get_mut(&client) else {
             return;
         };
-        let Standing::Unconfirmed { after, .. } = mount.standing else {
+        let MountStatus::Unconfirmed { after, .. } = mount.standing else {
             return;
         };
         if after > mark {
@@ -467,7 +470,7 @@ impl Mounts {
             true => mark,
             false => mount.numbered.max(mark),
         };
-        mount.standing = Standing::Confirmed { target };
+        mount.standing = MountStatus::Confirmed { target };
         self.feed(client, out);
     }
 
@@ -537,7 +540,7 @@ impl Mounts {
         self.stuck.remove(&client);
         self.unarchived.remove(&client);
         self.recent.remove_feed(mount.mode);
-        if let Standing::Unconfirmed { round, .. } = mount.standing {
+        if let MountStatus::Unconfirmed { round, .. } = mount.standing {
             self.rounds.remove_mount(round, client);
         }
         if mount.source == Source::Waiting {
@@ -551,7 +554,15 @@ impl Mounts {
         }
     }
 
-    fn unmounted(&self, conn: ConnectionId, mount: MountId, reason: MountRefusal) -> Letter {
-        Letter::reply(conn, ServerReply::Unmounted { partition: self.partition, mount, reason })
+    fn unmounted(
+        &self,
+        conn: ConnectionId,
+        mount: MountId,
+        reason: MountRefusal,
+    ) -> OutboundMessage {
+        OutboundMessage::reply(
+            conn,
+            ServerReply::Unmounted { partition: self.partition, mount, reason },
+        )
     }
 }

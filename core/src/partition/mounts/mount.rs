@@ -22,7 +22,7 @@ pub(super) enum Source {
 
 /// How much of what `Ready` says holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Standing {
+pub(super) enum MountStatus {
     /// No quorum has confirmed the session since the mount was made.
     Unconfirmed {
         /// The round that will.
@@ -48,7 +48,7 @@ pub(super) struct Mount {
     /// The next record to feed.
     pub(super) next: TransactionId,
     pub(super) source: Source,
-    pub(super) standing: Standing,
+    pub(super) standing: MountStatus,
     /// How many of its conflicts are held.
     pub(super) held: usize,
     /// The sequence of the last attempt that came.
@@ -91,8 +91,8 @@ impl Mount {
     /// Whether `Ready` is owed now; it is owed once.
     pub(super) fn becomes_ready(&mut self) -> bool {
         match self.standing {
-            Standing::Confirmed { target } if self.fed() >= target => {
-                self.standing = Standing::Ready;
+            MountStatus::Confirmed { target } if self.fed() >= target => {
+                self.standing = MountStatus::Ready;
                 true
             }
             _ => false,

@@ -4,9 +4,8 @@ use bytes::Bytes;
 
 use super::*;
 use crate::id::Fork;
-use crate::lineage::{ForkPoint, Forks};
-use crate::lock::LockId;
-use crate::locks::LockConflict;
+use crate::locks::{LockConflict, LockId};
+use crate::log::lineage::{ForkPoint, Forks};
 use crate::partition::testing::{SESSION, run_of};
 use crate::record::{HEADER_BYTES, Run};
 use crate::wire::{AppendRefusal, FetchRefusal};
@@ -58,8 +57,8 @@ fn brief(output: &MountsOutput) -> String {
 }
 
 /// A letter in a few characters.
-fn letter_text(letter: &Letter) -> String {
-    let Letter::Reply { conn, reply, .. } = letter else {
+fn letter_text(letter: &OutboundMessage) -> String {
+    let OutboundMessage::Reply { conn, reply, .. } = letter else {
         panic!("mounts write to clients alone: {letter:?}");
     };
     let to = (1..10).find(|n| *conn == self::conn(*n)).expect("a known connection");
@@ -127,8 +126,8 @@ impl Rig {
     }
 
     fn payloads(&self) -> Vec<Bytes> {
-        let payload = |letter: &Letter| match letter {
-            Letter::Reply { payload, .. } if !payload.is_empty() => Some(payload.clone()),
+        let payload = |letter: &OutboundMessage| match letter {
+            OutboundMessage::Reply { payload, .. } if !payload.is_empty() => Some(payload.clone()),
             _ => None,
         };
         self.last_outputs.letters.iter().filter_map(payload).collect()
@@ -483,7 +482,7 @@ fn a_conflict_is_told_when_its_cause_is_committed() {
         |m, out| m.conflict(name(1, 1), 71, conflict_with(0), out),
         ["1: conflict of #71 with 0"],
     );
-    let Some(Letter::Reply { reply: ServerReply::Conflict { lock, exact, .. }, .. }) =
+    let Some(OutboundMessage::Reply { reply: ServerReply::Conflict { lock, exact, .. }, .. }) =
         rig.last_outputs.letters.first()
     else {
         panic!("no conflict");

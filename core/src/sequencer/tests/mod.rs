@@ -1,6 +1,6 @@
 //! Tests sessions against real replicas: scenarios as transcripts, and rot in every record. Random
 //! runs and explorations of the same cluster are in [`crate::explorer`].
 
-mod rot;
+mod corruption;
 mod scenarios;
 mod script;

@@ -3,11 +3,11 @@
 
 use std::fmt::Write;
 
+use crate::diagnostics::transcript::{short, summary_text};
 use crate::explorer::sessions::{Cluster, play};
 use crate::id::SessionId;
 use crate::planted::Planted;
 use crate::sequencer::{Phase, Sequencer};
-use crate::transcript::{short, summary_text};
 
 /// Plays a transcript on a new cluster and compares what comes of it with what it says.
 #[track_caller]

@@ -20,13 +20,11 @@ mod parts;
 mod replay;
 mod write;
 
-pub use replay::{NoCheckpoint, Replayed};
-
 pub(super) use parts::{IndexPart, ReplicaState};
 pub(super) use replay::Replay;
-pub(super) use write::Checkpoints;
-
+pub use replay::{NoCheckpoint, Replayed};
 use serde::{Deserialize, Serialize};
+pub(super) use write::Checkpoints;
 
 use crate::id::CheckpointNumber;
 use crate::journal::{BLOCK_BYTES, Place};

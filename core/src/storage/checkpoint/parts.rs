@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use crate::codec::encoding;
 use crate::coordinator::Snapshot;
-use crate::encoding;
 use crate::id::{CreationId, IdRange, Mark, PartitionId, SessionId, TransactionId};
 use crate::log::LogSummary;
 use crate::storage::index::StoredRun;

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::parts::Part;
 use super::{BATCH_BYTES, Complete, HEAD_BYTES, Taken};
+use crate::codec::crc::crc32c;
 use crate::coordinator::Coordinator;
-use crate::crc::crc32c;
 use crate::id::{CheckpointNumber, Mark, PartitionId, TransactionId};
 use crate::io::{Context, Effect, Level, Ticket};
 use crate::journal::{Entry, EntryHead, Place};

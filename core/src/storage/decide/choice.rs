@@ -1,15 +1,14 @@
 //! Turns a replica's log into the one that its session has chosen: the replica adopts the choice,
 //! copies the missing records, and joins when its log equals the choice.
 
+use super::{Decision, Hosted, Refusal};
 use crate::id::{Mark, Position, SessionId};
 use crate::journal::EntryHead;
 use crate::log::LogSummary;
 use crate::planted::{Planted, PlantedBug};
 use crate::record::Run;
-use crate::wire::ReplicaAnswer;
-
-use super::{Decision, Hosted, Refusal};
 use crate::storage::ranges::named_ranges;
+use crate::wire::ReplicaAnswer;
 
 impl Hosted {
     /// Cuts exactly what differs from the chosen log; starts over where the chosen log starts if

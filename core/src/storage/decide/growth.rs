@@ -1,15 +1,14 @@
 //! Extends the log of a replica that has joined its session: records, changes of the replica set,
 //! trims, repairs.
 
+use super::{Decision, Hosted, Refusal};
 use crate::id::{IdRange, Mark, SessionId, TransactionId};
 use crate::journal::{Entry, EntryHead};
 use crate::log::SetChange;
 use crate::planted::{Planted, PlantedBug};
 use crate::record::Run;
-use crate::wire::ReplicaAnswer;
-
-use super::{Decision, Hosted, Refusal};
 use crate::storage::ranges::{RangeMap, named_ranges};
+use crate::wire::ReplicaAnswer;
 
 impl Hosted {
     /// Takes the next change of the replica set; a repeat changes nothing.

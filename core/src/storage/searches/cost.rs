@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::page::Found;
+use super::page::CountedPage;
 
 /// Any page, in nanoseconds like the following.
 const PAGE: u64 = 5_000;
@@ -45,7 +45,7 @@ impl PageWork {
 }
 
 /// The cost of delivering a page.
-pub(super) fn of_answer(found: &Found) -> Duration {
+pub(super) fn of_answer(found: &CountedPage) -> Duration {
     Duration::from_nanos(found.page.records.len() as u64 * ANSWER_BYTE + found.matches * MATCH)
 }
 

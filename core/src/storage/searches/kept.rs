@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use super::page::Found;
-use crate::hash::stable_hash;
+use super::page::CountedPage;
+use crate::codec::hash::stable_hash;
 use crate::id::{Mark, PartitionId, SessionId};
 use crate::planted::{Planted, PlantedBug};
 use crate::query::{Order, Query, Search};
@@ -22,18 +22,18 @@ const PART_BYTES: usize = 48;
 
 /// The matches of one query.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-struct History {
+struct CachedMatches {
     partition: PartitionId,
     session: SessionId,
     query: Query,
     with_readers: bool,
     after: Mark,
-    found: Found,
+    found: CountedPage,
     /// Whether somebody has asked for it since the last round.
     is_wanted: bool,
 }
 
-impl History {
+impl CachedMatches {
     fn bytes(&self) -> u64 {
         let query = self.query.parts() * PART_BYTES + self.query.name_bytes();
         (OWN_BYTES + query + self.found.page.records.len()) as u64
@@ -50,7 +50,7 @@ impl History {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub(super) struct Kept {
     /// Two with the same [`digest`] take each other's place.
-    histories: BTreeMap<u64, Box<History>>,
+    histories: BTreeMap<u64, Box<CachedMatches>>,
     /// Each digest once, in the order of the round.
     round: VecDeque<u64>,
     bytes: u64,
@@ -65,23 +65,28 @@ impl Kept {
     }
 
     /// What is known of the first page of a search.
-    pub(super) fn recall(&mut self, asker: Asker, search: &Search, planted: Planted) -> Found {
+    pub(super) fn recall(
+        &mut self,
+        asker: Asker,
+        search: &Search,
+        planted: Planted,
+    ) -> CountedPage {
         let history = self.histories.get_mut(&digest(asker.partition, search)).filter(|history| {
-            let Found { page, matches } = &history.found;
+            let CountedPage { page, matches } = &history.found;
             history.is_of(asker, search, planted)
                 && search.order == Order::OldestFirst
                 && page.reached <= search.upto
                 && *matches <= search.limit
         });
         let Some(history) = history else {
-            return Found { page: search.empty_page(), matches: 0 };
+            return CountedPage { page: search.empty_page(), matches: 0 };
         };
         history.is_wanted = true;
         history.found.clone()
     }
 
     /// Keeps the first page of a search in a log that starts after a mark, if that is a whole history.
-    pub(super) fn keep(&mut self, asker: Asker, search: Search, start: Mark, found: &Found) {
+    pub(super) fn keep(&mut self, asker: Asker, search: Search, start: Mark, found: &CountedPage) {
         let covered = (search.order, search.after, search.upto);
         if covered != (Order::OldestFirst, start, found.page.reached) || found.matches == 0 {
             return;
@@ -97,8 +102,15 @@ impl Kept {
         }
         let (Asker { partition, session, .. }, found) = (asker, found.clone());
         let Search { query, with_readers, after, .. } = search;
-        let history =
-            History { partition, session, query, with_readers, after, found, is_wanted: false };
+        let history = CachedMatches {
+            partition,
+            session,
+            query,
+            with_readers,
+            after,
+            found,
+            is_wanted: false,
+        };
         self.bytes += history.bytes();
         match self.histories.insert(digest, Box::new(history)) {
             Some(replaced) => self.bytes -= replaced.bytes(),

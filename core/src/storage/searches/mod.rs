@@ -21,7 +21,12 @@ mod scheduler;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use building::Building;
 use bytes::Bytes;
+pub(super) use index::SearchIndex;
+use kept::Kept;
+use page::{Corruption, Plan};
+use scheduler::{Scheduler, Started};
 use serde::{Deserialize, Serialize};
 
 use super::{Asker, Replica, Storage, StorageConfig, StorageReply};
@@ -30,11 +35,6 @@ use crate::io::{Caller, Context, Ticket};
 use crate::query::{Page, Search};
 use crate::time::Time;
 use crate::wire::ReplicaAnswer;
-use building::Building;
-pub(super) use index::SearchIndex;
-use kept::Kept;
-use page::{Plan, Rot};
-use scheduler::{Scheduler, Started};
 
 /// Once so many searches wait, further ones are refused.
 const WAITING: usize = 1 << 14;
@@ -246,7 +246,7 @@ impl Storage {
                 self.searches.kept.keep(asked.asker, asked.search, start, &found);
                 cost::of_answer(&found)
             }
-            Err(Rot { body, fault }) => {
+            Err(Corruption { body, fault }) => {
                 self.scrub.probe(partition, body);
                 replies.push(asked.failed(format!("records are corrupt: {fault}")));
                 Duration::ZERO

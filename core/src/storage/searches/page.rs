@@ -41,7 +41,7 @@ type Matches = Vec<(RecordHead, Bytes)>;
 
 /// A page, and how many records it has.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Found {
+pub(super) struct CountedPage {
     pub(super) page: Page,
     pub(super) matches: u64,
 }
@@ -50,7 +50,7 @@ pub(super) struct Found {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Plan {
     /// How the page begins. Only the rest is read.
-    known: Found,
+    known: CountedPage,
     /// In the order of the search.
     stretches: Vec<Stretch>,
     /// Up to here nothing else can match.
@@ -60,7 +60,7 @@ pub(super) struct Plan {
 }
 
 /// A body did not hold what was written.
-pub(super) struct Rot {
+pub(super) struct Corruption {
     pub(super) body: Wanted,
     pub(super) fault: String,
 }
@@ -69,7 +69,7 @@ impl Plan {
     /// Plans the first page of a search within the durable records of a replica.
     pub(super) fn new(
         search: &Search,
-        known: Found,
+        known: CountedPage,
         replica: &Replica,
         index: &SearchIndex,
     ) -> Self {
@@ -131,15 +131,15 @@ impl Plan {
         search: &Search,
         parts: &[Bytes],
         planted: Planted,
-    ) -> Result<Found, Rot> {
-        let Found { page: Page { records: known, .. }, matches } = &self.known;
+    ) -> Result<CountedPage, Corruption> {
+        let CountedPage { page: Page { records: known, .. }, matches } = &self.known;
         let mut found = Vec::with_capacity(self.stretches.len());
         let (mut reached, mut left) = (self.reached, search.limit - matches);
         let (mut bytes, mut taken) = (known.len(), 0);
         'stretches: for (stretch, part) in self.stretches.iter().zip(parts) {
             match stretch.matches(search, part, &mut found) {
                 Err(_) if planted.has(PlantedBug::SearchSkipsDamage) => {}
-                result => result.map_err(|fault| Rot { body: stretch.body, fault })?,
+                result => result.map_err(|fault| Corruption { body: stretch.body, fault })?,
             }
             if search.order == Order::NewestFirst {
                 found[taken..].reverse();
@@ -159,7 +159,7 @@ impl Plan {
         }
         let matches = matches + taken as u64;
         if taken == 0 {
-            return Ok(Found { page: Page { reached, records: known.clone() }, matches });
+            return Ok(CountedPage { page: Page { reached, records: known.clone() }, matches });
         }
         let mut records = BytesMut::with_capacity(bytes);
         records.extend_from_slice(known);
@@ -167,7 +167,7 @@ impl Plan {
             let record = RecordView::new(*head, body);
             append_with_id(&record, record.id(), record.time(), &mut records);
         }
-        Ok(Found { page: Page { reached, records: records.freeze() }, matches })
+        Ok(CountedPage { page: Page { reached, records: records.freeze() }, matches })
     }
 }
 

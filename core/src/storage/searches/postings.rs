@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Mark, TransactionId};
-use crate::lock::LockId;
+use crate::locks::LockId;
 use crate::query::{Condition, HashedAlternative, Order, Search};
 use crate::record::RecordView;
 

@@ -20,12 +20,12 @@ use std::fmt::Write;
 
 use bytes::Bytes;
 
+use crate::diagnostics::transcript::{answer_text, entry_text, short};
 use crate::id::{Mark, Position, ReplicaSet, SessionId, SetVersion, TransactionId};
 use crate::log::{LogSummary, SetChange};
 use crate::planted::Planted;
 use crate::storage::StorageReply;
 use crate::storage::testing::{Rig, append, caller, empty_log, member, open, run, session};
-use crate::transcript::{answer_text, entry_text, short};
 use crate::wire::{ReplicaAnswer, ReplicaRequest};
 
 /// Plays a transcript's commands and compares what comes of them with what it says.

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::*;
+use crate::cluster::{MAX_LOCALITY_NAME, MAX_PARTITIONS, MAX_REPLICAS};
 use crate::id::{Epoch, MAX_MEMBERS, TransactionId};
-use crate::membership::{MAX_LOCALITY_NAME, MAX_PARTITIONS, MAX_REPLICAS};
 use crate::wire::{
     ClusterView, Message, NodeStatus, NodeView, PartitionStatus, PartitionView, ReplicaStatus,
     ServerReply, Version,

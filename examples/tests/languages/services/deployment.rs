@@ -8,10 +8,10 @@ use anyhow::Context;
 use reqwest::StatusCode;
 use tempfile::TempDir;
 use tokio::task::block_in_place;
+use waltz_bench::cluster::{ClusterPlan, LocalCluster};
 use waltz_client::ClientConfig;
 use waltz_databases::{Held, Kind, Server};
 use waltz_examples::own_log;
-use waltz_lab::cluster::{ClusterPlan, LocalCluster};
 use waltz_sql::sqlx::{self, AssertSqlSafe, PgPool, Postgres, Transaction};
 
 use super::load::{Endpoints, http_client};

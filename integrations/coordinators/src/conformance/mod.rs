@@ -12,9 +12,8 @@ mod watches;
 use std::fmt;
 use std::future::Future;
 
-use waltz_runtime::{CoordinatorPort, Timer};
-
 use node::Node;
+use waltz_runtime::{CoordinatorPort, Timer};
 
 /// A coordinator under test. Scenarios share it: each has keys of its own.
 pub trait Subject: Send {

@@ -84,7 +84,7 @@ impl EtcdSession {
 
 impl Service for EtcdSession {
     type Outcome = Outcome;
-    type News = api::WatchResponse;
+    type Notification = api::WatchResponse;
 
     fn begin(&mut self, request: ToCoordinator) -> Call<Outcome> {
         let calls = self.calls.clone();

@@ -15,7 +15,7 @@ use super::leases::Leases;
 use super::place::{LeaseName, Spot};
 use super::remains::Remains;
 use super::sets::{Set, Verdict, Write};
-use super::view::{Current, Moment, View};
+use super::view::{ChangeCount, Current, View};
 use crate::session::{Call, Service};
 
 /// A connection that serves a node.
@@ -42,16 +42,16 @@ pub(super) struct ZooKeeperSession<'a> {
     view: View,
     leases: &'a mut Leases,
     /// Keys that changed and are read.
-    reads: FuturesUnordered<Call<Found>>,
+    reads: FuturesUnordered<Call<FetchedKey>>,
     /// Removals of znodes. No request waits for them, and the next session makes up for those that fail.
     removals: JoinSet<Result<(), Fault>>,
 }
 
 /// A key that was read.
-pub(super) struct Found {
+pub(super) struct FetchedKey {
     key: Key,
     entry: Option<Entry>,
-    asked_at: Moment,
+    asked_at: ChangeCount,
 }
 
 /// Why a key is read.
@@ -66,20 +66,20 @@ pub(super) struct Outcome(Step);
 enum Step {
     Alive(LeaseId),
     Released,
-    Read(Purpose, Found),
+    Read(Purpose, FetchedKey),
     /// `None`: a znode was not as expected.
-    Wrote(Set, Envelope, Moment, Option<Written>),
+    Wrote(Set, Envelope, ChangeCount, Option<Written>),
     Loaded {
         prefix: Key,
         found: Vec<(Key, Entry)>,
-        asked_at: Moment,
+        asked_at: ChangeCount,
     },
 }
 
 /// What comes without being asked for.
-pub(super) enum News {
+pub(super) enum Notification {
     Event(WatchedEvent),
-    Found(Found),
+    Found(FetchedKey),
 }
 
 impl<'a> ZooKeeperSession<'a> {
@@ -93,7 +93,7 @@ impl<'a> ZooKeeperSession<'a> {
     fn learn(
         &mut self,
         found: Vec<(Key, Entry)>,
-        asked_at: Moment,
+        asked_at: ChangeCount,
         told: &mut Vec<FromCoordinator>,
     ) {
         let mut deleted = Vec::new();
@@ -143,11 +143,11 @@ impl<'a> ZooKeeperSession<'a> {
     }
 
     /// Reads a key that changed.
-    fn read(&self, key: Key) -> Call<Found> {
+    fn read(&self, key: Key) -> Call<FetchedKey> {
         let (calls, asked_at) = (self.calls.clone(), self.view.now());
         Box::pin(async move {
             let entry = calls.read(&key).await.map_err(Fault::text)?;
-            Ok(Found { key, entry, asked_at })
+            Ok(FetchedKey { key, entry, asked_at })
         })
     }
 
@@ -156,7 +156,7 @@ impl<'a> ZooKeeperSession<'a> {
         let (calls, asked_at) = (self.calls.clone(), self.view.now());
         Box::pin(async move {
             let entry = calls.read_latest(&key).await.map_err(Fault::text)?;
-            Ok(Outcome(Step::Read(purpose, Found { key, entry, asked_at })))
+            Ok(Outcome(Step::Read(purpose, FetchedKey { key, entry, asked_at })))
         })
     }
 
@@ -198,10 +198,10 @@ impl<'a> ZooKeeperSession<'a> {
     fn on_read(
         &mut self,
         purpose: Purpose,
-        found: Found,
+        found: FetchedKey,
         told: &mut Vec<FromCoordinator>,
     ) -> Option<Call<Outcome>> {
-        let Found { key, entry, asked_at } = found;
+        let FetchedKey { key, entry, asked_at } = found;
         if let Some(entry) = &entry {
             self.view.learn(&key, entry.clone(), asked_at, told);
         }
@@ -227,7 +227,7 @@ impl<'a> ZooKeeperSession<'a> {
 
 impl Service for ZooKeeperSession<'_> {
     type Outcome = Outcome;
-    type News = News;
+    type Notification = Notification;
 
     fn begin(&mut self, request: ToCoordinator) -> Call<Outcome> {
         match request {
@@ -289,18 +289,18 @@ impl Service for ZooKeeperSession<'_> {
         })
     }
 
-    async fn news(&mut self) -> Result<News, String> {
+    async fn news(&mut self) -> Result<Notification, String> {
         tokio::select! {
             biased;
-            event = self.watcher.changed() => Ok(News::Event(event)),
-            Some(found) = self.reads.next(), if !self.reads.is_empty() => found.map(News::Found),
+            event = self.watcher.changed() => Ok(Notification::Event(event)),
+            Some(found) = self.reads.next(), if !self.reads.is_empty() => found.map(Notification::Found),
         }
     }
 
-    fn hear(&mut self, news: News, told: &mut Vec<FromCoordinator>) -> Result<(), String> {
+    fn hear(&mut self, news: Notification, told: &mut Vec<FromCoordinator>) -> Result<(), String> {
         match news {
-            News::Event(event) => self.on_event(&event, told)?,
-            News::Found(Found { key, entry, asked_at }) => {
+            Notification::Event(event) => self.on_event(&event, told)?,
+            Notification::Found(FetchedKey { key, entry, asked_at }) => {
                 self.catch_up(told)?;
                 let is_to_be_read = self.view.on_read(&key, entry, asked_at, told);
                 self.reads.extend(is_to_be_read.then(|| self.read(key)));

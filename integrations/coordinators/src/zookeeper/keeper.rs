@@ -28,7 +28,7 @@ pub(super) const PAUSE: Duration = Duration::from_millis(100);
 
 /// What a keeper is asked for.
 #[derive(Debug)]
-pub(super) enum Order {
+pub(super) enum KeeperRequest {
     /// To keep the lease for this long from now on.
     Prolong(Duration),
     /// To keep it until further notice: nobody can ask.
@@ -51,11 +51,11 @@ pub(super) enum Held {
 pub(super) async fn keep(
     site: Arc<Site>,
     lease: LeaseId,
-    mut orders: mpsc::UnboundedReceiver<Order>,
+    mut orders: mpsc::UnboundedReceiver<KeeperRequest>,
     held: watch::Sender<Held>,
 ) {
     while let Some(order) = orders.recv().await {
-        if let Order::Prolong(ttl) = order
+        if let KeeperRequest::Prolong(ttl) = order
             && live(&site, lease, ttl, &mut orders, &held).await == Life::Abandoned
         {
             return;
@@ -75,7 +75,7 @@ async fn live(
     site: &Site,
     lease: LeaseId,
     ttl: Duration,
-    orders: &mut mpsc::UnboundedReceiver<Order>,
+    orders: &mut mpsc::UnboundedReceiver<KeeperRequest>,
     held: &watch::Sender<Held>,
 ) -> Life {
     let mut ends = Some(Instant::now() + ttl);
@@ -90,13 +90,13 @@ async fn live(
             }
             order = orders.recv() => match order {
                 None => return Life::Abandoned,
-                Some(Order::Prolong(longer)) => {
+                Some(KeeperRequest::Prolong(longer)) => {
                     ttl = longer;
                     ends = Some(Instant::now() + ttl);
                 }
-                Some(Order::Pause) => ends = None,
-                Some(Order::Resume) => ends = Some(Instant::now() + ttl),
-                Some(Order::Bury(name)) => {
+                Some(KeeperRequest::Pause) => ends = None,
+                Some(KeeperRequest::Resume) => ends = Some(Instant::now() + ttl),
+                Some(KeeperRequest::Bury(name)) => {
                     if attached(held).is_some_and(|attached| attached.name == name) {
                         held.send_replace(Held::Not("it was ended by somebody else".to_owned()));
                         return Life::Over;

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 use waltz_core::coordinator::{LONGEST_LEASE, LeaseId};
 
 use super::calls::PATIENCE;
-use super::keeper::{Held, Order, PAUSE, keep};
+use super::keeper::{Held, KeeperRequest, PAUSE, keep};
 use super::lease_session::{Attached, Site};
 use super::place::{LeaseName, Place};
 use super::route::Route;
@@ -24,7 +24,7 @@ pub(super) struct Leases {
 /// The way to a lease's keeper.
 #[derive(Debug, Clone)]
 struct Keeper {
-    orders: mpsc::UnboundedSender<Order>,
+    orders: mpsc::UnboundedSender<KeeperRequest>,
     held: watch::Receiver<Held>,
 }
 
@@ -58,15 +58,15 @@ impl Leases {
 
     /// The node can be heard from now on: who does not prolong its leases loses them.
     pub(super) fn resume(&self) {
-        self.order_all(|| Order::Resume);
+        self.order_all(|| KeeperRequest::Resume);
     }
 
     /// The node can't be heard: it keeps its leases meanwhile.
     pub(super) fn pause(&self) {
-        self.order_all(|| Order::Pause);
+        self.order_all(|| KeeperRequest::Pause);
     }
 
-    fn order_all(&self, order: impl Fn() -> Order) {
+    fn order_all(&self, order: impl Fn() -> KeeperRequest) {
         for keeper in self.keepers.values() {
             // A keeper ends with its runtime only.
             let _ = keeper.order(order());
@@ -95,7 +95,7 @@ impl Keeper {
     /// Waits until ZooKeeper has answered in the lease's session, which then lives on.
     async fn confirmed(&mut self, ttl: Duration) -> Result<(), String> {
         loop {
-            self.order(Order::Prolong(ttl))?;
+            self.order(KeeperRequest::Prolong(ttl))?;
             let held = self.held.borrow_and_update().clone();
             tokio::select! {
                 is_there = is_there(&held) => {
@@ -103,7 +103,7 @@ impl Keeper {
                         return Ok(());
                     }
                     let Held::Attached(attached) = held else { continue };
-                    self.order(Order::Bury(attached.name))?;
+                    self.order(KeeperRequest::Bury(attached.name))?;
                     self.held.changed().await.map_err(|_| let_go())?;
                 }
                 changed = self.held.changed() => changed.map_err(|_| let_go())?,
@@ -111,7 +111,7 @@ impl Keeper {
         }
     }
 
-    fn order(&self, order: Order) -> Result<(), String> {
+    fn order(&self, order: KeeperRequest) -> Result<(), String> {
         self.orders.send(order).map_err(|_| let_go())
     }
 }

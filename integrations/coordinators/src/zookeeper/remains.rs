@@ -3,7 +3,7 @@
 //! Other deleted keys keep their znodes, as a znode that is made again begins at version 0, and a late write could hit
 //! it. No log gets the number of a deleted one, so nothing depends on the keys of its partitions any more.
 
-use waltz_core::membership::{Fact, Logs, Name};
+use waltz_core::cluster::{Logs, MetadataEntry, Name};
 
 use super::view::{Current, View};
 
@@ -16,7 +16,7 @@ impl Remains {
         let key = Name::Logs.key();
         let (entry, asked_at) = view.entry(&key);
         if let Current::Is(Some(logs)) = view.current(&key, entry, asked_at)
-            && let Ok(Fact::Logs(logs)) = Fact::decode(Name::Logs, &logs.value)
+            && let Ok(MetadataEntry::Logs(logs)) = MetadataEntry::decode(Name::Logs, &logs.value)
         {
             return Self(logs);
         }

@@ -6,7 +6,7 @@ use waltz_core::wire::FromCoordinator;
 
 use super::envelope::{Content, Entry, Envelope, Tie};
 use super::place::LeaseName;
-use super::view::{Current, Moment, View};
+use super::view::{ChangeCount, Current, View};
 
 /// What is asked for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl Set {
         &self,
         view: &View,
         found: Option<&Entry>,
-        asked_at: Moment,
+        asked_at: ChangeCount,
         own: Option<LeaseName>,
     ) -> Verdict {
         let current = match view.current(&self.key, found, asked_at) {

@@ -15,13 +15,13 @@ use super::place::LeaseName;
 
 /// A moment, counted in the changes of keys that were told before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub(super) struct Moment(u64);
+pub(super) struct ChangeCount(u64);
 
 #[derive(Debug, Default)]
 pub(super) struct View {
     keys: HashMap<Key, Known>,
     leases: BTreeSet<LeaseName>,
-    now: Moment,
+    now: ChangeCount,
     /// The last change there was, as far as it is known.
     latest: Revision,
     watched: Vec<Key>,
@@ -33,9 +33,9 @@ pub(super) struct View {
 struct Known {
     entry: Option<Entry>,
     /// When the entry was asked for.
-    asked_at: Moment,
+    asked_at: ChangeCount,
     /// When the member told of a change last.
-    changed_at: Moment,
+    changed_at: ChangeCount,
     is_being_read: bool,
 }
 
@@ -53,7 +53,7 @@ impl View {
     }
 
     /// What is asked from now on is no older than this.
-    pub(super) fn now(&self) -> Moment {
+    pub(super) fn now(&self) -> ChangeCount {
         self.now
     }
 
@@ -62,7 +62,7 @@ impl View {
     }
 
     /// A key's znode as it was last seen, and when it was asked for.
-    pub(super) fn entry(&self, key: &Key) -> (Option<&Entry>, Moment) {
+    pub(super) fn entry(&self, key: &Key) -> (Option<&Entry>, ChangeCount) {
         let known = self.keys.get(key);
         known.map_or_else(Default::default, |known| (known.entry.as_ref(), known.asked_at))
     }
@@ -84,7 +84,12 @@ impl View {
     }
 
     /// A key whose znode was asked for at some moment.
-    pub(super) fn current(&self, key: &Key, entry: Option<&Entry>, asked_at: Moment) -> Current {
+    pub(super) fn current(
+        &self,
+        key: &Key,
+        entry: Option<&Entry>,
+        asked_at: ChangeCount,
+    ) -> Current {
         let Some(Entry { revision, content, .. }) = entry else { return Current::Is(None) };
         let (value, lease) = match content {
             Content::Unreadable(bytes) => (bytes, None),
@@ -114,7 +119,7 @@ impl View {
         &mut self,
         key: &Key,
         entry: Option<Entry>,
-        asked_at: Moment,
+        asked_at: ChangeCount,
         told: &mut Vec<FromCoordinator>,
     ) -> bool {
         match entry {
@@ -135,7 +140,7 @@ impl View {
         &mut self,
         key: &Key,
         entry: Entry,
-        asked_at: Moment,
+        asked_at: ChangeCount,
         told: &mut Vec<FromCoordinator>,
     ) {
         let revision = entry.revision;
@@ -259,7 +264,7 @@ mod tests {
             self.view.on_changed(&Key::from("a"))
         }
 
-        fn read(&mut self, found: Entry, asked_at: Moment) -> bool {
+        fn read(&mut self, found: Entry, asked_at: ChangeCount) -> bool {
             self.view.on_read(&Key::from("a"), Some(found), asked_at, &mut self.told)
         }
 

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 use waltz_coordinators::conformance::Subject;
 use waltz_coordinators::{CoordinatorAddress, Engine, Login, Port, Security};
-use waltz_core::tls::TlsFiles;
+use waltz_core::io::tls::TlsFiles;
 use waltz_databases::{CoordinatorKind, CoordinatorServer, ServerTls};
 use waltz_runtime::CoordinatorPort;
 use waltz_runtime_tokio::{ClientCertificates, Tls, TokioTimer};

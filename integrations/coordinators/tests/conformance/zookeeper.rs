@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 use waltz_coordinators::conformance::Subject;
 use waltz_coordinators::{CoordinatorAddress, Engine, Port};
+use waltz_core::cluster::{Log, LogSettings, Logs, MetadataEntry, Name};
 use waltz_core::id::{LogId, PartitionId};
-use waltz_core::membership::{Fact, Log, LogSettings, Logs, Name};
 use waltz_databases::{CoordinatorKind, CoordinatorServer};
 use waltz_runtime::CoordinatorPort;
 use waltz_runtime_tokio::TokioTimer;
@@ -71,7 +71,9 @@ async fn deleted_logs_leave_no_znodes() {
     let mut node = Node::open(&address).await;
     // This one stays, as all of a former release did.
     come_and_go(&mut node, drafts, 0).await;
-    node.write(&Name::Logs.key(), None, Some(Fact::Logs(logs).value()), None).await.unwrap();
+    node.write(&Name::Logs.key(), None, Some(MetadataEntry::Logs(logs).value()), None)
+        .await
+        .unwrap();
     come_and_go(&mut node, LogId::DEFAULT, 0).await;
     come_and_go(&mut node, drafts, 1).await;
     until_left(&["epochs%2F0", "epochs%2F16384", "logs"]).await;

@@ -14,13 +14,13 @@ mod tests;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use rules::Verdict;
 use thiserror::Error;
 use waltz_core::planted::{Planted, PlantedBug};
 
 use crate::dialect::Dialect;
 use crate::failure::{Failure, Severity};
 use crate::marks::Options;
-use rules::Verdict;
 
 /// Judges the application's statements within one operation. Clones share their state.
 #[derive(Debug, Clone)]

@@ -47,12 +47,12 @@ pub(crate) fn commit<D: Disk>(
 
 /// The numbers that were found, in order, and those among them whose body is damaged.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct RecoveredEntries {
     pub(crate) numbers: Vec<u64>,
     pub(crate) damaged: Vec<u64>,
 }
 
-impl Fold for Found {
+impl Fold for RecoveredEntries {
     fn begin(&mut self, _: bool) -> Result<(), String> {
         *self = Self::default();
         Ok(())
@@ -77,8 +77,10 @@ impl Fold for Found {
 }
 
 /// Opens a journal.
-pub(crate) fn open<D: Disk>(disk: D) -> Result<(Journal<D>, Recovery, Found), JournalError> {
-    let mut found = Found::default();
+pub(crate) fn open<D: Disk>(
+    disk: D,
+) -> Result<(Journal<D>, Recovery, RecoveredEntries), JournalError> {
+    let mut found = RecoveredEntries::default();
     let (journal, recovery) = Journal::open(disk, config(), 1, &mut found)?;
     Ok((journal, recovery, found))
 }

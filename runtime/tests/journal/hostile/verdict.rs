@@ -17,7 +17,7 @@ use crate::sample;
 
 /// What is found, in order.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Found {
+struct RecoveredEntries {
     /// Whether what comes may be the end of a longer history.
     is_released: bool,
     entries: Vec<Entry>,
@@ -26,7 +26,7 @@ struct Found {
     places: Vec<(usize, Place)>,
 }
 
-impl Fold for Found {
+impl Fold for RecoveredEntries {
     fn begin(&mut self, is_released: bool) -> Result<(), String> {
         *self = Self { is_released, ..Self::default() };
         Ok(())
@@ -46,7 +46,7 @@ impl Fold for Found {
     }
 }
 
-impl Examiner for Found {
+impl Examiner for RecoveredEntries {
     type Error = JournalError;
 
     fn begin(&mut self, _: &[SegmentHeader], is_released: bool) -> Result<(), JournalError> {
@@ -67,20 +67,20 @@ impl Examiner for Found {
 struct Opened {
     files: Files,
     recovery: Recovery,
-    found: Found,
+    found: RecoveredEntries,
 }
 
 /// Looks, opens, reads and folds, none of which panics; what an opening does, unless it
 /// refuses.
 fn opened(changed: &Contents) -> Option<Opened> {
     let files = Files::new(changed);
-    let mut seen = Found::default();
+    let mut seen = RecoveredEntries::default();
     let examined = examine(&mut files.clone(), &mut seen);
     assert!(files.contents() == *changed, "looking changes nothing");
     let mut state = Recovered::new(sample::config().limits, Planted::NONE);
     // The entries may contradict one another; that is for the fold to say.
     let _ = sample::open(&Files::new(changed), 11, &mut state);
-    let mut found = Found::default();
+    let mut found = RecoveredEntries::default();
     let Ok((_, recovery)) = sample::open(&files, 12, &mut found) else {
         assert!(files.contents() == *changed, "what is refused stays as it is");
         return None;
@@ -108,7 +108,7 @@ pub(super) fn of_forgery(changed: &Contents) {
 /// Of damaged files nothing is made that was not written, and nothing is missing in silence.
 pub(super) fn of_damage(sound: &Contents, structure: &Structure, changed: &Contents) {
     let Some(Opened { files, recovery, found }) = opened(changed) else { return };
-    let mut again = Found::default();
+    let mut again = RecoveredEntries::default();
     let (_, second) = sample::open(&files, 13, &mut again).expect("what opened opens again");
     let is_same = again == found && second.suspect == recovery.suspect;
     // An opening writes the last batch and its seal again. That may be over the only seal of another
@@ -136,7 +136,11 @@ pub(super) fn of_damage(sound: &Contents, structure: &Structure, changed: &Conte
 }
 
 /// How many entries lie before those that were found, and which batches after them.
-fn split<'a>(structure: &'a Structure, found: &Found, is_suspect: bool) -> (usize, &'a [Written]) {
+fn split<'a>(
+    structure: &'a Structure,
+    found: &RecoveredEntries,
+    is_suspect: bool,
+) -> (usize, &'a [Written]) {
     let mut skipped = 0;
     if found.is_released {
         // With the newest header, what it says of released segments is lost, too.

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgGroup, Parser};
-use waltz_chronicle::Filter;
 use waltz_core::explorer::Start;
 use waltz_core::id::{NotAPartition, PartitionId, TransactionId};
 use waltz_core::planted::{Planted, PlantedBug};
 use waltz_sim_tests::{Overrides, Request, Size};
+use waltz_trace_viewer::Filter;
 
 /// Simulate whole clusters from a seed.
 #[derive(Debug, Parser)]

@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::io::{BufWriter, Write};
 use std::path::Path;
 
-use waltz_chronicle::Told;
 use waltz_sim_tests::{Outcome, Request};
+use waltz_trace_viewer::Told;
 
 /// Writes runs as a page. `replay` names the command that repeats one.
 pub(crate) fn write_page(
@@ -20,7 +20,7 @@ pub(crate) fn write_page(
     });
     let written = File::create(path).and_then(|file| {
         let mut file = BufWriter::new(file);
-        waltz_chronicle::write_page(&mut file, &told.collect::<Vec<_>>())?;
+        waltz_trace_viewer::write_page(&mut file, &told.collect::<Vec<_>>())?;
         file.flush()
     });
     written.map_err(|error| format!("could not write {}: {error}", path.display()))

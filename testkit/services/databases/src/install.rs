@@ -5,10 +5,11 @@
 
 use std::env;
 use std::fs::File;
+use std::io::Write;
 use std::process::Command;
 
-use crate::error::ServerError;
-use crate::programs::{Program, find, require, skip};
+use waltz_launcher::ServerError;
+use waltz_launcher::programs::{Program, find, require};
 
 /// Installs the packages of the programs that are missing.
 ///
@@ -70,4 +71,12 @@ fn install_package(package: &str) -> Result<(), String> {
     };
     apt(&["update"])?;
     apt(&["install", "--yes", "--no-install-recommends", package])
+}
+
+/// Says that this test does nothing, and why.
+pub(crate) fn skip(why: impl std::fmt::Display) {
+    let thread = std::thread::current();
+    let test = thread.name().unwrap_or("a test");
+    // Nothing can be done about an error here.
+    let _ = writeln!(std::io::stderr(), "SKIPPED: {test}: {why}");
 }

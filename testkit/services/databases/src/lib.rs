@@ -16,29 +16,13 @@
 //! the disk as in production. Starting a server never installs it. A test begins with [`needs!`], which installs
 //! what is missing or else says that the test was skipped.
 
-mod account;
-mod coordinator;
-mod error;
-mod etcd;
 mod install;
-mod mariadb;
-mod place;
-mod port;
-mod postgres;
-mod process;
-mod programs;
-mod running;
-mod seaweed;
-mod server;
-mod tls;
-mod zookeeper;
 
-pub use coordinator::{CoordinatorKind, CoordinatorServer};
-pub use error::ServerError;
+mod seaweed;
+
 pub use install::{has, install};
-pub use place::Place;
-pub use port::Held;
-pub use programs::{Program, require};
 pub use seaweed::Seaweed;
-pub use server::{Kind, Server};
-pub use tls::ServerTls;
+pub use waltz_launcher::programs::{Program, require};
+pub use waltz_launcher::{
+    CoordinatorKind, CoordinatorServer, Held, Kind, Place, Server, ServerError, ServerTls,
+};

@@ -8,13 +8,12 @@ use std::net::{Ipv4Addr, TcpStream};
 
 use rustix::process::Signal;
 use tempfile::TempDir;
+use waltz_launcher::account::Account;
+use waltz_launcher::process::ServerProcess;
+use waltz_launcher::programs::find;
+use waltz_launcher::{Held, ServerError, ServerTls};
 
-use crate::account::Account;
-use crate::error::ServerError;
-use crate::port::Held;
-use crate::process::ServerProcess;
-use crate::programs::{find, skip};
-use crate::tls::ServerTls;
+use crate::install::skip;
 
 const USERS: &str = r#"{"identities": [{"name": "waltz", "actions": ["Admin", "Read", "Write", "List"],
     "credentials": [{"accessKey": "key", "secretKey": "secret"}]}]}"#;

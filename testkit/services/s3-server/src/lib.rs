@@ -23,6 +23,8 @@ use std::thread::{self, JoinHandle};
 
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder as HttpBuilder;
+use quirks::SharedQuirks;
+pub use quirks::{ConditionalPut, Quirks};
 use s3s::auth::SimpleAuth;
 use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s_fs::FileSystem;
@@ -30,9 +32,6 @@ use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 use waltz_databases::Held;
-
-use quirks::SharedQuirks;
-pub use quirks::{ConditionalPut, Quirks};
 
 const ACCESS_KEY: &str = "waltz";
 const SECRET_KEY: &str = "not a secret";

@@ -5,14 +5,13 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use super::{Attempt, Kind, Outstanding, Waiting, Window};
 use crate::client::base::Base;
 use crate::client::call::{CallId, Conflict, Failure, Resolution};
 use crate::client::io::ClientEffect;
 use crate::id::{Mark, TransactionId};
 use crate::planted::PlantedBug;
 use crate::wire::AppendRefusal;
-
-use super::{Attempt, Kind, Outstanding, Waiting, Window};
 
 /// How long a context is held back that found no room, or has read an old state.
 const BUSY_PAUSE: Duration = Duration::from_millis(10);

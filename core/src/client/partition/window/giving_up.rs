@@ -4,13 +4,12 @@
 
 use std::collections::VecDeque;
 
+use super::{Attempt, Outstanding, SLOW, Window};
 use crate::client::base::Base;
 use crate::client::call::{Answer, CallId, Ending, Failure, InDoubt, Resolution, Unanswered};
 use crate::id::ReqId;
 use crate::planted::PlantedBug;
 use crate::time::Time;
-
-use super::{Attempt, Outstanding, SLOW, Window};
 
 impl Window {
     /// Ends what the application gives up, and what waited for its mount too long. `unready`:

@@ -28,25 +28,25 @@
 mod deciding;
 mod doubts;
 mod giving_up;
-mod sound;
+mod invariants;
 mod turns;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use doubts::Doubts;
+use turns::{ByNumber, Needs, Turns};
+
+use crate::client::base::Base;
+use crate::client::call::{CallId, CallLimits, Draft, Ending, Executed, Failure};
+use crate::client::io::ClientEffect;
+use crate::client::partition::QUIET;
 use crate::id::{Generation, Mark, MountId, PartitionId, ReqId, SessionId, TransactionId};
 use crate::io::ConnectionId;
 use crate::planted::PlantedBug;
 use crate::record::{Encoding, NewRecord, RecordError, RunWriter};
 use crate::time::Time;
 use crate::wire::{AppendRefusal, ClientRequest, Message, Version};
-
-use crate::client::base::Base;
-use crate::client::call::{CallId, Draft, Ending, Executed, Failure, Patience};
-use crate::client::io::ClientEffect;
-use crate::client::partition::QUIET;
-use doubts::Doubts;
-use turns::{ByNumber, Needs, Turns};
 
 /// How many bits of a sequence count attempts; those above are drawn for each mount.
 const COUNT_BITS: u32 = 32;
@@ -197,7 +197,7 @@ impl Window {
         }
     }
 
-    pub(super) fn submit(&mut self, base: &mut Base, call: CallId, patience: Patience) {
+    pub(super) fn submit(&mut self, base: &mut Base, call: CallId, patience: CallLimits) {
         if patience.is_over() {
             return base.end(call, Ending::Failed(Failure::Deadline));
         }
@@ -213,7 +213,7 @@ impl Window {
         call: CallId,
         draft: Draft,
         at: Option<Mark>,
-        patience: Patience,
+        patience: CallLimits,
     ) {
         if patience.is_over() {
             return base.end(call, Ending::Failed(Failure::Deadline));
@@ -257,7 +257,7 @@ impl Window {
         base: &mut Base,
         call: CallId,
         kind: Kind,
-        patience: Patience,
+        patience: CallLimits,
     ) -> Attempt {
         let since = base.now;
         let deadline = patience.timeout.map(|timeout| base.now + timeout);

@@ -22,11 +22,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 
+use super::Attempt;
 use crate::client::call::{CallId, Draft};
 use crate::id::{Mark, TransactionId};
-use crate::lock::{LockId, LockKind};
-
-use super::Attempt;
+use crate::locks::{LockId, LockKind};
 
 /// What a context checks and changes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

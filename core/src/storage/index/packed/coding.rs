@@ -4,9 +4,10 @@
 //! as many bytes as it needs. These bytes never leave memory.
 
 use super::StoredRun;
+use crate::codec::varint;
+use crate::codec::varint::{unzigzag, zigzag};
 use crate::id::TransactionId;
 use crate::journal::Place;
-use crate::varint::{self, unzigzag, zigzag};
 
 /// It begins elsewhere than where the one before it ends.
 const FIRST: u8 = 1;

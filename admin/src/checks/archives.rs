@@ -1,0 +1,60 @@
+//! Checks that the archives which logs are kept for get their transactions.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use waltz_archive::claim::progress_of;
+use waltz_archive::{Archive, ObjectSource};
+use waltz_client::tools::survey::Survey;
+use waltz_client::{ConsumerLag, LogId, PartitionId, RetentionHolds};
+
+use super::Check;
+
+/// No transaction has waited longer than `max_lag` for an archive that its log is kept for.
+pub fn archives_keep_up(
+    survey: &Survey,
+    terms: &RetentionHolds,
+    lags: &BTreeMap<(PartitionId, String), ConsumerLag>,
+    max_lag: Duration,
+) -> Check {
+    let mut check = Check::new("archives keep up");
+    for (id, status) in survey.served() {
+        let partition = survey.names.partition(id);
+        for (name, claim) in terms.archives(id.log()) {
+            let Some((listed, _)) = progress_of(status, name) else {
+                if claim.is_whole && status.committed > status.start {
+                    check.warn(format!("partition {partition}: archiving has not begun"));
+                }
+                continue;
+            };
+            let age = lags.get(&(id, listed.clone())).and_then(|lag| lag.age);
+            if let Some(age) = age.filter(|age| *age > max_lag) {
+                check.fail(format!(
+                    "partition {partition}: a transaction has waited {age:.0?} for the archive \
+                     {listed:?}; the log of its server or of `waltz archive follow` says why"
+                ));
+            }
+        }
+    }
+    check
+}
+
+/// The archive can be reached, is one of this cluster's, and no other cluster has taken over from it.
+pub async fn archive_is_own(terms: &RetentionHolds, archive: &Archive) -> Check {
+    let mut check = Check::new("archive is this cluster's");
+    let of_default = terms.archives(LogId::DEFAULT).into_values().map(|claim| claim.archive);
+    let claimed: Vec<_> = of_default.chain(terms.new_logs().values().copied()).collect();
+    match archive.identity().await {
+        Ok(Some(id)) if claimed.contains(&id) => {
+            if let Err(error) = archive.clone().expecting(id).confirm().await {
+                check.fail(error.to_string());
+            }
+        }
+        Ok(_) => check.fail(format!(
+            "this cluster does not archive to {}; the nodes' logs say why",
+            archive.url()
+        )),
+        Err(error) => check.fail(error.to_string()),
+    }
+    check
+}

@@ -1,0 +1,253 @@
+//! An operator at a cluster: it knows what may be changed, asks before changes, and prints the
+//! results.
+
+use std::io::{IsTerminal, Write};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use serde::Serialize;
+use waltz_client::tools::silence::unanswered;
+use waltz_client::tools::survey::{Survey, describe, names};
+use waltz_client::{Client, OperateError, OperatorRefusal, OperatorRequest};
+use waltz_core::cluster::Cluster;
+use waltz_core::text::escape::Escaped;
+use waltz_core::text::lists::{LogNames, listed, number};
+
+use crate::command::exit::Exit;
+use crate::command::output::Output;
+
+/// How long after one the next try comes, where something comes true by itself.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// A connected operator.
+#[derive(Debug)]
+pub struct Operator {
+    pub client: Client,
+    pub output: Output,
+    /// Whether programs read the output.
+    pub json: bool,
+    /// How long to wait for what comes true by itself.
+    pub timeout: Duration,
+    /// Whether requests are only shown, and none is made.
+    pub dry_run: bool,
+    /// Whether nobody has to be asked for a confirmation.
+    pub yes: bool,
+    /// What logs are called, once that was asked.
+    pub names: LogNames,
+}
+
+/// A request and what became of it, for programs.
+#[derive(Debug, Serialize)]
+struct Asked<'a> {
+    /// `planned` in a dry run, `granted` or `refused`.
+    outcome: &'static str,
+    request: &'a OperatorRequest,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+}
+
+impl Operator {
+    /// Makes sure that a person wants it: with `--yes`, or by asking at a terminal. In a dry run
+    /// nobody is asked.
+    ///
+    /// # Errors
+    /// When the person does not want it, or there is nobody to ask.
+    pub fn confirm(&mut self, question: &str) -> anyhow::Result<()> {
+        self.output.flush()?;
+        if self.yes || self.dry_run {
+            return Ok(());
+        }
+        if !std::io::stdin().is_terminal() {
+            bail!(
+                "nothing was changed: this needs a confirmation, and standard input is no terminal \
+                 to ask at; add --yes to confirm"
+            );
+        }
+        ask_at_terminal(question)
+    }
+
+    /// Shows a request in a dry run, makes it otherwise. False: it was refused, which is told.
+    ///
+    /// # Errors
+    /// When nothing can be printed.
+    pub async fn ask(&mut self, request: OperatorRequest) -> anyhow::Result<bool> {
+        if self.names == LogNames::default() {
+            self.names = names(&self.client, &request.logs()).await;
+        }
+        if self.dry_run {
+            self.tell("planned", &request, None)?;
+            return Ok(true);
+        }
+        match self.operate(&request).await {
+            Ok(()) => self.tell("granted", &request, None)?,
+            Err(error) => {
+                let reason = match (&error, request.partition()) {
+                    (OperateError::TimedOut(_), Some(partition)) => {
+                        unanswered(&self.client, partition, self.timeout).await
+                    }
+                    _ => self.in_words(&error).await,
+                };
+                self.tell("refused", &request, Some(reason.clone()))?;
+                if matches!(error, OperateError::Denied(_)) {
+                    return Err(error.into());
+                }
+                tracing::error!("{}: {reason}", request.told(&self.names));
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The cluster's figures. One that is being formed is waited for.
+    ///
+    /// # Errors
+    /// When no node answers, or none knows of a cluster in time.
+    pub async fn cluster(&self) -> anyhow::Result<Cluster> {
+        let begun = Instant::now();
+        loop {
+            if let Some(cluster) = self.client.inspect(None).await?.cluster {
+                return Ok(cluster);
+            }
+            if begun.elapsed() >= self.timeout {
+                bail!("there is no cluster yet");
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Whether the node that is asked reaches a coordinator, and knows the record.
+    ///
+    /// # Errors
+    /// When it does not answer.
+    pub async fn is_coordinated(&self) -> anyhow::Result<bool> {
+        Ok(self.client.inspect(None).await?.coordinator)
+    }
+
+    /// Waits until it does.
+    ///
+    /// # Errors
+    /// When it does not in time.
+    pub async fn coordinated(&self) -> anyhow::Result<()> {
+        let begun = Instant::now();
+        while !self.is_coordinated().await? {
+            if begun.elapsed() >= self.timeout {
+                bail!("nobody coordinates the cluster yet; run the command again");
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Waits until the cluster's record is on the nodes that are to keep it: only then may the next node stop.
+    ///
+    /// # Errors
+    /// When it does not get there in time.
+    pub async fn record_at_rest(&self) -> anyhow::Result<()> {
+        let begun = Instant::now();
+        while !self.dry_run
+            && let Some(next) = Survey::take(&self.client).await?.next_keepers()
+        {
+            if begun.elapsed() >= self.timeout {
+                bail!(
+                    "the cluster's record is still on its way to nodes {}; stop no node while `waltz status` \
+                     shows one that joins or leaves it",
+                    listed(next.iter().map(|node| node.0))
+                );
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Makes a request, again and again while only time stands in its way: a name that a log gave up is kept back,
+    /// the lease of a node lives on after the node, and a node that has just started has not read the record.
+    async fn operate(&self, request: &OperatorRequest) -> Result<(), OperateError> {
+        let begun = Instant::now();
+        loop {
+            let result = self.client.operate(request.clone()).await;
+            let is_early = match &result {
+                // The move was planned before the cluster made it by itself, or its first answer got lost.
+                Err(OperateError::Refused(OperatorRefusal::Unchanged))
+                    if self.is_coordinated().await.unwrap_or(false) =>
+                {
+                    return Ok(());
+                }
+                Err(OperateError::Refused(OperatorRefusal::FormerLogName { .. })) => true,
+                Err(OperateError::Refused(OperatorRefusal::StillLive { node })) => {
+                    Survey::take(&self.client).await.is_ok_and(|survey| !survey.is_up(*node))
+                }
+                Err(OperateError::Refused(OperatorRefusal::UnknownNode { node })) => {
+                    let view = describe(&self.client).await;
+                    view.is_ok_and(|view| view.nodes.iter().any(|known| known.node == *node))
+                }
+                _ => false,
+            };
+            if !is_early || begun.elapsed() >= self.timeout {
+                return result;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Why a request was not granted. Nodes know no names in that.
+    async fn in_words(&self, error: &OperateError) -> String {
+        let text = error.to_string();
+        match error {
+            OperateError::Refused(OperatorRefusal::StillNamed { partition, .. }) => {
+                let name = names(&self.client, &[partition.log()]).await.partition(*partition);
+                text.replace(&number(*partition), &name)
+            }
+            _ => text,
+        }
+    }
+
+    fn tell(
+        &mut self,
+        outcome: &'static str,
+        request: &OperatorRequest,
+        error: Option<String>,
+    ) -> std::io::Result<()> {
+        match (self.json, outcome) {
+            (true, _) => self.output.json(&Asked { outcome, request, error })?,
+            // What was refused is on standard error, for those who see that.
+            (false, "refused") => {
+                if self.output.text().is_some()
+                    && let Some(error) = error
+                {
+                    self.output
+                        .line(format_args!("refused: {}: {error}", request.told(&self.names)))?;
+                }
+            }
+            (false, _) => {
+                self.output.line(format_args!("{outcome}: {}", request.told(&self.names)))?
+            }
+        }
+        self.output.flush()
+    }
+
+    /// Leaves.
+    ///
+    /// # Errors
+    /// When nothing can be printed.
+    pub async fn leave(mut self, exit: Exit) -> anyhow::Result<Exit> {
+        self.output.flush()?;
+        self.client.close().await;
+        Ok(exit)
+    }
+}
+
+/// Asks the person at the terminal for a confirmation.
+///
+/// # Errors
+/// When the answer is not `yes`.
+pub fn ask_at_terminal(question: &str) -> anyhow::Result<()> {
+    let mut prompt = std::io::stderr();
+    write!(prompt, "{} Type yes: ", Escaped(question))?;
+    prompt.flush()?;
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer).context("could not read the answer")?;
+    match answer.trim() {
+        "yes" => Ok(()),
+        _ => bail!("nothing was changed"),
+    }
+}

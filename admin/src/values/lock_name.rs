@@ -1,0 +1,50 @@
+//! The names of locks, as people write them.
+
+use std::str::FromStr;
+
+use waltz_core::locks::{LockId, NotALock};
+
+/// A lock with the text that names it, `NAME:NUMBER` or `NAME=KEY`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LockName {
+    /// As it was written.
+    pub text: String,
+    /// Its id in the log.
+    pub id: LockId,
+}
+
+impl FromStr for LockName {
+    type Err = NotALock;
+
+    fn from_str(text: &str) -> Result<Self, NotALock> {
+        Ok(Self { text: text.to_owned(), id: text.parse()? })
+    }
+}
+
+/// Reads a lock that is looked for: its name, or its hash as transactions show it.
+///
+/// # Errors
+/// When it is neither.
+pub fn lock_or_hash(text: &str) -> Result<LockId, NotALock> {
+    let is_hash = text.len() == 16 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
+    match u64::from_str_radix(text, 16) {
+        Ok(hash) if is_hash => Ok(LockId(hash)),
+        _ => text.parse(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_is_found_by_its_hash_too() {
+        let account = LockId::new("account", 7);
+        let read = |text: &str| lock_or_hash(text).ok();
+        assert_eq!(read("account:7"), Some(account));
+        assert_eq!(read(&account.to_string()), Some(account));
+        for text in ["", "account", "+123456789abcdef", "0123456789abcde"] {
+            assert_eq!(read(text), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,452 @@
+//! Pieces: the objects that an archive consists of. Each holds records of consecutive ids of one
+//! log, whole, and is never changed.
+//!
+//! ```text
+//! PREFIX/partition-3/creation-00000000000000c5/00000000000000000100-00000000000000000199.waltz
+//! ```
+//!
+//! - `creation-` is followed by the random number that a partition gets when it is created. It tells logs apart, also
+//!   those of several clusters.
+//! - The name ends with the ids of the first and the last record, so names sort as ids do. Readers ignore objects of
+//!   any other name.
+//! - A piece has about 32 MiB of records, or fewer. The records of a damaged piece are written again, under
+//!   the same name or another one. Pieces may overlap, because equal ids hold equal records.
+//! - `PREFIX/archive-id` names the archive: 16 random hexadecimal digits and a line feed. The first writer makes it,
+//!   and nobody changes it. An archive that only the first release has written to has none, and is still read.
+//! - `PREFIX/archive-owner` has the name of the cluster whose nodes write the archive, if those of any do.
+//! - `PREFIX/archive-successor` says that another cluster has taken over from that one, and when.
+//! - `PREFIX/cluster/` has the manifests of the cluster (`manifest/mod.rs`).
+//! - `PREFIX/batches/` has recent pieces of many partitions in shared objects (`batch.rs`).
+//!
+//! `blocks.rs` has the format of pieces. One of the first format is a stream of records (`stream.rs`) with these
+//! fields. In both formats they have to agree with its name.
+//!
+//! ```text
+//!  0  magic      "WALTZARC"
+//!  8  version    u32 (1)
+//! 12  partition  u32
+//! 16  creation   u64  which log of that number
+//! 24  first      u64  the id of the first record
+//! 32  checksum   u32
+//! 36  records
+//! ```
+
+use std::fmt;
+
+use bytes::Bytes;
+use waltz_core::id::{CreationId, IdRange, Mark, PartitionId, TransactionId};
+use waltz_core::record::{RecordView, Run};
+use waltz_core::wire::Version;
+
+use crate::format::blocks::{self, BlockWriter};
+use crate::format::packer::Packer;
+use crate::format::stream::{Format, Holding, RecordReader, RecordWriter, StreamError};
+use crate::format::verified::{Seams, VerifiedObject};
+
+pub(crate) const MAGIC: [u8; 8] = *b"WALTZARC";
+const FORMAT: Format = Format { magic: MAGIC, version: 1 };
+/// A piece is begun anew once its records have so many bytes; it has one record at least.
+pub const PIECE_BYTES: usize = 32 << 20;
+const SUFFIX: &str = ".waltz";
+
+/// One partition's log, of one creation of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogName {
+    /// The partition.
+    pub partition: PartitionId,
+    /// Its creation, which no other log has.
+    pub creation: CreationId,
+}
+
+impl LogName {
+    /// The folders that its pieces are in.
+    pub fn folders(self) -> [String; 2] {
+        let Self { partition, creation } = self;
+        [format!("partition-{}", partition.0), format!("creation-{:016x}", creation.0)]
+    }
+
+    /// The log whose pieces are in these folders.
+    pub fn parse(partition: &str, creation: &str) -> Option<Self> {
+        let partition = partition.strip_prefix("partition-")?.parse().ok()?;
+        let creation = u64::from_str_radix(creation.strip_prefix("creation-")?, 16).ok()?;
+        Some(Self { partition: PartitionId(partition), creation: CreationId(creation) })
+    }
+}
+
+impl fmt::Display for LogName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [partition, creation] = self.folders();
+        write!(f, "{partition}/{creation}")
+    }
+}
+
+/// Which records a piece holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ArchiveObject {
+    /// The first one.
+    pub first: TransactionId,
+    /// The last one.
+    pub last: TransactionId,
+}
+
+impl ArchiveObject {
+    /// Whether it holds this record.
+    pub fn contains(&self, id: TransactionId) -> bool {
+        (self.first..=self.last).contains(&id)
+    }
+
+    pub(crate) fn overlaps(&self, other: Self) -> bool {
+        self.first <= other.last && other.first <= self.last
+    }
+
+    /// Its last record that a fork of the log has too, if the fork shares the records up to `shared`.
+    /// Without `shared`, its last record.
+    pub fn last_within(&self, shared: Option<Mark>) -> Option<TransactionId> {
+        let last = shared.map_or(self.last.mark(), |shared| shared.min(self.last.mark()));
+        last.id().filter(|last| *last >= self.first)
+    }
+
+    /// How many records it holds.
+    pub fn count(&self) -> u64 {
+        self.last.0 - self.first.0 + 1
+    }
+
+    /// The name of its object in the log's folder. Names sort as ids do.
+    pub fn file_name(&self) -> String {
+        format!("{:020}-{:020}{SUFFIX}", self.first.0, self.last.0)
+    }
+
+    /// The piece of this name.
+    pub fn parse(file_name: &str) -> Option<Self> {
+        let (first, last) = file_name.strip_suffix(SUFFIX)?.split_once('-')?;
+        let id = |digits: &str| (digits.len() == 20).then(|| digits.parse().ok()).flatten();
+        let (first, last) = (TransactionId(id(first)?), TransactionId(id(last)?));
+        (first <= last && last.0 < u64::MAX).then_some(Self { first, last })
+    }
+
+    /// Makes sure that the fields in an object say that it is this piece of this log.
+    pub(crate) fn check_fields(self, log: LogName, bytes: [u8; 20]) -> Result<(), StreamError> {
+        match fields(bytes) {
+            (Holding { first, .. }, said) if (said, first) == (log, self.first) => Ok(()),
+            (Holding { first, .. }, said) => {
+                Err(misnamed(format!("it says that it begins with {first} of {said}")))
+            }
+        }
+    }
+
+    /// Makes sure that an object with so many records can be this piece.
+    pub(crate) fn check_count(self, found: u64) -> Result<(), StreamError> {
+        match self.count() {
+            named if named == found => Ok(()),
+            named => Err(misnamed(format!("it holds {found} records, and its name says {named}"))),
+        }
+    }
+}
+
+fn misnamed(reason: String) -> StreamError {
+    StreamError::Damaged { offset: 12, reason }
+}
+
+impl fmt::Display for ArchiveObject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.file_name())
+    }
+}
+
+impl From<IdRange> for ArchiveObject {
+    fn from(IdRange { first, last }: IdRange) -> Self {
+        Self { first, last }
+    }
+}
+
+impl From<ArchiveObject> for IdRange {
+    fn from(ArchiveObject { first, last }: ArchiveObject) -> Self {
+        Self { first, last }
+    }
+}
+
+/// The formats of pieces.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ObjectFormat {
+    /// The first one: records as they are. Such a piece is read whole.
+    Plain,
+    /// Compressed blocks with an index.
+    Compressed,
+}
+
+impl ObjectFormat {
+    /// The newest one that a node reads which speaks this version of the protocol.
+    pub fn known_to(node: Version) -> Self {
+        if node >= Version::QUERIES { Self::Compressed } else { Self::Plain }
+    }
+}
+
+/// Writes a piece.
+#[derive(Debug)]
+pub struct ObjectWriter {
+    first: TransactionId,
+    next: TransactionId,
+    out: Out,
+}
+
+#[derive(Debug)]
+enum Out {
+    /// With the bytes of its records.
+    Plain(RecordWriter<Vec<u8>>, u64),
+    Compressed(BlockWriter),
+}
+
+impl ObjectWriter {
+    /// Begins a piece with the record of this id.
+    pub fn new(format: ObjectFormat, log: LogName, first: TransactionId) -> Self {
+        Self::packed_by(Packer::default(), format, log, first)
+    }
+
+    /// The same, with help for its blocks.
+    pub(crate) fn packed_by(
+        packer: Packer,
+        format: ObjectFormat,
+        log: LogName,
+        first: TransactionId,
+    ) -> Self {
+        let mut fields = Vec::with_capacity(20);
+        fields.extend_from_slice(&log.partition.0.to_le_bytes());
+        fields.extend_from_slice(&log.creation.0.to_le_bytes());
+        fields.extend_from_slice(&first.0.to_le_bytes());
+        let out = match format {
+            ObjectFormat::Plain => {
+                Out::Plain(RecordWriter::begin(Vec::new(), FORMAT, &fields).expect(IN_MEMORY), 0)
+            }
+            ObjectFormat::Compressed => Out::Compressed(BlockWriter::new(&fields, packer)),
+        };
+        Self { first, next: first, out }
+    }
+
+    /// Adds the log's next record.
+    ///
+    /// # Panics
+    /// When it is another one.
+    pub fn push(&mut self, record: &RecordView<'_>) {
+        assert_eq!(record.id(), self.next, "a piece leaves nothing out");
+        self.next = self.next.next();
+        match &mut self.out {
+            Out::Plain(records, bytes) => {
+                records.push(&record.to_plain()).expect(IN_MEMORY);
+                *bytes += record.plain_bytes() as u64;
+            }
+            Out::Compressed(blocks) => blocks.push(record),
+        }
+    }
+
+    /// Adds the log's next records, until those of the piece have so many bytes.
+    ///
+    /// # Panics
+    /// When they are others.
+    pub fn push_run(&mut self, run: &Run, most_bytes: u64) {
+        let fits = self.unpacked_bytes() + (run.bytes.len() as u64) < most_bytes;
+        match &mut self.out {
+            Out::Compressed(blocks) if fits => {
+                assert_eq!(run.first, self.next, "a piece leaves nothing out");
+                self.next = run.last().next();
+                blocks.push_run(run);
+            }
+            _ => {
+                for record in run.records() {
+                    if self.unpacked_bytes() < most_bytes {
+                        self.push(&record);
+                    }
+                }
+            }
+        }
+    }
+
+    /// The id of the record that comes next.
+    pub fn next(&self) -> TransactionId {
+        self.next
+    }
+
+    /// How many bytes its records have.
+    pub fn unpacked_bytes(&self) -> u64 {
+        match &self.out {
+            Out::Plain(_, bytes) => *bytes,
+            Out::Compressed(blocks) => blocks.unpacked_bytes(),
+        }
+    }
+
+    /// Whether it is long enough.
+    pub fn is_full(&self) -> bool {
+        self.unpacked_bytes() >= PIECE_BYTES as u64
+    }
+
+    /// Ends the piece, unless it is empty.
+    pub fn end(self) -> Option<(ArchiveObject, Bytes)> {
+        let last = Mark::before(self.next).id().filter(|last| *last >= self.first)?;
+        let bytes = match self.out {
+            Out::Plain(records, _) => records.end().expect(IN_MEMORY),
+            Out::Compressed(blocks) => blocks.end(),
+        };
+        Some((ArchiveObject { first: self.first, last }, Bytes::from(bytes)))
+    }
+}
+
+const IN_MEMORY: &str = "memory takes what is written";
+
+/// Verifies that bytes are this piece of this log in the first format, whole.
+pub(crate) fn verify_plain(
+    log: LogName,
+    piece: ArchiveObject,
+    bytes: Bytes,
+) -> Result<VerifiedObject, StreamError> {
+    let opened = RecordReader::open(&bytes[..], FORMAT, |said| (fields(said).0, said));
+    let (mut reader, said) = opened.map_err(|error| match error {
+        StreamError::Version { found, .. } => StreamError::Version { found, read: blocks::VERSION },
+        error => error,
+    })?;
+    piece.check_fields(log, said)?;
+    let mut end = offset(&reader);
+    let mut seams = Seams::beginning_at(end);
+    while reader.next_record()?.is_some() {
+        let length = offset(&reader) - end;
+        seams.push(1, length, length);
+        end += length;
+    }
+    piece.check_count(reader.count())?;
+    let stored_bytes = bytes.len();
+    Ok(VerifiedObject::of_verified(piece, bytes, seams, stored_bytes))
+}
+
+fn offset(reader: &RecordReader<&[u8]>) -> usize {
+    usize::try_from(reader.offset()).expect("it is in memory")
+}
+
+fn fields(bytes: [u8; 20]) -> (Holding, LogName) {
+    let u32_at = |at| u32::from_le_bytes(std::array::from_fn(|index| bytes[at + index]));
+    let u64_at = |at| u64::from_le_bytes(std::array::from_fn(|index| bytes[at + index]));
+    let (partition, creation) = (PartitionId(u32_at(0)), CreationId(u64_at(4)));
+    let holding = Holding { partition, first: TransactionId(u64_at(12)) };
+    (holding, LogName { partition, creation })
+}
+
+#[cfg(test)]
+mod tests {
+    use waltz_core::id::{Epoch, NodeId, SessionId};
+    use waltz_core::record::{Encoding, RunWriter};
+
+    use super::*;
+    use crate::testing::{FORMATS, LOG, piece, piece_in, plain, record};
+
+    fn verify(bytes: &[u8]) -> Result<VerifiedObject, StreamError> {
+        let (name, bytes) = (piece(10..14).0, Bytes::copy_from_slice(bytes));
+        let sound = VerifiedObject::verify(LOG, name, bytes.clone());
+        assert_eq!(VerifiedObject::check(LOG, name, &bytes).is_ok(), sound.is_ok());
+        sound
+    }
+
+    #[test]
+    fn what_was_written_is_read_back() {
+        let (name, bytes) = piece(10..14);
+        assert_eq!(name.file_name(), "00000000000000000010-00000000000000000013.waltz");
+        assert_eq!(ArchiveObject::parse(&name.file_name()), Some(name));
+        let sound = verify(&bytes).unwrap();
+        let all: Vec<_> = (10..14).flat_map(record).collect();
+        let read = |first, to, max| {
+            sound.records(TransactionId(first), Mark::at(TransactionId(to)), max).map(plain)
+        };
+        assert_eq!(read(10, 13, u32::MAX).unwrap(), all);
+        assert_eq!(read(11, 99, 1).unwrap(), record(11));
+        assert_eq!(read(11, 12, u32::MAX).unwrap(), [record(11), record(12)].concat());
+        let two = 2 * record(11).len() as u32;
+        assert_eq!(read(11, 99, two).unwrap(), [record(11), record(12)].concat());
+        assert_eq!(read(11, 99, two - 1).unwrap(), record(11));
+        assert_eq!((read(9, 13, 1), read(14, 99, 1), read(12, 11, 1)), (None, None, None));
+        assert!(ObjectWriter::new(ObjectFormat::Compressed, LOG, TransactionId(3)).end().is_none());
+    }
+
+    #[test]
+    fn runs_of_any_length_make_a_piece_that_ends_at_its_size() {
+        let session = SessionId { epoch: Epoch(1), server: NodeId(1), nonce: 0 };
+        let mut writer = ObjectWriter::new(ObjectFormat::Compressed, LOG, TransactionId(0));
+        for count in [1, 3, 500, 1, 9_000, 2, 40, 9_000] {
+            let mut run = RunWriter::new(Encoding::Bundled);
+            for id in writer.next().0..writer.next().0 + count {
+                run.push(&RecordView::parse(&record(id)).unwrap().0, TransactionId(id), None);
+            }
+            writer.push_run(&run.finish(session).unwrap(), 300_000);
+        }
+        assert!((300_000..300_100).contains(&writer.unpacked_bytes()));
+        let (name, bytes) = writer.end().unwrap();
+        VerifiedObject::check(LOG, name, &bytes).unwrap();
+        let sound = VerifiedObject::verify(LOG, name, bytes).unwrap();
+        let read = sound.records(name.first, name.last.mark(), u32::MAX).map(plain).unwrap();
+        assert!(read == (0..name.count()).flat_map(record).collect::<Vec<_>>());
+    }
+
+    /// Stores have these files. A change of what is written is a new format.
+    #[test]
+    fn the_golden_piece_of_each_format_is_read_and_written_the_same() {
+        let golden: [&[u8]; 3] = [
+            include_bytes!("../../golden/1.waltz"),
+            include_bytes!("../../golden/2-bundled.waltz"),
+            include_bytes!("../../golden/2.waltz"),
+        ];
+        let all: Vec<_> = (10..14).flat_map(record).collect();
+        for bytes in golden {
+            let read =
+                verify(bytes).unwrap().records(TransactionId(10), TransactionId(13).mark(), 999);
+            assert_eq!(plain(read.unwrap()), all);
+        }
+        assert_eq!(piece_in(ObjectFormat::Plain, 10..14).1, golden[0]);
+        // What follows depends on the version of zstd.
+        assert_eq!(piece_in(ObjectFormat::Compressed, 10..14).1[..44], golden[1][..44]);
+    }
+
+    #[test]
+    fn no_changed_missing_or_added_byte_goes_unnoticed() {
+        for (_, sound) in FORMATS.map(|format| piece_in(format, 10..14)) {
+            for at in 0..sound.len() {
+                for bit in 0..8 {
+                    let mut bytes = sound.to_vec();
+                    bytes[at] ^= 1 << bit;
+                    assert!(verify(&bytes).is_err(), "bit {bit} of {at}");
+                }
+                assert!(verify(&sound[..at]).is_err(), "cut at {at}");
+            }
+            assert!(verify(&[&sound[..], b"x"].concat()).is_err());
+        }
+    }
+
+    #[test]
+    fn an_index_with_a_right_checksum_and_wrong_numbers_is_refused() {
+        let (_, sound) = piece(10..14);
+        for (at, number) in [36, 40, 44].into_iter().flat_map(|at| [0, 3, !0].map(|n| (at, n))) {
+            let mut bytes = sound.to_vec();
+            bytes[at..at + 4].copy_from_slice(&u32::to_le_bytes(number));
+            let checksum = waltz_core::codec::crc::crc32c(&bytes[..60]);
+            bytes[60..64].copy_from_slice(&checksum.to_le_bytes());
+            assert!(verify(&bytes).is_err(), "{number} at {at}");
+        }
+    }
+
+    #[test]
+    fn a_piece_of_another_log_or_another_name_is_refused() {
+        for (name, bytes) in FORMATS.map(|format| piece_in(format, 10..14)) {
+            let other = LogName { creation: CreationId(4), ..LOG };
+            let error = VerifiedObject::verify(other, name, bytes.clone()).unwrap_err();
+            assert!(error.to_string().contains("creation-"), "{error}");
+            let longer = ArchiveObject { last: TransactionId(14), ..name };
+            let error = VerifiedObject::verify(LOG, longer, bytes.clone()).unwrap_err();
+            assert!(error.to_string().contains("holds 4 records"), "{error}");
+            let later = ArchiveObject { first: TransactionId(11), last: TransactionId(14) };
+            assert!(VerifiedObject::verify(LOG, later, bytes).is_err());
+        }
+    }
+
+    #[test]
+    fn names_that_are_none_are_not_taken() {
+        let names = ["", "1-2.waltz", "00000000000000000010-00000000000000000009.waltz", "x.tmp"];
+        assert_eq!(names.map(ArchiveObject::parse), [None; 4]);
+        let [partition, creation] = LOG.folders();
+        assert_eq!(LogName::parse(&partition, &creation), Some(LOG));
+        assert_eq!(LogName::parse(&creation, &partition), None);
+    }
+}

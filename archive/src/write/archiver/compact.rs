@@ -1,0 +1,127 @@
+//! Joins the newest pieces of a log where they are small or overlap, and removes those that another one contains.
+//!
+//! A joined piece is written in one turn, and its parts go in a later one, when the store lists it.
+
+use waltz_core::id::IdRange;
+use waltz_core::log::archiving::Listing;
+use waltz_runtime::Runtime;
+
+use super::pass::of_store;
+use super::{Archiver, Failure, Followed};
+use crate::format::blocks::{HEAD_BYTES, Index};
+use crate::format::object::{ArchiveObject, LogName, ObjectFormat, ObjectWriter};
+use crate::format::verified::VerifiedObject;
+use crate::store::objects::ObjectSource;
+use crate::write::writer::check_own;
+
+/// Older pieces than so many are not joined.
+const NEWEST: usize = 256;
+
+impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
+    pub(super) async fn tidy(
+        &self,
+        followed: &mut Followed,
+        log: LogName,
+        listing: &Listing,
+    ) -> Result<(), Failure> {
+        let newest = self.newest_bytes(followed, log, listing).await?;
+        let parts = listing.to_join(&newest, self.config.sizes);
+        if !parts.is_empty() {
+            self.join(followed, log, parts).await?;
+            followed.looks = followed.looks.max(2);
+        }
+        for spares in listing.spare().chunk_by(|one, next| one.1 == next.1) {
+            self.remove(log, spares).await?;
+        }
+        if let Some(oldest) = listing.needed().iter().rev().take(newest.len()).next_back() {
+            followed.settled = oldest.first;
+            followed.bytes.retain(|piece, _| piece.first >= oldest.first);
+        }
+        Ok(())
+    }
+
+    /// The bytes of the last needed pieces, the last one first, as far as one of them might be joined.
+    async fn newest_bytes(
+        &self,
+        followed: &mut Followed,
+        log: LogName,
+        listing: &Listing,
+    ) -> Result<Vec<u64>, Failure> {
+        let mut newest = Vec::new();
+        for piece in listing.needed().iter().rev().take(NEWEST).map(|ids| ArchiveObject::from(*ids))
+        {
+            if newest.iter().sum::<u64>() > 8 * self.config.sizes.bytes {
+                break;
+            }
+            let bytes = match followed.bytes.get(&piece) {
+                Some(bytes) => *bytes,
+                None => match self.unpacked_bytes(log, piece).await {
+                    Ok(bytes) => *followed.bytes.entry(piece).or_insert(bytes),
+                    // Another writer has joined it, or it is for `waltz archive verify` to tell of.
+                    Err(error) if S::is_of_piece(&error) => break,
+                    Err(error) => return Err(of_store(error)),
+                },
+            };
+            newest.push(bytes);
+        }
+        Ok(newest)
+    }
+
+    async fn unpacked_bytes(&self, log: LogName, piece: ArchiveObject) -> Result<u64, S::Error> {
+        let head = self.store.get(log, piece, Some(0..HEAD_BYTES)).await?;
+        match Index::parse(log, piece, &head) {
+            Ok(Some(index)) => Ok(index.unpacked_bytes() as u64),
+            Ok(None) => Ok(self.store.read(log, piece).await?.unpacked_bytes()),
+            Err(source) => Err(self.store.damaged(log, piece, source)),
+        }
+    }
+
+    /// Writes one piece with the records of these neighbours.
+    async fn join(
+        &self,
+        followed: &mut Followed,
+        log: LogName,
+        parts: &[IdRange],
+    ) -> Result<(), Failure> {
+        let mut writer = ObjectWriter::packed_by(
+            self.packer.clone(),
+            ObjectFormat::Compressed,
+            log,
+            parts[0].first,
+        );
+        let mut former: Option<VerifiedObject> = None;
+        for part in parts.iter().map(|ids| ArchiveObject::from(*ids)) {
+            let sound = self.store.read(log, part).await.map_err(of_store)?;
+            if let Some(former) = former.filter(|former| former.piece().last >= part.first) {
+                agree(log, &former, &sound)?;
+            }
+            sound.views(writer.next()).for_each(|record| writer.push(&record));
+            assert_eq!(writer.next(), part.last.next(), "joined pieces leave no hole");
+            former = Some(sound);
+        }
+        self.store_piece(followed, log, writer).await.map(drop)
+    }
+
+    /// Removes pieces that all lie within one other, once that is known to be sound and to have their records.
+    async fn remove(&self, log: LogName, spares: &[(IdRange, IdRange)]) -> Result<(), Failure> {
+        let around = match self.store.read(log, spares[0].1.into()).await {
+            // They may be all that is left of it.
+            Err(error) if S::is_of_piece(&error) => return Ok(()),
+            read => read.map_err(of_store)?,
+        };
+        for spare in spares.iter().map(|(spare, _)| ArchiveObject::from(*spare)) {
+            match self.store.read(log, spare).await {
+                Err(error) if S::is_of_piece(&error) => {}
+                read => agree(log, &read.map_err(of_store)?, &around)?,
+            }
+            self.store.remove(log, spare).await.map_err(of_store)?;
+        }
+        Ok(())
+    }
+}
+
+/// Makes sure that another piece has the last record of one, too.
+fn agree(log: LogName, one: &VerifiedObject, other: &VerifiedObject) -> Result<(), Failure> {
+    let id = one.piece().last;
+    check_own(log, other, id, one.attempt(id)).map_err(of_store)
+}

@@ -1,0 +1,43 @@
+//! `waltz admin cluster create`
+
+use clap::Args;
+use waltz_admin::command::exit::Exit;
+use waltz_client::OperatorRequest;
+use waltz_core::cluster::{MAX_PARTITIONS, MAX_REPLICAS};
+
+use super::super::operator::ChangeArgs;
+use super::opening::wait_until_open;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+For clusters with etcd or ZooKeeper. The nodes' disks have to be empty.")]
+pub struct CreateArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+
+    /// How many partitions the cluster gets
+    #[arg(long, value_name = "N",
+        value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
+    partitions: u32,
+
+    /// How many replicas each partition gets
+    #[arg(long, value_name = "N",
+        value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_REPLICAS)))]
+    replicas: u32,
+
+    /// Don't wait until all partitions are open
+    #[arg(long)]
+    detach: bool,
+}
+
+pub(super) async fn run(args: &CreateArgs) -> anyhow::Result<Exit> {
+    let mut operator = args.change.operator().await?;
+    let (partitions, replicas) = (args.partitions, args.replicas);
+    if !operator.ask(OperatorRequest::CreateCluster { partitions, replicas }).await? {
+        return operator.leave(Exit::Failure).await;
+    }
+    if !args.detach && !operator.dry_run {
+        wait_until_open(&mut operator, &args.change.server, Some(partitions as usize)).await?;
+    }
+    operator.leave(Exit::Success).await
+}

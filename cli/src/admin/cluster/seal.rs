@@ -1,0 +1,34 @@
+//! `waltz admin cluster seal`
+
+use clap::Args;
+use waltz_admin::command::exit::Exit;
+use waltz_client::OperatorRequest;
+
+use super::super::operator::ChangeArgs;
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Reads and archiving go on. `waltz restore --take-over --stop-original` seals a cluster, too."
+)]
+pub struct SealArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+    /// Admit appends again
+    #[arg(long)]
+    undo: bool,
+}
+
+pub(super) async fn run(args: &SealArgs) -> anyhow::Result<Exit> {
+    anyhow::ensure!(
+        args.change.server.log.is_none(),
+        "a seal applies to all logs: leave --log out"
+    );
+    let mut operator = args.change.operator().await?;
+    operator.confirm(if args.undo {
+        "admit appends again? No other cluster must have taken over."
+    } else {
+        "refuse the appends to all logs?"
+    })?;
+    let is_granted = operator.ask(OperatorRequest::Seal { sealed: !args.undo }).await?;
+    operator.leave(if is_granted { Exit::Success } else { Exit::Failure }).await
+}

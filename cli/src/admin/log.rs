@@ -1,0 +1,378 @@
+//! `waltz admin log`: the cluster's named logs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use clap::{Args, Subcommand};
+use serde::Serialize;
+use tokio::time::{sleep, timeout};
+use waltz_admin::command::connect::ServerArgs;
+use waltz_admin::command::exit::Exit;
+use waltz_admin::command::output::Table;
+use waltz_admin::logs::{LogLine, default_log, list};
+use waltz_admin::operate::operator::Operator;
+use waltz_admin::operate::roster::Roster;
+use waltz_admin::values::parse_bytes;
+use waltz_archive::wait_for_archive;
+use waltz_client::tools::survey::terms;
+use waltz_client::{
+    HoldsChange, Log, LogChange, LogId, LogSettings, OperatorRefusal, OperatorRequest,
+    RetentionHolds,
+};
+use waltz_core::cluster::{DEFAULT_LOG, MAX_PARTITIONS, MAX_REPLICAS, replicas_beside};
+use waltz_core::text::duration::parse_duration;
+
+use super::operator::ChangeArgs;
+
+/// How often to look whether a new log has its partitions.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+#[derive(Debug, Subcommand)]
+pub enum LogCommand {
+    /// Make a log
+    Create(CreateArgs),
+    /// Show all logs, a row each
+    List(ListArgs),
+    /// Show one log and its settings
+    Describe(DescribeArgs),
+    /// Rename a log, add partitions, or change its settings
+    Alter(AlterArgs),
+    /// Have a restored log trimmed by its settings again
+    Confirm(ConfirmLogArgs),
+    /// Leave a log out of the archive that the nodes write, or take it in again
+    Archive(ArchiveLogArgs),
+    /// Delete a log with all its transactions, for good
+    Delete(DeleteArgs),
+}
+
+/// What of a log can be set.
+#[derive(Debug, Clone, Args)]
+struct SettingsArgs {
+    /// Trim transactions that were committed longer ago than this [default: the nodes' setting]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    retain_age: Option<Duration>,
+
+    /// Keep about this much of each partition, and trim older transactions [default: the nodes'
+    /// setting]
+    #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
+    retain_bytes: Option<u64>,
+
+    /// How much each partition may have on a disk; with more, it takes no appends until it is
+    /// trimmed [default: the nodes' setting]
+    #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
+    quota: Option<u64>,
+
+    /// Serve the log's partitions in this region while a node there can
+    #[arg(long, value_name = "NAME")]
+    region: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct CreateArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+
+    /// The log's name: letters, digits, dots, hyphens and underscores
+    name: String,
+
+    /// How many partitions the log gets
+    #[arg(long, value_name = "N", default_value_t = 4,
+        value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
+    partitions: u32,
+
+    /// How many replicas each partition gets [default: as in the log `default`]
+    #[arg(long, value_name = "N",
+        value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_REPLICAS)))]
+    replicas: Option<u32>,
+
+    #[command(flatten)]
+    settings: SettingsArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct DescribeArgs {
+    #[command(flatten)]
+    server: ServerArgs,
+
+    /// The log's name
+    name: String,
+}
+
+#[derive(Debug, Args)]
+pub struct AlterArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+
+    /// The log's name
+    name: String,
+
+    /// The log's new name
+    #[arg(long, value_name = "NAME")]
+    rename: Option<String>,
+
+    /// How many partitions the log is to have in all; applications that spread keys over the number
+    /// of partitions find them elsewhere then
+    #[arg(long, value_name = "N",
+        value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
+    partitions: Option<u32>,
+
+    #[command(flatten)]
+    settings: SettingsArgs,
+
+    /// Clear the log's former settings first: retention, quota and region
+    #[arg(long)]
+    reset: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+A log of a restored cluster is held: nothing is trimmed by age, size or consumers until somebody has
+looked at its settings and consumers, which the restoration may have lost. Set them first.")]
+pub struct ConfirmLogArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+
+    /// The log's name
+    name: String,
+}
+
+#[derive(Debug, Args)]
+pub struct ArchiveLogArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+
+    /// The log's name
+    name: String,
+
+    /// Leave it out: what is trimmed is gone, and a restore brings it back empty
+    #[arg(long, required_unless_present = "on", conflicts_with = "on")]
+    off: bool,
+
+    /// Archive it, as all logs are at first
+    #[arg(long)]
+    on: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct DeleteArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+
+    /// The log's name
+    name: String,
+
+    /// How long to wait until the nodes have archived the log's transactions
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
+    archive_timeout: Duration,
+
+    /// Don't wait for the archive: transactions that it lacks can't be restored
+    #[arg(long, conflicts_with = "archive_timeout")]
+    without_archive: bool,
+}
+
+/// The same, with the terms on which it is kept.
+#[derive(Debug, Serialize)]
+struct KeptLine<'a> {
+    #[serde(flatten)]
+    log: LogLine<'a>,
+    /// Whether nothing is trimmed by itself before its settings are confirmed.
+    held: bool,
+    /// The archives that it has to be in first, by the names that they are registered by.
+    archives: BTreeMap<&'a str, String>,
+}
+
+pub(super) async fn run(command: LogCommand) -> anyhow::Result<Exit> {
+    match command {
+        LogCommand::Create(args) => create(args).await,
+        LogCommand::List(args) => show(&args.server, None).await,
+        LogCommand::Describe(args) => show(&args.server, Some(&args.name)).await,
+        LogCommand::Alter(args) => alter(args).await,
+        LogCommand::Confirm(args) => confirm(args).await,
+        LogCommand::Archive(args) => archive(args).await,
+        LogCommand::Delete(args) => delete(args).await,
+    }
+}
+
+async fn create(args: CreateArgs) -> anyhow::Result<Exit> {
+    let mut operator = args.change.operator().await?;
+    let replicas = match args.replicas {
+        Some(replicas) => {
+            require_nodes(&operator, replicas).await?;
+            replicas
+        }
+        None => usual_replicas(&operator).await?,
+    };
+    let settings = args.settings.over(LogSettings::default());
+    let log = Log { name: args.name.clone(), partitions: args.partitions, replicas, settings };
+    let granted = operator.ask(OperatorRequest::CreateLog { log }).await?;
+    if granted && !operator.dry_run {
+        let made = timeout(operator.timeout, until_made(&operator, &args.name)).await;
+        if !made.is_ok_and(|made| made.is_ok()) {
+            tracing::warn!("the log has no partitions yet; `waltz status` shows when it has");
+        }
+    }
+    operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
+}
+
+/// As many as the log `default` has now, if there are nodes for them; otherwise as many as it was made with.
+async fn usual_replicas(operator: &Operator) -> anyhow::Result<u32> {
+    let (recorded, view) = (operator.cluster().await?.replicas, operator.client.cluster().await?);
+    let default = view.partitions.iter().filter(|one| one.partition.log() == LogId::DEFAULT);
+    let replicas = replicas_beside(recorded, default.map(|one| &one.replicas));
+    if replicas > recorded
+        && let Err(error) = require_nodes(operator, replicas).await
+    {
+        tracing::warn!(
+            "the log gets {recorded} replicas, fewer than the log `default` has: {error}"
+        );
+        return Ok(recorded);
+    }
+    Ok(replicas)
+}
+
+/// Waits until a log has its partitions, which the next command needs. A new coordinator takes seconds for them.
+async fn until_made(operator: &Operator, name: &str) -> anyhow::Result<()> {
+    loop {
+        let (logs, view) = (operator.client.logs().await?, operator.client.cluster().await?);
+        let made = |id| view.partitions.iter().filter(|one| one.partition.log() == id).count();
+        if logs.iter().any(|(id, log)| log.name == name && made(*id) >= log.partitions as usize) {
+            return Ok(());
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Makes sure that a log gets as many replicas at once as somebody has asked for.
+async fn require_nodes(operator: &Operator, needed: u32) -> anyhow::Result<()> {
+    let nodes = Roster::take(&operator.client).await?.takers();
+    let registered = u32::try_from(nodes).unwrap_or(u32::MAX);
+    if registered < needed {
+        bail!(OperatorRefusal::TooFewStorages { registered, needed });
+    }
+    Ok(())
+}
+
+async fn alter(args: AlterArgs) -> anyhow::Result<Exit> {
+    let AlterArgs { change, name, rename, partitions, settings, reset } = args;
+    let mut operator = change.operator().await?;
+    let (_, log) = find(&operator, &name).await?;
+    let before = if reset { LogSettings::default() } else { log.settings.clone() };
+    let settings = Some(settings.over(before)).filter(|settings| *settings != log.settings);
+    let change = LogChange { name: rename, partitions, settings };
+    if change == (LogChange { name: None, partitions: None, settings: None }) {
+        bail!("nothing is to be changed; `waltz help admin log alter` shows what can be");
+    }
+    let granted = operator.ask(OperatorRequest::AlterLog { name, change }).await?;
+    operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
+}
+
+async fn confirm(args: ConfirmLogArgs) -> anyhow::Result<Exit> {
+    change_terms(&args.change, &args.name, |log| HoldsChange::Confirm { log }).await
+}
+
+async fn archive(args: ArchiveLogArgs) -> anyhow::Result<Exit> {
+    let is_exempt = !args.on;
+    change_terms(&args.change, &args.name, |log| HoldsChange::Exempt { log, is_exempt }).await
+}
+
+async fn change_terms(
+    args: &ChangeArgs,
+    name: &str,
+    change: impl FnOnce(LogId) -> HoldsChange,
+) -> anyhow::Result<Exit> {
+    let mut operator = args.operator().await?;
+    let change = change(match name {
+        DEFAULT_LOG => LogId::DEFAULT,
+        name => find(&operator, name).await?.0,
+    });
+    let granted = operator.ask(OperatorRequest::ChangeTerms { change }).await?;
+    operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
+}
+
+async fn delete(args: DeleteArgs) -> anyhow::Result<Exit> {
+    let DeleteArgs { change, name, archive_timeout, without_archive } = args;
+    let mut operator = change.operator().await?;
+    let (id, log) = find(&operator, &name).await?;
+    let question =
+        format!("delete log {name} with all transactions in its {} partitions?", log.partitions);
+    operator.confirm(&question)?;
+    if !without_archive && !operator.dry_run {
+        wait_for_archive(&operator.client, (id, &log), archive_timeout).await?;
+    }
+    let granted = operator.ask(OperatorRequest::DeleteLog { name, id }).await?;
+    operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
+}
+
+async fn show(server: &ServerArgs, name: Option<&str>) -> anyhow::Result<Exit> {
+    let mut operator = server.operator().await?;
+    let logs = match name {
+        Some(name) if name != DEFAULT_LOG => vec![find(&operator, name).await?],
+        Some(_) => vec![default_log(operator.cluster().await?)],
+        None => list(&operator.client, operator.cluster().await?).await?,
+    };
+    let terms = terms(&operator.client).await?;
+    let is_held = |id| terms.of(id).is_some_and(|terms| terms.is_held);
+    if operator.json {
+        for (id, log) in &logs {
+            let archives = terms.listed_archives(*id).into_iter();
+            let archives = archives.map(|(name, kept)| (name, kept.archive.to_string())).collect();
+            let (log, held) = (LogLine::of(*id, log), is_held(*id));
+            operator.output.json(&KeptLine { log, held, archives })?;
+        }
+        return operator.leave(Exit::Success).await;
+    }
+    let mut table =
+        Table::new("log, number, partitions, replicas, age, bytes, quota, region, archives, trims");
+    let or_default = |text: Option<String>| text.unwrap_or_else(|| "default".to_owned());
+    for (id, log) in &logs {
+        let LogSettings { retain_bytes, retain_age, quota_bytes, region } = &log.settings;
+        let trims = if is_held(*id) { "held: confirm its settings" } else { "as its settings say" };
+        table.row([
+            log.name.clone(),
+            id.0.to_string(),
+            log.partitions.to_string(),
+            log.replicas.to_string(),
+            or_default(retain_age.map(|age| humantime::format_duration(age).to_string())),
+            or_default(retain_bytes.map(|bytes| bytes.to_string())),
+            or_default(quota_bytes.map(|bytes| bytes.to_string())),
+            region.clone().unwrap_or_else(|| "any".to_owned()),
+            archives(&terms, *id),
+            trims.to_owned(),
+        ]);
+    }
+    operator.output.line(table)?;
+    operator.leave(Exit::Success).await
+}
+
+/// The archives that a log has to be in before it is trimmed, for people.
+fn archives(terms: &RetentionHolds, log: LogId) -> String {
+    match terms.listed_archives(log).into_keys().collect::<Vec<_>>() {
+        names if names.is_empty() => "none".to_owned(),
+        names => names.join(", "),
+    }
+}
+
+async fn find(operator: &Operator, name: &str) -> anyhow::Result<(LogId, Log)> {
+    let logs = operator.client.logs().await?;
+    let found = logs.into_iter().find(|(_, log)| log.name == name);
+    found.with_context(|| format!("the cluster has no log {name}"))
+}
+
+impl SettingsArgs {
+    /// What was set before, but for what is set now.
+    fn over(self, before: LogSettings) -> LogSettings {
+        LogSettings {
+            retain_bytes: self.retain_bytes.or(before.retain_bytes),
+            retain_age: self.retain_age.or(before.retain_age),
+            quota_bytes: self.quota.or(before.quota_bytes),
+            region: self.region.or(before.region),
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! `waltz admin`: the commands of operators, one file each.
+//!
+//! A command plans requests, shows them, and has them granted; `--dry-run` ends after showing. The parts that
+//! the HTTP interface uses, too, are in [`waltz_admin::operate`].
+//!
+//! Commands about nodes see the partitions of all logs, and those about partitions those of one.
+
+pub mod cluster;
+pub mod connectivity;
+pub mod log;
+mod moves;
+mod operator;
+pub mod partition;
+mod progress;
+mod recall;
+pub mod recover;
+pub mod server;
+pub mod storage;
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use waltz_admin::command::exit::Exit;
+
+/// How often a command looks whether its change has come about.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Subcommand)]
+pub enum AdminCommand {
+    /// Make, check, restore or delete the cluster
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
+    /// Add, drain, replace and remove nodes that keep replicas
+    #[command(subcommand)]
+    Storage(storage::StorageCommand),
+    /// Drain, balance and prefer nodes that serve partitions
+    #[command(subcommand)]
+    Server(server::ServerCommand),
+    /// Make, show, change and delete logs
+    #[command(subcommand)]
+    Log(log::LogCommand),
+    /// Add, place, trim and recover partitions
+    #[command(subcommand)]
+    Partition(partition::PartitionCommand),
+    /// Check whether all nodes can be reached, and how fast they answer
+    Connectivity(connectivity::ConnectivityArgs),
+}
+
+pub async fn run(command: AdminCommand) -> anyhow::Result<Exit> {
+    match command {
+        AdminCommand::Cluster(command) => cluster::run(command).await,
+        AdminCommand::Storage(command) => storage::run(command).await,
+        AdminCommand::Server(command) => server::run(command).await,
+        AdminCommand::Log(command) => log::run(command).await,
+        AdminCommand::Partition(command) => partition::run(command).await,
+        AdminCommand::Connectivity(args) => connectivity::run(args).await,
+    }
+}

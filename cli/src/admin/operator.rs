@@ -1,0 +1,41 @@
+//! The arguments that the commands of operators share; they connect an [`Operator`].
+
+use clap::Args;
+use waltz_admin::command::connect::ServerArgs;
+use waltz_admin::operate::operator::Operator;
+
+/// For commands that change something.
+#[derive(Debug, Clone, Args)]
+pub(super) struct ChangeArgs {
+    #[command(flatten)]
+    pub(super) server: ServerArgs,
+
+    /// Show the requests that would be made, and make none
+    #[arg(long)]
+    pub(super) dry_run: bool,
+
+    /// Don't ask for confirmation, as commands do that take something away
+    #[arg(long)]
+    yes: bool,
+}
+
+impl ChangeArgs {
+    /// See [`ServerArgs::of_one_log`].
+    pub(super) fn of_one_log(&self) -> Self {
+        Self { server: self.server.of_one_log(), ..self.clone() }
+    }
+
+    /// See [`ServerArgs::of_all_logs`].
+    pub(super) fn of_all_logs(&self) -> Self {
+        Self { server: self.server.of_all_logs(), ..self.clone() }
+    }
+
+    /// Connects an operator who changes something.
+    ///
+    /// # Errors
+    /// As [`ServerArgs::operator`].
+    pub(super) async fn operator(&self) -> anyhow::Result<Operator> {
+        let (dry_run, yes) = (self.dry_run, self.yes);
+        Ok(Operator { dry_run, yes, ..self.server.operator().await? })
+    }
+}

@@ -1,0 +1,102 @@
+//! `waltz admin partition assign` and `move`
+//!
+//! A new replica copies the log and is added when it has it; unwanted replicas are removed last.
+//! The partition goes on meanwhile.
+
+use clap::Args;
+use waltz_admin::command::exit::Exit;
+use waltz_admin::operate::plan::{Layout, Placing};
+use waltz_admin::operate::replicas::exchange;
+use waltz_admin::operate::roster::Roster;
+use waltz_admin::values::ranges::PartitionRanges;
+use waltz_client::NodeId;
+use waltz_client::tools::survey::Survey;
+use waltz_core::cluster::MAX_REPLICAS;
+
+use super::super::moves::{MovesArgs, carry_out};
+use super::super::operator::ChangeArgs;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  waltz admin partition assign --partition 0-3 --set 1,2,4
+  waltz admin partition assign --partition all --auto")]
+pub struct AssignArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+
+    /// The partitions: all, or numbers and ranges such as 0-6,9
+    #[arg(long, value_name = "P")]
+    partition: PartitionRanges,
+
+    /// The nodes that are to keep the replicas, such as 1,2,4
+    #[arg(long, value_name = "NODES", value_delimiter = ',', required_unless_present = "auto")]
+    set: Vec<u32>,
+
+    /// Choose the nodes: over as many zones and regions as there are, with as few moves as that
+    /// takes
+    #[arg(long, conflicts_with = "set")]
+    auto: bool,
+
+    /// How many replicas each partition is to have [default: as many as it has]
+    #[arg(long, value_name = "N", requires = "auto",
+        value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_REPLICAS)))]
+    replicas: Option<u32>,
+
+    #[command(flatten)]
+    moves: MovesArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct MoveArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+
+    /// The partitions to move, of those with a replica on the node: all, or numbers and ranges
+    #[arg(long, value_name = "P", default_value = "all")]
+    partition: PartitionRanges,
+
+    /// The node that gives its replicas away
+    #[arg(long, value_name = "NODE")]
+    from: u32,
+
+    /// The node that gets them
+    #[arg(long, value_name = "NODE")]
+    to: u32,
+
+    #[command(flatten)]
+    moves: MovesArgs,
+}
+
+/// Brings the replicas of partitions to the nodes that were named.
+///
+/// # Errors
+/// When the cluster can't be reached, or has no such partition or node.
+pub async fn assign(args: &AssignArgs) -> anyhow::Result<Exit> {
+    let mut operator = args.change.of_one_log().operator().await?;
+    let survey = Survey::take(&operator.client).await?;
+    let (layout, partitions) = (Layout::of(&survey), args.partition.resolve(&survey.view)?);
+    let moves = if args.auto {
+        let roster = Roster::take(&operator.client).await?;
+        Placing::new(&roster, &layout).sets(partitions, args.replicas)?
+    } else {
+        let nodes = layout.named(&args.set)?;
+        let planned = partitions.iter().map(|partition| layout.set(*partition, &nodes));
+        planned.filter_map(Result::transpose).collect::<Result<_, _>>()?
+    };
+    let exit = carry_out(&mut operator, moves, &args.moves).await?;
+    operator.leave(exit).await
+}
+
+/// Brings the replicas on one node to another.
+///
+/// # Errors
+/// When the cluster can't be reached, has no such partition or node, or the other one can't take a
+/// replica.
+pub async fn move_replicas(args: &MoveArgs) -> anyhow::Result<Exit> {
+    let mut operator = args.change.of_one_log().operator().await?;
+    let (from, to) = (NodeId(args.from), NodeId(args.to));
+    let moves = exchange(&operator, &args.partition, from, to).await?;
+    let exit = carry_out(&mut operator, moves, &args.moves).await?;
+    operator.leave(exit).await
+}

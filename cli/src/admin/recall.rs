@@ -1,0 +1,118 @@
+//! Gives the cluster's record back what it lacks and disks know: after it was restored or recovered by
+//! force, its newest changes are lost.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use anyhow::ensure;
+use waltz_admin::command::connect::ServerArgs;
+use waltz_admin::operate::operator::Operator;
+use waltz_client::tools::survey::{Survey, ask_all, describe, inspect_all};
+use waltz_client::{ClusterView, OperatorRequest};
+use waltz_core::cluster::{DEFAULT_LOG, MetadataCopy};
+use waltz_core::metadata_quorum::lacking;
+
+use super::LOOK_EVERY;
+
+/// The cluster as its record describes it now.
+///
+/// A client merges the views of all nodes that it has talked to, and a node that has not yet read the recovered
+/// record still reports what the record has lost. So this asks through a new client, which has heard only one
+/// node, after that node has read the record.
+///
+/// # Errors
+/// When no node answers, or the node does not reach a coordinator in time.
+async fn recorded_view(server: &ServerArgs) -> anyhow::Result<ClusterView> {
+    let begun = Instant::now();
+    loop {
+        let operator = server.operator().await?;
+        let view = describe(&operator.client).await?;
+        let has_read_record = operator.is_coordinated().await?;
+        operator.client.close().await;
+        if has_read_record {
+            return Ok(view);
+        }
+        ensure!(
+            begun.elapsed() < operator.timeout,
+            "the node that was reached has no connection to a coordinator; run the command again"
+        );
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// What the disks of live nodes remember of the record's logs. Nothing, if all nodes are of releases that
+/// remember none.
+///
+/// # Errors
+/// When no node can be asked.
+pub(super) async fn recollection(operator: &Operator) -> anyhow::Result<MetadataCopy> {
+    Ok(MetadataCopy::of_all(recollections(operator).await?))
+}
+
+/// The same, once all nodes have read the recovered metadata. Before that, a node may still repeat lost renames.
+async fn settled_recollection(operator: &Operator) -> anyhow::Result<MetadataCopy> {
+    let begun = Instant::now();
+    loop {
+        let all = recollections(operator).await?;
+        let losses: BTreeSet<_> = all
+            .iter()
+            .filter(|one| **one != MetadataCopy::default())
+            .map(|one| one.age.0)
+            .collect();
+        if losses.len() <= 1 || begun.elapsed() >= operator.timeout {
+            return Ok(MetadataCopy::of_all(all));
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+async fn recollections(operator: &Operator) -> anyhow::Result<Vec<MetadataCopy>> {
+    let view = operator.client.cluster().await?;
+    let ask = |client: waltz_client::Client, node| async move { client.recollection(node).await };
+    let answers = ask_all(&operator.client, &view, ask).await?;
+    Ok(answers.into_values().filter_map(Result::ok).collect())
+}
+
+/// Has the record know all partitions and logs that live nodes have on their disks.
+///
+/// # Errors
+/// When no node can be asked, or nothing can be printed.
+pub(super) async fn recall(operator: &mut Operator, server: &ServerArgs) -> anyhow::Result<()> {
+    let recollection = settled_recollection(operator).await?;
+    let survey = Survey::take(&operator.client).await?;
+    let answers = inspect_all(&operator.client, &survey.view).await?;
+    let inspections: Vec<_> = answers.into_values().filter_map(Result::ok).collect();
+    let view = recorded_view(server).await?;
+    let recorded = view.partitions.iter().map(|one| (one.partition, one.version));
+    let (partitions, untold) =
+        lacking(&inspections, &recollection, &recorded.collect(), &survey.served());
+    untold.iter().for_each(|error| tracing::warn!("{error}; then run the command again"));
+    let known = operator.client.logs().await?;
+    // Former releases have none.
+    let terms = operator.client.terms().await.unwrap_or_default();
+    let is_known = partitions.is_empty() && recollection.is_in(&known, &terms);
+    if is_known || !operator.ask(OperatorRequest::Recall { recollection, partitions }).await? {
+        return Ok(());
+    }
+    tell_held(operator).await
+}
+
+/// Says which logs are kept whole until somebody confirms their settings.
+async fn tell_held(operator: &mut Operator) -> anyhow::Result<()> {
+    if operator.dry_run || operator.json {
+        return Ok(());
+    }
+    let (terms, logs) = (operator.client.terms().await?, operator.client.logs().await?);
+    let named = logs.into_iter().map(|(id, log)| (id, log.name));
+    let all = [(waltz_client::LogId::DEFAULT, DEFAULT_LOG.to_owned())].into_iter().chain(named);
+    let held = all.filter(|(id, _)| terms.of(*id).is_some_and(|terms| terms.is_held));
+    let held: Vec<_> = held.map(|(_, name)| name).collect();
+    if !held.is_empty() {
+        operator.output.line(format_args!(
+            "nothing is trimmed by age, size or consumers until you have looked at the settings of {} and \
+             confirmed them: waltz admin log confirm NAME",
+            held.join(", ")
+        ))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,41 @@
+//! `waltz admin storage drain`
+
+use std::ops::ControlFlow;
+
+use clap::Args;
+use waltz_admin::command::exit::Exit;
+use waltz_admin::operate::replicas::drain;
+use waltz_client::NodeId;
+
+use super::super::moves::{MovesArgs, carry_out};
+use super::super::operator::ChangeArgs;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The drain lasts until --undo.")]
+pub struct DrainArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+
+    /// The node
+    node: u32,
+
+    /// Allow replicas on the node again; moved ones stay where they are
+    #[arg(long, conflicts_with_all = ["parallel", "detach"])]
+    undo: bool,
+
+    #[command(flatten)]
+    moves: MovesArgs,
+}
+
+pub(super) async fn run(args: &DrainArgs) -> anyhow::Result<Exit> {
+    let mut operator = args.change.operator().await?;
+    let exit = match drain(&mut operator, NodeId(args.node), args.undo).await? {
+        ControlFlow::Break(exit) => exit,
+        ControlFlow::Continue(moves) => carry_out(&mut operator, moves, &args.moves).await?,
+    };
+    if exit == Exit::Success && !args.undo && !args.moves.detach {
+        operator.record_at_rest().await?;
+    }
+    operator.leave(exit).await
+}

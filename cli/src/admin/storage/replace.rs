@@ -1,0 +1,35 @@
+//! `waltz admin storage replace`
+
+use clap::Args;
+use waltz_admin::command::exit::Exit;
+use waltz_admin::operate::replicas::replace;
+use waltz_client::NodeId;
+
+use super::super::moves::{MovesArgs, carry_out};
+use super::super::operator::ChangeArgs;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Shows what is copied until every partition is whole again.")]
+pub struct ReplaceArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+
+    /// The node that is dead, or has lost its disk
+    node: u32,
+
+    /// The node that gets the new replicas [default: the same if it is back, or the best others]
+    #[arg(long, value_name = "NODE")]
+    with: Option<u32>,
+
+    #[command(flatten)]
+    moves: MovesArgs,
+}
+
+pub(super) async fn run(args: &ReplaceArgs) -> anyhow::Result<Exit> {
+    let mut operator = args.change.operator().await?;
+    let (node, with) = (NodeId(args.node), args.with.map(NodeId));
+    let moves = replace(&mut operator, node, with).await?;
+    let exit = carry_out(&mut operator, moves, &args.moves).await?;
+    operator.leave(exit).await
+}

@@ -1,0 +1,95 @@
+//! Asks a cluster which logs it has, as an archive names them.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, ensure};
+use waltz_archive::{LogName, ObjectFormat};
+use waltz_client::tools::survey::{Survey, inspect_all};
+use waltz_client::{
+    Client, CreationId, FeedError, FeedOptions, Member, NodeInspection, PartitionId,
+    PartitionStatus, Start,
+};
+use waltz_core::wire::Version;
+
+/// What the nodes say of the partitions of the log that a client uses, by their numbers within it.
+#[derive(Debug)]
+pub struct Logs<'a> {
+    client: &'a Client,
+    survey: Survey,
+    served: BTreeMap<PartitionId, PartitionStatus>,
+}
+
+impl<'a> Logs<'a> {
+    /// Asks the nodes.
+    ///
+    /// # Errors
+    /// When no node describes the cluster.
+    pub async fn ask(client: &'a Client) -> anyhow::Result<Self> {
+        let survey = Survey::take(client).await?;
+        let served = survey.served().into_iter().map(|(id, status)| (id, status.clone())).collect();
+        Ok(Self { client, survey, served })
+    }
+
+    /// The newest format of pieces that all nodes read which have answered.
+    pub fn format(&self) -> ObjectFormat {
+        ObjectFormat::known_to(
+            self.survey.versions.values().copied().min().unwrap_or(Version::OLDEST),
+        )
+    }
+
+    /// A partition's log, and how its server says that it is.
+    ///
+    /// # Errors
+    /// When nobody serves it, or says what log it has.
+    pub async fn of(&self, partition: PartitionId) -> anyhow::Result<(LogName, &PartitionStatus)> {
+        let status = self.served.get(&partition).filter(|status| status.open);
+        let status = status.context("nobody serves it now; try again")?;
+        let creation = self.identity(status).await?;
+        // As nodes look for it: the records have the same number, and the creation tells logs apart.
+        Ok((LogName { partition, creation }, status))
+    }
+
+    /// The identity of a partition's log. Tools learn it here and nowhere else.
+    async fn identity(&self, status: &PartitionStatus) -> anyhow::Result<CreationId> {
+        match wait_until_served(self.client, status.partition).await? {
+            Some(creation) => Ok(creation),
+            None => self.inspected(status).await,
+        }
+    }
+
+    /// The same, where the server is of the first release and does not say it.
+    async fn inspected(&self, status: &PartitionStatus) -> anyhow::Result<CreationId> {
+        // Inspections name partitions by their ids, which are their numbers where there is one log.
+        let has_named_logs = self.client.logs().await.is_ok_and(|logs| !logs.is_empty());
+        ensure!(!has_named_logs, "its server does not say which log it is; try again");
+        let inspections = inspect_all(self.client, &self.survey.view).await?;
+        let is_member = |node: &&NodeInspection| {
+            let storage = node.storage;
+            storage
+                .is_some_and(|storage| status.members.contains(Member { node: node.node, storage }))
+        };
+        let members = inspections.values().flatten().filter(is_member);
+        let mut replicas = members.flat_map(|node| &node.replicas);
+        let own = replicas.find(|replica| replica.partition == status.partition);
+        Ok(own.context("no node that keeps it says what it keeps")?.creation)
+    }
+}
+
+/// Reads a log at its end: that a server does once it serves it, whether or not it can read the rest.
+/// Returns which log it says that it is; one of the first release says nothing.
+///
+/// # Errors
+/// When nobody serves it in the client's time.
+pub async fn wait_until_served(
+    client: &Client,
+    partition: PartitionId,
+) -> anyhow::Result<Option<CreationId>> {
+    let options = FeedOptions::new().headers_only().until_now();
+    let mut feed = client.feed_with(partition, Start::Newest, options);
+    match feed.next_batch().await {
+        None | Some(Ok(_) | Err(FeedError::Trimmed { .. })) => Ok(feed.log()),
+        Some(Err(error)) => {
+            Err(error).with_context(|| format!("partition {} can't be read", partition.0))
+        }
+    }
+}

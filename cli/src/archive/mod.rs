@@ -1,0 +1,161 @@
+//! `waltz archive`: shows and verifies an archive without a cluster, and archives logs.
+
+mod expire;
+mod follow;
+mod logs;
+mod prune;
+mod relocate;
+
+use clap::{Args, Subcommand};
+use indicatif::ProgressBar;
+pub use logs::{Logs, wait_until_served};
+use serde::Serialize;
+use waltz_admin::command::exit::Exit;
+use waltz_admin::command::output::{Output, Table};
+use waltz_admin::values::shown_moment;
+use waltz_archive::{Archive, Archived, Inventory, LogLine, RestoreWindow};
+
+#[derive(Debug, Subcommand)]
+pub enum ArchiveCommand {
+    /// Show the logs in an archive, and the times that it can restore
+    List(ArchiveArgs),
+    /// Read everything in an archive, and fail if anything is damaged or missing
+    Verify(VerifyArgs),
+    /// Write transactions to an archive as they are committed
+    Follow(follow::FollowArgs),
+    /// Remove deleted logs from an archive that nodes write, for good
+    Prune(prune::PruneArgs),
+    /// Remove old restore points from an archive, and the old transactions of chosen logs
+    Expire(expire::ExpireArgs),
+    /// Move an archive to another bucket or directory
+    Move(relocate::MoveArgs),
+}
+
+impl ArchiveCommand {
+    /// Whether it goes on until it is stopped.
+    pub fn goes_on(&self) -> bool {
+        matches!(self, Self::Follow(args) if !args.once)
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct ArchiveArgs {
+    /// A directory, or s3://BUCKET/FOLDER with its settings in the variables AWS_*
+    #[arg(value_name = "URL")]
+    url: String,
+
+    /// Print JSON, one value a line
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct VerifyArgs {
+    #[command(flatten)]
+    archive: ArchiveArgs,
+
+    /// Only warn about missing transactions, such as those that were trimmed without being archived
+    #[arg(long)]
+    accept_gap: bool,
+}
+
+/// One partition of a log, as JSON.
+#[derive(Debug, Serialize)]
+struct JsonLine {
+    #[serde(flatten)]
+    line: LogLine,
+    restorable_from: Option<String>,
+    restorable_until: Option<String>,
+}
+
+/// A partition whose log is in an archive up to some transaction, for programs.
+#[derive(Debug, Serialize)]
+pub struct ArchivedLine<'a> {
+    /// `archived`, or `planned` in a dry run.
+    pub outcome: &'static str,
+    /// The log, where several are archived.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log: Option<&'a str>,
+    pub partition: u32,
+    /// Where the archive is.
+    pub archive: &'a str,
+    /// The last transaction there.
+    pub to: u64,
+    /// How it came there.
+    #[serde(flatten)]
+    pub archived: Option<&'a Archived>,
+}
+
+pub async fn run(command: ArchiveCommand) -> anyhow::Result<Exit> {
+    match command {
+        ArchiveCommand::List(args) => {
+            let archive = Archive::open(&args.url)?;
+            let inventory = Inventory::take(&archive).await?;
+            for error in inventory.unreadable_manifests() {
+                tracing::warn!("{error}");
+            }
+            print(&inventory, args.json)?;
+            Ok(Exit::Success)
+        }
+        ArchiveCommand::Verify(args) => verify(&args).await,
+        ArchiveCommand::Follow(args) => follow::run(args).await,
+        ArchiveCommand::Prune(args) => prune::run(&args).await,
+        ArchiveCommand::Expire(args) => expire::run(&args).await,
+        ArchiveCommand::Move(args) => relocate::run(&args).await,
+    }
+}
+
+async fn verify(args: &VerifyArgs) -> anyhow::Result<Exit> {
+    let archive = Archive::open(&args.archive.url)?;
+    let mut inventory = Inventory::take(&archive).await?;
+    let bar = ProgressBar::new(inventory.pieces()).with_message("objects checked");
+    let findings = inventory.audit(&archive, || bar.inc(1)).await;
+    bar.finish_and_clear();
+    let mut exit = Exit::Success;
+    for finding in findings? {
+        if finding.is_failure(args.accept_gap) {
+            tracing::error!("{finding}");
+            exit = Exit::Failure;
+        } else {
+            tracing::warn!("{finding}");
+        }
+    }
+    print(&inventory, args.archive.json)?;
+    Ok(exit)
+}
+
+fn print(inventory: &Inventory, json: bool) -> anyhow::Result<()> {
+    let mut output = Output::aside();
+    if json {
+        for line in inventory.lines() {
+            let restorable_from = line.window.map(|window| shown_moment(window.from));
+            let restorable_until = line.window.map(|window| shown_moment(window.until));
+            output.json(&JsonLine { line, restorable_from, restorable_until })?;
+        }
+        return Ok(output.flush()?);
+    }
+    let mut table =
+        Table::new("log, partition, creation, first, last, objects, bytes, unsound, missing");
+    for line in inventory.lines() {
+        let ranges = line.missing.iter().map(|(first, last)| format!("{first}-{last}"));
+        table.row([
+            line.log.unwrap_or_else(|| "unknown".to_owned()),
+            line.partition.to_string(),
+            line.creation,
+            line.first.to_string(),
+            line.last.to_string(),
+            line.objects.to_string(),
+            line.bytes.to_string(),
+            line.unsound.map_or_else(|| "not checked".to_owned(), |count| count.to_string()),
+            ranges.collect::<Vec<_>>().join(", "),
+        ]);
+    }
+    output.line(table)?;
+    output.paragraph(match inventory.window() {
+        Some(RestoreWindow { from, until }) => {
+            format!("Restorable from {} to {}", shown_moment(from), shown_moment(until))
+        }
+        None => "The archive has no restore point.".to_owned(),
+    })?;
+    Ok(output.flush()?)
+}

@@ -1,0 +1,63 @@
+//! `waltz archive prune`
+
+use std::time::{Duration, SystemTime};
+
+use clap::Args;
+use serde::Serialize;
+use waltz_admin::command::exit::Exit;
+use waltz_admin::command::output::Output;
+use waltz_admin::values::{shown_moment, wall_time};
+use waltz_archive::Archive;
+use waltz_core::text::duration::parse_duration;
+use waltz_runtime::Clock;
+use waltz_runtime_tokio::TokioRuntime;
+
+use super::ArchiveArgs;
+
+#[derive(Debug, Args)]
+pub struct PruneArgs {
+    #[command(flatten)]
+    archive: ArchiveArgs,
+
+    /// Only logs that were deleted at least so long ago
+    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = parse_duration)]
+    grace: Duration,
+
+    /// Remove them; without this they are only listed
+    #[arg(long)]
+    yes: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Pruned<'a> {
+    /// `pruned`, or `planned`.
+    outcome: &'static str,
+    log: &'a str,
+    deleted: String,
+    objects: usize,
+    bytes: u64,
+}
+
+pub(super) async fn run(args: &PruneArgs) -> anyhow::Result<Exit> {
+    let (archive, now) = (Archive::open(&args.archive.url)?, wall_time(SystemTime::now()));
+    let mut output = Output::aside();
+    for log in archive.deleted_logs(now, args.grace).await? {
+        if args.yes {
+            archive.prune(&log, &Clock::of(TokioRuntime::current())).await?;
+        }
+        let (objects, bytes) = (log.objects.len(), log.objects.values().sum());
+        let (log, deleted) = (&log.name, shown_moment(log.deleted));
+        let (outcome, what) = match args.yes {
+            true => ("pruned", "removed"),
+            false => ("planned", "to be removed by --yes"),
+        };
+        match args.archive.json {
+            true => output.json(&Pruned { outcome, log, deleted, objects, bytes })?,
+            false => output.line(format_args!(
+                "log {log}, deleted by {deleted}: {objects} objects of {bytes} bytes {what}"
+            ))?,
+        }
+    }
+    output.flush()?;
+    Ok(Exit::Success)
+}

@@ -1,0 +1,239 @@
+//! `waltz backup restore`
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use bytes::Bytes;
+use clap::Args;
+use tokio::time::sleep;
+use waltz_admin::command::connect::{ServerArgs, connect, require_partition};
+use waltz_admin::command::exit::Exit;
+use waltz_admin::command::output::Output;
+use waltz_client::{
+    AppendError, AppendRefusal, AppendRequest, Client, Mark, NoDatabase, PartitionId, Partitions,
+    RefusedAppend, Transaction, TransactionId,
+};
+use waltz_core::limits::Limits;
+
+use super::file::BackupReader;
+use super::{progress, verify};
+use crate::log::Log;
+
+/// Transactions of a batch at most.
+const BATCH: usize = 1024;
+/// Their bytes at most, unless it is a single one: much less than a message of the client has.
+const BATCH_BYTES: usize = 512 << 10;
+/// The pause before a batch is sent again to a log that is busy, or at its rate.
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The consumer for whom the log is kept until it was compared with the backup.
+const CONSUMER: &str = "backup-restore";
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The command compares the partition with the backup at the end. Run it again if it was interrupted.")]
+pub struct RestoreArgs {
+    #[command(flatten)]
+    server: ServerArgs,
+
+    /// The partition to restore to; it has to be empty, and nobody else may append to it
+    #[arg(long, value_name = "P")]
+    partition: u32,
+
+    /// The backup
+    #[arg(long, value_name = "FILE")]
+    from: PathBuf,
+
+    /// Accept a backup that does not begin with id 0, and give its transactions new ids from 0 on
+    #[arg(long)]
+    renumber: bool,
+}
+
+pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<Exit> {
+    // All of it, before anything is appended.
+    let holds = verify(&args.from)?;
+    ensure!(
+        holds.first == 0 || args.renumber,
+        "the backup begins with id {}, as what was before had been trimmed: its records would get \
+         ids from 0 on; say --renumber if nobody knows them by their ids",
+        holds.first
+    );
+    let partition = PartitionId(args.partition);
+    // What a log has taken once it takes again.
+    let client_config = args.server.config().limits(Limits::WIDEST);
+    let client_config = client_config.partitions(Partitions::from_iter([partition]));
+    let client = connect(client_config, NoDatabase::newest()).await?;
+    require_partition(&client, partition).await?;
+    // Otherwise the log could be trimmed by age or size before all of it is there.
+    let kept = client.advance_consumer(partition, CONSUMER, Mark::NONE).await;
+    kept.with_context(|| format!("could not register the consumer {CONSUMER:?}"))?;
+    let restored = restore(&client, partition, &args, holds.records).await;
+    let released = client.remove_consumer(partition, CONSUMER).await;
+    let (restored, there) = restored?;
+    released.with_context(|| {
+        format!("all is restored, but the consumer {CONSUMER:?} could not be removed")
+    })?;
+    client.close().await;
+    let mut output = Output::aside();
+    match args.server.json {
+        true => output
+            .json(&serde_json::json!({ "restored": restored, "appended": restored - there }))?,
+        false => output.line(format_args!(
+            "{restored} transactions are in partition {}, {} of them appended now; all are as in \
+             the backup",
+            partition.0,
+            restored - there
+        ))?,
+    }
+    output.flush()?;
+    Ok(Exit::Success)
+}
+
+/// Appends what the partition lacks, and compares all of it. How many transactions it has then, and had before.
+async fn restore(
+    client: &Client,
+    partition: PartitionId,
+    args: &RestoreArgs,
+    records: u64,
+) -> anyhow::Result<(u64, u64)> {
+    let (open, timeout) = (|| BackupReader::open(&args.from), args.server.timeout);
+    let (mut reader, there) = compare(client, partition, open()?, timeout).await?;
+    append(client, partition, &mut reader, there).await?;
+    let (reader, restored) = compare(client, partition, open()?, timeout).await?;
+    ensure!(
+        restored == records && reader.count() == restored,
+        "the partition has {restored} transactions of the backup's {records}"
+    );
+    Ok((restored, there))
+}
+
+/// Compares all that the partition holds with the backup's beginning; where the backup goes on, and
+/// after how many transactions.
+async fn compare(
+    client: &Client,
+    partition: PartitionId,
+    mut reader: BackupReader,
+    timeout: Duration,
+) -> anyhow::Result<(BackupReader, u64)> {
+    let bar = progress("transactions compared");
+    let mut log = Log::after(client, partition, Mark::NONE, timeout);
+    let mut compared = 0;
+    loop {
+        // A partition that is trimmed to its end has no batch.
+        let batch = log.next_batch().await?;
+        ensure!(
+            log.start() == Mark::NONE,
+            "partition {} was trimmed: choose an empty one",
+            partition.0
+        );
+        let Some(batch) = batch else { break };
+        for there in batch {
+            let id = there.id();
+            let Some(record) = reader.next_record()? else {
+                bail!("partition {} holds more than the backup: choose an empty one", partition.0)
+            };
+            let kept = Transaction::of_record(record)?;
+            let is_same = there.header() == kept.header()
+                && there.event() == kept.event()
+                && there.labels().eq(kept.labels())
+                && there.locks() == kept.locks()
+                && there.bytes().await? == kept.bytes().await?;
+            ensure!(
+                is_same,
+                "transaction {id} of partition {} is not the backup's: choose an empty one",
+                partition.0
+            );
+            compared += 1;
+        }
+        bar.set_position(compared);
+    }
+    bar.finish_and_clear();
+    Ok((reader, compared))
+}
+
+/// Appends what is left of the backup, batch after batch. What checks locks begins a batch: nothing that it
+/// might conflict with is after its mark then.
+async fn append(
+    client: &Client,
+    partition: PartitionId,
+    reader: &mut BackupReader,
+    there: u64,
+) -> anyhow::Result<()> {
+    let bar = progress("transactions appended");
+    let mut next = there;
+    let mut record = reader.next_record()?;
+    while record.is_some() {
+        let at = Mark::before(TransactionId(next));
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let belongs = |record: &Bytes, count: usize, bytes: usize| {
+            let fits = count < BATCH && bytes + record.len() <= BATCH_BYTES;
+            count == 0 || fits && !checks_locks(record)
+        };
+        while let Some(one) = record.take_if(|one| belongs(one, batch.len(), bytes)) {
+            bytes += one.len();
+            batch.push(request(&Transaction::of_record(one)?).await?.at(at));
+            record = reader.next_record()?;
+        }
+        append_batch(client, partition, next, &batch).await?;
+        next += batch.len() as u64;
+        bar.inc(batch.len() as u64);
+    }
+    bar.finish_and_clear();
+    Ok(())
+}
+
+/// Appends transactions that get the ids from `next` on, as soon as the log takes them.
+///
+/// On a single thread, the client sends what it is given at once as one message. A log that is at its rate takes such a message or
+/// refuses all of it, so that the transactions stay in their order.
+async fn append_batch(
+    client: &Client,
+    partition: PartitionId,
+    next: u64,
+    batch: &[AppendRequest],
+) -> anyhow::Result<()> {
+    let ended = loop {
+        let calls: Vec<_> =
+            batch.iter().map(|request| client.append(partition, request.clone())).collect();
+        let mut ended = Vec::with_capacity(calls.len());
+        for call in calls {
+            ended.push(call.await);
+        }
+        if !ended.iter().all(is_busy) {
+            break ended;
+        }
+        sleep(BUSY_PAUSE).await;
+    };
+    for (expected, ended) in (next..).zip(ended) {
+        let id = ended.with_context(|| {
+            format!("transaction {expected} could not be appended; run the command again")
+        })?;
+        ensure!(
+            id.0 == expected,
+            "somebody else appends to partition {}: choose an empty one that nobody uses",
+            partition.0
+        );
+    }
+    Ok(())
+}
+
+fn is_busy(ended: &Result<TransactionId, AppendError>) -> bool {
+    matches!(ended, Err(AppendError::Refused(RefusedAppend::Server(AppendRefusal::Busy))))
+}
+
+fn checks_locks(record: &Bytes) -> bool {
+    let transaction = Transaction::of_record(record.clone());
+    transaction.is_ok_and(|transaction| transaction.locks().iter().any(|(kind, _)| kind.checks()))
+}
+
+/// The same transaction once more.
+async fn request(transaction: &Transaction) -> anyhow::Result<AppendRequest> {
+    let request = AppendRequest::new(transaction.bytes().await?)
+        .header(transaction.header())
+        .event(transaction.event().unwrap_or_default());
+    let request =
+        transaction.labels().fold(request, |request, (name, text)| request.label(name, text));
+    let locks = transaction.locks().into_iter();
+    Ok(locks.fold(request, |request, (kind, lock)| request.lock(kind, lock)))
+}

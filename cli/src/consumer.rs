@@ -1,0 +1,248 @@
+//! `waltz consumer`
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, bail};
+use clap::{Args, Subcommand};
+use serde::Serialize;
+use waltz_admin::command::connect::{ServerArgs, connect, require_partition};
+use waltz_admin::command::exit::Exit;
+use waltz_admin::command::output::Output;
+use waltz_admin::status::{ClusterStatus, ConsumerLine, PartitionLine, date_consumers};
+use waltz_admin::values::log_mark::LogMark;
+use waltz_admin::values::ranges::PartitionRanges;
+use waltz_client::tools::survey::{Survey, describe, names};
+use waltz_client::{
+    Client, Mark, NoDatabase, OperateError, OperatorRefusal, OperatorRequest, PartitionId,
+};
+
+use crate::status::consumer_table;
+
+/// What errors say then.
+const UNCHANGED: &str = "no consumer was changed";
+
+#[derive(Debug, Subcommand)]
+pub enum ConsumerCommand {
+    /// Show registered consumers, and how far behind they are
+    List(ListArgs),
+    /// Register a consumer, or advance it
+    Set(SetArgs),
+    /// Remove a consumer, so that trims no longer wait for it
+    Remove(RemoveArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    #[command(flatten)]
+    server: ServerArgs,
+
+    /// The partitions: all, or numbers and ranges such as 0-6,9
+    #[arg(long, value_name = "P", default_value = "all")]
+    partition: PartitionRanges,
+}
+
+/// A registered consumer, for programs.
+#[derive(Debug, Serialize)]
+struct ListLine<'a> {
+    partition: u32,
+    #[serde(flatten)]
+    consumer: &'a ConsumerLine,
+}
+
+/// Which consumer.
+#[derive(Debug, Args)]
+pub struct NameArgs {
+    #[command(flatten)]
+    server: ServerArgs,
+
+    /// The partition that the consumer reads
+    #[arg(long, value_name = "P")]
+    partition: u32,
+
+    /// The consumer's name
+    #[arg(long, value_name = "NAME")]
+    name: String,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Transactions that a registered consumer has not applied are not trimmed by age or size.
+Names that begin with __waltz. belong to the nodes, and only an admin can change them.
+
+Example:
+  waltz consumer set --partition 0 --name audit --applied 1000")]
+pub struct SetArgs {
+    #[command(flatten)]
+    name: NameArgs,
+
+    /// The last transaction that it has applied: an id, `none`, or with the id of its log as in
+    /// 17@00000000000000c5
+    #[arg(long, value_name = "HWM")]
+    applied: LogMark,
+
+    /// Allow the consumer to go back to an earlier transaction
+    #[arg(long)]
+    back: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+An archive that `waltz archive follow` has registered is given up by its name, `archive` unless it has
+another one. Stop that command first.
+
+Example:
+  waltz consumer remove --partition all --name archive")]
+pub struct RemoveArgs {
+    #[command(flatten)]
+    server: ServerArgs,
+
+    /// The partitions that the consumer reads: all, or numbers and ranges such as 0-6,9
+    #[arg(long, value_name = "P")]
+    partition: PartitionRanges,
+
+    /// The consumer's name
+    #[arg(long, value_name = "NAME")]
+    name: String,
+}
+
+/// What became of a consumer that was to be set, for programs.
+#[derive(Debug, Serialize)]
+struct SetLine<'a> {
+    /// `set back`, or `unchanged` where it is ahead and was not to be.
+    outcome: &'static str,
+    partition: u32,
+    consumer: &'a str,
+    /// Where it was.
+    from: Option<u64>,
+    /// Where it is.
+    applied: Option<u64>,
+}
+
+pub async fn run(command: ConsumerCommand) -> anyhow::Result<Exit> {
+    let server = match &command {
+        ConsumerCommand::List(ListArgs { server, .. })
+        | ConsumerCommand::Remove(RemoveArgs { server, .. }) => server,
+        ConsumerCommand::Set(SetArgs { name, .. }) => &name.server,
+    };
+    let client = connect(server.looking(), NoDatabase::newest()).await?;
+    match command {
+        ConsumerCommand::List(args) => list(&client, &args).await?,
+        ConsumerCommand::Set(args) => {
+            require_partition(&client, PartitionId(args.name.partition)).await?;
+            args.name.server.require_certain(&client, args.applied).await?;
+            set(&client, &args).await.context(UNCHANGED)?;
+        }
+        ConsumerCommand::Remove(args) => {
+            let partitions = args.partition.resolve(&describe(&client).await?)?;
+            remove(&client, partitions, &args.name).await?;
+        }
+    }
+    client.close().await;
+    Ok(Exit::Success)
+}
+
+/// Shows the consumers, a row each.
+async fn list(client: &Client, args: &ListArgs) -> anyhow::Result<()> {
+    let survey = Survey::take(client).await?;
+    let named = args.partition.resolve(&survey.view)?;
+    let mut lines = ClusterStatus::of(&survey).partitions;
+    lines.retain(|line| named.contains(&PartitionId(line.partition)));
+    date_consumers(client, &survey.view, &mut lines).await?;
+    let mut output = Output::new();
+    if !args.server.json {
+        output.line(consumer_table(&lines))?;
+        return Ok(output.flush()?);
+    }
+    for PartitionLine { partition, consumers, .. } in &lines {
+        for consumer in consumers {
+            output.json(&ListLine { partition: *partition, consumer })?;
+        }
+    }
+    Ok(output.flush()?)
+}
+
+/// Removes a consumer from these partitions. It has to be in one of them.
+async fn remove(
+    client: &Client,
+    partitions: BTreeSet<PartitionId>,
+    name: &str,
+) -> anyhow::Result<()> {
+    let (mut unknown, mut is_removed) = (None, false);
+    for partition in partitions {
+        match client.remove_consumer(partition, name).await {
+            Ok(()) => is_removed = true,
+            Err(error @ OperateError::Refused(OperatorRefusal::UnknownConsumer { .. })) => {
+                unknown = Some(error);
+            }
+            Err(error) => {
+                let partition = names(client, &[partition.log()]).await.partition(partition);
+                let text = format!("{name:?} was not removed from partition {partition}");
+                return Err(error).context(text);
+            }
+        }
+    }
+    match unknown.filter(|_| !is_removed) {
+        Some(error) => Err(error).context(UNCHANGED),
+        None => Ok(()),
+    }
+}
+
+/// Sets a consumer forward; back only where that was said.
+async fn set(client: &Client, args: &SetArgs) -> anyhow::Result<()> {
+    let SetArgs { name: NameArgs { server, partition, name }, applied, back } = args;
+    let LogMark { mark, log: of } = applied;
+    let request = |back_from| OperatorRequest::SetConsumer {
+        partition: PartitionId(*partition),
+        consumer: name.clone(),
+        mark: *mark,
+        log: *of,
+        back_from,
+    };
+    let was = registered(client, PartitionId(*partition), name).await;
+    let (applied, log) = match client.operate(request(None)).await {
+        // It was there already.
+        Ok(()) if was == Some(*mark) => (*mark, None),
+        Err(OperateError::Refused(OperatorRefusal::ConsumerAt { applied, log })) => (applied, log),
+        Err(OperateError::TooOld { .. }) if !back && of.is_none() => {
+            // A server of a former release takes any mark, and never goes back.
+            return Ok(client.advance_consumer(PartitionId(*partition), name, *mark).await?);
+        }
+        result => return Ok(result?),
+    };
+    let goes_back = *back && (applied != *mark || log.is_some());
+    if goes_back {
+        client.operate(request(Some(applied))).await?;
+    } else if let Some(log) = log {
+        bail!(
+            "{name:?} is registered at {applied} of another log, {log}; add --back to set it to {mark} \
+             of this one"
+        );
+    }
+    let (outcome, now) = if goes_back { ("set back", *mark) } else { ("unchanged", applied) };
+    let mut output = Output::aside();
+    if server.json {
+        let number = |mark: Mark| mark.id().map(|id| id.0);
+        let (partition, from, applied) = (*partition, number(applied), number(now));
+        output.json(&SetLine { outcome, partition, consumer: name, from, applied })?;
+    } else if goes_back {
+        output.line(format_args!("{name:?} was at {applied} and is at {now}"))?;
+    } else {
+        let advice = if now > *mark {
+            format!("; add --back to set it back to {mark}")
+        } else {
+            String::new()
+        };
+        output
+            .line(format_args!("{name:?} is at {now} already, and nothing was changed{advice}"))?;
+    }
+    Ok(output.flush()?)
+}
+
+/// Where a consumer is, as far as the partition's server says.
+async fn registered(client: &Client, partition: PartitionId, name: &str) -> Option<Mark> {
+    let view = client.cluster().await.ok()?;
+    let owner = view.partitions.iter().find(|view| view.partition == partition)?.owner?;
+    let consumers = client.consumers(Some(owner)).await.ok()?;
+    let known = consumers.iter().find(|one| one.partition == partition && one.name == name)?;
+    known.other_log.is_none().then_some(known.applied)
+}

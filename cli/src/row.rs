@@ -1,0 +1,80 @@
+//! Rows of transactions, as text and as JSON.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use humantime::format_rfc3339_micros;
+use serde::Serialize;
+use waltz_client::Transaction;
+use waltz_core::text::escape::Quoted;
+
+/// One transaction.
+#[derive(Debug, Serialize)]
+pub(crate) struct Row {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partition: Option<u32>,
+    id: u64,
+    header: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    event: Option<String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    labels: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data_base64: Option<String>,
+}
+
+impl Row {
+    /// The head of the columns.
+    pub(crate) fn head(has_partition: bool, has_data: bool) -> String {
+        let partition = if has_partition { "partition  " } else { "" };
+        let data = if has_data { "  data" } else { "" };
+        format!("{partition}{:>12}  {:>10}{data}", "id", "header")
+    }
+
+    /// The row of a transaction; with its partition and its data if they are to be shown.
+    pub(crate) fn of(
+        transaction: &Transaction,
+        partition: Option<u32>,
+        data: Option<&[u8]>,
+    ) -> Self {
+        let text = data.and_then(|data| std::str::from_utf8(data).ok());
+        let bytes = data.filter(|_| text.is_none());
+        Self {
+            partition,
+            id: transaction.id().0,
+            header: transaction.header(),
+            time: transaction.time().map(|time| format_rfc3339_micros(time).to_string()),
+            event: transaction.event().map(str::to_owned),
+            labels: transaction.labels().map(|(name, text)| (name.into(), text.into())).collect(),
+            data: text.map(str::to_owned),
+            data_base64: bytes.map(|bytes| BASE64_STANDARD.encode(bytes)),
+        }
+    }
+}
+
+impl fmt::Display for Row {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(partition) = self.partition {
+            write!(f, "{partition:>9}  ")?;
+        }
+        write!(f, "{:>12}  {:>10}", self.id, self.header)?;
+        let labels =
+            self.labels.iter().map(|(name, text)| format!("{}={}", Quoted(name), Quoted(text)));
+        let event = self.event.iter().map(|event| Quoted(event).to_string());
+        let words: Vec<_> = event.chain(labels).collect();
+        if !words.is_empty() {
+            write!(f, "  [{}]", words.join(" "))?;
+        }
+        match (&self.data, &self.data_base64) {
+            (Some(text), _) => write!(f, "  {}", text.escape_debug()),
+            (None, Some(bytes)) => write!(f, "  base64:{bytes}"),
+            (None, None) => Ok(()),
+        }
+    }
+}

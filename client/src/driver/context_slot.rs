@@ -1,0 +1,258 @@
+//! Seats, which hold contexts between their executions. A context is either in its seat, or away in
+//! the one task that runs its code at that time; whatever wants it meanwhile waits until it is
+//! back.
+
+use tracing::{Instrument, Span};
+use waltz_core::client::{self, CallId, ClientMachine, Conflict, Ending, Failure};
+use waltz_core::id::{Mark, PartitionId, TransactionId};
+use waltz_core::time::Time;
+use waltz_runtime::{Runtime, Timer};
+
+use super::execution::{self, Due, Executed};
+use super::worker::{Committed, Owned};
+use super::{Driver, Event, Slot, in_words};
+use crate::call::{AnyContext, Ran, Submitted, tell};
+use crate::error::{CallbackError, Outcome, SubmitError};
+use crate::stall::{DatabaseWentBack, is_caused_by};
+use crate::telemetry::Count;
+use crate::waiter::{End, Waiter};
+
+/// A submitted context that has not ended.
+pub(crate) struct ContextSlot {
+    partition: PartitionId,
+    /// When it was submitted.
+    since: Time,
+    span: Span,
+    /// `None` while it is away, or lost in a panic.
+    context: Option<Box<dyn AnyContext>>,
+    next: Option<Next>,
+    error: Option<CallbackError>,
+    /// When its caller stops waiting for a committed transaction to be applied.
+    pub(super) apply_deadline: Option<Time>,
+    pub(super) waiter: Waiter,
+}
+
+/// What a context is wanted for when it comes back.
+enum Next {
+    Execute(Mark),
+    End(Ending),
+}
+
+impl ContextSlot {
+    pub(crate) fn new(
+        partition: PartitionId,
+        since: Time,
+        apply_deadline: Option<Time>,
+        submitted: Submitted,
+    ) -> Self {
+        let Submitted { context, waiter, span } = submitted;
+        let context = Some(context);
+        Self { partition, since, span, context, next: None, error: None, apply_deadline, waiter }
+    }
+
+    pub(crate) fn partition(&self) -> PartitionId {
+        self.partition
+    }
+
+    /// The committed context, for the worker that applies its transaction.
+    pub(crate) fn into_committed(self: Box<Self>, id: TransactionId) -> Committed {
+        assert!(self.context.is_some(), "a context whose append committed is in its seat");
+        Committed::new(id, self.since, Owned::Context(self))
+    }
+
+    /// Says something of the context to whoever traces it, and calls it back.
+    pub(crate) fn tell(&mut self, say: impl FnOnce(), what: impl FnOnce(&mut dyn AnyContext)) {
+        let _entered = self.span.enter();
+        say();
+        told(&mut self.context, what);
+    }
+
+    /// Tells the context and whoever waits for it how it ended.
+    fn end(self, ending: Ending) {
+        let Self { partition, context, error, mut waiter, span, .. } = self;
+        let _entered = span.enter();
+        let mut context = context;
+        let outcome = match ending {
+            Ending::Committed(id) => {
+                tracing::debug!(%id, "committed");
+                told(&mut context, |context| context.on_completion(true));
+                Outcome::Committed(id)
+            }
+            Ending::Ignored => {
+                tracing::debug!("declined");
+                told(&mut context, |context| context.on_completion(false));
+                Outcome::Ignored
+            }
+            Ending::Failed(failure) => {
+                let error = match (failure, error) {
+                    (Failure::Context, Some(error)) => SubmitError::Context(error),
+                    (failure, _) => SubmitError::new(partition, failure),
+                };
+                tracing::debug!(%error, "failed");
+                told(&mut context, |context| context.on_exception(&error));
+                Outcome::Failed(error)
+            }
+            Ending::InDoubt(in_doubt) => {
+                tracing::debug!(%in_doubt, "in doubt");
+                told(&mut context, |context| context.on_in_doubt(&in_doubt));
+                Outcome::InDoubt(in_doubt)
+            }
+        };
+        waiter.end(End::Context(Box::new(outcome)));
+    }
+}
+
+fn told(context: &mut Option<Box<dyn AnyContext>>, what: impl FnOnce(&mut dyn AnyContext)) {
+    if let Some(context) = context {
+        tell(context.as_mut(), what);
+    }
+}
+
+impl<R: Runtime> Driver<R> {
+    pub(super) fn execute(&mut self, call: CallId, at: Mark) {
+        if self.sender.is_none() {
+            return;
+        }
+        let Some(Slot::Context(seat)) = self.slots.get_mut(call) else { return };
+        let Some(context) = seat.context.take() else {
+            seat.next = Some(Next::Execute(at));
+            return;
+        };
+        self.tally.add(Count::Executions, 1);
+        let span = tracing::debug_span!(parent: &seat.span, "waltz.execute", %at);
+        let partition = seat.partition;
+        self.due.push(Due { call, context, partition, at, span });
+    }
+
+    /// Executes what has become due.
+    pub(super) fn spawn_due(&mut self) {
+        if let Some(events) = &self.sender {
+            let took = &self.shared.telemetry.executions;
+            execution::spawn(&self.runtime, &mut self.due, events, took);
+        }
+    }
+
+    pub(super) fn lock_failed(&mut self, call: CallId, conflict: Conflict) {
+        let (Some(Slot::Context(seat)), Some(events)) = (self.slots.get_mut(call), &self.sender)
+        else {
+            return;
+        };
+        let Some(mut context) = seat.context.take() else {
+            unreachable!("a context whose append met a conflict is in its seat");
+        };
+        let events = events.clone();
+        self.tally.add(Count::Conflicts, 1);
+        let telling = async move {
+            tracing::debug!(%conflict, "conflict");
+            tell(context.as_mut(), |context| context.on_lock_failure(&conflict));
+            // A driver that is gone has ended every context.
+            let _ = events.send(Event::Back { call, context });
+        };
+        self.runtime.spawn(telling.instrument(seat.span.clone()));
+    }
+
+    /// A context has executed.
+    pub(super) fn executed(&mut self, executed: Executed) {
+        let Executed { call, context, ran } = executed;
+        let Some(Slot::Context(seat)) = self.slots.get_mut(call) else { return };
+        seat.context = context;
+        if let Some(Next::End(_)) = seat.next {
+            return self.go_on(call);
+        }
+        let partition = seat.partition;
+        let result = match ran {
+            Ran::Append { draft, at } => client::Executed::Append { draft, at },
+            Ran::Ignored => client::Executed::Ignored,
+            Ran::Failed(error) if is_caused_by::<DatabaseWentBack>(&error) => {
+                client::Executed::WentBack(in_words(&error))
+            }
+            Ran::Failed(error) => {
+                seat.error = Some(error);
+                client::Executed::Failed
+            }
+        };
+        self.order.executed(call, partition, result);
+    }
+
+    /// A context was told of a conflict.
+    pub(super) fn back(&mut self, call: CallId, context: Box<dyn AnyContext>) {
+        if let Some(Slot::Context(seat)) = self.slots.get_mut(call) {
+            seat.context = Some(context);
+            self.go_on(call);
+        }
+    }
+
+    fn go_on(&mut self, call: CallId) {
+        let Some(Slot::Context(seat)) = self.slots.get_mut(call) else { return };
+        match seat.next.take() {
+            Some(Next::Execute(at)) => self.execute(call, at),
+            Some(Next::End(ending)) => {
+                if let Some(Slot::Context(seat)) = self.slots.remove(call) {
+                    self.overdue -= usize::from(seat.waiter.has_ended());
+                    self.spawn_end(*seat, ending);
+                }
+            }
+            None => {}
+        }
+    }
+
+    /// Ends a context, now or when it is back. Its caller is told of a deadline at once, even while it executes.
+    pub(super) fn end_context(&mut self, call: CallId, mut seat: Box<ContextSlot>, ending: Ending) {
+        self.order.remove(call);
+        self.forget_apply_deadline(call, &seat);
+        if matches!(ending, Ending::Committed(_)) && !seat.waiter.has_ended() {
+            self.shared.telemetry.submissions.record(self.timer.now() - seat.since);
+        }
+        if let Ending::Failed(failure) = &ending
+            && let Some(reason) = self.overdue_by(seat.partition, failure)
+        {
+            let partition = seat.partition;
+            seat.span.in_scope(|| tracing::warn!(%partition, reason, "a submission was given up"));
+        }
+        let away = seat.context.is_none() && seat.error.is_none();
+        if away {
+            // Telling the caller frees the context's room, so contexts that never return need their own bound.
+            if matches!(ending, Ending::Failed(Failure::Deadline))
+                && self.overdue < self.config.max_pending
+            {
+                self.overdue += 1;
+                seat.waiter.end(End::Context(Box::new(Outcome::Failed(SubmitError::Deadline))));
+            }
+            seat.next = Some(Next::End(ending));
+            self.slots.insert(call, Slot::Context(seat));
+        } else {
+            self.spawn_end(*seat, ending);
+        }
+    }
+
+    /// Tells the callers whose deadline has passed while their committed transaction waits behind another batch. The
+    /// machine ends calls that are not committed, and the worker those that it was given.
+    pub(super) fn expire_queued_commits(&mut self, machine: &ClientMachine, now: Time) {
+        while let Some(&(deadline, call)) = self.apply_deadlines.first()
+            && deadline <= now
+        {
+            self.apply_deadlines.pop_first();
+            if let Some(Slot::Context(seat)) = self.slots.get_mut(call)
+                && let Some(id) = machine.queued_commit(seat.partition, call)
+            {
+                self.shared.telemetry.submissions.record(now - seat.since);
+                seat.waiter.end(End::Committed(id));
+            }
+        }
+    }
+
+    pub(super) fn forget_apply_deadline(&mut self, call: CallId, seat: &ContextSlot) {
+        if let Some(deadline) = seat.apply_deadline {
+            self.apply_deadlines.remove(&(deadline, call));
+        }
+    }
+
+    /// Application code never runs in the driver's own task.
+    fn spawn_end(&self, seat: ContextSlot, ending: Ending) {
+        let events = self.sender.clone();
+        self.runtime.spawn(async move {
+            seat.end(ending);
+            drop(events);
+        });
+    }
+}

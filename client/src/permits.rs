@@ -1,0 +1,217 @@
+//! The room that pending calls take. A call gets its room, its number and its place for an end under one lock.
+
+use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use metrics::Gauge;
+use tokio::sync::Notify;
+use waltz_core::client::CallId;
+
+use crate::queue::CallSender;
+use crate::waiter::{Awaited, CompletionSlab, OpenSlab, Waiter, ends};
+
+/// Both ends of a call that has got room; `Err`: how many calls are pending.
+pub(crate) type Admitted = Result<(Waiter, Awaited), usize>;
+
+/// Bounds the calls of one client that have not ended.
+#[derive(Debug)]
+pub(crate) struct CallPermits {
+    state: Mutex<State>,
+    most: Taken,
+    /// Told, one at a time, that a call gave its room back.
+    freed: Notify,
+    /// How many wait for that.
+    waiting: AtomicUsize,
+    pending: Gauge,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    taken: Taken,
+    next_call: u64,
+    sheet: OpenSlab,
+}
+
+/// An amount of room.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[must_use = "room is to be given back"]
+pub(crate) struct Taken {
+    pub(crate) calls: usize,
+    pub(crate) bytes: usize,
+}
+
+impl std::iter::Sum for Taken {
+    fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
+        all.fold(Self::default(), |sum, one| Self {
+            calls: sum.calls + one.calls,
+            bytes: sum.bytes + one.bytes,
+        })
+    }
+}
+
+impl State {
+    fn number(&mut self) -> CallId {
+        self.next_call += 1;
+        CallId(self.next_call - 1)
+    }
+}
+
+impl CallPermits {
+    pub(crate) fn new(most: Taken, pending: Gauge) -> Arc<Self> {
+        let (state, freed, waiting) = Default::default();
+        Arc::new(Self { state, most, freed, waiting, pending })
+    }
+
+    /// The number of a call that takes no room.
+    pub(crate) fn next_call(&self) -> CallId {
+        self.state().number()
+    }
+
+    /// Admits a call that holds so many bytes, and will go to this queue. Who gets no room takes none either, not
+    /// even for a moment: another one would wait for it and never be told.
+    #[inline]
+    pub(crate) fn admit(self: &Arc<Self>, bytes: usize, calls: &CallSender) -> Admitted {
+        let mut state = self.state();
+        let bytes_then = state.taken.bytes.saturating_add(bytes);
+        if state.taken.calls >= self.most.calls || bytes_then > self.most.bytes {
+            return Err(state.taken.calls);
+        }
+        state.taken = Taken { calls: state.taken.calls + 1, bytes: bytes_then };
+        let call = state.number();
+        let sheet = state.sheet.of(call, || CompletionSlab::new(self.clone(), calls.downgrade()));
+        drop(state);
+        self.pending.increment(1);
+        Ok(ends(sheet, call, bytes))
+    }
+
+    /// As [`Self::admit`], once there is room; `Err` where there never will be.
+    ///
+    /// Whoever holds room gives it back in the end, and wakes one who waits. One that finds too
+    /// little waits again: what stands in its way is held, and will be given back, too.
+    pub(crate) async fn admit_when_ready(
+        self: &Arc<Self>,
+        bytes: usize,
+        calls: &CallSender,
+    ) -> Admitted {
+        if self.most.calls == 0 || bytes > self.most.bytes {
+            return self.admit(bytes, calls);
+        }
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        let _counted = Counted(&self.waiting);
+        loop {
+            let mut freed = pin!(self.freed.notified());
+            // From here on nothing that is freed is missed.
+            freed.as_mut().enable();
+            if let Ok(admitted) = self.admit(bytes, calls) {
+                return Ok(admitted);
+            }
+            freed.await;
+        }
+    }
+
+    /// Takes room back.
+    pub(crate) fn free(&self, freed: Taken) {
+        if freed.calls == 0 {
+            return;
+        }
+        self.pending.decrement(freed.calls as f64);
+        let mut state = self.state();
+        let Taken { calls, bytes } = state.taken;
+        state.taken = Taken { calls: calls - freed.calls, bytes: bytes - freed.bytes };
+        drop(state);
+        // Whoever has found no room was counted before it took the lock.
+        for _ in 0..freed.calls.min(self.waiting.load(Ordering::Relaxed)) {
+            self.freed.notify_one();
+        }
+    }
+
+    /// How many calls have not ended.
+    pub(crate) fn pending(&self) -> usize {
+        self.state().taken.calls
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        // Nothing that can panic leaves it half changed.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for CallPermits {
+    /// Whoever has room keeps this alive, so all of it was given back.
+    fn drop(&mut self) {
+        debug_assert!(std::thread::panicking() || self.state().taken == Taken::default());
+    }
+}
+
+/// One of those who wait for room.
+struct Counted<'a>(&'a AtomicUsize);
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::future::poll_fn;
+    use std::pin::Pin;
+    use std::task::Poll;
+
+    use super::*;
+    use crate::queue::call_queue;
+
+    /// Room for so many calls and 100 bytes, and a queue that nobody reads.
+    pub(crate) fn room(calls: usize) -> (Arc<CallPermits>, CallSender) {
+        (CallPermits::new(Taken { calls, bytes: 100 }, Gauge::noop()), call_queue().0)
+    }
+
+    #[test]
+    fn pending_calls_are_bounded_in_number_and_bytes() {
+        let (room, calls) = room(2);
+        let first = room.admit(60, &calls).expect("room");
+        assert_eq!(room.admit(60, &calls).expect_err("too many bytes"), 1);
+        let second = room.admit(40, &calls).expect("room");
+        assert_eq!(room.admit(0, &calls).expect_err("too many"), 2);
+        drop((first, second));
+        assert!(room.admit(100, &calls).is_ok(), "ended calls give their room back");
+    }
+
+    async fn is_pending<F: Future>(mut future: Pin<&mut F>) -> bool {
+        poll_fn(|cx| Poll::Ready(future.as_mut().poll(cx).is_pending())).await
+    }
+
+    #[tokio::test]
+    async fn who_waits_for_room_gets_it_in_turn() {
+        let (room, calls) = room(2);
+        let [first, second] = [60, 10].map(|bytes| room.admit(bytes, &calls).expect("room"));
+        let [mut large, mut small] =
+            [90, 20].map(|bytes| Box::pin(room.admit_when_ready(bytes, &calls)));
+        assert!(is_pending(large.as_mut()).await && is_pending(small.as_mut()).await);
+        drop(second);
+        assert!(is_pending(large.as_mut()).await, "too little for it");
+        drop(first);
+        let small = small.await.expect("room");
+        drop(small);
+        let large = large.await.expect("room");
+        assert_eq!(room.admit_when_ready(101, &calls).await.expect_err("never"), 1);
+        drop(large);
+    }
+
+    #[tokio::test]
+    async fn room_that_is_given_back_together_lets_as_many_go_on() {
+        let (room, calls) = room(3);
+        let mut first = [(); 3].map(|()| room.admit(10, &calls).expect("room"));
+        let mut waiting = [(); 3].map(|()| Box::pin(room.admit_when_ready(30, &calls)));
+        for one in &mut waiting {
+            assert!(is_pending(one.as_mut()).await);
+        }
+        room.free(first.iter_mut().filter_map(|(waiter, _)| waiter.take_room()).sum());
+        let mut admitted = Vec::new();
+        for one in waiting {
+            admitted.push(one.await.expect("room"));
+        }
+        assert_eq!((room.pending(), room.waiting.load(Ordering::Relaxed)), (3, 0));
+    }
+}

@@ -1,0 +1,508 @@
+//! The terms on which logs are kept: what must not be trimmed yet, which names are ambiguous, and where logs
+//! forked.
+//!
+//! They are one fact of the record, beside [`Logs`](crate::cluster::Logs), which former releases read as well.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::consumers::is_full;
+use crate::cluster::admin::translate::RESTORED;
+use crate::cluster::{DEFAULT_LOG, MAX_CONSUMER_NAME, MAX_CONSUMERS, OperatorRefusal};
+use crate::id::{ArchiveId, Fork, Generation, LogId, PartitionId};
+use crate::locks::LockId;
+use crate::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
+use crate::log::lineage::{ForkPoint, Forks};
+
+/// How many names are remembered that logs gave up.
+const MOST_NAMES: usize = 4_000;
+
+/// How many forks are remembered, of all partitions together.
+const MOST_FORKS: usize = 1_500;
+
+/// A log that never exists. When the nodes' claim of all logs is removed while a command has one under the legacy name,
+/// it is kept under this log, so that the command's claim is not mistaken for one of older nodes.
+const RELEASED_HOLD: LogId = LogId::LAST;
+
+/// The terms of all logs that have any.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct RetentionHolds {
+    /// How often the record has lost something and was restored or recovered, or more.
+    losses: u32,
+    /// The fork of the record's own log that it has taken note of.
+    fork: Fork,
+    logs: BTreeMap<LogId, LogHolds>,
+    /// The archives that every log has to be in, whole, which has no terms for one of that name: so are
+    /// those that are made later.
+    new_logs: BTreeMap<String, ArchiveId>,
+    /// Hashes of the names that logs gave up, with the log that did if it was one.
+    names: BTreeMap<u32, Option<LogId>>,
+    /// Where the logs of partitions forked when they were recovered by force.
+    forks: BTreeMap<PartitionId, Forks>,
+}
+
+/// The terms of one log.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct LogHolds {
+    /// Nothing is trimmed by age, size or consumers until an operator confirms the log's settings: it was
+    /// restored, and they may have been lost.
+    pub is_held: bool,
+    /// The archives that the log has to be in before anything is trimmed by age, size or consumers: by the
+    /// name that each is registered by as a consumer.
+    pub archives: BTreeMap<String, ArchiveHold>,
+}
+
+/// How a log has to be in an archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchiveHold {
+    /// The archive: marks that it has reached say nothing of another one.
+    pub archive: ArchiveId,
+    /// Whether all partitions have to be there, also those that are added. Otherwise it is those in which the
+    /// archive is registered as a consumer.
+    pub is_whole: bool,
+}
+
+impl ArchiveHold {
+    /// Stored under [`ARCHIVE_CONSUMER`], it excludes the log from the nodes' archive. No archive has this identity.
+    const NONE: Self = Self { archive: ArchiveId(0), is_whole: false };
+}
+
+/// A change of the terms.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HoldsChange {
+    /// A log gives up its name: a mark that names no log may be of it.
+    GiveUpName {
+        /// The name.
+        name: String,
+        /// The log.
+        log: LogId,
+    },
+    /// A log is to be in an archive before it is trimmed.
+    Archive {
+        /// The log. A client that uses one log can only mean that one.
+        log: LogId,
+        /// The name that the archive is registered by as a consumer.
+        consumer: String,
+        /// The archive, and what of the log has to be there. Another one can't take its place under this name
+        /// before [`Self::NoArchive`], and once all partitions have to be there, they have until then.
+        terms: ArchiveHold,
+    },
+    /// So is every log that is made from now on.
+    ArchiveNewLogs {
+        /// The name that the archive is registered by as a consumer.
+        consumer: String,
+        /// The archive.
+        archive: ArchiveId,
+    },
+    /// A log need not be there any more, and neither need those that are made later.
+    NoArchive {
+        /// The log.
+        log: LogId,
+        /// The name that the archive was registered by.
+        consumer: String,
+        /// Whether it still is in some partition, which goes on to wait for it.
+        is_registered: bool,
+    },
+    /// The record has lost something: nothing of these logs is trimmed by itself until they are confirmed.
+    Hold {
+        /// The logs.
+        logs: BTreeSet<LogId>,
+    },
+    /// The record lacks these terms, which disks remember.
+    Recall {
+        /// What they remember.
+        terms: RetentionHolds,
+    },
+    /// An operator has seen to a log's settings: it is trimmed by them again.
+    Confirm {
+        /// The log.
+        log: LogId,
+    },
+    /// A log is deleted.
+    Forget {
+        /// The log.
+        log: LogId,
+    },
+    /// The nodes leave a log out of the archive that they write, and trim it all the same; or no longer.
+    Exempt {
+        /// The log.
+        log: LogId,
+        /// Whether it is left out.
+        is_exempt: bool,
+    },
+}
+
+impl RetentionHolds {
+    /// The terms of a log, if it has any of its own.
+    pub fn of(&self, log: LogId) -> Option<&LogHolds> {
+        self.logs.get(&log)
+    }
+
+    /// The archives that a log has to be in, by the names that they are registered by as consumers.
+    pub fn archives(&self, log: LogId) -> BTreeMap<&str, ArchiveHold> {
+        let whole = |archive| ArchiveHold { archive, is_whole: true };
+        let new = self.new_logs.iter().map(|(name, archive)| (name.as_str(), whole(*archive)));
+        let own = self.of(log).into_iter().flat_map(|terms| &terms.archives);
+        let mut all: BTreeMap<_, _> =
+            new.chain(own.map(|(name, it)| (name.as_str(), *it))).collect();
+        if self.is_exempt(log) {
+            all.retain(|name, _| ![ARCHIVE_CONSUMER, ARCHIVE_HOLD].contains(name));
+        }
+        all
+    }
+
+    /// As [`Self::archives`], by the names that listings of consumers use.
+    pub fn listed_archives(&self, log: LogId) -> BTreeMap<&str, ArchiveHold> {
+        let mut all = self.archives(log);
+        if !all.contains_key(ARCHIVE_CONSUMER)
+            && let Some(claim) = all.remove(ARCHIVE_HOLD)
+        {
+            all.insert(ARCHIVE_CONSUMER, claim);
+        }
+        all
+    }
+
+    /// Returns the name that the hold of the nodes' archive is stored under. That is [`ARCHIVE_CONSUMER`] in a cluster
+    /// that claimed an archive for all logs with protocol 13 or older, until it is migrated.
+    pub fn archive_hold(&self) -> &'static str {
+        let has = |name| self.new_logs.contains_key(name);
+        let is_migrated = has(ARCHIVE_HOLD) || self.logs.contains_key(&RELEASED_HOLD);
+        if has(ARCHIVE_CONSUMER) && !is_migrated { ARCHIVE_CONSUMER } else { ARCHIVE_HOLD }
+    }
+
+    /// Whether the migration to [`ARCHIVE_HOLD`] has begun and not ended: one archive is claimed under both names.
+    pub fn is_moving_archive_hold(&self) -> bool {
+        let legacy = self.new_logs.get(ARCHIVE_CONSUMER);
+        legacy.is_some() && legacy == self.new_logs.get(ARCHIVE_HOLD)
+    }
+
+    /// Ends that migration: the claims of single logs get the new name, too.
+    pub(crate) fn move_archive_claims(&mut self) {
+        if !self.is_moving_archive_hold() {
+            return;
+        }
+        let archive = self.new_logs.remove(ARCHIVE_CONSUMER);
+        for LogHolds { archives, .. } in self.logs.values_mut() {
+            let claim = archives.get(ARCHIVE_CONSUMER).copied();
+            if let Some(claim) = claim.filter(|claim| Some(claim.archive) == archive) {
+                archives.remove(ARCHIVE_CONSUMER);
+                archives.entry(ARCHIVE_HOLD.to_owned()).or_insert(claim);
+            }
+        }
+    }
+
+    /// Whether nodes leave a log out of the archive that they write.
+    pub fn is_exempt(&self, log: LogId) -> bool {
+        let own = self.of(log).and_then(|terms| terms.archives.get(ARCHIVE_CONSUMER));
+        own == Some(&ArchiveHold::NONE)
+    }
+
+    /// The archives that logs have to be in which are made from now on, by the same names.
+    pub fn new_logs(&self) -> &BTreeMap<String, ArchiveId> {
+        &self.new_logs
+    }
+
+    /// Whether nothing of a log's partition may be trimmed by age, size or consumers, whatever the consumers
+    /// have applied that are registered there. An archive that is not has applied nothing.
+    pub fn keep_all(&self, log: LogId, is_registered: impl Fn(&str) -> bool) -> bool {
+        let is_awaited =
+            |(name, terms): (&str, ArchiveHold)| terms.is_whole && !is_registered(name);
+        self.of(log).is_some_and(|terms| terms.is_held)
+            || self.archives(log).into_iter().any(is_awaited)
+    }
+
+    /// Whether another log than the one that has this name now may have had it.
+    pub fn is_ambiguous(&self, name: &str, log: LogId) -> bool {
+        let former = self.names.get(&hash(name));
+        name != DEFAULT_LOG && former.is_some_and(|former| *former != Some(log))
+    }
+
+    /// The terms of a record that lost everything, while disks remember this generation. Each loss sets
+    /// generations up by [`RESTORED`], so they tell how often there was one. An interrupted restoration may
+    /// have counted one loss several times: there is room for that.
+    pub(crate) fn lost_before(highest: Generation) -> Self {
+        const ROOM: u64 = 1 << 8;
+        let losses = (highest.0 / RESTORED).saturating_mul(ROOM);
+        Self { losses: losses.try_into().unwrap_or(u32::MAX), ..Self::default() }
+    }
+
+    /// How often the record has lost something, or more.
+    pub(crate) fn losses(&self) -> u32 {
+        self.losses
+    }
+
+    /// The forks of a partition's log, if it has any.
+    pub fn forks(&self, partition: PartitionId) -> Option<&Forks> {
+        self.forks.get(&partition)
+    }
+
+    /// A partition's log has forked. Where there are too many forks, the oldest one is forgotten of the
+    /// partition that has most: who still follows that log can't be told how far it is today's.
+    pub(crate) fn fork(&mut self, partition: PartitionId, point: ForkPoint) {
+        self.forks.entry(partition).or_default().add(point);
+        let count: usize = self.forks.values().map(Forks::count).sum();
+        if count > MOST_FORKS
+            && let Some((_, longest)) = self.forks.iter_mut().max_by_key(|(_, forks)| forks.count())
+        {
+            longest.forget_first();
+            self.forks.retain(|_, forks| forks.count() > 0);
+        }
+    }
+
+    /// The fork of the metadata log that these terms were recorded in.
+    pub(crate) fn metadata_fork(&self) -> Fork {
+        self.fork
+    }
+
+    /// Whether a log may have had this name and given it up.
+    pub(crate) fn has_given_up(&self, log: LogId, name: &str) -> bool {
+        self.names.get(&hash(name)).is_some_and(|former| former.is_none_or(|former| former == log))
+    }
+
+    /// The record's log has forked. False: that is known.
+    pub(crate) fn follow_record(&mut self, fork: Fork) -> bool {
+        std::mem::replace(&mut self.fork, fork) != fork
+    }
+
+    /// Makes a change.
+    ///
+    /// # Errors
+    /// When another archive has the name, or it can be none's.
+    pub fn change(&mut self, change: &HoldsChange) -> Result<(), OperatorRefusal> {
+        match change {
+            HoldsChange::GiveUpName { name, log } => {
+                self.remember(hash(name), Some(*log));
+            }
+            HoldsChange::Archive { log, consumer, terms: ArchiveHold { archive, is_whole } } => {
+                let known = &mut self.logs.entry(*log).or_default().archives;
+                check_name(consumer, *archive, known, |terms| terms.archive)?;
+                let terms = ArchiveHold { archive: *archive, is_whole: false };
+                known.entry(consumer.clone()).or_insert(terms).is_whole |= *is_whole;
+            }
+            HoldsChange::ArchiveNewLogs { consumer, archive } => {
+                check_name(consumer, *archive, &self.new_logs, |archive| *archive)?;
+                self.new_logs.insert(consumer.clone(), *archive);
+            }
+            HoldsChange::NoArchive { log, consumer, is_registered } => {
+                let known = self.archives(*log).get(consumer.as_str()).copied();
+                let removed = self.new_logs.remove(consumer).filter(|_| consumer == ARCHIVE_HOLD);
+                if !self.new_logs.contains_key(ARCHIVE_CONSUMER) {
+                    self.logs.remove(&RELEASED_HOLD);
+                } else if let Some(archive) = removed {
+                    let kept = &mut self.logs.entry(RELEASED_HOLD).or_default().archives;
+                    kept.insert(consumer.clone(), ArchiveHold { archive, is_whole: false });
+                }
+                let archives = &mut self.logs.entry(*log).or_default().archives;
+                archives.remove(consumer);
+                if let Some(known) = known.filter(|_| *is_registered) {
+                    let terms = ArchiveHold { is_whole: false, ..known };
+                    archives.insert(consumer.clone(), terms);
+                }
+            }
+            HoldsChange::Recall { terms } => {
+                self.losses = self.losses.max(terms.losses);
+                for (name, log) in &terms.names {
+                    self.remember(*name, *log);
+                }
+                for (partition, forks) in &terms.forks {
+                    forks.points().for_each(|point| self.fork(*partition, point));
+                }
+                for (log, remembered) in &terms.logs {
+                    // It may have been taken back since, and an archive too many loses nothing.
+                    let archives =
+                        remembered.archives.iter().filter(|(_, it)| **it != ArchiveHold::NONE);
+                    let terms = self.logs.entry(*log).or_default();
+                    terms.is_held |= remembered.is_held;
+                    for (consumer, archive) in archives {
+                        terms.archives.entry(consumer.clone()).or_insert(*archive);
+                    }
+                }
+                for (consumer, archive) in &terms.new_logs {
+                    self.new_logs.entry(consumer.clone()).or_insert(*archive);
+                }
+            }
+            HoldsChange::Hold { logs } => {
+                self.losses = self.losses.saturating_add(1);
+                for log in logs {
+                    self.logs.entry(*log).or_default().is_held = true;
+                }
+            }
+            HoldsChange::Confirm { log } => {
+                if let Some(terms) = self.logs.get_mut(log) {
+                    terms.is_held = false;
+                }
+            }
+            HoldsChange::Exempt { log, is_exempt } if self.is_exempt(*log) == *is_exempt => {}
+            HoldsChange::Exempt { log, is_exempt } => {
+                let archives = &mut self.logs.entry(*log).or_default().archives;
+                match is_exempt {
+                    true => archives.insert(ARCHIVE_CONSUMER.to_owned(), ArchiveHold::NONE),
+                    false => archives.remove(ARCHIVE_CONSUMER),
+                };
+            }
+            HoldsChange::Forget { log } => _ = self.logs.remove(log),
+        }
+        self.logs.retain(|_, terms| *terms != LogHolds::default());
+        Ok(())
+    }
+
+    /// A name was given up by this log, or by several.
+    fn remember(&mut self, name: u32, log: Option<LogId>) {
+        if self.names.len() >= MOST_NAMES && !self.names.contains_key(&name) {
+            self.names.pop_first();
+        }
+        let former = self.names.entry(name).or_insert(log);
+        *former = former.filter(|_| *former == log);
+    }
+}
+
+/// Whether an archive can have a name among these.
+fn check_name<T>(
+    consumer: &str,
+    archive: ArchiveId,
+    known: &BTreeMap<String, T>,
+    archive_of: impl Fn(&T) -> ArchiveId,
+) -> Result<(), OperatorRefusal> {
+    match known.get(consumer).map(archive_of) {
+        _ if archive == ArchiveHold::NONE.archive => {
+            Err(OperatorRefusal::Refused { reason: format!("{archive} is not a valid archive id") })
+        }
+        Some(known) if known == archive => Ok(()),
+        Some(known) => Err(OperatorRefusal::OtherArchive { consumer: consumer.to_owned(), known }),
+        None if consumer.is_empty() || consumer.len() > MAX_CONSUMER_NAME => {
+            Err(OperatorRefusal::ConsumerName { most: MAX_CONSUMER_NAME as u32 })
+        }
+        None if is_full(known.keys(), consumer) => {
+            Err(OperatorRefusal::TooManyConsumers { most: MAX_CONSUMERS as u32 })
+        }
+        None => Ok(()),
+    }
+}
+
+fn hash(name: &str) -> u32 {
+    LockId::new(name, 0).0 as u32
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::Mark;
+
+    #[test]
+    fn names_that_were_given_up_are_ambiguous() {
+        let mut terms = RetentionHolds::default();
+        let give_up = |terms: &mut RetentionHolds, name: &str, log| {
+            let change = HoldsChange::GiveUpName { name: name.to_owned(), log: LogId(log) };
+            terms.change(&change).expect("it can be");
+        };
+        assert!(!terms.is_ambiguous("orders", LogId(2)));
+        give_up(&mut terms, "orders", 1);
+        assert!(terms.is_ambiguous("orders", LogId(2)));
+        assert!(!terms.is_ambiguous("payments", LogId(2)));
+        assert!(!terms.is_ambiguous("orders", LogId(1)), "it has taken its name back, or kept it");
+        give_up(&mut terms, "orders", 2);
+        assert!(terms.is_ambiguous("orders", LogId(2)), "another one had it before");
+        for number in 0..2 * MOST_NAMES {
+            give_up(&mut terms, &number.to_string(), 1);
+        }
+        assert!(terms.names.len() <= MOST_NAMES);
+    }
+
+    const LOG: LogId = LogId(3);
+
+    fn archive(id: u64, is_whole: bool) -> HoldsChange {
+        let terms = ArchiveHold { archive: ArchiveId(id), is_whole };
+        HoldsChange::Archive { log: LOG, consumer: "archive".to_owned(), terms }
+    }
+
+    fn no_archive(log: LogId, is_registered: bool) -> HoldsChange {
+        HoldsChange::NoArchive { log, consumer: "archive".to_owned(), is_registered }
+    }
+
+    #[test]
+    fn an_archive_takes_no_others_place() {
+        let mut terms = RetentionHolds::default();
+        terms.change(&archive(7, true)).expect("it is the first");
+        terms.change(&archive(7, false)).expect("it is the same");
+        let known = ArchiveId(7);
+        let other = OperatorRefusal::OtherArchive { consumer: "archive".to_owned(), known };
+        assert_eq!(terms.change(&archive(8, true)), Err(other.clone()));
+        terms.change(&no_archive(LOG, true)).expect("it can be");
+        assert_eq!(terms.change(&archive(8, true)), Err(other), "marks are left of it");
+        terms.change(&no_archive(LOG, false)).expect("it can be");
+        assert_eq!(terms, RetentionHolds::default());
+        terms.change(&archive(8, true)).expect("it is the first again");
+    }
+
+    #[test]
+    fn a_partition_is_kept_until_its_archives_are_registered_there() {
+        let mut terms = RetentionHolds::default();
+        let is_kept =
+            |terms: &RetentionHolds, registered: &str| terms.keep_all(LOG, |one| one == registered);
+        assert!(!is_kept(&terms, "audit"), "there are no terms");
+        terms.change(&archive(7, false)).expect("it is the first");
+        assert!(!is_kept(&terms, "audit"), "it is wanted where it is registered");
+        terms.change(&archive(7, true)).expect("it is the same");
+        terms.change(&archive(7, false)).expect("it is the same");
+        assert!(is_kept(&terms, "audit") && !is_kept(&terms, "archive"));
+        terms.change(&no_archive(LOG, true)).expect("it can be");
+        assert!(!is_kept(&terms, "audit"));
+    }
+
+    #[test]
+    fn logs_that_are_made_later_are_kept_as_well() {
+        let (mut terms, made) = (RetentionHolds::default(), LogId(9));
+        let (consumer, archive) = ("archive".to_owned(), ArchiveId(7));
+        let change = HoldsChange::ArchiveNewLogs { consumer, archive };
+        terms.change(&change).expect("it is the first");
+        assert!(terms.keep_all(made, |_| false) && !terms.keep_all(made, |_| true));
+        assert_eq!(terms.archives(made)["archive"].archive, archive);
+        let mut restored = RetentionHolds::default();
+        restored.change(&HoldsChange::Recall { terms: terms.clone() }).expect("it can be");
+        assert_eq!(restored, terms);
+        terms.change(&no_archive(made, false)).expect("it can be");
+        assert_eq!(terms, RetentionHolds::default());
+    }
+
+    #[test]
+    fn the_claim_of_a_command_never_becomes_that_of_the_nodes() {
+        let mut terms = RetentionHolds::default();
+        for (name, id) in [(ARCHIVE_HOLD, 7), (ARCHIVE_CONSUMER, 8)] {
+            let (consumer, archive) = (name.to_owned(), ArchiveId(id));
+            terms.change(&HoldsChange::ArchiveNewLogs { consumer, archive }).expect("it is new");
+        }
+        for name in [ARCHIVE_HOLD, ARCHIVE_CONSUMER] {
+            let (log, consumer, is_registered) = (LOG, name.to_owned(), false);
+            terms
+                .change(&HoldsChange::NoArchive { log, consumer, is_registered })
+                .expect("it can be");
+            assert_eq!(terms.archive_hold(), ARCHIVE_HOLD);
+        }
+        assert_eq!(terms, RetentionHolds::default());
+    }
+
+    #[test]
+    fn forks_are_remembered_up_to_a_number() {
+        let point = |to| ForkPoint { from: Fork(to - 1), to: Fork(to), at: Mark::NONE };
+        let mut terms = RetentionHolds::default();
+        for partition in 0..2 * MOST_FORKS as u32 {
+            terms.fork(PartitionId(partition), point(1));
+            terms.fork(PartitionId(0), point(u64::from(partition) + 2));
+        }
+        assert_eq!(terms.forks.values().map(Forks::count).sum::<usize>(), MOST_FORKS);
+    }
+
+    #[test]
+    fn logs_are_held_until_they_are_confirmed() {
+        let mut terms = RetentionHolds::default();
+        let logs = [LogId(0), LogId(2)].into();
+        terms.change(&HoldsChange::Hold { logs }).expect("it can be");
+        assert!(terms.keep_all(LogId(0), |_| true) && !terms.keep_all(LogId(1), |_| true));
+        terms.change(&HoldsChange::Confirm { log: LogId(0) }).expect("it can be");
+        assert_eq!((terms.of(LogId(0)), terms.losses()), (None, 1));
+        assert!(terms.of(LogId(2)).is_some_and(|terms| terms.is_held));
+        terms.change(&HoldsChange::Forget { log: LogId(2) }).expect("it can be");
+        assert_eq!(terms.of(LogId(2)), None);
+    }
+}

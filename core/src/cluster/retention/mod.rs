@@ -1,0 +1,5 @@
+//! The parts of the cluster metadata that hold back trimming: registered consumers and retention holds.
+
+pub(super) mod consumers;
+pub(super) mod holds;
+pub(super) mod system_consumers;

@@ -1,0 +1,197 @@
+//! The rules by which servers keep an archive: where they go on, which pieces they join, and which they remove.
+//!
+//! An archive has *pieces*, each with the records of consecutive ids. Nothing fences its writers: a server that was
+//! replaced may still write, and a store may carry out a request long after it has failed. So pieces may overlap, and
+//! each writer acts on a list that may be old.
+//!
+//! ```text
+//!  100 ───── 150 │ 151 ─────── 200         one server wrote these,
+//!  100 ────────── 170                      and its predecessor this one
+//!  100 ─────────────────────── 200         joined; now each of the three lies within another piece, and goes
+//! ```
+//!
+//! Invariant: a piece is removed only if it lies within one longer piece. The longest piece around a record is thus
+//! never removed, whoever removes at the same time. Removing what two other pieces cover would not be safe: another
+//! writer may remove one of those for the sake of this one.
+
+use std::cmp::Reverse;
+
+use crate::id::{IdRange, Mark};
+use crate::planted::{Planted, PlantedBug};
+
+/// The system consumer whose mark says how much of a partition's log the nodes have archived.
+pub const ARCHIVE_HOLD: &str = "__waltz.archive";
+
+/// The name that [`ARCHIVE_HOLD`] had up to protocol 13. Listings still use it, unless an application does.
+pub const ARCHIVE_CONSUMER: &str = "archive";
+
+/// The size of pieces.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ObjectSizes {
+    /// A piece ends once its records have so many bytes, and small ones are joined up to that.
+    pub bytes: u64,
+    /// Fewer small pieces than these are not joined.
+    pub joined: usize,
+}
+
+/// The pieces of one log as the store has listed them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Listing {
+    /// Those that lie within no other one, ascending by both ends.
+    needed: Vec<IdRange>,
+    /// The others, each with a needed one that it lies within.
+    spare: Vec<(IdRange, IdRange)>,
+    planted: Planted,
+}
+
+impl Listing {
+    /// Sorts these pieces.
+    pub fn new(pieces: impl IntoIterator<Item = IdRange>, planted: Planted) -> Self {
+        let mut pieces: Vec<_> = pieces.into_iter().collect();
+        pieces.sort_unstable_by_key(|piece| (piece.first, Reverse(piece.last)));
+        pieces.dedup();
+        let (mut needed, mut spare) = (Vec::<IdRange>::new(), Vec::new());
+        for piece in pieces {
+            match needed.last() {
+                Some(around) if piece.last <= around.last => spare.push((piece, *around)),
+                _ => needed.push(piece),
+            }
+        }
+        Self { needed, spare, planted }
+    }
+
+    /// The pieces that lie within no other one, ascending.
+    pub fn needed(&self) -> &[IdRange] {
+        &self.needed
+    }
+
+    /// The pieces that may be removed, each once the piece beside it was found sound.
+    pub fn spare(&self) -> &[(IdRange, IdRange)] {
+        match self.planted.has(PlantedBug::KeepDoubles) {
+            true => &[],
+            false => &self.spare,
+        }
+    }
+
+    /// The piece with which the archive goes on after a mark, if somebody has written it.
+    pub fn after(&self, archived: Mark) -> Option<IdRange> {
+        let next = archived.next();
+        let begun = &self.needed[..self.needed.partition_point(|piece| piece.first <= next)];
+        begun.last().copied().filter(|piece| piece.last >= next)
+    }
+
+    /// The neighbours that are to become one piece now. `newest` are the bytes of the last needed pieces, the last
+    /// one first; older ones stay as they are.
+    ///
+    /// Two that overlap come first. Small ones are joined where the first has at most half of all their bytes, so a
+    /// record is written again only when its piece doubles.
+    pub fn to_join(&self, newest: &[u64], sizes: ObjectSizes) -> &[IdRange] {
+        let known = &self.needed[self.needed.len() - newest.len()..];
+        let pairs = known.windows(2).rev().zip(newest.windows(2));
+        let mut overlapping = pairs.filter(|(pair, _)| pair[1].first <= pair[0].last);
+        // A full piece may be longer than its size by a record.
+        if let Some((pair, _)) = overlapping.find(|(_, two)| two[0] + two[1] <= 3 * sizes.bytes) {
+            return pair;
+        }
+        let (mut joined, mut total) = (0, 0);
+        for (count, bytes) in (1..).zip(newest) {
+            let pieces = &known[known.len() - count..];
+            let has_hole = pieces.get(1).is_some_and(|next| next.first > pieces[0].last.next());
+            total += bytes;
+            if has_hole || total > sizes.bytes {
+                break;
+            }
+            if count >= sizes.joined && 2 * bytes <= total {
+                joined = count;
+            }
+        }
+        &known[known.len() - joined..]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::id::TransactionId;
+
+    fn ids((first, last): (u64, u64)) -> IdRange {
+        IdRange { first: TransactionId(first), last: TransactionId(last) }
+    }
+
+    fn listing(pieces: impl IntoIterator<Item = (u64, u64)>) -> Listing {
+        Listing::new(pieces.into_iter().map(ids), Planted::NONE)
+    }
+
+    fn covered<'a>(pieces: impl IntoIterator<Item = &'a (u64, u64)>) -> BTreeSet<u64> {
+        pieces.into_iter().flat_map(|(first, last)| *first..=*last).collect()
+    }
+
+    /// Joins and removes until nothing is left to do; a record takes a byte. How many bytes that has written.
+    fn tidy(pieces: &mut BTreeSet<(u64, u64)>, sizes: ObjectSizes) -> u64 {
+        let mut written = 0;
+        loop {
+            let listed = listing(pieces.iter().copied());
+            *pieces = listed.needed().iter().map(|one| (one.first.0, one.last.0)).collect();
+            let newest: Vec<_> =
+                pieces.iter().rev().map(|(first, last)| last - first + 1).collect();
+            let [first, .., last] = listed.to_join(&newest, sizes) else { return written };
+            pieces.insert((first.first.0, last.last.0));
+            written += last.last.0 - first.first.0 + 1;
+        }
+    }
+
+    #[test]
+    fn the_archive_goes_on_with_the_piece_that_reaches_furthest_and_over_no_hole() {
+        let listed = listing([(0, 9), (10, 14), (10, 19), (18, 24), (30, 39)]);
+        let after = |count| listed.after(Mark::before(TransactionId(count)));
+        let expected = [Some((0, 9)), Some((10, 19)), Some((18, 24)), None, Some((30, 39)), None];
+        assert_eq!([0, 10, 20, 25, 30, 40].map(after), expected.map(|piece| piece.map(ids)));
+    }
+
+    #[test]
+    fn a_year_of_a_piece_a_minute_leaves_few_objects_and_writes_each_record_a_few_times() {
+        let (sizes, minutes) = (ObjectSizes { bytes: 1 << 17, joined: 16 }, 365 * 24 * 60);
+        let (mut pieces, mut written, mut most) = (BTreeSet::new(), 0, 0);
+        for id in 0..minutes {
+            pieces.insert((id, id));
+            written += tidy(&mut pieces, sizes);
+            most = most.max(pieces.len());
+        }
+        assert!(most <= 40 && written <= 8 * minutes, "{most} objects, {written} bytes");
+    }
+
+    fn pieces() -> impl Strategy<Value = Vec<(u64, u64)>> {
+        vec((0..30_u64, 0..12_u64).prop_map(|(first, more)| (first, first + more)), 0..12)
+    }
+
+    proptest! {
+        #[test]
+        fn writers_that_each_see_some_pieces_lose_no_record(
+            all in pieces(),
+            seen in vec(any::<u16>(), 1..4),
+        ) {
+            let mut left: BTreeSet<_> = all.iter().copied().collect();
+            for bits in seen {
+                let sees = (0..).zip(&all).filter(|(index, _)| bits >> index & 1 == 1);
+                for (spare, _) in listing(sees.map(|(_, piece)| *piece)).spare() {
+                    left.remove(&(spare.first.0, spare.last.0));
+                }
+            }
+            prop_assert_eq!(covered(&left), covered(&all));
+        }
+
+        #[test]
+        fn in_the_end_each_record_is_there_once(all in pieces(), joined in 2..5_usize) {
+            let mut left = all.iter().copied().collect();
+            tidy(&mut left, ObjectSizes { bytes: 30, joined });
+            prop_assert_eq!(covered(&left), covered(&all));
+            let stored: u64 = left.iter().map(|(first, last)| last - first + 1).sum();
+            prop_assert_eq!(stored, covered(&all).len() as u64);
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Tells operators that no node coordinates the cluster.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::MetadataQuorum;
+use crate::io::{Context, Level};
+use crate::text::lists::listed;
+use crate::time::Time;
+
+/// An election takes less, unless too few members are there.
+const LONG: Duration = Duration::from_secs(3);
+
+/// Since when nobody was found, and whether that was told.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(super) struct Absence {
+    since: Option<Time>,
+    is_told: bool,
+}
+
+impl MetadataQuorum {
+    /// Everybody was asked for the coordinator in vain.
+    pub(super) fn miss_coordinator(&mut self, cx: &mut Context<'_>) {
+        let since = *self.absence.since.get_or_insert(cx.now);
+        if cx.now.since(since) < LONG || std::mem::replace(&mut self.absence.is_told, true) {
+            return;
+        }
+        let text = match &self.seats {
+            Some(_) if self.awaits_seed() => format!(
+                "this node's data directory has a cluster of its own, and no node answers at {}, which may \
+                 belong to another cluster. It serves nothing until one answers; to run it alone, start \
+                 it without --coordinator",
+                listed(self.search.known())
+            ),
+            Some(seats) => format!(
+                "nobody coordinates the cluster: its record is kept by {}, and a majority of them has to \
+                 be up; until then partitions are served as before, and nothing can be changed",
+                listed(seats.replicas().nodes())
+            ),
+            None => format!(
+                "no node is found that knows the cluster, asked at {}: start one there, or name others with \
+                 --coordinator; until then this node serves nothing",
+                listed(self.search.known())
+            ),
+        };
+        cx.report(Level::Error, None, text);
+    }
+
+    /// Somebody coordinates.
+    pub(super) fn end_absence(&mut self, cx: &mut Context<'_>) {
+        if std::mem::take(&mut self.absence).is_told {
+            cx.report(Level::Info, None, "the cluster is coordinated again".to_owned());
+        }
+    }
+}

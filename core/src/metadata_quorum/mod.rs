@@ -1,0 +1,497 @@
+//! The council: the nodes that keep the cluster's record, and the one among them that coordinates.
+//!
+//! The record is a log like those of partitions (`PartitionId::RECORD`), with replicas on one,
+//! three or five nodes, its members. The node that has opened the highest session over them hosts
+//! the [`Coordinator`]: it folds the log, and appends what it decides. So nothing else has to be
+//! agreed on, and no node matters more than others.
+//!
+//! ```text
+//!               nobody coordinates           a quorum joins       the log is read
+//!  Follower ───────────────────────▶ Opening ─────────────▶ Loading ─────────────▶ Hosting
+//!     ▲  ▲                              │                     │                       │
+//!     │  └── another one is found ──────┘                     │                       │
+//!     └────────────────────── the session is over ────────────┴───────────────────────┘
+//! ```
+//!
+//! Every node has one, whether it is a member or not, and uses it to find the coordinator. A member
+//! opens a session only when everyone it can reach knows of no coordinator. Two that do so at once
+//! cost a moment: the higher session goes on.
+//!
+//! Before there is a cluster, the node that was told to found one coordinates in memory. A node
+//! whose disk is empty may have been a member before: it founds nothing once another node tells it
+//! who keeps the record.
+
+mod absence;
+mod discovery;
+mod entries;
+mod hosting;
+mod ledger;
+mod notes;
+mod other_clusters;
+mod recovery;
+mod restoration;
+mod session;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use absence::Absence;
+use discovery::{Search, Step};
+use entries::Fold;
+pub use entries::{EntryError, changes_in};
+use hosting::Hosting;
+pub(crate) use notes::noted_recollection;
+pub use notes::noted_stamps;
+pub use other_clusters::seats_in;
+use other_clusters::seats_of;
+pub use recovery::{kept_outside, needless};
+pub use restoration::{Restoration, RestorationError, lacking, restoration};
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::{MetadataCopy, MetadataEntry, Name, Voters};
+use crate::coordinator::Coordinator;
+use crate::id::{CreationId, Epoch, Member, NodeId, SessionId};
+use crate::io::outputs::Outputs;
+use crate::io::{Address, Caller, Context, Level, Ticket};
+use crate::log::SetChange;
+use crate::planted::{Planted, PlantedBug};
+use crate::sequencer::{Driver, Sequencer, SequencerConfig};
+use crate::time::Time;
+use crate::wire::{FromCoordinator, Version};
+
+/// How much longer each member waits than the one before it until it opens a session: who waits less
+/// has usually opened one by then.
+const TURN: Duration = Duration::from_millis(100);
+
+/// The configuration of a node's council.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MetadataQuorumConfig {
+    /// The node and its disk.
+    pub member: Member,
+    /// Where it listens.
+    pub address: Address,
+    /// Whom to ask for the coordinator when nobody else is known.
+    pub seeds: Vec<Address>,
+    /// Whether it coordinates when it finds that there is no cluster yet.
+    pub founds: bool,
+    /// Whether its journal can be written.
+    pub writes: bool,
+    /// The newest version of the protocol that it speaks.
+    pub newest: Version,
+    /// How its sessions replicate.
+    pub sequencer: Arc<SequencerConfig>,
+    /// The rule broken on purpose, in simulations.
+    pub planted: Planted,
+}
+
+/// An output of a council for its node, beside letters to replicas of the record.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MetadataQuorumOutput {
+    /// Answer whoever took this node for the coordinator.
+    Reply(Caller, FromCoordinator),
+    /// Connect to a member and say so, or that it is connected.
+    Reach { node: NodeId },
+    /// Ask there for the coordinator; again if that was done before.
+    Ask(Address),
+    /// Call [`MetadataQuorum::arrange`]: a member was away for long.
+    Rearrange,
+    /// From now on this node coordinates, or no more.
+    Hosts(bool),
+    /// Say what is wrong, and will be for a while.
+    Complain(String),
+    /// This node must not go on.
+    Stop(String),
+}
+
+/// Where outputs go.
+pub type MetadataQuorumOutputs = Outputs<MetadataQuorumOutput>;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+enum Role {
+    /// Another node coordinates, or is looked for.
+    Follower,
+    /// This node tries to.
+    Opening(Box<Sequencer>),
+    /// Its session is open, and it reads the log.
+    Loading { sequencer: Box<Sequencer>, fold: Fold },
+    /// It coordinates.
+    Hosting(Box<Hosting>),
+}
+
+/// One node's part in keeping the cluster's record.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MetadataQuorum {
+    config: MetadataQuorumConfig,
+    role: Role,
+    /// Who keeps the record, as far as this node knows.
+    seats: Option<Voters>,
+    search: Search,
+    absence: Absence,
+    /// When this node opens a session, if nobody else coordinates by then.
+    stands_at: Option<Time>,
+    /// Until when it leaves that to another member, which has asked this one for a promise.
+    yields_until: Time,
+    /// The members that an operator has left, from a recovery by force until somebody coordinates.
+    survivors: Option<BTreeSet<NodeId>>,
+    /// The highest epoch that a session is known to have.
+    highest: Option<Epoch>,
+    /// The record that this node alone kept, and has lost with its disk: what it founds is the same cluster.
+    lost: Option<Voters>,
+    /// Where nodes listen that have said so. They may be members that the record does not name yet.
+    addresses: BTreeMap<NodeId, Address>,
+    /// Which nodes can be asked, and in which version.
+    reachable: BTreeMap<NodeId, Version>,
+    /// What this node's journal keeps for itself: who keeps the record, its disk's stamps, and, where a former
+    /// version was the only coordinator, the record as it was then.
+    notes: Coordinator,
+    /// Which logs the record had when this node saw them last, as noted there.
+    recollection: Option<MetadataCopy>,
+    /// Whether a node has answered this one's search for the coordinator since it started.
+    is_answered: bool,
+}
+
+impl MetadataQuorum {
+    /// The council of a node whose journal holds these notes, and this replica of the record.
+    pub fn new(
+        config: MetadataQuorumConfig,
+        notes: Coordinator,
+        replica: Option<(CreationId, SetChange, Option<SessionId>)>,
+    ) -> Self {
+        let noted = notes.value(&Name::Council.key()).and_then(seats_of);
+        let highest = replica.as_ref().and_then(|(.., promise)| Some((*promise)?.epoch));
+        let kept = replica.map(|(log, set, _)| Voters::unlocated(log, &set));
+        let seats = match (kept, noted) {
+            (Some(kept), Some(noted)) if kept.follow(&noted) => {
+                Some(kept.located(|node| noted.address(node).cloned()))
+            }
+            (kept, noted) => noted.or(kept),
+        };
+        let mut search = Search::new(config.address.clone(), config.seeds.clone());
+        search.set_members(seats.iter().flat_map(Voters::addresses));
+        Self {
+            addresses: BTreeMap::new(),
+            reachable: BTreeMap::from([(config.member.node, config.newest)]),
+            config,
+            role: Role::Follower,
+            seats,
+            search,
+            absence: Absence::default(),
+            stands_at: None,
+            yields_until: Time::ZERO,
+            survivors: None,
+            highest,
+            lost: None,
+            recollection: noted_recollection(&notes),
+            is_answered: false,
+            notes,
+        }
+    }
+
+    /// Begins: looks for whoever coordinates, or does so where there is no cluster yet.
+    pub fn start(&mut self, cx: &mut Context<'_>, out: &mut MetadataQuorumOutputs) {
+        let founds = self.config.founds && self.seats.is_none();
+        if founds && !self.config.writes {
+            let text = "nothing can be written to a suspect journal: this node can't coordinate \
+                        before it has a new one";
+            cx.report(Level::Error, None, text.to_owned());
+        }
+        match founds && self.config.writes {
+            true => self.found(cx, out),
+            false => self.seek(cx, out),
+        }
+    }
+
+    /// Whether this node coordinates.
+    pub fn is_hosting(&self) -> bool {
+        matches!(self.role, Role::Hosting(_))
+    }
+
+    /// The coordinator, if it is hosted here.
+    pub fn coordinator(&self) -> Option<&Coordinator> {
+        match &self.role {
+            Role::Hosting(hosting) => Some(&hosting.coordinator),
+            _ => None,
+        }
+    }
+
+    /// Returns what this node's journal holds of a coordinator, for its checkpoints.
+    pub fn journalled(&self) -> &Coordinator {
+        match &self.role {
+            Role::Hosting(hosting) if hosting.is_journalled() => &hosting.coordinator,
+            _ => &self.notes,
+        }
+    }
+
+    /// Who keeps the record, as far as this node knows.
+    pub fn seats(&self) -> Option<&Voters> {
+        self.seats.as_ref()
+    }
+
+    /// The nodes to keep connections to for the record's sake.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let members = self.seats.iter().flat_map(|seats| &seats.members);
+        let sequencer = self.sequencer().into_iter().flat_map(Sequencer::nodes);
+        members.map(|seat| seat.member.node).chain(sequencer)
+    }
+
+    /// Returns the address of a member, as far as this node knows.
+    pub fn address(&self, node: NodeId) -> Option<&Address> {
+        let seat = self.seats.as_ref().and_then(|seats| seats.address(node));
+        seat.or_else(|| self.addresses.get(&node))
+    }
+
+    /// Returns where a node listens as it has said itself.
+    pub fn told_address(&self, node: NodeId) -> Option<&Address> {
+        self.addresses.get(&node)
+    }
+
+    /// Whether this node coordinates before there is a cluster.
+    fn is_founding(&self) -> bool {
+        matches!(&self.role, Role::Hosting(hosting) if hosting.is_in_memory())
+    }
+
+    /// Whether anyone has to be asked for the coordinator.
+    pub fn is_seeking(&self) -> bool {
+        self.search.target().is_some()
+    }
+
+    /// Notes that the node that was asked coordinates.
+    pub fn on_found(&mut self, cx: &mut Context<'_>) {
+        self.search.on_found();
+        self.survivors = None;
+        self.end_absence(cx);
+        self.stands_at = None;
+        if matches!(self.role, Role::Opening(_) | Role::Loading { .. }) {
+            self.role = Role::Follower;
+        }
+    }
+
+    /// Notes that the node that was asked has begun to answer.
+    pub fn on_answering(&mut self, now: Time) {
+        self.search.on_answering(now);
+    }
+
+    /// Whom this node asks for the coordinator.
+    pub fn asked(&self) -> Option<&Address> {
+        self.search.target()
+    }
+
+    /// Another member opens a session: it is given the time to.
+    pub fn on_rival(&mut self, now: Time) {
+        self.yields_until = now + 2 * TURN;
+        self.stands_at = self.stands_at.map(|time| time.max(self.yields_until));
+    }
+
+    /// Notes that the node that was asked can't be reached, or no more.
+    pub fn on_lost(&mut self, cx: &mut Context<'_>, out: &mut MetadataQuorumOutputs) {
+        if self.is_hosting() {
+            return;
+        }
+        let step = self.search.on_lost(cx.now, cx.random);
+        self.take_step(cx, step, out);
+    }
+
+    /// Notes that the node that was asked does not coordinate; it may know who does.
+    pub fn on_elsewhere(
+        &mut self,
+        cx: &mut Context<'_>,
+        address: Option<Address>,
+        out: &mut MetadataQuorumOutputs,
+    ) {
+        if self.is_hosting() {
+            return;
+        }
+        self.is_answered = true;
+        let step = self.search.on_elsewhere(cx.now, cx.random, address);
+        self.take_step(cx, step, out);
+    }
+
+    /// The record that this node follows says who keeps it. That record may be one that this node has
+    /// stopped to follow a moment ago, because others told it of later seats.
+    pub fn on_recorded_seats(&mut self, cx: &mut Context<'_>, seats: &Voters) {
+        let is_known = |own: &Voters| own == seats || own.follow(seats);
+        if !self.is_hosting() && !self.seats.as_ref().is_some_and(is_known) {
+            self.take_seats(cx, seats.clone());
+        }
+    }
+
+    /// Another node says where it listens. A session may want it.
+    pub fn on_address(&mut self, node: NodeId, address: Address, out: &mut MetadataQuorumOutputs) {
+        let is_wanted = self.sequencer().is_some_and(|one| one.nodes().any(|other| other == node));
+        if is_wanted && !self.reachable.contains_key(&node) {
+            out.push(MetadataQuorumOutput::Reach { node });
+        }
+        self.addresses.insert(node, address);
+        self.locate_members();
+    }
+
+    /// The voters that have reported another address than the metadata has for them.
+    pub fn moved_members(&self) -> impl Iterator<Item = (NodeId, &Address)> {
+        self.seats.iter().flat_map(|seats| &seats.members).filter_map(|seat| {
+            let told = self.addresses.get(&seat.member.node)?;
+            (seat.address.as_ref() != Some(told)).then_some((seat.member.node, told))
+        })
+    }
+
+    /// Has the search ask each voter at its recorded address, and at the one that it has reported.
+    fn locate_members(&mut self) {
+        let recorded = self.seats.iter().flat_map(Voters::addresses);
+        let all: Vec<_> =
+            recorded.chain(self.moved_members().map(|(_, told)| told)).cloned().collect();
+        self.search.set_members(all.iter());
+    }
+
+    /// Another node says who keeps the record, which this one may have missed or never known.
+    pub fn on_told_seats(
+        &mut self,
+        cx: &mut Context<'_>,
+        seats: &Voters,
+        out: &mut MetadataQuorumOutputs,
+    ) {
+        let news = match &self.seats {
+            None => Some(seats.clone()),
+            Some(known) => known.learn(seats),
+        };
+        // Who had the only replica, and lost it, has nobody to wait for: what disks know has to do.
+        let own = self.config.member;
+        let is_lost = seats.members.iter().all(|seat| seat.member.node == own.node)
+            && seats.rank(own).is_none();
+        let is_founding = self.is_founding();
+        if is_lost && is_founding {
+            self.lost = Some(seats.clone());
+        }
+        let founds = is_founding && !self.config.planted.has(PlantedBug::FoundAgain);
+        let is_given_up = self.is_given_up(seats);
+        let may_learn = founds || is_given_up || !self.is_hosting();
+        let Some(news) = news.filter(|_| !is_lost && may_learn) else {
+            return;
+        };
+        self.take_seats(cx, news);
+        if is_given_up && self.is_hosting() {
+            let text = "an operator has recovered the cluster's record by force without the nodes that this \
+                        one coordinates with: they follow the recovered record from now on. What they took \
+                        since then for partitions that were recovered as well is on their disks only";
+            cx.report(Level::Error, None, text.to_owned());
+            self.resign(out);
+        }
+        if is_founding {
+            let text = "this node's disk is empty, and others know it as a part of their cluster: it \
+                        founds no other one";
+            cx.report(Level::Warning, None, text.to_owned());
+            self.resign(out);
+        }
+        // Whoever is asked now may coordinate: it need not keep the record itself.
+        if !self.search.is_asking() && self.search.found().is_none() {
+            self.seek(cx, out);
+        }
+    }
+
+    /// A node can be asked in this version of the protocol, or no more.
+    pub fn on_reachable(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: NodeId,
+        version: Option<Version>,
+        out: &mut MetadataQuorumOutputs,
+    ) {
+        match version {
+            Some(version) => self.reachable.insert(node, version),
+            None => self.reachable.remove(&node),
+        };
+        self.on_link(cx, node, version, out);
+    }
+
+    /// Everything up to a ticket is durable in this node's journal.
+    pub fn on_durable(&mut self, up_to: Ticket, out: &mut MetadataQuorumOutputs) {
+        if let Role::Hosting(hosting) = &mut self.role {
+            hosting.on_durable(up_to, out);
+        }
+    }
+
+    /// Sends what was held back to be batched.
+    pub fn flush(&mut self, cx: &mut Context<'_>, out: &mut MetadataQuorumOutputs) {
+        self.with_sequencer(cx, out, Sequencer::flush);
+    }
+
+    /// When [`Self::on_timer`] wants to be called.
+    pub fn deadline(&self) -> Option<Time> {
+        let hosted = match &self.role {
+            Role::Hosting(hosting) => hosting.deadline(),
+            _ => self.sequencer().and_then(Sequencer::deadline),
+        };
+        [hosted, self.search.deadline(), self.stands_at].into_iter().flatten().min()
+    }
+
+    /// Some time has passed.
+    pub fn on_timer(&mut self, cx: &mut Context<'_>, out: &mut MetadataQuorumOutputs) {
+        let now = cx.now;
+        self.with_sequencer(cx, out, |sequencer, said| sequencer.on_timer(now, said));
+        self.look_after(cx, out);
+        let step = self.search.on_timer(cx.now, cx.random);
+        self.take_step(cx, step, out);
+        if self.stands_at.is_some_and(|time| time <= cx.now) {
+            self.stands_at = None;
+            self.stand(cx, out);
+        }
+    }
+
+    /// Asserts what has to hold after every step.
+    ///
+    /// # Panics
+    /// When something does not.
+    pub fn assert_sound(&self) {
+        self.coordinator().into_iter().for_each(Coordinator::assert_sound);
+        self.sequencer().into_iter().for_each(Sequencer::assert_sound);
+        assert!(!self.is_hosting() || !self.is_seeking(), "who coordinates looks for nobody");
+    }
+
+    /// Begins to look for whoever coordinates.
+    fn seek(&mut self, cx: &mut Context<'_>, out: &mut MetadataQuorumOutputs) {
+        let step = self.search.begin(cx.now, cx.random);
+        self.take_step(cx, Some(step), out);
+    }
+
+    fn take_step(
+        &mut self,
+        cx: &mut Context<'_>,
+        step: Option<Step>,
+        out: &mut MetadataQuorumOutputs,
+    ) {
+        match step {
+            None => {}
+            Some(Step::Ask(address)) => out.push(MetadataQuorumOutput::Ask(address)),
+            Some(Step::Wait) => {
+                self.stands_at = None;
+                self.miss_coordinator(cx);
+            }
+            Some(Step::Leaderless) => {
+                self.miss_coordinator(cx);
+                let rank = self.seats.as_ref().and_then(|seats| seats.rank(self.config.member));
+                if let Some(rank) = rank.filter(|_| self.role == Role::Follower)
+                    && self.stands_at.is_none()
+                    && !self.awaits_seed()
+                {
+                    // Who would be alone in the council waits for nobody.
+                    let others = self.seats.iter().any(|seats| seats.members.len() > 1);
+                    let pause = TURN * rank as u32 + cx.random.between(Duration::ZERO, TURN / 4);
+                    let stands_at = if others { cx.now + pause } else { cx.now };
+                    self.stands_at = Some(stands_at.max(self.yields_until));
+                }
+            }
+        }
+    }
+
+    /// Keeps in mind who keeps the record, beyond this life of the node.
+    fn take_seats(&mut self, cx: &mut Context<'_>, seats: Voters) {
+        if self.config.writes {
+            let value = MetadataEntry::Council(seats.clone()).value();
+            self.notes.put(Name::Council.key(), Some(value));
+            self.write_notes(cx);
+        }
+        self.seats = Some(seats);
+        self.locate_members();
+    }
+}

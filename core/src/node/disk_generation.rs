@@ -1,0 +1,34 @@
+//! The stamps of a node's disk: they are written to the disk, and replicas wait until the record
+//! knows the newest one.
+
+use super::Body;
+use crate::cluster::{AgentEvent, DiskGeneration};
+use crate::io::{Context, Ticket};
+
+impl Body {
+    /// The agent says something of this node's disk.
+    pub(super) fn on_disk_event(&mut self, cx: &mut Context<'_>, event: &AgentEvent) {
+        match event {
+            AgentEvent::Stamp { kept } => self.note_stamps(cx, kept),
+            AgentEvent::DiskSetBack => self.storage.mark_set_back(),
+            _ => {}
+        }
+        if self.agent.is_disk_known() {
+            for ((caller, _), (request, payload)) in std::mem::take(&mut self.waiting) {
+                self.ask_replica(cx, caller, request, payload);
+            }
+        }
+    }
+
+    fn note_stamps(&mut self, cx: &mut Context<'_>, kept: &[DiskGeneration]) {
+        self.council.note_stamps(cx, kept);
+        self.stamped_at = Some(cx.tickets.appended);
+    }
+
+    /// Everything up to a ticket is durable: stamps may be, too.
+    pub(super) fn on_stamps_durable(&mut self, up_to: Ticket) {
+        if self.stamped_at.take_if(|ticket| *ticket <= up_to).is_some() {
+            self.agent.on_stamped();
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! A day of operations on real processes. A cluster begins with one node, and an operator takes the steps of
+//! `docs/operations.md` in an order that follows from a seed, while a service decides in each log. After each step
+//! the cluster has to be whole and every service has to commit. At the end everything that was acknowledged is read
+//! back under its log's name, and the nodes keep no more than they need.
+//!
+//! `cargo test` runs a minute of it. An hour: `cargo test -p waltz-e2e-tests --test day -- --duration 1h --seed 7`
+
+mod checks;
+mod database;
+#[path = "../shared/first_release.rs"]
+mod first_release;
+mod service;
+mod site;
+#[path = "../shared/small_disk.rs"]
+mod small_disk;
+mod steps;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use clap::Parser;
+use service::Service;
+use site::Site;
+use steps::Step;
+use waltz_core::cluster::DEFAULT_LOG;
+use waltz_core::text::duration::parse_duration;
+use waltz_core::time::Random;
+
+/// How long anything may take to come about.
+const PATIENCE: Duration = Duration::from_secs(90);
+/// How often the operator looks whether it has.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Parser)]
+struct Arguments {
+    /// No step begins after this time.
+    #[arg(long, default_value = "1m", value_parser = parse_duration)]
+    duration: Duration,
+    /// What the steps follow from. With an even one, the cluster begins with data of the first release. With 0,
+    /// 1, 4, 5 and so on, its nodes write the archive by themselves.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// These steps in this order, in place of random ones.
+    #[arg(long, value_delimiter = ',')]
+    steps: Vec<Step>,
+    /// How many logs the step `churn` makes and deletes.
+    #[arg(long, default_value_t = 20)]
+    churn: u32,
+    /// Only if this test's name has these letters, as with other tests.
+    filter: Option<String>,
+}
+
+/// A cluster, and all that its operator knows of it.
+struct Day {
+    site: Site,
+    /// The service of each log, by the name that the log has now.
+    services: BTreeMap<String, Service>,
+    random: Random,
+    /// How many names were made up.
+    names: u32,
+    /// How often the cluster's record was lost.
+    losses: u32,
+    churn: u32,
+}
+
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    let arguments = Arguments::parse();
+    if arguments.filter.as_deref().is_some_and(|filter| !"day".contains(filter)) {
+        return Ok(());
+    }
+    let directory = tempfile::Builder::new().prefix("waltz-day").tempdir()?;
+    let lived = live(directory.path(), &arguments).await;
+    let seed = arguments.seed;
+    lived.with_context(|| format!("seed {seed}; the logs are in {}", directory.keep().display()))
+}
+
+async fn live(directory: &Path, arguments: &Arguments) -> anyhow::Result<()> {
+    let began = Instant::now();
+    let (is_old, archives) = (arguments.seed.is_multiple_of(2), arguments.seed % 4 < 2);
+    let site = Site::found(directory, is_old, archives).await?;
+    let (services, random) = (BTreeMap::new(), Random::new(arguments.seed));
+    let mut day = Day { site, services, random, names: 0, losses: 0, churn: arguments.churn };
+    day.until_whole().await?;
+    day.serve(DEFAULT_LOG).await?;
+    let (mut chosen, mut taken) = (arguments.steps.iter().copied(), 0);
+    while let Some(step) = match arguments.steps.is_empty() {
+        true => (began.elapsed() < arguments.duration).then(|| day.draw()),
+        false => chosen.next(),
+    } {
+        let (seconds, nodes) = (began.elapsed().as_secs(), day.site.numbers());
+        say(&format!("{seconds:>5} s  {step:?} on nodes {nodes:?}"));
+        if let Err(error) = day.take(step).await {
+            day.site.save_metrics().await;
+            return Err(error.context(format!("{step:?} fails")));
+        }
+        taken += 1;
+    }
+    let committed = day.audit().await?;
+    day.until_lean().await?;
+    day.end().await?;
+    say(&format!("{taken} steps; {committed} acknowledged transactions are in their logs"));
+    Ok(())
+}
+
+/// Looks again and again until something is so, or fails with what the last look found.
+async fn until<T>(mut look: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let began = Instant::now();
+    loop {
+        match look().await {
+            Err(_) if began.elapsed() < PATIENCE => tokio::time::sleep(LOOK_EVERY).await,
+            found => return found,
+        }
+    }
+}
+
+#[expect(clippy::print_stdout, reason = "tests without a harness say themselves how they went")]
+fn say(line: &str) {
+    println!("{line}");
+}

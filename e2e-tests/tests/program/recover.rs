@@ -1,0 +1,167 @@
+//! Tests `waltz recover`, and recoveries after restarts, missed changes and moves to other addresses.
+
+use std::net::Ipv4Addr;
+use std::path::Path;
+
+use waltz_databases::Held;
+
+use super::archive_follow::{append, log, wait_until};
+use super::metadata_copy::{run, run_soon, said, start};
+use super::restore::{Site, identity};
+use super::support::{Node, assert_fails, json_lines, stdout};
+
+/// Three voters, with one transaction on all replicas of `default` and of `orders`.
+fn voters(directory: &Path) -> [Node; 3] {
+    let first = start(directory, 1, &["--partitions=1", "--replicas=3"]);
+    let [second, third] =
+        [2, 3].map(|node| start(directory, node, &["--coordinator", &first.address]));
+    wait_until(
+        || said(directory, 1, "nodes 1, 2 and 3 keep the cluster's record"),
+        "all three vote",
+    );
+    append(&first, 0, 1);
+    create(&first, "orders", "old");
+    until_level(&first);
+    [first, second, third]
+}
+
+fn create(node: &Node, name: &str, data: &str) {
+    run(node, ["admin", "log", "create", name, "--partitions=1"]);
+    run(node, ["append", "--log", name, "--partition=0", "--data", data]);
+}
+
+fn until_level(node: &Node) {
+    let is_level = || {
+        let status = json_lines(&node.run(["status", "--json"])).remove(0);
+        let mut replicas = status["partitions"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .flat_map(|one| one["replicas"].as_array().unwrap());
+        replicas.all(|replica| replica["state"] == "joined" && replica["lag"] == 0)
+    };
+    wait_until(is_level, "all replicas have everything");
+}
+
+fn data_of(node: &Node, name: &str) -> String {
+    let output = node.run(["feed", "--log", name, "--partition=0", "--data", "--json"]);
+    json_lines(&output).iter().map(|line| line["data"].as_str().unwrap()).collect()
+}
+
+#[test]
+fn the_diagnosis_names_the_step_and_only_named_nodes_are_given_up() {
+    let directory = tempfile::tempdir().unwrap();
+    let [first, second, third] = voters(directory.path());
+    assert!(run(&first, ["recover"]).contains("nothing has to be recovered"));
+    drop((second, third));
+    let output = first.run(["recover", "--apply", "--lost=2", "--yes"]);
+    assert!(
+        !output.status.success() && stdout(&output).contains("waltz recover --apply --lost 2,3"),
+        "{output:?}"
+    );
+    assert_fails(
+        &first.run(["recover", "--apply", "--lost=2,3", "--yes"]),
+        0,
+        "keep the nodes that were given up stopped",
+    );
+    assert_eq!((log(&first, 0).len(), data_of(&first, "orders")), (1, "old".to_owned()));
+
+    run(&first, ["admin", "cluster", "delete", "--yes"]);
+    assert_eq!(json_lines(&first.run(["recover", "--json"]))[0]["problem"], "metadata_lost");
+    run(&first, ["recover", "--apply", "--yes"]);
+    assert_eq!(data_of(&first, "orders"), "old");
+}
+
+#[test]
+fn a_survivor_that_was_restarted_recovers_the_metadata_with_a_partition() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(voters(directory.path()));
+    let first = start(directory.path(), 1, &[]);
+    let diagnosis = json_lines(&first.run(["recover", "--json"]));
+    run(
+        &first,
+        [
+            "admin",
+            "partition",
+            "recover",
+            "--log=orders",
+            "--partition=0",
+            "--survivors=1",
+            "--yes",
+        ],
+    );
+    assert_eq!(data_of(&first, "orders"), "old");
+    assert_eq!(diagnosis[0]["missing"], serde_json::json!([2, 3]));
+    assert_eq!(json_lines(&first.run(["recover", "--json"]))[0]["problem"], "no_partition_quorum");
+}
+
+#[test]
+fn renames_and_a_deletion_that_the_survivor_missed_come_back_from_another_disk() {
+    let directory = tempfile::tempdir().unwrap();
+    let [first, second, third] = voters(directory.path());
+    create(&first, "next", "new");
+    create(&first, "drafts", "draft");
+    let fourth = start(directory.path(), 4, &["--coordinator", &first.address]);
+    for name in ["default", "orders", "next", "drafts"] {
+        run_soon(
+            &first,
+            ["admin", "partition", "assign", "--log", name, "--partition=0", "--set=4"],
+        );
+    }
+    run_soon(&third, ["admin", "log", "describe", "drafts"]);
+    drop(third);
+    run(&first, ["admin", "log", "alter", "orders", "--rename=previous"]);
+    run(&first, ["admin", "log", "delete", "drafts", "--yes"]);
+    run(&first, ["admin", "log", "alter", "next", "--rename=orders", "--timeout=60s"]);
+    wait_until(|| data_of(&fourth, "orders") == "new", "node 4 has heard of it");
+    drop((first, second));
+
+    let third = start(directory.path(), 3, &["--coordinator", &fourth.address]);
+    run(&third, ["admin", "cluster", "recover", "--survivors=3", "--yes"]);
+    assert_eq!(["orders", "previous"].map(|name| data_of(&third, name)), ["new", "old"]);
+    assert!(!run(&third, ["admin", "log", "list"]).contains("drafts"));
+}
+
+#[test]
+fn voters_at_new_addresses_meet_through_a_node_that_is_no_voter() {
+    let directory = tempfile::tempdir().unwrap();
+    let before = voters(directory.path());
+    let fourth = start(directory.path(), 4, &["--coordinator", &before[0].address]);
+    run_soon(&fourth, ["admin", "log", "describe", "orders"]);
+    drop(before);
+    let _moved =
+        [1, 2, 3].map(|node| start(directory.path(), node, &["--coordinator", &fourth.address]));
+    run_soon(&fourth, ["admin", "partition", "region", "--partition=0", "--to=elsewhere"]);
+    assert_eq!(data_of(&fourth, "orders"), "old");
+}
+
+#[test]
+fn a_node_that_once_ran_alone_serves_nothing_while_its_coordinator_is_down() {
+    let directory = tempfile::tempdir().unwrap();
+    append(&start(directory.path(), 7, &["--partitions=1"]), 0, 1);
+    let silent = Held::new(Ipv4Addr::LOCALHOST.into()).unwrap();
+    let node =
+        start(directory.path(), 7, &[&format!("--coordinator=127.0.0.1:{}", silent.number())]);
+    assert!(
+        !node
+            .run(["append", "--partition=0", "--data=lost later", "--timeout=3s"])
+            .status
+            .success()
+    );
+    wait_until(|| said(directory.path(), 7, "has a cluster of its own"), "it says why");
+    drop(node);
+    assert_eq!(log(&start(directory.path(), 7, &[]), 0).len(), 1);
+}
+
+#[test]
+fn an_append_may_name_a_mark_from_before_a_fork() {
+    let site = Site::new();
+    let (old, new, archive) = (site.archiving("old"), site.plain("new"), site.archive("old"));
+    append(&old, 0, 5);
+    site.until_whole("old", 5);
+    run(&new, ["restore", &archive]);
+    append(&new, 0, 2);
+    let [before, beyond] = [2, 5].map(|mark| format!("--at={mark}@{}", identity(&archive)));
+    run(&new, ["append", "--partition=0", "--data=x", &before]);
+    assert_fails(&new.run(["append", "--partition=0", "--data=x", &beyond]), 1, "forked after 4");
+}

@@ -1,0 +1,64 @@
+//! One instance of the service: a client of the checked load that applies the log to a database.
+
+use std::process::ExitCode;
+
+use clap::Args;
+use sqlx::{MySqlPool, PgPool, SqlitePool};
+use waltz_bench::checked::Counters;
+use waltz_bench::checked::client::{self, ClientArgs};
+use waltz_client::{CallbackError, PartitionId, Transaction};
+use waltz_sql::{SqlApply, SqlCallbacks, sqlx};
+
+use super::ledger::{Book, COUNTERS, Ledger};
+
+/// How an instance ends whose database and log don't fit.
+const BROKEN: i32 = 3;
+
+#[derive(Debug, Args)]
+pub(crate) struct InstanceArgs {
+    /// The database.
+    #[arg(long)]
+    url: String,
+
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// A transaction does not fit its database: nothing can go on.
+pub(crate) fn give_up(transaction: &Transaction, error: &CallbackError) {
+    let (partition, id) = (transaction.partition(), transaction.id());
+    tracing::error!("{partition} {id} can't be applied: {error}");
+    std::process::exit(BROKEN);
+}
+
+pub(crate) fn run(args: &InstanceArgs) -> anyhow::Result<ExitCode> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    runtime.block_on(async {
+        let url = args.url.as_str();
+        match url.split(':').next() {
+            Some("postgres") => serve(args, PgPool::connect_lazy(url)?).await,
+            Some("mysql") => serve(args, MySqlPool::connect_lazy(url)?).await,
+            _ => serve(args, SqlitePool::connect_lazy(url)?).await,
+        }
+    })
+}
+
+async fn serve<B: Book>(args: &InstanceArgs, book: B) -> anyhow::Result<ExitCode>
+where
+    Ledger: SqlApply<B::Database>,
+{
+    let callbacks = SqlCallbacks::new(book.pool(), Ledger);
+    callbacks.migrate().await?;
+    client::run(&args.client, callbacks, Applied(book), COUNTERS).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The counters in the database.
+#[derive(Clone)]
+struct Applied<B>(B);
+
+impl<B: Book> Counters for Applied<B> {
+    async fn value(&self, partition: PartitionId, counter: u32) -> Result<u64, CallbackError> {
+        Ok(self.0.value(partition, counter).await? as u64)
+    }
+}

@@ -1,0 +1,161 @@
+//! The service's database: the counters of a checked load, and a note of every transaction that was applied.
+//!
+//! If a transaction is applied twice, out of order, or after a change that it should have conflicted with, it
+//! does not fit its counter, and the service stops.
+
+use std::future::Future;
+
+use sqlx::{MySql, MySqlPool, PgPool, Postgres, Row, Sqlite, SqlitePool};
+use waltz_bench::checked::Step;
+use waltz_client::{CallbackError, Mark, PartitionId, Transaction, TransactionId};
+use waltz_sql::{Connection, SqlApply, SqlDatabase, sqlx};
+
+/// How many partitions there are.
+pub(crate) const PARTITIONS: u32 = 4;
+/// How many counters each has.
+pub(crate) const COUNTERS: u32 = 250;
+
+/// A counter's number in the database.
+fn number(partition: PartitionId, counter: u32) -> i64 {
+    i64::from(partition.0 * COUNTERS + counter)
+}
+
+/// What the note of a transaction says: no other one takes this counter to this value.
+pub(crate) async fn note_of(transaction: &Transaction) -> Result<i64, CallbackError> {
+    let Step { counter, value, .. } = step_of(transaction).await?;
+    Ok(value as i64 * i64::from(COUNTERS) + i64::from(counter))
+}
+
+async fn step_of(transaction: &Transaction) -> Result<Step, CallbackError> {
+    Step::decode(&transaction.bytes().await?).ok_or_else(|| "it is no step".into())
+}
+
+/// Applies steps.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Ledger;
+
+/// The ledger's tables, in whichever database.
+pub(crate) trait Book: Clone + Send + Sync + 'static {
+    type Database: SqlDatabase;
+
+    /// Makes the tables and the counters.
+    fn create(&self) -> impl Future<Output = sqlx::Result<()>> + Send;
+    /// What a counter is.
+    fn value(
+        &self,
+        partition: PartitionId,
+        counter: u32,
+    ) -> impl Future<Output = sqlx::Result<i64>> + Send;
+    /// What all counters come to.
+    fn total(&self) -> impl Future<Output = sqlx::Result<i64>> + Send;
+    /// The notes of a partition from an id on, in the order of ids, so many at most.
+    fn notes(
+        &self,
+        partition: PartitionId,
+        after: Mark,
+        limit: i64,
+    ) -> impl Future<Output = sqlx::Result<Vec<(TransactionId, i64)>>> + Send;
+    /// The pool itself.
+    fn pool(&self) -> sqlx::Pool<Self::Database>;
+}
+
+macro_rules! ledger {
+    ($database:ty, $pool:ty, $argument:literal) => {
+        ledger!(@ $database, $pool,
+            concat!("SELECT value FROM counters WHERE counter = ", $argument, "1"),
+            concat!("UPDATE counters SET value = ", $argument, "1 WHERE counter = ", $argument, "2"),
+            concat!("INSERT INTO notes (part, id, operation) VALUES (",
+                $argument, "1, ", $argument, "2, ", $argument, "3)"),
+            concat!("SELECT id, operation FROM notes WHERE part = ", $argument, "1 AND id >= ",
+                $argument, "2 ORDER BY id LIMIT ", $argument, "3"));
+    };
+    (@ $database:ty, $pool:ty, $read:expr, $write:expr, $note:expr, $notes:expr) => {
+        impl SqlApply<$database> for Ledger {
+            async fn apply(
+                &self,
+                transaction: &Transaction,
+                connection: &mut Connection<'_, $database>,
+            ) -> Result<(), CallbackError> {
+                let (partition, id) = (transaction.partition(), transaction.id().0 as i64);
+                let Step { counter, value, .. } = step_of(transaction).await?;
+                let (counter, value) = (number(partition, counter), value as i64);
+                let row = connection.fetch_one(sqlx::query($read).bind(counter)).await?;
+                let before: i64 = row.try_get(0)?;
+                if value != before + 1 {
+                    return Err(format!("counter {counter} goes from {before} to {value}").into());
+                }
+                connection.execute(sqlx::query($write).bind(value).bind(counter)).await?;
+                let note = sqlx::query($note).bind(i64::from(partition.0)).bind(id);
+                let note = note.bind(note_of(transaction).await?);
+                connection.execute(note).await?;
+                Ok(())
+            }
+
+            fn uncaught_exception(&self, transaction: &Transaction, error: &CallbackError) {
+                super::instance::give_up(transaction, error);
+            }
+        }
+
+        impl Book for $pool {
+            type Database = $database;
+
+            async fn create(&self) -> sqlx::Result<()> {
+                for table in TABLES {
+                    sqlx::query(table).execute(self).await?;
+                }
+                for counter in 0..PARTITIONS * COUNTERS {
+                    let counter = sqlx::AssertSqlSafe(format!(
+                        "INSERT INTO counters (counter, value) VALUES ({counter}, 0)"
+                    ));
+                    sqlx::query(counter).execute(self).await?;
+                }
+                Ok(())
+            }
+
+            async fn value(&self, partition: PartitionId, counter: u32) -> sqlx::Result<i64> {
+                let read = sqlx::query($read).bind(number(partition, counter));
+                read.fetch_one(self).await?.try_get(0)
+            }
+
+            async fn total(&self) -> sqlx::Result<i64> {
+                let rows = sqlx::query("SELECT value FROM counters").fetch_all(self).await?;
+                rows.iter().map(|row| row.try_get::<i64, _>(0)).sum()
+            }
+
+            async fn notes(
+                &self,
+                partition: PartitionId,
+                after: Mark,
+                limit: i64,
+            ) -> sqlx::Result<Vec<(TransactionId, i64)>> {
+                let first = after.next().0 as i64;
+                let notes =
+                    sqlx::query($notes).bind(i64::from(partition.0)).bind(first).bind(limit);
+                let rows = notes.fetch_all(self).await?;
+                let note = |row: &<$database as sqlx::Database>::Row| {
+                    Ok((TransactionId(row.try_get::<i64, _>(0)? as u64), row.try_get(1)?))
+                };
+                rows.iter().map(note).collect()
+            }
+
+            fn pool(&self) -> sqlx::Pool<$database> {
+                self.clone()
+            }
+        }
+    };
+}
+
+/// No key on notes: one that came twice is to be seen.
+const TABLES: [&str; 3] = [
+    "CREATE TABLE counters (counter BIGINT NOT NULL PRIMARY KEY, value BIGINT NOT NULL)",
+    "CREATE TABLE notes (part BIGINT NOT NULL, id BIGINT NOT NULL, operation BIGINT NOT NULL)",
+    "CREATE INDEX notes_by_id ON notes (part, id)",
+];
+
+ledger!(Postgres, PgPool, "$");
+ledger!(Sqlite, SqlitePool, "?");
+ledger!(@ MySql, MySqlPool,
+    "SELECT value FROM counters WHERE counter = ?",
+    "UPDATE counters SET value = ? WHERE counter = ?",
+    "INSERT INTO notes (part, id, operation) VALUES (?, ?, ?)",
+    "SELECT id, operation FROM notes WHERE part = ? AND id >= ? ORDER BY id LIMIT ?");

@@ -1,0 +1,159 @@
+//! Shortcuts: a node hands its frames to a reader in its own process through memory.
+//!
+//! The connection is made over a socket like any other, with its handshake and its rights, and ends with that socket.
+//! Only the frames from the accepting end take the shortcut. So a feed costs the node's loop no copy, no encryption
+//! and no system call. The reader is in no hurry: it rests after it has taken records, and is then woken for replies
+//! only, or for many records.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use waltz_core::wire::Frame;
+
+/// For how long a reader rests after it has taken records.
+const REST: Duration = Duration::from_millis(5);
+/// So many bytes end its rest.
+const PLENTY_BYTES: usize = 512 << 10;
+
+/// The shortcuts that dialling ends of this process offer, until their other ends take them.
+static OFFERED: Mutex<BTreeMap<Ends, Arc<InProcessTransport>>> = Mutex::new(BTreeMap::new());
+
+/// The addresses of a socket's two ends. No other socket of the machine has both.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Ends {
+    dialing: SocketAddr,
+    accepting: SocketAddr,
+}
+
+impl Ends {
+    /// A listener of IPv6 has its own way to write an address of IPv4.
+    pub(super) fn new(dialing: SocketAddr, accepting: SocketAddr) -> Self {
+        let plain = |end: SocketAddr| SocketAddr::new(end.ip().to_canonical(), end.port());
+        Self { dialing: plain(dialing), accepting: plain(accepting) }
+    }
+}
+
+/// The frames on their way.
+#[derive(Debug, Default)]
+pub(super) struct InProcessTransport(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    frames: Vec<Frame>,
+    bytes: usize,
+    /// Whether any of them carries no records.
+    has_reply: bool,
+    is_resting: bool,
+    reader: Option<Waker>,
+}
+
+impl State {
+    fn is_due(&self) -> bool {
+        !self.frames.is_empty() && !self.is_resting || self.has_reply || self.bytes >= PLENTY_BYTES
+    }
+}
+
+/// Nothing panics while it holds one of these locks.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl InProcessTransport {
+    /// The shortcut of an accepted connection, if its other end has offered one.
+    pub(super) fn take(ends: Ends) -> Option<Arc<Self>> {
+        lock(&OFFERED).remove(&ends)
+    }
+
+    /// How many bytes the reader has not taken.
+    pub(super) fn bytes(&self) -> usize {
+        lock(&self.0).bytes
+    }
+
+    /// Passes frames on.
+    pub(super) fn pass(&self, frames: impl Iterator<Item = Frame>) {
+        let mut state = lock(&self.0);
+        for frame in frames {
+            state.bytes += frame.encoded_bytes();
+            state.has_reply |= frame.payload.is_empty();
+            state.frames.push(frame);
+        }
+        let reader = if state.is_due() { state.reader.take() } else { None };
+        drop(state);
+        reader.into_iter().for_each(Waker::wake);
+    }
+}
+
+/// The reader's end of a shortcut.
+#[derive(Debug)]
+pub(super) struct Offer {
+    ends: Ends,
+    shortcut: Arc<InProcessTransport>,
+}
+
+impl Offer {
+    /// Offers a shortcut to the other end, which may be another process and never take it.
+    pub(super) fn new(ends: Ends) -> Self {
+        let shortcut = Arc::<InProcessTransport>::default();
+        lock(&OFFERED).insert(ends, shortcut.clone());
+        Self { ends, shortcut }
+    }
+
+    /// Waits until frames are due. It may be dropped meanwhile.
+    pub(super) async fn due(&self) {
+        let due = || {
+            poll_fn(|cx| {
+                let mut state = lock(&self.shortcut.0);
+                if state.is_due() {
+                    return Poll::Ready(());
+                }
+                state.reader = Some(cx.waker().clone());
+                Poll::Pending
+            })
+        };
+        let is_resting = lock(&self.shortcut.0).is_resting;
+        if is_resting {
+            let _ = tokio::time::timeout(REST, due()).await;
+            lock(&self.shortcut.0).is_resting = false;
+        }
+        due().await;
+    }
+
+    /// Takes all frames that were passed on.
+    pub(super) fn frames(&self) -> Vec<Frame> {
+        let mut state = lock(&self.shortcut.0);
+        let is_resting = state.frames.last().is_some_and(|last| !last.payload.is_empty());
+        std::mem::replace(&mut *state, State { is_resting, ..State::default() }).frames
+    }
+}
+
+impl Drop for Offer {
+    fn drop(&mut self) {
+        lock(&OFFERED).remove(&self.ends);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+    use crate::net::tests::frame;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_reader_rests_after_records_unless_a_reply_or_plenty_comes() {
+        let [here, there] = ["192.0.2.1:1", "[::ffff:192.0.2.1]:2"].map(|end| end.parse().unwrap());
+        let offer = Offer::new(Ends::new(here, there));
+        let shortcut =
+            InProcessTransport::take(Ends::new(here, "192.0.2.1:2".parse().unwrap())).unwrap();
+        let (soon, late) = (Duration::ZERO, REST);
+        for (bytes, waits) in [(9, soon), (9, late), (PLENTY_BYTES, soon), (0, soon), (9, soon)] {
+            let began = Instant::now();
+            tokio::join!(biased; offer.due(), async { shortcut.pass([frame(0, bytes)].into_iter()) });
+            assert_eq!((began.elapsed(), offer.frames()), (waits, vec![frame(0, bytes)]));
+        }
+    }
+}

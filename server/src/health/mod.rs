@@ -1,0 +1,100 @@
+//! The health endpoint: it tells operators over HTTP whether the node lives, whether it is ready,
+//! and what it counts.
+//!
+//! ```text
+//!   GET /livez    the node's loop turns: it answered in time
+//!   GET /readyz   it is registered, everything assigned to it can be appended to, and its replicas have
+//!                 what they missed while it was away
+//!   GET /metrics  what it counts, as Prometheus reads it
+//! ```
+//!
+//! It tells of all shards of the process: one that is not ready is enough for the process not to be.
+//!
+//! The endpoint has a thread and a runtime of its own. It asks the node's loop, which answers
+//! between two turns; otherwise it costs the loop nothing, and if the loop hangs, the endpoint can
+//! still say so. It knows no secrets and changes nothing.
+
+mod port;
+mod routes;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use port::{ObserverPort, Watcher, observer};
+use waltz_archive::ArchiveStatistics;
+use waltz_runtime_tokio::JournalStatistics;
+use waltz_runtime_tokio::tls::{Tls, Validity};
+
+use crate::config::Settings;
+use crate::endpoint::Endpoint;
+use crate::listener::HttpListener;
+
+/// How long a connection may say nothing.
+const SILENCE: Duration = Duration::from_secs(30);
+
+/// A socket on which the endpoint will answer.
+#[derive(Debug)]
+pub struct HealthListener(Endpoint);
+
+/// What the endpoint tells of.
+#[derive(Debug)]
+struct Told {
+    cluster: String,
+    /// The first one first.
+    shards: Vec<Watched>,
+    certificates: Vec<Tls>,
+}
+
+impl Told {
+    /// The time of the certificate that ends first.
+    fn certificate(&self) -> Option<Validity> {
+        self.certificates.iter().filter_map(Tls::validity).min_by_key(|validity| validity.until)
+    }
+}
+
+/// A shard of the process, and what is known beside what it says itself.
+#[derive(Debug)]
+pub struct Watched {
+    pub watcher: Watcher,
+    /// Counted from 0.
+    pub shard: u32,
+    /// Its number as a node.
+    pub node: u32,
+    pub data: PathBuf,
+    pub journal: Arc<JournalStatistics>,
+    pub archive: Option<Arc<ArchiveStatistics>>,
+}
+
+impl HealthListener {
+    /// Takes the address, so that one in use is found out before any data is touched.
+    ///
+    /// # Errors
+    /// When it can't be had.
+    pub fn bind(address: SocketAddr) -> anyhow::Result<Self> {
+        Endpoint::bind(address, "health checks").map(Self)
+    }
+
+    /// Where it listens; never port 0.
+    pub fn address(&self) -> SocketAddr {
+        self.0.address()
+    }
+
+    /// Answers from now on, as long as the process lives, so many connections at once.
+    ///
+    /// # Errors
+    /// When the operating system has no thread, or nothing that a runtime needs, to give.
+    pub fn start(
+        self,
+        settings: &Settings,
+        connections: u32,
+        shards: Vec<Watched>,
+        certificates: Vec<Tls>,
+    ) -> anyhow::Result<()> {
+        let told = Told { cluster: settings.cluster.name.clone(), shards, certificates };
+        self.0.serve("health", move |listener| async move {
+            routes::serve(HttpListener::open(listener, connections, SILENCE, None)?, told).await
+        })
+    }
+}

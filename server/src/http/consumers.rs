@@ -1,0 +1,50 @@
+//! Registers consumers, whom trims wait for, and removes them.
+
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use waltz_admin::values::log_mark::LogMark;
+use waltz_client::PartitionId;
+
+use super::callers::Caller;
+use super::query::Query;
+use super::refusal::Refusal;
+
+/// Notes how much of a log a consumer has applied.
+///
+/// # Errors
+/// What is wrong with the request, or why it can't be noted.
+pub(super) async fn advance(
+    caller: &Caller,
+    partition: PartitionId,
+    name: String,
+    request: &Parts,
+) -> Result<Response, Refusal> {
+    let mut query = Query::of(&request.uri);
+    let applied = query.one("applied", str::parse::<LogMark>)?;
+    query.end()?;
+    let Some(applied) = applied else {
+        return Err(Refusal::wrong("say how far it is, as in ?applied=17"));
+    };
+    let LogMark { mark, log } = caller.certain(applied)?;
+    match log {
+        Some(log) => caller.client.advance_consumer_of(partition, log, name, mark).await?,
+        None => caller.client.advance_consumer(partition, name, mark).await?,
+    }
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Waits for a consumer no more.
+///
+/// # Errors
+/// When there is none of this name, or it can't be removed now.
+pub(super) async fn remove(
+    caller: &Caller,
+    partition: PartitionId,
+    name: String,
+    request: &Parts,
+) -> Result<Response, Refusal> {
+    Query::of(&request.uri).end()?;
+    caller.client.remove_consumer(partition, name).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}

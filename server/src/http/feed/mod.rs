@@ -1,0 +1,310 @@
+//! Feeds: the committed transactions of one or several partitions, for as long as somebody reads them.
+//!
+//! A feed outlives servers: it waits for the next one and goes on. What it sends says where it stands, so
+//! that whoever has lost the connection goes on at any node, without a gap or a double.
+//!
+//! ```text
+//!   Feed (a partition each) ──▶ Follower ──▶ Writer (events or lines) ──▶ body, as fast as it is read
+//! ```
+
+mod marks;
+mod writer;
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::HeaderName;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures_util::stream::{self, Stream};
+use marks::{After, Marks};
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::time::{Instant, timeout, timeout_at};
+use waltz_admin::values::log_mark::{FeedFailure, LogMark};
+use waltz_client::{Feed, FeedError, FeedOptions, PartitionId, Transaction};
+use writer::Writer;
+
+use super::callers::Caller;
+use super::filter::Filter;
+use super::query::Query;
+use super::refusal::Refusal;
+use super::transaction_json::{Form, data_of};
+
+/// Something is sent at least this often: proxies close what is silent for longer.
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// A reader that takes nothing for so long stands still.
+const STANDSTILL: Duration = Duration::from_secs(2);
+/// Transactions of one partition that are sent together at most.
+const AT_ONCE: usize = 256;
+/// Most partitions of one feed.
+pub(super) const MOST_PARTITIONS: usize = 64;
+
+/// What a feed is to carry.
+#[derive(Debug)]
+pub(super) struct Plan {
+    after: After,
+    writer: Writer,
+    form: Form,
+    filter: Filter,
+}
+
+impl Plan {
+    /// Reads what is asked for: of this partition, or of those in the address.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub(super) fn read(request: &Parts, partition: Option<PartitionId>) -> Result<Self, Refusal> {
+        let mut query = Query::of(&request.uri);
+        let after = match partition {
+            Some(partition) => After::of_one(partition, &mut query, &request.headers)?,
+            None => After::of_several(&mut query, &request.headers)?,
+        };
+        let form = query.one("data", Form::read)?.unwrap_or_default();
+        let filter = Filter::read(&mut query)?;
+        let tells_progress = query.one("progress", str::parse)?.unwrap_or_default();
+        query.end()?;
+        Ok(Self { after, writer: Writer::for_whom(&request.headers, tells_progress), form, filter })
+    }
+
+    /// The partitions that it is about.
+    pub(super) fn partitions(&self) -> usize {
+        self.after.len()
+    }
+
+    /// Begins to answer, with as many places as it has partitions.
+    ///
+    /// # Errors
+    /// When it can't begin for a reason that stays.
+    pub(super) async fn start(
+        self,
+        caller: Arc<Caller>,
+        places: OwnedSemaphorePermit,
+    ) -> Result<Response, Refusal> {
+        let Self { after, mut writer, form, filter } = self;
+        let known = match caller.client.cluster().await.map_err(Refusal::from) {
+            Ok(view) => view.partitions,
+            Err(refusal) if refusal.passes => return Ok(come_again(writer, &refusal)),
+            Err(refusal) => return Err(refusal),
+        };
+        for partition in after.partitions() {
+            if known.iter().all(|known| known.partition != partition) {
+                return Err(FeedError::UnknownPartition(partition).into());
+            }
+        }
+        if let Some((partition, mark, error)) = after.ambiguous(&caller) {
+            writer.refuse(partition, mark, &error);
+            return Ok(respond(writer.head(), writer.take().into()));
+        }
+        let marks = match after.resolve(&caller).await {
+            Ok(marks) => marks,
+            Err(refusal) if refusal.passes => return Ok(come_again(writer, &refusal)),
+            Err(refusal) => return Err(refusal),
+        };
+        writer.begin(&marks);
+        let feeds = open_all(&caller, &marks, form, &filter);
+        let (out, chunks) = mpsc::channel(1);
+        let head = writer.head();
+        let sent = Instant::now();
+        let follower =
+            Follower { caller, marks, feeds, form, filter, writer, out, sent, _places: places };
+        tokio::spawn(follower.run());
+        Ok(respond(head, Body::from_stream(chunks_of(chunks))))
+    }
+
+    /// Has whoever asks for a feed ask again in a moment. A browser would not after an error.
+    pub(super) fn put_off(self, why: &Refusal) -> Response {
+        come_again(self.writer, why)
+    }
+}
+
+fn come_again(mut writer: Writer, why: &Refusal) -> Response {
+    writer.pause(&why.body.error);
+    respond(writer.head(), writer.take().into())
+}
+
+fn respond(kind: &'static str, body: Body) -> Response {
+    // nginx would hold events back to send more of them at once.
+    let unbuffered = (HeaderName::from_static("x-accel-buffering"), "no");
+    ([(CONTENT_TYPE, kind), unbuffered], body).into_response()
+}
+
+fn chunks_of(
+    mut chunks: mpsc::Receiver<Bytes>,
+) -> impl Stream<Item = Result<Bytes, Infallible>> + Send {
+    stream::poll_fn(move |cx| chunks.poll_recv(cx).map(|chunk| chunk.map(Ok)))
+}
+
+fn open_all(caller: &Caller, marks: &Marks, form: Form, filter: &Filter) -> Vec<Feed> {
+    marks.iter().map(|(partition, mark)| open(caller, partition, mark, form, filter)).collect()
+}
+
+fn open(
+    caller: &Caller,
+    partition: PartitionId,
+    LogMark { mark, log }: LogMark,
+    form: Form,
+    filter: &Filter,
+) -> Feed {
+    let options = match form {
+        Form::Absent => FeedOptions::new().headers_only(),
+        Form::Readable | Form::Base64 => FeedOptions::new(),
+    };
+    let options = match log {
+        Some(log) => options.log(log),
+        None => options,
+    };
+    let options = filter.index_query().into_iter().fold(options, FeedOptions::query);
+    let options = if filter.with_readers() { options.with_readers() } else { options };
+    caller.client.feed_with(partition, mark, options)
+}
+
+/// A feed under way.
+struct Follower {
+    caller: Arc<Caller>,
+    /// Everything up to here was written, or is not wanted.
+    marks: Marks,
+    feeds: Vec<Feed>,
+    form: Form,
+    filter: Filter,
+    writer: Writer,
+    out: mpsc::Sender<Bytes>,
+    /// When something was sent last.
+    sent: Instant,
+    _places: OwnedSemaphorePermit,
+}
+
+/// What has come, and the end of a partition's feed if that has come, too.
+struct Come {
+    transactions: Vec<Transaction>,
+    ended: Option<(usize, FeedError)>,
+}
+
+impl Follower {
+    /// Writes until nobody reads any more, or nothing more can come.
+    async fn run(mut self) {
+        let out = self.out.clone();
+        tokio::select! {
+            () = out.closed() => {}
+            () = self.follow() => {}
+        }
+    }
+
+    async fn follow(&mut self) {
+        loop {
+            // All that they have given out was written.
+            self.feeds.iter().for_each(|feed| self.marks.pass(feed));
+            if !(self.send().await && self.until_taken().await) {
+                return;
+            }
+            let come = poll_fn(|cx| gather(&mut self.feeds, cx));
+            let Ok(Come { transactions, ended }) = timeout_at(self.sent + KEEP_ALIVE, come).await
+            else {
+                continue;
+            };
+            for transaction in &transactions {
+                if let Err(error) = self.write(transaction).await {
+                    return self.end(transaction.partition(), &error).await;
+                }
+            }
+            match ended {
+                None => {}
+                // Nobody could be asked for a while. The next server will answer.
+                Some((at, FeedError::TimedOut(_))) if !self.caller.client.is_spent() => {
+                    let partition = self.feeds[at].partition();
+                    self.marks.learn(&self.feeds[at]);
+                    let mark = self.marks.of(partition);
+                    self.feeds[at] = open(&self.caller, partition, mark, self.form, &self.filter);
+                }
+                Some((at, error)) => {
+                    return self.end(self.feeds[at].partition(), &error).await;
+                }
+            }
+        }
+    }
+
+    async fn write(&mut self, transaction: &Transaction) -> Result<(), FeedError> {
+        if self.filter.has(transaction) {
+            let data = data_of(transaction, self.form).await;
+            let data = data.map_err(|error| FeedError::Failed(error.to_string()))?;
+            self.marks.advance(transaction);
+            self.writer.write(transaction, &data, self.form, &self.marks);
+        } else {
+            self.marks.advance(transaction);
+        }
+        Ok(())
+    }
+
+    /// Hands over what was written. Whether somebody reads it.
+    async fn send(&mut self) -> bool {
+        let mut chunk = self.writer.take();
+        if chunk.is_empty() && self.sent.elapsed() >= KEEP_ALIVE {
+            // Perhaps much has come, and nothing of it was wanted.
+            self.writer.keep_alive(&self.marks);
+            chunk = self.writer.take();
+        }
+        if chunk.is_empty() {
+            return true;
+        }
+        let is_read = self.out.send(chunk).await.is_ok();
+        self.sent = Instant::now();
+        is_read
+    }
+
+    /// Waits until what was sent is on its way. Whether somebody reads it.
+    ///
+    /// Each feed holds several records, however long they are. So a reader that stands still has none meanwhile.
+    async fn until_taken(&mut self) -> bool {
+        if let Ok(room) = timeout(STANDSTILL, self.out.reserve()).await {
+            return room.is_ok();
+        }
+        self.feeds.drain(..).for_each(|feed| self.marks.learn(&feed));
+        let is_read = self.out.reserve().await.is_ok();
+        if is_read {
+            self.feeds = open_all(&self.caller, &self.marks, self.form, &self.filter);
+        }
+        is_read
+    }
+
+    async fn end(&mut self, partition: PartitionId, error: &FeedError) {
+        let fork =
+            self.feeds.iter().find(|feed| feed.partition() == partition).and_then(Feed::fork);
+        self.writer.end(
+            partition,
+            self.marks.of(partition).mark,
+            &FeedFailure { error: error.clone(), fork },
+        );
+        self.send().await;
+    }
+}
+
+/// Takes what has come, of each feed in turn.
+fn gather(feeds: &mut [Feed], cx: &mut Context<'_>) -> Poll<Come> {
+    let mut transactions = Vec::new();
+    for (at, feed) in feeds.iter_mut().enumerate() {
+        let most = transactions.len() + AT_ONCE;
+        while transactions.len() < most {
+            match Pin::new(&mut *feed).poll_next(cx) {
+                Poll::Ready(Some(Ok(transaction))) => transactions.push(transaction),
+                Poll::Ready(Some(Err(error))) => {
+                    return Poll::Ready(Come { transactions, ended: Some((at, error)) });
+                }
+                Poll::Ready(None) => {
+                    let ended = Some((at, FeedError::Closed));
+                    return Poll::Ready(Come { transactions, ended });
+                }
+                Poll::Pending => break,
+            }
+        }
+    }
+    match transactions.is_empty() {
+        true => Poll::Pending,
+        false => Poll::Ready(Come { transactions, ended: None }),
+    }
+}

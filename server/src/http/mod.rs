@@ -1,0 +1,101 @@
+//! The HTTP interface of a node: programs in any language append and read by it.
+//!
+//! ```text
+//!   request ─▶ door ─▶ guard ─▶ routes ─▶ caller (a client for each token and log) ─▶ any node
+//!              places   other             ├─ attempt   appends, once for each name of a request
+//!              TLS      sites             ├─ history   holds marks against the log that is there
+//!                                         ├─ reading   pages, histories, long polls, one transaction
+//!                                         ├─ search    the newest transactions that pass a filter
+//!                                         ├─ feed      events, lines
+//!                                         ├─ operations  what operators do every day
+//!                                         └─ overview  the whole cluster, for the console's page
+//! ```
+//!
+//! It is a front of the client, `waltz-client`, and no second protocol: it decides nothing about the log,
+//! and gives nobody a right. It has a thread of its own, and reaches its own node as any client does.
+//! `docs/http.md` is for those who use it.
+
+mod answer;
+mod append_request;
+mod attempt;
+mod bounds;
+mod callers;
+mod console;
+mod consumers;
+mod feed;
+mod filter;
+mod guard;
+mod history;
+mod hot_locks;
+mod lists;
+mod log;
+mod many;
+mod operations;
+mod overview;
+mod parse;
+mod path_params;
+mod posted_query;
+mod query;
+mod reading;
+mod refusal;
+mod routes;
+mod search;
+mod transaction_json;
+mod trend;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use callers::Callers;
+use guard::Guard;
+use routes::{Front, router};
+use waltz_client::{ClientConfig, FeedMode, Limits};
+use waltz_runtime_tokio::Tls;
+
+use crate::config::Settings;
+use crate::endpoint::Endpoint;
+use crate::listener::HttpListener;
+use crate::serve::own_client;
+
+/// How much of each partition a feed holds in memory before its reader takes it, and about as much again is
+/// on its way there.
+const FEED_BYTES: u32 = 256 << 10;
+
+/// How long a connection may be silent: longer than any answer is waited for, and than load balancers keep one
+/// that they may use again, usually a minute.
+const SILENCE: Duration = Duration::from_secs(75);
+
+/// Answers from now on, so many connections at once.
+///
+/// # Errors
+/// When the operating system has no thread to give.
+pub(crate) fn start(
+    endpoint: Endpoint,
+    settings: &Settings,
+    node: SocketAddr,
+    places: u32,
+    tls: Option<Tls>,
+) -> anyhow::Result<()> {
+    let record = settings.limits.record.0;
+    let longest = bounds::append_bytes(record);
+    let advertised = settings.node.advertise.as_ref().map(|address| address.0.as_str());
+    let hosts =
+        advertised.and_then(|address| address.rsplit_once(':')).map(|(host, _)| host.to_owned());
+    let guard = Guard::new(settings.http.hosts.0.iter().cloned().chain(hosts));
+    let config = client_config(settings, node, record);
+    endpoint.serve("http", move |listener| async move {
+        let feeds = places as usize * 3 / 4;
+        let front = Front::new(Callers::new(config), guard, longest, feeds);
+        let door = HttpListener::open(listener, places, SILENCE, tls)?;
+        axum::serve(door, router(Arc::new(front))).await
+    })
+}
+
+/// How the cluster is asked: at this node first.
+fn client_config(settings: &Settings, node: SocketAddr, record: u32) -> ClientConfig {
+    let (credit_bytes, batch_bytes) = (FEED_BYTES, FEED_BYTES / 4);
+    ClientConfig { credit_bytes, batch_bytes, ..own_client::config(settings, node) }
+        .feed(FeedMode::Headers)
+        .limits(Limits { record, ..Limits::WIDEST })
+}

@@ -1,0 +1,241 @@
+//! The whole cluster in one answer: what is wrong, its nodes, and the partitions of all logs. The console's
+//! page asks for it again and again, so it leaves out what is as it should be, and one answer serves all who
+//! ask at the same time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::Context;
+use axum::response::Response;
+use bytes::Bytes;
+use serde::Serialize;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+use waltz_admin::checks::{Check, Outcome, check};
+use waltz_admin::command::output::push_json_line;
+use waltz_admin::logs::{LogLine, list};
+use waltz_admin::status::{
+    ClusterStatus, ConsumerLine, PartitionLine, ReplicaLine, date_consumers,
+};
+use waltz_client::tools::survey::Survey;
+use waltz_client::{Log, LogId, NodeInspection, NodeRegistration, PartitionId};
+
+use super::answer::{JSON, bytes, json};
+use super::callers::Caller;
+use super::refusal::Refusal;
+
+/// An answer is given again for so long.
+const FRESH: Duration = Duration::from_millis(200);
+/// A replica that lacks more committed transactions is told to be wrong, as `waltz admin cluster verify` does.
+const MOST_LAG: u64 = 10_000;
+/// How much is said of one check.
+const MOST_FOUND: usize = 20;
+
+/// The newest answer, and when it was made.
+pub(super) type Newest = Mutex<Option<(Instant, Bytes)>>;
+
+#[derive(Serialize)]
+struct Overview<'a> {
+    /// The checks that found something, those that fail first.
+    wrong: Vec<Wrong>,
+    nodes: Vec<Node<'a>>,
+    logs: Vec<LogLine<'a>>,
+    /// The partitions of all logs, by log and number.
+    partitions: Vec<Partition<'a>>,
+}
+
+#[derive(Serialize)]
+struct Wrong {
+    check: &'static str,
+    outcome: Outcome,
+    /// The first things that it found.
+    found: Vec<String>,
+    /// How many it found in all.
+    count: usize,
+}
+
+#[derive(Serialize)]
+struct Node<'a> {
+    node: u32,
+    address: Option<String>,
+    region: Option<&'a str>,
+    zone: Option<&'a str>,
+    live: bool,
+    /// Whether the coordinator has seen it go. One that is only silent, or was never there, is not gone.
+    gone: bool,
+    /// Whether it reaches the coordinator; `None` when it did not answer.
+    coordinator: Option<bool>,
+    /// Whether it may serve partitions.
+    server: bool,
+    /// Whether it may keep replicas.
+    storage: bool,
+    server_drained: bool,
+    storage_drained: bool,
+    /// Whether it assigns partitions.
+    controls: bool,
+}
+
+#[derive(Serialize)]
+struct Partition<'a> {
+    log: &'a str,
+    /// Its number in its log.
+    partition: u32,
+    /// The node that should serve it.
+    owner: Option<u32>,
+    /// The version of that assignment.
+    generation: u64,
+    /// Whether appends are accepted.
+    open: bool,
+    /// The last committed transaction.
+    hwm: Option<u64>,
+    /// The last transaction that was trimmed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    start: Option<u64>,
+    replicas: Vec<Replica<'a>>,
+    /// The nodes that are to have replicas, while others have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    target: Option<Vec<u32>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    consumers: Option<&'a [ConsumerLine]>,
+}
+
+/// A replica; of one that has joined and lacks nothing, only the node is told.
+#[derive(Serialize)]
+struct Replica<'a> {
+    node: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state: Option<&'a str>,
+    #[serde(skip_serializing_if = "is_zero")]
+    lag: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    damaged: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
+/// Answers with the whole cluster, for a client that sees all logs.
+///
+/// # Errors
+/// When no node tells.
+pub(super) async fn tell(caller: &Caller) -> Result<Response, Refusal> {
+    let mut newest = caller.overview.lock().await;
+    if let Some((made, told)) = &*newest
+        && made.elapsed() < FRESH
+    {
+        return Ok(bytes(JSON, told.clone()));
+    }
+    let told = gather(caller).await?;
+    *newest = Some((Instant::now(), told.clone()));
+    Ok(bytes(JSON, told))
+}
+
+async fn gather(caller: &Caller) -> anyhow::Result<Bytes> {
+    let client = &caller.client;
+    let survey = Survey::take(client).await?;
+    let inspection = client.inspect(None).await.context("no node told which nodes there are")?;
+    let logs = list(client, inspection.cluster.context("there is no cluster yet")?).await?;
+    let mut status = ClusterStatus::of(&survey);
+    date_consumers(client, &survey.view, &mut status.partitions).await?;
+    let overview = Overview {
+        nodes: inspection.nodes.iter().map(|node| Node::of(node, &survey, &inspection)).collect(),
+        logs: logs.iter().map(|(id, log)| LogLine::of(*id, log)).collect(),
+        partitions: partitions(&status.partitions, &logs),
+        wrong: wrong(&survey, inspection.clone()),
+    };
+    let mut json = Vec::new();
+    push_json_line(&mut json, &overview)?;
+    Ok(json.into())
+}
+
+/// What is not as it should be, the worst first.
+fn wrong(survey: &Survey, inspection: NodeInspection) -> Vec<Wrong> {
+    let inspections = BTreeMap::from([(inspection.node, Ok(inspection))]);
+    let mut checks = check(survey, &inspections, MOST_LAG);
+    checks.retain(|check| check.outcome != Outcome::Pass);
+    checks.sort_by_key(|check| std::cmp::Reverse(check.outcome));
+    let wrong = |Check { name, outcome, mut found }: Check| {
+        let count = found.len();
+        found.truncate(MOST_FOUND);
+        Wrong { check: name, outcome, found, count }
+    };
+    checks.into_iter().map(wrong).collect()
+}
+
+impl<'a> Node<'a> {
+    fn of(node: &'a NodeRegistration, survey: &Survey, inspection: &NodeInspection) -> Self {
+        Self {
+            node: node.node.0,
+            address: node.address.as_ref().map(ToString::to_string),
+            region: node.locality.region.as_deref(),
+            zone: node.locality.zone.as_deref(),
+            live: survey.is_up(node.node),
+            gone: !node.live && node.address.is_some() && inspection.coordinator,
+            coordinator: survey.status(node.node).map(|status| status.coordinator),
+            server: node.server,
+            storage: node.storage.is_some(),
+            server_drained: node.operations.server_drained,
+            storage_drained: node.operations.storage_drained,
+            controls: inspection.controller == Some(node.node),
+        }
+    }
+}
+
+/// Every partition with the name of its log. One whose log was deleted a moment ago is left out.
+fn partitions<'a>(lines: &'a [PartitionLine], logs: &'a [(LogId, Log)]) -> Vec<Partition<'a>> {
+    let names: BTreeMap<_, _> = logs.iter().map(|(id, log)| (*id, log.name.as_str())).collect();
+    let named = |line: &'a PartitionLine| {
+        let log = names.get(&PartitionId(line.partition).log()).copied()?;
+        Some(Partition::of(log, line))
+    };
+    lines.iter().filter_map(named).collect()
+}
+
+impl<'a> Partition<'a> {
+    fn of(log: &'a str, line: &'a PartitionLine) -> Self {
+        let nodes: BTreeSet<_> = line.members.iter().map(|member| member.node).collect();
+        let target = line.target.iter().flatten().map(|member| member.node);
+        let target = Some(target.collect::<Vec<_>>()).filter(|target| {
+            !target.is_empty() && target.iter().copied().collect::<BTreeSet<_>>() != nodes
+        });
+        let unknown =
+            |node: &u32| Replica { node: *node, state: Some("unknown"), lag: 0, damaged: 0 };
+        let replicas = match line.answered {
+            true => line.replicas.iter().map(Replica::of).collect(),
+            false => nodes.iter().map(unknown).collect(),
+        };
+        Self {
+            log,
+            partition: PartitionId(line.partition).within_log().0,
+            owner: line.owner,
+            generation: line.generation,
+            open: line.open,
+            hwm: line.hwm,
+            start: line.start,
+            replicas,
+            target,
+            consumers: Some(&line.consumers[..]).filter(|all| !all.is_empty()),
+        }
+    }
+}
+
+impl<'a> Replica<'a> {
+    fn of(line: &'a ReplicaLine) -> Self {
+        let state = Some(line.state.as_str()).filter(|_| !line.has_joined());
+        Self { node: line.node, state, lag: line.lag, damaged: line.damaged }
+    }
+}
+
+/// Answers with all logs and their settings.
+///
+/// # Errors
+/// When no node tells.
+pub(super) async fn logs(caller: &Caller) -> Result<Response, Refusal> {
+    let logs = async {
+        let cluster = caller.client.inspect(None).await?.cluster;
+        list(&caller.client, cluster.context("there is no cluster yet")?).await
+    };
+    let logs = logs.await?;
+    Ok(json(&logs.iter().map(|(id, log)| LogLine::of(*id, log)).collect::<Vec<_>>()))
+}

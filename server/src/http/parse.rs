@@ -1,0 +1,145 @@
+//! Parses the marks and request names in addresses, headers and JSON.
+
+use std::fmt;
+
+use serde::de::{Deserialize, Deserializer, Error, Visitor};
+use waltz_admin::values::log_mark::LogMark;
+use waltz_client::{LockId, PartitionId, PartitionLocalLock, TransactionId};
+
+use super::bounds::{REQUEST_NAME_BYTES, WORD_BYTES};
+use super::refusal::Refusal;
+
+/// What locks of requests are called, so that they are none of an application's.
+const REQUEST_LOCK: &str = "waltz-request";
+
+/// A mark as a number or a text, such as the id of an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Seen(pub(super) LogMark);
+
+impl<'de> Deserialize<'de> for Seen {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        // An untagged enum would first build a tree of whatever JSON is there.
+        deserializer.deserialize_any(MarkVisitor)
+    }
+}
+
+struct MarkVisitor;
+
+impl Visitor<'_> for MarkVisitor {
+    type Value = Seen;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a transaction id, or \"none\"")
+    }
+
+    fn visit_u64<E: Error>(self, id: u64) -> Result<Seen, E> {
+        self.visit_str(&id.to_string())
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Seen, E> {
+        check_length("at", text, WORD_BYTES).map_err(|refusal| E::custom(refusal.body.error))?;
+        text.parse().map(Seen).map_err(E::custom)
+    }
+}
+
+/// Checks that a value of the request, which the error calls `what`, has at most `longest` bytes.
+pub(super) fn check_length(what: &str, value: &str, longest: usize) -> Result<(), Refusal> {
+    match value.len() {
+        length if length > longest => {
+            Err(Refusal::wrong(format_args!("{what} has {length} bytes; the limit is {longest}")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Reads a partition's number.
+pub(super) fn partition(text: &str) -> Result<PartitionId, Refusal> {
+    let number = text.parse().map(PartitionId);
+    number.map_err(|_| Refusal::wrong(format_args!("{text:?} is no partition; write its number")))
+}
+
+/// Reads a transaction's id.
+pub(super) fn transaction(text: &str) -> Result<TransactionId, Refusal> {
+    let number = text.parse().map(TransactionId);
+    number.map_err(|_| Refusal::wrong(format_args!("{text:?} is no transaction; write its id")))
+}
+
+/// Reads a transaction's header.
+pub(super) fn header(text: &str) -> Result<u32, Refusal> {
+    text.parse().map_err(|_| {
+        Refusal::wrong(format_args!("{text:?} is no header; write a number of 32 bits"))
+    })
+}
+
+/// Reads a label, `NAME=TEXT`.
+pub(super) fn label(text: &str) -> Result<(&str, &str), Refusal> {
+    let Some((name, value)) = text.split_once('=') else {
+        return Err(Refusal::wrong(format_args!("write label=NAME=TEXT, not {text:?}")));
+    };
+    check_label_name(name)?;
+    Ok((name, value))
+}
+
+/// Refuses the names under which the log keeps a transaction's event and condition.
+pub(super) fn check_label_name(name: &str) -> Result<(), Refusal> {
+    waltz_client::ReservedLabel::check(name).map_err(Refusal::wrong)
+}
+
+/// The name that a caller gave to a request, for ever: `MARK.NAME`. The mark is what the caller had seen
+/// when it made the name up, so whatever has the name in the log stands after it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct RequestName {
+    pub(super) made_at: LogMark,
+    /// A lock that all attempts of the request change, and nobody else.
+    pub(super) lock: LockId,
+}
+
+impl RequestName {
+    pub(super) fn read(text: &str) -> Result<Self, Refusal> {
+        check_length("request", text, REQUEST_NAME_BYTES)?;
+        let parts = text.split_once('.').filter(|(_, name)| !name.is_empty());
+        let made_at = parts.and_then(|(mark, _)| mark.parse().ok());
+        match made_at {
+            Some(made_at) => {
+                let lock = PartitionLocalLock::keyed(REQUEST_LOCK, text).id();
+                Ok(Self { made_at, lock })
+            }
+            None => Err(Refusal::wrong(format_args!(
+                "{text:?} is no name of a request; write the last transaction that you have seen, a dot \
+                 and something unique, such as 17.9f3c2ab1 (none.9f3c2ab1 if there was nothing to see), \
+                 and use the same name for every try"
+            ))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use waltz_client::Mark;
+
+    use super::*;
+
+    #[test]
+    fn marks_are_numbers_or_texts() {
+        let mark = |json: &str| serde_json::from_str(json).map(|Seen(mark)| mark).ok();
+        let at = |id| Some(Mark::at(TransactionId(id)).into());
+        assert_eq!(mark("17"), at(17));
+        assert_eq!(mark("\"17\""), at(17));
+        assert_eq!(mark("\"none\""), Some(Mark::NONE.into()));
+        assert!(mark("\"17@00000000000000c5\"").is_some_and(|mark| mark.log.is_some()));
+        for json in ["-1", "1.5", "\"\"", "18446744073709551615", "[]"] {
+            assert_eq!(mark(json), None, "{json}");
+        }
+    }
+
+    #[test]
+    fn the_name_of_a_request_says_when_it_was_made() {
+        let read = |text: &str| RequestName::read(text).map(|name| name.made_at).ok();
+        assert_eq!(read("17.a.b"), Some(Mark::at(TransactionId(17)).into()));
+        assert_eq!(read("none.9f3c"), Some(Mark::NONE.into()));
+        assert!(read("17@00000000000000c5.a").is_some_and(|mark| mark.log.is_some()));
+        for text in ["", "9f3c", "17", "17.", "x.9f3c", &format!("1.{}", "a".repeat(200))] {
+            assert_eq!(read(text), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Reads transactions: those after a mark, all or by locks and events, waiting for new ones if there is none,
+//! or one by its id.
+
+use std::time::Duration;
+
+use axum::http::HeaderValue;
+use axum::http::request::Parts;
+use axum::response::Response;
+use futures_util::StreamExt;
+use serde::Serialize;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout, timeout_at};
+use waltz_admin::values::log_mark::{LogMark, reach};
+use waltz_client::{
+    CreationId, HistoryOptions, Mark, PartitionId, Query as LogQuery, Transaction, TransactionId,
+};
+use waltz_core::text::duration::parse_duration;
+
+use super::answer::{bytes, json};
+use super::callers::Caller;
+use super::filter::Selection;
+use super::history::{PartitionReader, read_marks};
+use super::log::stretch;
+use super::query::Query;
+use super::refusal::Refusal;
+use super::transaction_json::{Form, Shown, Whole, data_of};
+
+/// Transactions of one answer, unless fewer are wanted.
+const USUAL: u64 = 100;
+const MOST: u64 = 1000;
+/// An answer ends with the transaction that makes it longer than this.
+const ENOUGH_BYTES: usize = 4 << 20;
+/// How long an answer may be waited for: proxies give up after a minute.
+const LONGEST_WAIT: Duration = Duration::from_secs(30);
+
+#[derive(Serialize)]
+struct Page<'a> {
+    transactions: Vec<Shown<'a>>,
+    /// The answer has all that was asked for up to here: what the next one is to follow.
+    mark: String,
+    /// The last transaction that is known to be committed.
+    newest: String,
+    /// The id of the log that they are in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    log: Option<String>,
+}
+
+/// Answers with the transactions after a mark.
+///
+/// # Errors
+/// What is wrong with the request, or why they can't be had.
+pub(super) async fn page(
+    caller: &Caller,
+    partition: PartitionId,
+    request: &Parts,
+) -> Result<Response, Refusal> {
+    let mut query = Query::of(&request.uri);
+    let after = query.one("after", str::parse::<LogMark>)?.unwrap_or(Mark::NONE.into());
+    let is_named = query.one("marks", read_marks)?.unwrap_or_default();
+    let limit = query.one("limit", read_limit)?;
+    let wanted = Selection::read(&mut query)?.as_ref().map(Selection::query);
+    let wanted = wanted.transpose().map_err(Refusal::wrong)?;
+    let wait = query.one("wait", read_wait)?.unwrap_or_default();
+    let form = query.one("data", Form::read)?.unwrap_or_default();
+    query.end()?;
+    let (log, head) = caller.follow(partition).await?;
+    let mut history = PartitionReader::new(caller, partition, log, is_named);
+    let after = history.take(after).await?;
+    let reading = Reading { caller, partition, head, after, wait };
+    let Read { transactions, mark, newest } = match wanted {
+        Some(wanted) => reading.matches(&wanted, limit.unwrap_or(MOST), log).await?,
+        None => reading.all(limit.unwrap_or(USUAL), form).await?,
+    };
+    let mut loaded = Vec::with_capacity(transactions.len());
+    for transaction in &transactions {
+        loaded.push(data_of(transaction, form).await?);
+    }
+    let shown =
+        transactions.iter().zip(&loaded).map(|(one, data)| Shown::new(one, data, form)).collect();
+    let (mark, newest) = (history.write(mark), history.write(newest));
+    Ok(json(&Page { transactions: shown, mark, newest, log: history.log() }))
+}
+
+/// The transactions of an answer, the mark up to which they are all, and how far the log is known to go.
+struct Read {
+    transactions: Vec<Transaction>,
+    mark: Mark,
+    newest: Mark,
+}
+
+/// Where an answer begins, and how long it waits for its first transaction.
+struct Reading<'a> {
+    caller: &'a Caller,
+    partition: PartitionId,
+    head: watch::Receiver<Mark>,
+    after: Mark,
+    wait: Duration,
+}
+
+impl Reading<'_> {
+    async fn all(self, limit: u64, form: Form) -> Result<Read, Refusal> {
+        let Self { caller, partition, head, after, wait } = self;
+        let newest = newest(caller, partition, head, after, wait).await?;
+        let upto = newest.min(Mark::before(TransactionId(after.count().saturating_add(limit))));
+        let (mut transactions, mut length) = (Vec::new(), 0);
+        let mut found = std::pin::pin!(stretch(&caller.client, partition, after, upto));
+        while length < ENOUGH_BYTES
+            && let Some(transaction) = found.next().await
+        {
+            let transaction = transaction?;
+            length += data_of(&transaction, form).await?.len();
+            transactions.push(transaction);
+        }
+        let mark = transactions.last().map_or(after, |last| last.id().mark());
+        Ok(Read { transactions, mark, newest })
+    }
+
+    /// Those that match a query, in this log if one is named.
+    async fn matches(
+        self,
+        query: &LogQuery,
+        limit: u64,
+        log: Option<CreationId>,
+    ) -> Result<Read, Refusal> {
+        let Self { caller, partition, mut head, after, wait } = self;
+        let pages = log.into_iter().fold(HistoryOptions::new().partial(), HistoryOptions::log);
+        let (began, mut length) = (Instant::now(), 0);
+        let mut read = Read { transactions: Vec::new(), mark: after, newest: after };
+        loop {
+            let page = pages.clone().after(read.mark).limit(limit - read.transactions.len() as u64);
+            let history = caller.client.history_with(partition, query, page).await?;
+            (read.mark, read.newest) = (history.mark, history.newest);
+            for transaction in history.transactions {
+                length += transaction.bytes().await?.len();
+                read.transactions.push(transaction);
+            }
+            let is_full = length >= ENOUGH_BYTES || read.transactions.len() as u64 == limit;
+            if is_full || began.elapsed() >= LONGEST_WAIT {
+                return Ok(read);
+            }
+            if read.mark == read.newest {
+                let is_patient = read.transactions.is_empty() && began.elapsed() < wait;
+                let newest = read.newest;
+                let more = timeout_at(began + wait, head.wait_for(|mark| *mark > newest));
+                if !is_patient || !more.await.is_ok_and(|more| more.is_ok()) {
+                    return Ok(read);
+                }
+            }
+        }
+    }
+}
+
+fn read_limit(text: &str) -> Result<u64, String> {
+    let limit = text.parse().ok().filter(|limit| (1..=MOST).contains(limit));
+    limit.ok_or_else(|| format!("write a number from 1 to {MOST}"))
+}
+
+fn read_wait(text: &str) -> Result<Duration, String> {
+    parse_duration(text).map(|wait| wait.min(LONGEST_WAIT))
+}
+
+/// How far a log goes, once that is beyond a mark or the time is over.
+async fn newest(
+    caller: &Caller,
+    partition: PartitionId,
+    mut head: watch::Receiver<Mark>,
+    after: Mark,
+    wait: Duration,
+) -> Result<Mark, Refusal> {
+    let known = *head.borrow();
+    if known > after {
+        return Ok(known);
+    }
+    // Others may have been told of more than has come here by now.
+    let told = async {
+        let told = caller.end_of(partition).await?.max(known);
+        if told < after {
+            reach(&caller.client, partition, after.into()).await?;
+        }
+        Ok::<_, Refusal>(told)
+    };
+    if wait.is_zero() {
+        return told.await;
+    }
+    let told = async {
+        match told.await {
+            Ok(told) if told > after => Ok(told),
+            Err(refusal) if !refusal.passes => Err(refusal),
+            _ => std::future::pending().await,
+        }
+    };
+    let beyond = async {
+        tokio::select! {
+            told = told => told,
+            // It lives as long as the caller does.
+            Ok(mark) = head.wait_for(|mark| *mark > after) => Ok(*mark),
+        }
+    };
+    timeout(wait, beyond).await.unwrap_or(Ok(known))
+}
+
+/// Answers with one transaction.
+///
+/// # Errors
+/// When there is none of this id, or it can't be had.
+pub(super) async fn one(
+    caller: &Caller,
+    partition: PartitionId,
+    id: TransactionId,
+    request: &Parts,
+) -> Result<Response, Refusal> {
+    let mut query = Query::of(&request.uri);
+    let form = query.one("data", Form::read)?.unwrap_or_default();
+    query.end()?;
+    let transaction = fetch(caller, partition, id).await?;
+    let data = data_of(&transaction, form).await?;
+    Ok(json(&Whole::new(&transaction, &data, form)))
+}
+
+/// Answers with the bare data of one transaction.
+///
+/// # Errors
+/// As [`one`].
+pub(super) async fn data(
+    caller: &Caller,
+    partition: PartitionId,
+    id: TransactionId,
+    request: &Parts,
+) -> Result<Response, Refusal> {
+    Query::of(&request.uri).end()?;
+    let data = fetch(caller, partition, id).await?.bytes().await?;
+    Ok(bytes(HeaderValue::from_static("application/octet-stream"), data))
+}
+
+async fn fetch(
+    caller: &Caller,
+    partition: PartitionId,
+    id: TransactionId,
+) -> Result<Transaction, Refusal> {
+    Ok(caller.client.fetch(partition, id).await?)
+}

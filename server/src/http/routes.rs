@@ -1,0 +1,317 @@
+//! The routes of the interface, and what leads from a request to its answer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::header::{CONTENT_LENGTH, LOCATION};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, get, post, put};
+use bytes::Bytes;
+use futures_util::StreamExt;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use waltz_admin::status;
+use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
+
+use super::answer::{JSON, bytes, json, with_care};
+use super::append_request::Wanted;
+use super::bounds::OPERATION_BYTES;
+use super::callers::{Caller, Callers};
+use super::feed::Plan;
+use super::guard::{self, Guard};
+use super::operations::OperationRequest;
+use super::path_params::{Place, log_of};
+use super::query::Query;
+use super::refusal::Refusal;
+use super::{attempt, console, consumers, hot_locks, many, overview, reading, search, trend};
+
+/// The description of this interface for programs; tests compare the two.
+const DESCRIPTION: &str = include_str!("openapi.json");
+
+/// How many KiB of requests are held at once.
+const ROOM: u32 = 64 << 10;
+/// How long a request may wait for room, and then take to come.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// What requests are answered with.
+pub(super) struct Front {
+    pub(super) callers: Callers,
+    pub(super) guard: Guard,
+    /// The longest body that appends, in bytes.
+    longest: usize,
+    /// For requests that append, in KiB.
+    room: Arc<Semaphore>,
+    /// For the partitions of feeds. There are more connections, so that feeds leave some to others.
+    feeds: Arc<Semaphore>,
+}
+
+type Answer = Result<Response, Refusal>;
+type Shared = State<Arc<Front>>;
+
+impl Front {
+    pub(super) fn new(callers: Callers, guard: Guard, longest: usize, feeds: usize) -> Self {
+        let (room, feeds) = (Semaphore::new(ROOM as usize), Semaphore::new(feeds));
+        Self { callers, guard, longest, room: Arc::new(room), feeds: Arc::new(feeds) }
+    }
+
+    /// The client of who asks about a log.
+    async fn caller(&self, request: &Parts, log: &str) -> Result<Arc<Caller>, Refusal> {
+        self.callers.of(guard::token(request)?, log).await
+    }
+
+    /// Reads a body of up to `longest` bytes, once there is room for it.
+    async fn body(&self, request: &Parts, body: Body, longest: usize) -> Result<Bytes, Refusal> {
+        let too_long =
+            || Refusal::too_large(format_args!("the request is longer than {longest} bytes"));
+        let said =
+            request.headers.get(CONTENT_LENGTH).and_then(|said| said.to_str().ok()?.parse().ok());
+        let length = said.unwrap_or(longest);
+        if length > longest {
+            return Err(too_long());
+        }
+        let room = u32::try_from(length >> 10).unwrap_or(ROOM).saturating_add(1).min(ROOM);
+        let Ok(Ok(_room)) = timeout(PATIENCE, self.room.acquire_many(room)).await else {
+            return Err(Refusal::busy("too many requests are under way; send it again"));
+        };
+        let read = async {
+            // Chunks are copied as they come: a list of many tiny ones would be several times their size.
+            let (mut chunks, mut all) =
+                (body.into_data_stream(), Vec::with_capacity(said.unwrap_or_default()));
+            while let Some(chunk) = chunks.next().await {
+                let chunk = chunk.map_err(|error| {
+                    Refusal::wrong(format_args!("the request was cut off: {error}"))
+                })?;
+                if all.len() + chunk.len() > longest {
+                    return Err(too_long());
+                }
+                all.extend_from_slice(&chunk);
+            }
+            Ok(all.into())
+        };
+        timeout(PATIENCE, read).await.unwrap_or_else(|_| {
+            Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "the request did not come in time"))
+        })
+    }
+}
+
+/// Where paths of a log begin: those of the log `default`, and those of any.
+const OF_A_LOG: [&str; 2] = ["/v1", "/v1/logs/{log}"];
+
+/// Every path with what it answers.
+fn routes() -> Vec<(String, MethodRouter<Arc<Front>>)> {
+    let of_a_log = |begin: &str| {
+        [
+            ("/status", get(tell_status)),
+            ("/feed", get(feed_several)),
+            ("/transactions", post(append_many)),
+            ("/partitions/{partition}/feed", get(feed_one)),
+            ("/partitions/{partition}/transactions", get(read_page).post(append)),
+            ("/partitions/{partition}/search", get(search_backwards)),
+            ("/partitions/{partition}/transactions/{id}", get(read_one)),
+            ("/partitions/{partition}/transactions/{id}/data", get(read_data)),
+            ("/partitions/{partition}/consumers/{name}", put(advance).delete(remove)),
+        ]
+        .map(|(path, answer)| (format!("{begin}{path}"), answer))
+    };
+    let of_all = [
+        ("/v1/openapi.json", get(describe)),
+        ("/v1/cluster", get(tell_cluster)),
+        ("/v1/hot-locks", get(tell_hot_locks)),
+        ("/v1/trend", get(tell_trend)),
+        ("/v1/logs", get(tell_logs)),
+        ("/v1/operations", post(operate)),
+    ];
+    let of_all = of_all.map(|(path, answer)| (path.to_owned(), answer));
+    OF_A_LOG.into_iter().flat_map(of_a_log).chain(of_all).collect()
+}
+
+/// All of them, behind the guard.
+pub(super) fn router(front: Arc<Front>) -> Router {
+    let routes = routes().into_iter();
+    let router = routes.fold(Router::new(), |router, (path, answer)| router.route(&path, answer));
+    let router = console::files().fold(router, |router, (path, answer)| router.route(path, answer));
+    router
+        .fallback(async || {
+            Refusal::new(
+                StatusCode::NOT_FOUND,
+                "nothing is here; /v1/openapi.json describes what is",
+            )
+        })
+        .method_not_allowed_fallback(async || {
+            let error = "this path has other methods; the header Allow names them";
+            Refusal::new(StatusCode::METHOD_NOT_ALLOWED, error)
+        })
+        .layer(middleware::from_fn_with_state(front.clone(), pass))
+        .layer(middleware::map_response(with_care))
+        .with_state(front)
+}
+
+async fn pass(State(front): Shared, request: Request, next: Next) -> Answer {
+    let (parts, body) = request.into_parts();
+    front.guard.check(&parts)?;
+    let (token, log) = (guard::token(&parts)?, log_of(parts.uri.path()).to_owned());
+    let is_read = parts.method.is_safe();
+    let answer = next.run(Request::from_parts(parts, body)).await;
+    if answer.status().is_server_error() {
+        let was_spent = front.callers.forget(token.clone(), log.clone());
+        // The token was revoked or the log deleted during the request, and a new connection tells which. A write
+        // keeps its answer, which may say that its outcome is not known.
+        if was_spent
+            && is_read
+            && let Err(refusal) = front.callers.of(token, &log).await
+        {
+            return Err(refusal);
+        }
+    }
+    Ok(answer)
+}
+
+async fn describe() -> Response {
+    bytes(JSON, Bytes::from_static(DESCRIPTION.as_bytes()))
+}
+
+async fn tell_status(State(front): Shared, place: Place, request: Request) -> Answer {
+    let (request, _) = request.into_parts();
+    let caller = front.caller(&request, place.log()?).await?;
+    let told = async {
+        let mut told = status::gather(&caller.client).await?;
+        let view = caller.client.cluster().await?;
+        status::date_consumers(&caller.client, &view, &mut told.partitions).await?;
+        anyhow::Ok(told)
+    };
+    Ok(json(&told.await?))
+}
+
+async fn tell_cluster(State(front): Shared, request: Request) -> Answer {
+    let (request, _) = request.into_parts();
+    Query::of(&request.uri).end()?;
+    overview::tell(&*front.caller(&request, ALL_LOGS).await?).await
+}
+
+async fn tell_hot_locks(State(front): Shared, request: Request) -> Answer {
+    let (request, _) = request.into_parts();
+    hot_locks::tell(&*front.caller(&request, ALL_LOGS).await?, &request).await
+}
+
+async fn tell_trend(State(front): Shared, request: Request) -> Answer {
+    let (request, _) = request.into_parts();
+    Query::of(&request.uri).end()?;
+    trend::tell(&*front.caller(&request, ALL_LOGS).await?).await
+}
+
+async fn tell_logs(State(front): Shared, request: Request) -> Answer {
+    let (request, _) = request.into_parts();
+    Query::of(&request.uri).end()?;
+    overview::logs(&*front.caller(&request, DEFAULT_LOG).await?).await
+}
+
+async fn operate(State(front): Shared, request: Request) -> Answer {
+    let (request, body) = request.into_parts();
+    // Before the body is read, which takes room.
+    let token = guard::token(&request)?;
+    front.callers.of(token.clone(), DEFAULT_LOG).await?;
+    let body = front.body(&request, body, OPERATION_BYTES).await?;
+    let order = OperationRequest::read(&request, &body)?;
+    order.carry_out(&*front.callers.of(token, order.log()?).await?).await
+}
+
+async fn append(State(front): Shared, place: Place, request: Request) -> Answer {
+    let (request, body) = request.into_parts();
+    let partition = place.partition()?;
+    let caller = front.caller(&request, place.log()?).await?;
+    let body = front.body(&request, body, front.longest).await?;
+    let wanted = Wanted::read(&request.uri, &request.headers, body)?;
+    let appended = attempt::append(&caller, partition, &wanted).await?;
+    let (answer, at) = (json(&appended), format!("{}/{}", request.uri.path(), appended.id));
+    let at = HeaderValue::from_str(&at).expect("a path is text");
+    Ok((StatusCode::CREATED, [(LOCATION, at)], answer).into_response())
+}
+
+async fn append_many(State(front): Shared, place: Place, request: Request) -> Answer {
+    let (request, body) = request.into_parts();
+    let caller = front.caller(&request, place.log()?).await?;
+    let body = front.body(&request, body, front.longest).await?;
+    Ok(many::append(&caller, &many::read(&request, &body)?).await)
+}
+
+async fn read_page(State(front): Shared, place: Place, request: Request) -> Answer {
+    let (request, _) = request.into_parts();
+    let caller = front.caller(&request, place.log()?).await?;
+    reading::page(&caller, place.partition()?, &request).await
+}
+
+async fn search_backwards(State(front): Shared, place: Place, request: Request) -> Answer {
+    let (request, _) = request.into_parts();
+    let caller = front.caller(&request, place.log()?).await?;
+    search::backwards(&caller, place.partition()?, &request).await
+}
+
+async fn read_one(State(front): Shared, place: Place, request: Request) -> Answer {
+    let (request, _) = request.into_parts();
+    let (partition, id) = (place.partition()?, place.transaction()?);
+    reading::one(&*front.caller(&request, place.log()?).await?, partition, id, &request).await
+}
+
+async fn read_data(State(front): Shared, place: Place, request: Request) -> Answer {
+    let (request, _) = request.into_parts();
+    let (partition, id) = (place.partition()?, place.transaction()?);
+    reading::data(&*front.caller(&request, place.log()?).await?, partition, id, &request).await
+}
+
+async fn advance(State(front): Shared, place: Place, request: Request) -> Answer {
+    let (request, _) = request.into_parts();
+    let caller = front.caller(&request, place.log()?).await?;
+    consumers::advance(&caller, place.partition()?, place.name, &request).await
+}
+
+async fn remove(State(front): Shared, place: Place, request: Request) -> Answer {
+    let (request, _) = request.into_parts();
+    let caller = front.caller(&request, place.log()?).await?;
+    consumers::remove(&caller, place.partition()?, place.name, &request).await
+}
+
+async fn feed_one(State(front): Shared, place: Place, request: Request) -> Answer {
+    let (request, _) = request.into_parts();
+    let plan = Plan::read(&request, Some(place.partition()?))?;
+    feed(&front, &request, place.log()?, plan).await
+}
+
+async fn feed_several(State(front): Shared, place: Place, request: Request) -> Answer {
+    let (request, _) = request.into_parts();
+    let plan = Plan::read(&request, None)?;
+    feed(&front, &request, place.log()?, plan).await
+}
+
+async fn feed(front: &Front, request: &Parts, log: &str, plan: Plan) -> Answer {
+    let caller = match front.caller(request, log).await {
+        Err(refusal) if refusal.passes => return Ok(plan.put_off(&refusal)),
+        caller => caller?,
+    };
+    let wanted = u32::try_from(plan.partitions()).unwrap_or(u32::MAX);
+    match front.feeds.clone().try_acquire_many_owned(wanted) {
+        Ok(places) => plan.start(caller, places).await,
+        Err(_) => Ok(plan.put_off(&Refusal::busy("this node has as many feeds as it takes"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn every_route_is_described() {
+        let description: serde_json::Value = serde_json::from_str(DESCRIPTION).unwrap();
+        let described = description["paths"].as_object().unwrap().keys().map(String::as_str);
+        let routes = routes();
+        let paths: BTreeSet<_> = routes.iter().map(|(path, _)| path.as_str()).collect();
+        assert_eq!(paths, described.collect());
+    }
+}

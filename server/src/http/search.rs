@@ -1,0 +1,248 @@
+//! Searches a partition's log from a point backwards, for people: the newest transactions first, all of them or
+//! those that pass a filter. Locks and events are looked up in the log's index. For all else every transaction is
+//! looked at, so a search looks for a while, says how far it has come, and goes on from there when it is asked to.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, SystemTime};
+
+use axum::http::request::Parts;
+use axum::response::Response;
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use serde::Serialize;
+use tokio::time::Instant;
+use waltz_admin::values::lock_name::lock_or_hash;
+use waltz_admin::values::log_mark::LogMark;
+use waltz_admin::values::{TIME_FORMS, parse_moment};
+use waltz_client::{
+    FeedError, HistoryOptions, Mark, PartitionId, Query as LogQuery, Transaction, TransactionId,
+};
+
+use super::answer::json;
+use super::bounds::{ADDRESS_BYTES, REPEATS};
+use super::callers::Caller;
+use super::filter::Filter;
+use super::history::{PartitionReader, read_marks};
+use super::log::{AT_ONCE, scan};
+use super::query::Query;
+use super::refusal::Refusal;
+use super::transaction_json::{Form, Whole, data_of};
+
+/// Transactions of one answer, unless fewer are wanted.
+const USUAL: usize = 50;
+const MOST: usize = 200;
+/// How long to look before telling how far that is.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// How many transactions are looked at together first, where most may not fit. Later ones are more.
+const FIRST_STEP: u64 = 1 << 10;
+const LAST_STEP: u64 = 1 << 15;
+/// Data is added until an answer has so many bytes of it.
+const ENOUGH_BYTES: usize = 4 << 20;
+
+#[derive(Serialize)]
+struct SearchResponse<'a> {
+    /// The newest one first.
+    transactions: Vec<Whole<'a>>,
+    /// Everything after this mark was looked at: where to go on.
+    searched: String,
+    /// The last committed transaction.
+    newest: String,
+    /// The id of the log that was searched.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    log: Option<String>,
+    /// The locks that were asked for, as they were called, by their hashes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    lock_names: BTreeMap<String, String>,
+}
+
+/// Where a search begins.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Upto {
+    Mark(LogMark),
+    Moment(SystemTime),
+}
+
+/// Answers with the newest transactions up to a point that are wanted.
+///
+/// # Errors
+/// What is wrong with the request, or why they can't be had.
+pub(super) async fn backwards(
+    caller: &Caller,
+    partition: PartitionId,
+    request: &Parts,
+) -> Result<Response, Refusal> {
+    let mut query = Query::of(&request.uri);
+    let upto = query.one("upto", read_upto)?;
+    let wanted = Filter::read(&mut query)?;
+    let text =
+        query.text("text", ADDRESS_BYTES, str::parse::<String>)?.filter(|text| !text.is_empty());
+    let limit = query.one("limit", read_limit)?.unwrap_or(USUAL);
+    let form = query.one("data", Form::read)?.unwrap_or_default();
+    let is_named = query.one("marks", read_marks)?.unwrap_or_default();
+    query.end()?;
+    let log = caller.log_of(partition).await?;
+    let mut history = PartitionReader::new(caller, partition, log, is_named);
+    let newest = caller.end_of(partition).await?;
+    let upto = match upto {
+        None => newest,
+        Some(Upto::Mark(mark)) => history.compare(mark).await?.min(newest),
+        Some(Upto::Moment(moment)) => caller.client.mark_before(partition, moment).await?,
+    };
+    let until = Instant::now() + PATIENCE;
+    let mut search =
+        Search { caller, partition, wanted, text, limit, until, ids: Vec::new(), upto };
+    if !search.look_up().await? {
+        search.scan().await?;
+    }
+    let Search { ids, upto: searched, .. } = search;
+    let found = stream::iter(ids).map(|id| caller.client.fetch(partition, id));
+    let found: Vec<_> = found.buffered(AT_ONCE).try_collect().await?;
+    let mut length = 0;
+    let mut whole = Vec::with_capacity(found.len());
+    for transaction in &found {
+        let form = if length < ENOUGH_BYTES { form } else { Form::Absent };
+        let data = data_of(transaction, form).await?;
+        length += data.len();
+        whole.push((data, form));
+    }
+    let shown = found.iter().zip(&whole).map(|(one, (data, form))| Whole::new(one, data, *form));
+    let (searched, newest) = (history.write(searched), history.write(newest));
+    let (transactions, lock_names) = (shown.collect(), lock_names(request));
+    Ok(json(&SearchResponse { transactions, searched, newest, log: history.log(), lock_names }))
+}
+
+fn lock_names(request: &Parts) -> BTreeMap<String, String> {
+    let names = Query::of(&request.uri).all("lock", REPEATS, ADDRESS_BYTES).into_iter().flatten();
+    names.filter_map(|name| Some((lock_or_hash(&name).ok()?.to_string(), name.into()))).collect()
+}
+
+/// A search under way.
+struct Search<'a> {
+    caller: &'a Caller,
+    partition: PartitionId,
+    wanted: Filter,
+    /// What the data has to have in it.
+    text: Option<String>,
+    limit: usize,
+    until: Instant,
+    /// What was found, the newest first.
+    ids: Vec<TransactionId>,
+    /// Up to here nobody has looked yet.
+    upto: Mark,
+}
+
+impl Search<'_> {
+    fn goes_on(&self) -> bool {
+        self.ids.len() < self.limit && self.upto > Mark::NONE && Instant::now() < self.until
+    }
+
+    /// Has the log search, as far as it can: not in an archive, nor on nodes of a former release. Whether that is
+    /// all.
+    async fn look_up(&mut self) -> Result<bool, Refusal> {
+        let Some(query) = self.wanted.index_query().or(self.text.as_ref().map(|_| LogQuery::new()))
+        else {
+            return Ok(false);
+        };
+        let pages = HistoryOptions::new().newest_first().partial().without_archive();
+        let pages = if self.wanted.with_readers() { pages.with_readers() } else { pages };
+        while self.goes_on() {
+            let page = pages.clone().upto(self.upto);
+            let history = match self.caller.client.history_with(self.partition, &query, page).await
+            {
+                Ok(history) => history,
+                Err(_) if self.text.is_none() => return Ok(false),
+                // A scan has no data to look for a text in.
+                Err(FeedError::Trimmed { .. }) => {
+                    self.upto = Mark::NONE;
+                    break;
+                }
+                Err(error) => return Err(error.into()),
+            };
+            self.upto = history.after;
+            for transaction in history.transactions.iter().filter(|one| self.wanted.has(one)) {
+                let data = transaction.bytes().await?;
+                if self
+                    .text
+                    .as_ref()
+                    .is_none_or(|text| String::from_utf8_lossy(&data).contains(text))
+                {
+                    self.ids.push(transaction.id());
+                }
+                if self.ids.len() == self.limit {
+                    self.upto = Mark::before(transaction.id());
+                    break;
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Looks at every transaction.
+    async fn scan(&mut self) -> Result<(), Refusal> {
+        let mut start = Mark::NONE;
+        let mut step = if self.wanted.is_all() { self.limit as u64 } else { FIRST_STEP };
+        while self.goes_on() && self.upto > start {
+            let after = start.max(mark_of(self.upto.count().saturating_sub(step)));
+            let (mut some, left) = (VecDeque::new(), self.limit - self.ids.len());
+            let see = |transaction: &Transaction| {
+                if self.wanted.has(transaction) {
+                    some.push_back(transaction.id());
+                }
+                if some.len() > left {
+                    some.pop_front();
+                }
+            };
+            match scan(&self.caller.client, self.partition, after, self.upto, see).await {
+                Ok(()) => {}
+                // The log begins later.
+                Err(Refusal { body, .. }) if body.start.is_some_and(|id| id >= after.count()) => {
+                    start = Mark::at(TransactionId(body.start.unwrap_or_default()));
+                    continue;
+                }
+                Err(refusal) => return Err(refusal),
+            }
+            // Where there were more than are wanted, those before the oldest one are for the next search.
+            self.upto = match some.front() {
+                Some(oldest) if some.len() == left => Mark::before(*oldest),
+                _ => after,
+            };
+            self.ids.extend(some.into_iter().rev());
+            step = (step * 2).min(LAST_STEP);
+        }
+        if self.upto <= start {
+            self.upto = Mark::NONE;
+        }
+        Ok(())
+    }
+}
+
+/// The mark of a log's first so many transactions.
+fn mark_of(count: u64) -> Mark {
+    Mark::before(TransactionId(count))
+}
+
+fn read_upto(text: &str) -> Result<Upto, String> {
+    let moment = || parse_moment(text).map(Upto::Moment);
+    text.parse()
+        .map(Upto::Mark)
+        .or_else(|_| moment())
+        .map_err(|_| format!("write a transaction's id, {TIME_FORMS}; in a URL, write + as %2B"))
+}
+
+fn read_limit(text: &str) -> Result<usize, String> {
+    let limit = text.parse().ok().filter(|limit| (1..=MOST).contains(limit));
+    limit.ok_or_else(|| format!("write a number from 1 to {MOST}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_search_begins_at_an_id_or_a_moment() {
+        assert_eq!(read_upto("17"), Ok(Upto::Mark(Mark::at(TransactionId(17)).into())));
+        let moment = SystemTime::UNIX_EPOCH + Duration::from_secs(86_400);
+        assert_eq!(read_upto("1970-01-02T00:00:00Z"), Ok(Upto::Moment(moment)));
+        assert!(read_upto("90min").is_ok());
+        assert!(read_upto("yesterday").is_err());
+    }
+}

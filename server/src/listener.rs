@@ -1,0 +1,159 @@
+//! Accepts HTTP connections: so many at once, with TLS or without.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::serve::Listener;
+use rustix::net::sockopt;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
+use waltz_runtime_tokio::Tls;
+
+use crate::endpoint::Placed;
+
+/// How long a TLS handshake may take.
+const HANDSHAKE: Duration = Duration::from_secs(5);
+/// Connections that are let in and not yet answered.
+const WAITING: usize = 16;
+
+/// A connection, secured or not.
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+type Guest = Placed<Box<dyn Stream>>;
+
+/// A listener that waits for no handshake.
+pub(crate) struct HttpListener {
+    guests: mpsc::Receiver<(Guest, SocketAddr)>,
+    address: SocketAddr,
+}
+
+impl HttpListener {
+    /// Lets so many in at once. It closes each after such a silence, and after two fifths of that time in which the
+    /// other end takes nothing of what is sent.
+    ///
+    /// # Errors
+    /// When the socket does not know its address.
+    pub(crate) fn open(
+        listener: TcpListener,
+        places: u32,
+        silence: Duration,
+        tls: Option<Tls>,
+    ) -> io::Result<Self> {
+        let address = listener.local_addr()?;
+        let (let_in, guests) = mpsc::channel(WAITING);
+        tokio::spawn(welcome(
+            listener,
+            Arc::new(Semaphore::new(places as usize)),
+            silence,
+            tls,
+            let_in,
+        ));
+        Ok(Self { guests, address })
+    }
+}
+
+async fn welcome(
+    mut listener: TcpListener,
+    free: Arc<Semaphore>,
+    silence: Duration,
+    tls: Option<Tls>,
+    let_in: mpsc::Sender<(Guest, SocketAddr)>,
+) {
+    loop {
+        let place = free.clone().acquire_owned().await.expect("nobody closes the semaphore");
+        // It waits where the system has no file descriptor left.
+        let (stream, from) = Listener::accept(&mut listener).await;
+        // Events are small, and wanted at once. Without this they only come later.
+        let _ = stream.set_nodelay(true);
+        // A feed is never silent: without this, a reader that is gone keeps its place for a quarter of an hour.
+        let _ = sockopt::set_tcp_user_timeout(&stream, (silence * 2 / 5).as_millis() as u32);
+        let (tls, let_in) = (tls.clone(), let_in.clone());
+        tokio::spawn(async move {
+            if let Some(stream) = greet(stream, tls, from).await {
+                // A door that is gone lets nobody in.
+                let _ = let_in.send((Placed::new(stream, place, silence), from)).await;
+            }
+        });
+    }
+}
+
+async fn greet(stream: TcpStream, tls: Option<Tls>, from: SocketAddr) -> Option<Box<dyn Stream>> {
+    let stream: Box<dyn Stream> = match tls {
+        None => Box::new(stream),
+        Some(tls) => match timeout(HANDSHAKE, tls.accept(stream)).await {
+            Ok(Ok(secured)) => Box::new(secured),
+            Ok(Err(reason)) => {
+                tracing::debug!("{from} can't be answered over HTTP: {reason}");
+                return None;
+            }
+            Err(_) => return None,
+        },
+    };
+    Some(stream)
+}
+
+impl Listener for HttpListener {
+    type Io = Guest;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (Guest, SocketAddr) {
+        match self.guests.recv().await {
+            Some(guest) => guest,
+            None => std::future::pending().await,
+        }
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.address)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpSocket;
+
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_secs(60);
+
+    /// A door with one place.
+    async fn door() -> HttpListener {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        HttpListener::open(listener, 1, Duration::from_secs(2), None).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_silent_caller_gives_its_place_to_the_next() {
+        let mut door = door().await;
+        let _silent = TcpStream::connect(door.address).await.unwrap();
+        let (mut guest, _) = door.accept().await;
+        let next = TcpStream::connect(door.address).await.unwrap();
+        assert_eq!(timeout(PATIENCE, guest.read(&mut [0])).await.unwrap().unwrap(), 0);
+        drop(guest);
+        assert_eq!(door.accept().await.1, next.local_addr().unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_caller_that_takes_nothing_is_given_up_although_writes_succeed() {
+        let mut door = door().await;
+        let deaf = TcpSocket::new_v4().unwrap();
+        deaf.set_recv_buffer_size(1).unwrap();
+        let _deaf = deaf.connect(door.address).await.unwrap();
+        let (mut guest, _) = door.accept().await;
+        guest.write_all(&[0; 8192]).await.unwrap();
+        // The socket has room for these bytes, so there is no silence.
+        let keep_alive = async {
+            while guest.write_all(b"\n").await.is_ok() {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        timeout(PATIENCE, keep_alive).await.expect("the connection ends");
+    }
+}

@@ -1,0 +1,101 @@
+//! The metrics of a node, in the format of Prometheus.
+//!
+//! Nothing is counted here: each scrape collects the figures that the node, the journal's thread
+//! and the operating system report at that moment. Series are told apart by partition, replica,
+//! consumer, reason and the like, never by client, so their number is bounded by what operators
+//! have set up. Those of further shards have the label `shard`.
+
+mod archive;
+#[cfg(test)]
+mod document;
+mod metric;
+mod node;
+mod partition;
+mod process;
+mod storage;
+
+use std::path::Path;
+
+use metric::{Collected, Metric};
+use prometheus_client::encoding::text;
+use prometheus_client::registry::Registry;
+use waltz_archive::ArchiveStatistics;
+use waltz_core::diagnostics::measure::Measurements;
+use waltz_runtime_tokio::JournalStatistics;
+use waltz_runtime_tokio::tls::Validity;
+
+/// The media type of what [`encode`] writes.
+pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// Everything that a scrape tells of one shard.
+#[derive(Debug, Clone, Copy)]
+pub struct Snapshot<'a> {
+    /// Which one, counted from 0.
+    pub shard: u32,
+    /// The node's number.
+    pub node: u32,
+    /// Its cluster's name.
+    pub cluster: &'a str,
+    /// Where it keeps its data.
+    pub data: &'a Path,
+    /// What it says of itself, if it answered.
+    pub measurements: Option<&'a Measurements>,
+    /// What its journal counts.
+    pub journal: &'a JournalStatistics,
+    /// What its reads of the archive come to, if it has one.
+    pub archive: Option<&'a ArchiveStatistics>,
+}
+
+impl Snapshot<'_> {
+    fn metrics(&self) -> Vec<Metric> {
+        let mut metrics = node::metrics(self);
+        metrics.extend(partition::metrics(self.measurements));
+        metrics.extend(storage::metrics(self));
+        metrics.extend(archive::metrics(self));
+        metrics
+    }
+}
+
+/// Whether partitions have series of their own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Partitions {
+    /// Each has.
+    Each,
+    /// They are told together: their sums, or the worst one where a sum says nothing.
+    Sum,
+}
+
+/// All metrics of the process: those of its first shard, and to these the samples of the further ones.
+fn metrics(
+    shards: &[Snapshot<'_>],
+    partitions: Partitions,
+    certificate: Option<Validity>,
+) -> Vec<Metric> {
+    let mut metrics: Vec<Metric> = Vec::new();
+    for shard in shards {
+        let mut of_shard = shard.metrics();
+        if partitions == Partitions::Sum {
+            of_shard = of_shard.into_iter().map(Metric::of_all_partitions).collect();
+        }
+        match shard.shard {
+            0 => metrics = of_shard,
+            number => metrics.iter_mut().zip(of_shard).for_each(|(all, one)| all.join(one, number)),
+        }
+    }
+    metrics.extend(process::metrics(certificate));
+    metrics
+}
+
+/// Writes the snapshots of all shards, the first one first, and the time of the process' certificate, in
+/// OpenMetrics' text format.
+pub fn encode(
+    shards: &[Snapshot<'_>],
+    partitions: Partitions,
+    certificate: Option<Validity>,
+) -> String {
+    let mut registry = Registry::default();
+    registry.register_collector(Box::new(Collected(metrics(shards, partitions, certificate))));
+    let mut text = String::new();
+    text::encode(&mut text, &registry).expect("a string takes everything");
+    text
+}

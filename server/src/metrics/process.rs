@@ -1,0 +1,34 @@
+//! The metrics of the process, whatever its shards: those that the operating system has, under the names that
+//! all exporters use, and the time of its certificate.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use waltz_admin::node::process;
+use waltz_runtime_tokio::tls::Validity;
+
+use super::metric::Metric;
+
+pub(super) fn metrics(certificate: Option<Validity>) -> Vec<Metric> {
+    let seconds = |time: SystemTime| {
+        time.duration_since(UNIX_EPOCH).map(|since| since.as_secs()).unwrap_or_default()
+    };
+    let own = std::process::id();
+    vec![
+        Metric::counter("process_cpu_seconds", "Processor time used, in seconds.")
+            .value(process::cpu_time(own).map(|time| time.as_secs_f64())),
+        Metric::gauge("process_resident_memory_bytes", "Memory in use, in bytes.")
+            .value(process::resident_memory(own)),
+        Metric::gauge("process_open_fds", "Open files and sockets.")
+            .value(process::open_files(own)),
+        Metric::gauge(
+            "waltz_certificate_issued_timestamp_seconds",
+            "When the time of the certificate began that the node presents, in seconds since 1970.",
+        )
+        .value(certificate.map(|certificate| seconds(certificate.from))),
+        Metric::gauge(
+            "waltz_certificate_expiry_timestamp_seconds",
+            "When the certificate ends that the node presents, in seconds since 1970.",
+        )
+        .value(certificate.map(|certificate| seconds(certificate.until))),
+    ]
+}

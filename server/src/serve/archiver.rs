@@ -1,0 +1,103 @@
+//! Has a node write the partitions that it serves to the archive, on a thread of its own.
+
+use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use tokio::runtime::Builder;
+use waltz_archive::{Archive, ArchiveService, ArchiveStatistics, ArchiverConfig, Packer};
+use waltz_client::{ClientConfig, Limits};
+use waltz_core::cluster::ALL_LOGS;
+use waltz_core::id::NodeId;
+use waltz_core::wire::Version;
+use waltz_runtime_tokio::TokioRuntime;
+use waltz_runtime_tokio::priority::lower_priority;
+
+use super::shards::Shard;
+use super::{Conflict, own_client, security, shard};
+use crate::config::{ArchiveUrl, Keep, Settings};
+
+/// The archive may lack this part of what nodes keep before it is written at once.
+const URGENT_SHARE: u64 = 16;
+/// An archiver fills the next objects of so many busy partitions in memory.
+const OBJECTS_IN_MEMORY: u64 = 8;
+/// However little memory it has, an object is not full with fewer bytes of records.
+const SMALLEST_OBJECT: u64 = 1 << 20;
+/// No lag is shorter.
+const SHORTEST_LAG: Duration = Duration::from_millis(100);
+
+/// Makes sure that a node which is to write the archive can.
+///
+/// # Errors
+/// When settings don't go together.
+pub(super) fn check(settings: &Settings) -> Result<(), Conflict> {
+    let Settings { archive, retention, node, access, .. } = settings;
+    let Some(keep) = archive.keep else { return Ok(()) };
+    let has_rules = security::has_rules(access);
+    let reason = if archive.url.is_none() {
+        "needs an archive to write: name it with --archive (archive.url)"
+    } else if archive.lag.0 < SHORTEST_LAG {
+        "needs an --archive-lag (archive.lag) of 100ms at least"
+    } else if node.protocol_version.is_some_and(|held| held.0 < Version::QUERIES) {
+        "writes what former releases can't read: leave it out until --protocol-version \
+         (node.protocol_version) is lifted on all nodes"
+    } else if has_rules && access.nodes.0.is_empty() {
+        "needs nodes that prove who they are, as there are access rules: turn TLS on, and name \
+         their certificates in access.nodes"
+    } else if matches!(keep, Keep::Bytes(_)) && retention.bytes.is_some() {
+        "and --retain-bytes (retention.bytes) both say how much is kept: leave one of them out"
+    } else if matches!(keep, Keep::Age(_)) && retention.age.is_some() {
+        "and --retain-age (retention.age) both say how long it is kept: leave one of them out"
+    } else {
+        return Ok(());
+    };
+    Err(Conflict::new(format_args!("--archive-keep (archive.keep) {reason}")))
+}
+
+/// Starts the archiver of a shard whose process listens here, if it is to have one. It ends with the process.
+///
+/// # Errors
+/// When the archive can't be named, or the system refuses a thread.
+pub(super) fn start(
+    shard: &Shard,
+    listen: SocketAddr,
+    statistics: Arc<ArchiveStatistics>,
+) -> anyhow::Result<()> {
+    let settings = &shard.settings;
+    let (Some(ArchiveUrl(url)), Some(keep)) = (&settings.archive.url, settings.archive.keep) else {
+        return Ok(());
+    };
+    let mut config = ArchiverConfig::new(NodeId(settings.node.id), settings.archive.lag.0);
+    let object_bytes = settings.archive.write_memory.0 / OBJECTS_IN_MEMORY;
+    config.sizes.bytes = object_bytes.clamp(SMALLEST_OBJECT, config.sizes.bytes);
+    if let Keep::Bytes(bytes) = keep {
+        config.urgent_bytes = bytes / URGENT_SHARE;
+    }
+    let client = own_client::config(settings, listen).log(ALL_LOGS).limits(Limits::WIDEST);
+    let client = security::tls_files(&settings.tls)?.into_iter().fold(client, ClientConfig::tls);
+    let archive = Archive::open(url.expose())?.counting_in(statistics.clone());
+    let cluster = settings.cluster.name.clone();
+    let (format, named) = (settings.log.format, shard.named());
+    let packer = Packer::start(|| lower_priority(19))?;
+    let speaks = settings.node.protocol_version.map_or(Version::NEWEST, |held| held.0);
+    let batch_for = settings.archive.batch_for.0;
+    let service =
+        ArchiveService { config, batch_for, client, archive, cluster, speaks, packer, statistics };
+    let archiving = async move {
+        let report = |report, names: &_| shard::log(format, report, names);
+        service.run(TokioRuntime::current().unhurried(), report).await;
+    };
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let run = move || {
+        // Without its archiver a node would fill its disk. One that has ended is replaced, and started again.
+        let _ = catch_unwind(AssertUnwindSafe(|| named.in_scope(|| runtime.block_on(archiving))));
+        named.in_scope(|| {
+            tracing::error!("the archiver has failed, so this node ends: start it again")
+        });
+        std::process::abort();
+    };
+    thread::Builder::new().name("archiver".to_owned()).spawn(run)?;
+    Ok(())
+}

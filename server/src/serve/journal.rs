@@ -1,0 +1,62 @@
+//! Opens a node's journal: finds its directory, checks whose it is, and reads its contents.
+
+use anyhow::Context;
+use waltz_admin::node::data_directory::{journal_config, journal_directory};
+use waltz_core::node::{Node, NodeConfig, Recovered};
+use waltz_core::planted::Planted;
+use waltz_runtime::journal::{Abandoned, Journal, JournalConfig};
+use waltz_runtime_tokio::{FileDisk, JournalThread};
+
+use crate::config::Settings;
+
+/// The room that a node leaves on its file system. While an archive is away, logs grow without a bound.
+fn kept_free(settings: &Settings) -> u64 {
+    const MOST: u64 = 10 << 30;
+    let tenth = || {
+        let whole = rustix::fs::statvfs(&settings.node.data).ok()?;
+        Some((whole.f_blocks.saturating_mul(whole.f_frsize) / 10).min(MOST))
+    };
+    let usual = || settings.archive.keep.and_then(|_| tenth());
+    settings.storage.keep_free.map(|bytes| bytes.0).or_else(usual).unwrap_or(0)
+}
+
+/// Reads the journal back into a node's state.
+pub(super) fn open(
+    settings: &Settings,
+    config: NodeConfig,
+) -> anyhow::Result<(Node, JournalThread)> {
+    let data = &settings.node.data;
+    let in_directory = || format!("could not use the data directory {}", data.display());
+    let disk = FileDisk::open(journal_directory(data)).with_context(in_directory)?;
+    let disk = disk.keeping_free(kept_free(settings));
+    let version = config.journal_version();
+    let journal_config =
+        JournalConfig { version, ..journal_config(config.node, config.cluster, config.limits) };
+    let mut recovered = Recovered::new(config.limits, Planted::NONE);
+    let random = waltz_runtime_tokio::runtime::random;
+    let opened = Journal::open(disk.clone(), journal_config, random(), &mut recovered);
+    let (journal, recovery) = opened.with_context(in_directory)?;
+    tracing::info!(
+        entries = recovery.entries,
+        bytes = recovery.bytes,
+        replayed_from = recovery.replayed_from,
+        incarnation = %recovery.incarnation,
+        "opened {}",
+        data.display()
+    );
+    if let Some(Abandoned { segment, reason }) = &recovery.abandoned {
+        tracing::warn!(
+            "read the whole journal, because its end from segment {segment} on was not enough: {reason}"
+        );
+    }
+    if let Some(torn) = &recovery.torn {
+        tracing::warn!(
+            "a write was cut short when the node stopped; it was not acknowledged, and is left out: {torn}"
+        );
+    }
+    for damage in &recovery.damaged {
+        tracing::error!("{damage}");
+    }
+    let journal = JournalThread::start(journal, disk).context("could not start the journal")?;
+    Ok((Node::new(config, recovered, recovery.storage, random()), journal))
+}

@@ -1,0 +1,42 @@
+//! Gives a new cluster its past.
+
+use waltz_runtime_sim::Crash;
+
+use super::{Operator, Pace, Past};
+use crate::cluster::address;
+use crate::disasters::{P, past};
+
+impl Operator {
+    /// Waits until the cluster is whole, and as old as it is to be.
+    pub(in crate::disasters) async fn begin(&mut self) -> Result<(), String> {
+        self.settle().await?;
+        if self.past != Past::Aged {
+            return Ok(());
+        }
+        (0..self.nodes).for_each(|index| self.cluster.crash(index, Crash::Process));
+        for index in 0..self.nodes {
+            let cluster = self.cluster.clone();
+            let aging = self.world.start(&address(index), move |host| async move {
+                let (journal, recovered, _) = cluster.open(index, &host).expect("it is sound");
+                if let Some(replica) = recovered.storage().replica(P) {
+                    past::age(journal, replica).await;
+                }
+            });
+            aging.await.expect("nobody ends its process");
+        }
+        (0..self.nodes).for_each(|index| self.cluster.boot(index));
+        self.settle().await
+    }
+
+    /// Upgrades the nodes in any order. Replicas move between nodes of both releases meanwhile.
+    pub(in crate::disasters) async fn upgrade(&mut self, pace: Pace) -> Result<(), String> {
+        while let old @ [_, ..] = &self.cluster.held_back()[..] {
+            self.move_replicas().await?;
+            self.rest(pace).await;
+            let index = old[self.below(old.len() as u32) as usize];
+            self.cluster.upgrade(index);
+            self.settle().await.map_err(|error| format!("an upgrade: {error}"))?;
+        }
+        Ok(())
+    }
+}

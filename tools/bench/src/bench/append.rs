@@ -1,0 +1,175 @@
+//! `waltz bench append`
+
+use std::num::NonZeroU32;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::bail;
+use clap::Args;
+use serde::Serialize;
+use waltz_admin::command::exit::Exit;
+use waltz_admin::command::output::Output;
+
+use super::BenchArgs;
+use super::load::{self, Load, Payloads, Tally};
+use super::target::{Durability, ServerCost, Target, print_cost};
+use super::turns::{self, Difference};
+use crate::measure::disk::SyncSpeed;
+use crate::measure::latency::Percentiles;
+
+pub(super) const WARM_UP: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+pub struct AppendBench {
+    #[command(flatten)]
+    bench: BenchArgs,
+
+    /// Have every append change one of this many locks; a refused one counts as a conflict and is
+    /// not tried again
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    locks: u64,
+
+    /// Submit contexts, which are executed again after a conflict, instead of single appends
+    #[arg(long)]
+    submit: bool,
+
+    /// Begin so many appends a second, whatever becomes of those before, but with no more than --in-flight
+    /// under way. An append that has to wait for room counts from when it was due, so that a stall shows
+    #[arg(long, value_name = "N")]
+    rate: Option<NonZeroU32>,
+
+    /// Compare nodes that write an archive to a directory with nodes that don't. Records
+    /// are JSON, and the two clusters take short turns, each for --duration in all
+    #[arg(long, conflicts_with = "server")]
+    archive: bool,
+
+    /// Where that archive is; a real one does not share the nodes' disk [default: as --data]
+    #[arg(long, value_name = "DIR", requires = "archive")]
+    store: Option<PathBuf>,
+
+    /// Compare this program's nodes with those of another build, in the same way
+    #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["server", "archive"])]
+    against: Option<PathBuf>,
+
+    /// Show where the time goes: server, disks, replicas, network. One append is under way at a time, or so many
+    #[cfg(feature = "replay")]
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "1", value_parser = clap::value_parser!(u32).range(1..=65_536))]
+    #[arg(conflicts_with_all = ["server", "in_flight", "connections", "partitions", "rate", "locks", "archive", "against"])]
+    explain: Option<u32>,
+}
+
+#[derive(Debug, Serialize)]
+struct Report {
+    bench: &'static str,
+    payload_bytes: usize,
+    in_flight: u32,
+    connections: u32,
+    partitions: u32,
+    locks: u64,
+    submit: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rate: Option<NonZeroU32>,
+    seconds: f64,
+    committed: u64,
+    conflicts: u64,
+    failed: u64,
+    committed_per_second: f64,
+    latency: Percentiles,
+    servers: ServerCost,
+    durable: Durability,
+    disk: SyncSpeed,
+}
+
+pub(super) async fn run(args: AppendBench) -> anyhow::Result<Exit> {
+    #[cfg(feature = "replay")]
+    if let Some(in_flight) = args.explain {
+        return super::explain::run(args.bench, in_flight).await;
+    }
+    let is_by_turns = args.archive || args.against.is_some();
+    let load = Load {
+        payloads: if is_by_turns { Payloads::json } else { Payloads::same }(args.bench.payload),
+        in_flight: args.bench.in_flight,
+        connections: args.bench.connections,
+        partitions: args.bench.partitions,
+        locks: args.locks,
+        submit: args.submit,
+        rate: args.rate,
+    };
+    if is_by_turns {
+        let difference =
+            Difference { against: args.against, archive: args.archive, store: args.store };
+        return turns::run(&args.bench, &load, difference).await;
+    }
+    let target = Target::start(&args.bench).await?;
+    let disk = target.sync_speed()?;
+    let clients = load.connect(&target.config()).await?;
+    let phase = load::timed(WARM_UP, args.bench.duration);
+    let measured = async {
+        tokio::time::sleep_until(phase.from.into()).await;
+        let before = target.cpu_time();
+        tokio::time::sleep_until(phase.to.into()).await;
+        (before, target.cpu_time())
+    };
+    let (tally, (before, after)) = tokio::join!(load.drive(&clients, phase), measured);
+    let cost = target.cost(before, after, tally.committed + tally.conflicts);
+    let durable = target.durability().await?;
+    for client in clients {
+        client.close().await;
+    }
+    target.stop().await?;
+    if let (0, Some(error)) = (tally.committed, &tally.first_error) {
+        bail!("no append was committed: {error}");
+    }
+    print(&args, &report(&args, tally, cost, durable, disk))
+}
+
+fn report(
+    args: &AppendBench,
+    tally: Tally,
+    servers: ServerCost,
+    durable: Durability,
+    disk: SyncSpeed,
+) -> Report {
+    let seconds = args.bench.duration.as_secs_f64();
+    Report {
+        bench: "append",
+        payload_bytes: args.bench.payload,
+        in_flight: args.bench.in_flight,
+        connections: args.bench.connections,
+        partitions: args.bench.partitions,
+        locks: args.locks,
+        submit: args.submit,
+        rate: args.rate,
+        seconds,
+        committed: tally.committed,
+        conflicts: tally.conflicts,
+        failed: tally.failed,
+        committed_per_second: tally.committed as f64 / seconds,
+        latency: tally.latencies.percentiles(),
+        servers,
+        durable,
+        disk,
+    }
+}
+
+fn print(args: &AppendBench, report: &Report) -> anyhow::Result<Exit> {
+    let mut output = Output::new();
+    if args.bench.json {
+        output.json(report)?;
+    } else {
+        let Report { payload_bytes, in_flight, connections, partitions, .. } = report;
+        output.line(format_args!(
+            "append   {payload_bytes} B, in flight: {in_flight}, connections: {connections}, \
+             partitions: {partitions}, {:.1} s",
+            report.seconds
+        ))?;
+        output.line(format_args!(
+            "result   {:.0} committed/s ({} committed, {} conflicts, {} failed)",
+            report.committed_per_second, report.committed, report.conflicts, report.failed
+        ))?;
+        output.line(format_args!("latency  {}", report.latency))?;
+        print_cost(&mut output, &report.servers, &report.durable, &report.disk)?;
+    }
+    output.flush()?;
+    Ok(if report.failed == 0 { Exit::Success } else { Exit::Failure })
+}

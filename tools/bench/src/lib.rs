@@ -1,0 +1,31 @@
+//! Clusters at work on this machine: the demo, the benchmarks, and what tests of the program share with them.
+//!
+//! Everything runs over real processes: a [`cluster`] is started from the `waltz` program itself. `waltz-server` has
+//! the commands; [`demo::run`] and [`bench::run`] are what they do.
+
+#![allow(missing_docs, reason = "only this workspace reads it")]
+
+pub mod bench;
+pub mod checked;
+pub mod cluster;
+pub mod demo;
+pub mod measure;
+pub mod parts;
+pub mod trial;
+
+use std::path::PathBuf;
+
+/// Where the benchmarks and the demo put their data unless told: on the current directory's file
+/// system, because a temporary one may be in memory.
+fn working_directory(given: Option<&PathBuf>) -> std::io::Result<tempfile::TempDir> {
+    let parent = given.cloned().unwrap_or_else(|| PathBuf::from("."));
+    std::fs::create_dir_all(&parent)?;
+    tempfile::Builder::new().prefix("waltz-").tempdir_in(parent)
+}
+
+use std::pin::Pin;
+
+use waltz_admin::command::exit::Exit;
+
+/// A command under way. It is boxed so that this crate compiles it: the program's commands are optimized less.
+pub type Running = Pin<Box<dyn Future<Output = anyhow::Result<Exit>>>>;
