@@ -1,14 +1,11 @@
 //! Waits until a transaction is applied by this client, for read-your-writes.
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
 use thiserror::Error;
-use tokio::sync::Notify;
 use waltz_core::client::{Obstacle, Unanswered};
 use waltz_core::id::{PartitionId, TransactionId};
 
@@ -40,23 +37,6 @@ pub enum WaitError {
     /// The client was closed.
     #[error("the client was closed")]
     Closed,
-}
-
-/// Wakes the tasks that wait for a partition when its mark moves or its feed stops.
-#[derive(Debug, Default)]
-pub(crate) struct ProgressSignals(Mutex<BTreeMap<PartitionId, Arc<Notify>>>);
-
-impl ProgressSignals {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, Arc<Notify>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn notify(&self, partition: PartitionId) {
-        let signal = self.lock().get(&partition).cloned();
-        if let Some(signal) = signal {
-            signal.notify_waiters();
-        }
-    }
 }
 
 /// The state of a wait that has not failed.

@@ -20,20 +20,21 @@ use waltz_core::wire::{
 };
 use waltz_runtime::{Clock, Runtime};
 
-use crate::call::{self, Appended, Call, Question, Shared, Submitted, ask};
 use crate::callbacks::ClientCallbacks;
+use crate::channel::call;
+use crate::channel::call::{Appended, Begun, Call, Question, Submitted, ask};
+use crate::channel::permits::Admitted;
+use crate::channel::queue::{CallSender, TooLate, call_queue};
 use crate::context::{AppendRequest, SubmitOptions, TransactionContext};
-use crate::driver::erased::AnyCallbacks;
 use crate::driver::{self};
+use crate::erased::AnyCallbacks;
 use crate::error::{
     AppendError, ClientEnd, ClientError, ConnectError, FeedError, FetchError, OperateError,
     Outcome, RefusedAppend, SubmitError,
 };
-use crate::feed::{Begun, Feed, FeedAll, FeedOptions};
+use crate::feed::{Feed, FeedAll, FeedOptions};
 use crate::marks::Marks;
-use crate::named::NamedLog;
-use crate::permits::Admitted;
-use crate::queue::{CallSender, TooLate, call_queue};
+use crate::shared::Shared;
 use crate::submission::{Append, Submission};
 use crate::telemetry::{Count, Telemetry, append_span, submission_span};
 use crate::transaction::{Loader, Transaction};
@@ -98,7 +99,7 @@ impl Client {
     fn connect_on_tokio(
         config: ClientConfig,
         callbacks: Arc<dyn AnyCallbacks>,
-    ) -> driver::erased::Boxed<'static, Result<Self, ConnectError>> {
+    ) -> crate::erased::Boxed<'static, Result<Self, ConnectError>> {
         let runtime = waltz_runtime_tokio::TokioRuntime::current();
         Box::pin(Self::connect_with(runtime, config, callbacks, Telemetry::register(true)))
     }
@@ -382,12 +383,6 @@ impl Client {
         }
     }
 
-    /// Gives access to another log of the cluster, to read it. What this client appends goes to its
-    /// own log, [`ClientConfig::log`].
-    pub fn log(&self, name: impl Into<String>) -> NamedLog {
-        NamedLog::new(self.clone(), name.into())
-    }
-
     /// A client of another log, over a machine of its own. It mounts nothing, and is there to ask and to
     /// read.
     pub(crate) fn beside(&self, log: &str) -> Self {
@@ -399,7 +394,7 @@ impl Client {
 
     /// Has transactions load their data by this client.
     pub(crate) fn loader(&self) -> Loader {
-        Loader(self.calls.downgrade())
+        Loader(Arc::new(self.calls.downgrade()))
     }
 
     /// Waits, by the clock of the client's runtime.

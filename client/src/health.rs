@@ -5,7 +5,6 @@ mod monitor;
 use std::collections::BTreeMap;
 use std::fmt;
 
-pub(crate) use monitor::{Monitor, SharedMachine};
 use waltz_core::client::Obstacle;
 use waltz_core::id::{Mark, PartitionId};
 

@@ -46,9 +46,9 @@ mod at_once;
 mod batch;
 #[cfg(feature = "blocking")]
 pub mod blocking;
-mod call;
 mod callbacks;
 mod carrier;
+mod channel;
 mod client;
 mod closure;
 mod compat;
@@ -57,6 +57,7 @@ mod context;
 mod driver;
 #[cfg(feature = "json")]
 mod entities;
+mod erased;
 mod error;
 mod feed;
 mod health;
@@ -67,10 +68,10 @@ mod named;
 mod newest;
 mod notices;
 mod partitioning;
-mod permits;
-mod queue;
+mod search;
 mod serializer;
 mod settings;
+mod shared;
 mod stall;
 mod submission;
 mod telemetry;
@@ -80,7 +81,6 @@ mod time_search;
 pub mod tools;
 mod trace;
 mod transaction;
-mod waiter;
 mod watches;
 
 #[cfg(feature = "testing")]
@@ -111,11 +111,12 @@ pub use error::{
 };
 pub use feed::{Feed, FeedAll, FeedOptions};
 pub use health::{Health, PartitionHealth, PartitionState};
-pub use history::{History, HistoryOptions};
+pub use history::HistoryOptions;
 pub use lock::PartitionLocalLock;
 pub use marks::Marks;
 pub use named::NamedLog;
 pub use partitioning::{Layout, LayoutError, Layouts, partition_of};
+pub use search::History;
 #[cfg(any(feature = "json", feature = "postcard"))]
 pub use serializer::FormatError;
 #[cfg(feature = "json")]

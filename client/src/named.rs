@@ -25,11 +25,15 @@ pub struct NamedLog {
     name: String,
 }
 
-impl NamedLog {
-    pub(crate) fn new(client: Client, name: String) -> Self {
-        Self { client, name }
+impl Client {
+    /// Gives access to another log of the cluster, to read it. What this client appends goes to its
+    /// own log, [`ClientConfig::log`](crate::ClientConfig::log).
+    pub fn log(&self, name: impl Into<String>) -> NamedLog {
+        NamedLog { client: self.clone(), name: name.into() }
     }
+}
 
+impl NamedLog {
     /// The log's name.
     pub fn name(&self) -> &str {
         &self.name

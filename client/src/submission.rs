@@ -12,8 +12,8 @@ use std::task::{Context, Poll, ready};
 use tokio::task::coop;
 use waltz_core::id::TransactionId;
 
+use crate::channel::waiter::{Awaited, End};
 use crate::error::{AppendError, Outcome};
-use crate::waiter::{Awaited, End};
 
 /// A task that waits for many calls pauses now and then, however many have ended: what it calls next is on its
 /// way meanwhile. tokio lets a task go 128 steps. Not every call takes one, as longer messages cost less.
@@ -134,7 +134,7 @@ mod tests {
     use tokio::task::{LocalSet, spawn_local, yield_now};
 
     use super::*;
-    use crate::permits::tests::room;
+    use crate::channel::permits::tests::room;
 
     #[tokio::test]
     async fn a_task_whose_calls_have_all_ended_lets_others_work() {

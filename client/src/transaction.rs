@@ -1,6 +1,9 @@
 //! One committed transaction, as an application sees it.
 
 use std::fmt;
+use std::panic::RefUnwindSafe;
+use std::pin::Pin;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::{Bytes, BytesMut};
@@ -11,10 +14,8 @@ use waltz_core::query::Query;
 use waltz_core::record::{NewRecord, RecordError, RecordHead, RecordView, Run, append_with_id};
 use waltz_core::time::WallTime;
 
-use crate::call;
 use crate::context::AppendRequest;
 use crate::error::{DataError, FetchError};
-use crate::queue::WeakCallSender;
 use crate::serializer::Serializer;
 
 /// A committed transaction. Cheap to clone: its bytes are shared.
@@ -251,9 +252,8 @@ impl Transaction {
     /// # Errors
     /// When it can't be fetched.
     pub async fn load(&self) -> Result<Self, FetchError> {
-        let Some(Loader(calls)) = &self.loader else { return Ok(self.clone()) };
-        let calls = calls.upgrade().ok_or(FetchError::Closed)?;
-        Self::of_record(call::fetch(&calls, self.partition(), self.id()).await?)
+        let Some(Loader(client)) = &self.loader else { return Ok(self.clone()) };
+        Self::of_record(client.fetch(self.partition(), self.id()).await?)
     }
 
     /// All of it, encoded as [`Self::of_record`] reads it; loaded now unless its data rode along.
@@ -284,4 +284,12 @@ pub(crate) fn wall_time_of(time: SystemTime) -> WallTime {
 
 /// How transactions that came without their data load it. A weak sender: they don't keep a client open.
 #[derive(Debug, Clone)]
-pub(crate) struct Loader(pub(crate) WeakCallSender);
+pub(crate) struct Loader(pub(crate) Arc<dyn Fetch>);
+
+/// Fetches whole records from the cluster.
+pub(crate) trait Fetch: fmt::Debug + Send + Sync + RefUnwindSafe {
+    fn fetch(&self, partition: PartitionId, id: TransactionId) -> Fetching<'_>;
+}
+
+pub(crate) type Fetching<'a> =
+    Pin<Box<dyn Future<Output = Result<Bytes, FetchError>> + Send + Sync + 'a>>;

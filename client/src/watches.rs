@@ -13,7 +13,6 @@ use waltz_core::id::{ClientId, CreationId, Mark, PartitionId};
 use waltz_core::locks::LockId;
 use waltz_core::record::Run;
 
-use crate::call::Shared;
 use crate::transaction::Transaction;
 
 /// How many bytes of transactions all watches of a client keep.
@@ -152,26 +151,30 @@ impl Watches {
 /// Watches a lock until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Watch {
-    shared: Arc<Shared>,
+    watches: Arc<Watches>,
     name: (PartitionId, LockId),
     number: u64,
 }
 
 impl Watch {
-    pub(crate) fn new(shared: Arc<Shared>, client: ClientId, name: (PartitionId, LockId)) -> Self {
-        let mut state = shared.watches.state();
+    pub(crate) fn new(
+        watches: Arc<Watches>,
+        client: ClientId,
+        name: (PartitionId, LockId),
+    ) -> Self {
+        let mut state = watches.state();
         state.numbered += 1;
         let number = state.numbered;
         let inboxes = state.inboxes.entry(name).or_insert_with(|| Vec::with_capacity(1));
         inboxes.push(Inbox { watch: number, client, changed: Changed::default() });
         drop(state);
-        Self { shared, name, number }
+        Self { watches, name, number }
     }
 }
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let mut state = self.shared.watches.state();
+        let mut state = self.watches.state();
         let State { inboxes, kept_bytes, .. } = &mut *state;
         let of_lock = inboxes.get_mut(&self.name).expect("a watch has an inbox");
         for inbox in of_lock.extract_if(.., |inbox| inbox.watch == self.number) {

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use waltz_core::id::PartitionId;
 
 use super::{Carrier, CarrierError, Recipient};
-use crate::call::Call;
+use crate::channel::call::Call;
 use crate::client::Client;
 
 /// How often to look whether the log has more partitions.

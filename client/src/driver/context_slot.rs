@@ -11,11 +11,12 @@ use waltz_runtime::{Runtime, Timer};
 use super::execution::{self, Due, Executed};
 use super::worker::{Committed, Owned};
 use super::{Driver, Event, Slot, in_words};
-use crate::call::{AnyContext, Ran, Submitted, tell};
+use crate::channel::call::Submitted;
+use crate::channel::waiter::{End, Waiter};
+use crate::erased::{AnyContext, Ran, tell};
 use crate::error::{CallbackError, Outcome, SubmitError};
 use crate::stall::{DatabaseWentBack, is_caused_by};
 use crate::telemetry::Count;
-use crate::waiter::{End, Waiter};
 
 /// A submitted context that has not ended.
 pub(crate) struct ContextSlot {

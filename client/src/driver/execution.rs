@@ -18,7 +18,7 @@ use waltz_core::time::Time;
 use waltz_runtime::{Runtime, Timer};
 
 use super::Event;
-use crate::call::{AnyContext, Execution, Ran, said_by};
+use crate::erased::{AnyContext, Execution, Ran, said_by};
 
 /// How many contexts share a task at most. One that computes for long holds up those behind it.
 const CONTEXTS_PER_TASK: usize = 32;

@@ -5,7 +5,7 @@
 //! It decides nothing about the protocol.
 
 mod context_slot;
-pub(crate) mod erased;
+
 mod execution;
 mod order;
 mod seeker;
@@ -20,7 +20,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use context_slot::ContextSlot;
-use erased::AnyCallbacks;
 use execution::{Due, Executed};
 use order::SubmitOrder;
 use slots::Slots;
@@ -39,11 +38,11 @@ use waltz_core::wire::FeedMode;
 use waltz_runtime::{Net, NetEvent, Runtime, Timer};
 use worker::{Committed, Owned, Work, Worker};
 
-use crate::call::{AnyContext, Appended, Call, Question, Shared};
+use crate::channel::call::{Appended, Begun, Call, Question};
+use crate::channel::queue::{CallReceiver, WeakCallSender};
+use crate::erased::{AnyCallbacks, AnyContext};
 use crate::error::{AppendError, CallbackError, ClientEnd, FeedError};
-use crate::feed::Begun;
-use crate::health::SharedMachine;
-use crate::queue::{CallReceiver, WeakCallSender};
+use crate::shared::{Shared, SharedMachine};
 use crate::telemetry::{Count, Tally, Telemetry};
 use crate::transaction::Loader;
 
@@ -69,7 +68,7 @@ pub(crate) fn start<R: Runtime>(
 ) {
     let loader = match config.feed {
         FeedMode::Records => None,
-        FeedMode::Headers => Some(Loader(handles.weak)),
+        FeedMode::Headers => Some(Loader(Arc::new(handles.weak))),
     };
     let (sender, events) = mpsc::unbounded_channel();
     let machine = handles.shared.monitor.share(machine);
@@ -552,7 +551,7 @@ impl<R: Runtime> Driver<R> {
         let shared = Shared::new(config.max_pending, config.max_pending_bytes, telemetry);
         let handles = Handles { calls, weak: weak.clone(), shared, hand_on_errors: true };
         start(self.runtime.clone(), machine, config, sources.clone(), handles);
-        self.runtime.spawn(sources.watch(weak, backlog, until_now));
+        self.runtime.spawn(sources.task(weak, backlog, until_now));
     }
 
     /// Names a partition of a named log as people write it.

@@ -15,9 +15,10 @@ use waltz_core::wire::{FeedMode, Refusal};
 use waltz_runtime::Runtime;
 
 use super::{Handles, start};
-use crate::call::{Call, Question, Shared};
 use crate::callbacks::NoDatabase;
-use crate::queue::call_queue;
+use crate::channel::call::{Call, Question};
+use crate::channel::queue::call_queue;
+use crate::shared::Shared;
 use crate::telemetry::Telemetry;
 
 /// What became of an attempt.

@@ -18,15 +18,16 @@ use waltz_core::time::Time;
 use waltz_runtime::Timer;
 
 use super::context_slot::ContextSlot;
-use super::erased::{AnyCallbacks, Fed};
 use super::{Event, in_words};
-use crate::call::{Appended, Shared};
+use crate::channel::call::Appended;
+use crate::channel::permits::Taken;
+use crate::channel::waiter::{End, Waiter};
+use crate::erased::{AnyCallbacks, Fed};
 use crate::error::FeedError;
-use crate::permits::Taken;
+use crate::shared::Shared;
 use crate::stall::not_applied;
 use crate::telemetry::{Count, PartitionTelemetry, Telemetry};
 use crate::transaction::{Loader, Transaction};
-use crate::waiter::{End, Waiter};
 
 pub(crate) enum Work {
     Begin {

@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use tokio::sync::oneshot;
 
 use super::{DecideError, Entity, EntityError};
-use crate::call::said_by;
+use crate::erased::said_by;
 
 /// A change with its entity's place among the keys, and as JSON.
 pub(super) struct Encoded<E: Entity> {

@@ -54,7 +54,7 @@ impl<E: Entity> Known<E> {
         Self {
             state: E::default(),
             lock,
-            watch: Watch::new(client.shared.clone(), client.id(), (*partition, lock)),
+            watch: Watch::new(client.shared.watches.clone(), client.id(), (*partition, lock)),
             mark: Mark::NONE,
             changed_at: Mark::NONE,
             is_claimed: false,

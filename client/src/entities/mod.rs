@@ -28,7 +28,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 use waltz_core::id::PartitionId;
 
-use crate::call::Call;
+use crate::channel::call::Call;
 use crate::client::Client;
 use crate::partitioning::partition_of;
 use crate::transaction::Transaction;

@@ -12,9 +12,9 @@ use waltz_core::client::{Partitions, Start};
 
 use super::sources::{Newcomers, Sources};
 use super::{BATCH, Begun, Feed, FeedOptions};
+use crate::channel::queue::{CallSender, call_queue};
 use crate::error::FeedError;
 use crate::marks::Marks;
-use crate::queue::{CallSender, call_queue};
 use crate::transaction::Transaction;
 
 /// The committed transactions of all partitions: those of each in order and without a gap but for

@@ -30,12 +30,11 @@ pub(crate) use sources::Sources;
 use tokio::sync::{mpsc, oneshot};
 use waltz_core::client::{Answer, FeedStart, LogFork, Partitions, Start, Unanswered};
 use waltz_core::id::{CreationId, Mark, PartitionId};
-use waltz_core::query::Search;
 use waltz_core::record::Run;
 
-use crate::call::{Call, Question};
+use crate::channel::call::{Begun, Call, Question};
+use crate::channel::queue::{CallReceiver, CallSender, WeakCallSender, call_queue};
 use crate::error::FeedError;
-use crate::queue::{CallReceiver, CallSender, WeakCallSender, call_queue};
 use crate::transaction::Transaction;
 
 /// Most transactions in one [`Feed::next_batch`] or [`FeedAll::next_batch`].
@@ -76,22 +75,6 @@ pub struct Feed {
 enum Loading {
     Here(Transaction),
     Asked(Transaction, oneshot::Receiver<Result<Answer, Unanswered>>),
-}
-
-/// The driver's part of a new feed.
-pub(crate) struct Begun {
-    pub(crate) sources: Arc<Sources>,
-    pub(crate) partitions: Partitions,
-    /// The cluster's log, if it is not the client's own one.
-    pub(crate) of: Option<String>,
-    pub(crate) headers: bool,
-    pub(crate) until_now: bool,
-    pub(crate) needs_labels: bool,
-    pub(crate) credit_bytes: Option<u32>,
-    /// What finds its transactions without looking at all of them.
-    pub(crate) search: Option<Search>,
-    pub(crate) calls: CallReceiver,
-    pub(crate) weak: WeakCallSender,
 }
 
 impl Begun {

@@ -12,12 +12,12 @@ use waltz_core::query::Search;
 
 use super::source::{Batch, Source, lock};
 use super::{Feed, FeedOptions};
-use crate::call::{Question, ask};
 use crate::callbacks::check_within;
-use crate::driver::erased::{AnyCallbacks, Boxed, Done, Fed};
+use crate::channel::call::{FeedSink, Question, ask};
+use crate::channel::queue::WeakCallSender;
+use crate::erased::{AnyCallbacks, Boxed, Done, Fed};
 use crate::error::{CallbackError, FeedError};
-use crate::history::page;
-use crate::queue::WeakCallSender;
+use crate::search::page;
 use crate::transaction::Transaction;
 
 /// The callbacks of a feed's own machine.
@@ -68,18 +68,6 @@ impl Sources {
         Some(source)
     }
 
-    /// Ends the feed, after what was handed over.
-    pub(crate) fn end(&self, error: Option<FeedError>) {
-        let Open { sources, newcomers } = &mut *lock(&self.0);
-        for source in sources.values() {
-            source.end(error.clone());
-        }
-        if let (Some(Newcomers { joined, .. }), Some(error)) = (newcomers.take(), error) {
-            // A feed that was dropped wants no reason.
-            let _ = joined.send(Err(error));
-        }
-    }
-
     /// Hands over what a search finds in a partition. Whatever stops it is left to the mount that follows.
     async fn search(
         &self,
@@ -104,7 +92,7 @@ impl Sources {
 
     /// Finds out whether the cluster has the partitions that were asked for and, if wanted, where their
     /// logs end now. `backlog`: these partitions are mounted only once a search has gone over them.
-    pub(crate) async fn watch(
+    async fn watch(
         self: Arc<Self>,
         calls: WeakCallSender,
         backlog: Option<(Search, Partitions)>,
@@ -142,6 +130,28 @@ impl Sources {
             }
             self.end(flushed.err().map(FeedError::from));
         }
+    }
+}
+
+impl FeedSink for Sources {
+    fn end(&self, error: Option<FeedError>) {
+        let Open { sources, newcomers } = &mut *lock(&self.0);
+        for source in sources.values() {
+            source.end(error.clone());
+        }
+        if let (Some(Newcomers { joined, .. }), Some(error)) = (newcomers.take(), error) {
+            // A feed that was dropped wants no reason.
+            let _ = joined.send(Err(error));
+        }
+    }
+
+    fn task(
+        self: Arc<Self>,
+        calls: WeakCallSender,
+        backlog: Option<(Search, Partitions)>,
+        until_now: bool,
+    ) -> Boxed<'static, ()> {
+        Box::pin(self.watch(calls, backlog, until_now))
     }
 }
 
@@ -197,8 +207,8 @@ mod tests {
     use waltz_core::id::{Generation, ReplicaSet, SetVersion, TransactionId};
 
     use super::*;
-    use crate::call::Call;
-    use crate::queue::call_queue;
+    use crate::channel::call::Call;
+    use crate::channel::queue::call_queue;
 
     const P: PartitionId = PartitionId(0);
 

@@ -2,75 +2,21 @@
 //!
 //! Handles read the machine itself, under a lock, so that the driver has nothing to publish in each turn.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use waltz_core::client::{Answer, ClientMachine, NodeQuestion};
-use waltz_core::id::{Mark, PartitionId};
+use waltz_core::client::{Answer, NodeQuestion};
 
 use super::{Health, PartitionHealth};
-use crate::call::{Call, Question, Shared};
-use crate::error::ClientEnd;
-use crate::queue::{CallSender, WeakCallSender};
+use crate::channel::call::{Call, Question};
+use crate::channel::queue::{CallSender, WeakCallSender};
+use crate::shared::Shared;
 
 /// How often the servers are asked for the ends of partitions that are behind.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A client's machine. The driver locks it while it steps it, which involves no I/O and no application code.
-#[derive(Clone)]
-pub(crate) struct SharedMachine(Arc<Mutex<ClientMachine>>);
-
-impl SharedMachine {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, ClientMachine> {
-        // After a panic of the driver it is only read.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl fmt::Debug for SharedMachine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SharedMachine").finish_non_exhaustive()
-    }
-}
-
-/// What health checks read.
-#[derive(Debug, Default)]
-pub(crate) struct Monitor {
-    machine: OnceLock<SharedMachine>,
-    /// The ends that the servers have reported, while a task polls them.
-    ends: Mutex<BTreeMap<PartitionId, Mark>>,
-    is_polling: AtomicBool,
-}
-
-impl Monitor {
-    /// Shares the machine of a driver that starts.
-    pub(crate) fn share(&self, machine: ClientMachine) -> SharedMachine {
-        self.machine.get_or_init(|| SharedMachine(Arc::new(Mutex::new(machine)))).clone()
-    }
-
-    fn ends(&self) -> MutexGuard<'_, BTreeMap<PartitionId, Mark>> {
-        self.ends.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Shared {
-    /// Reads the machine, unless the client has ended or is closing.
-    pub(crate) fn inspect<T>(
-        &self,
-        read: impl FnOnce(&ClientMachine) -> T,
-    ) -> Result<T, ClientEnd> {
-        if let Some(end) = *self.end.borrow() {
-            return Err(end);
-        }
-        let machine = self.monitor.machine.get().map(SharedMachine::lock);
-        let machine = machine.filter(|machine| !machine.is_closed()).ok_or(ClientEnd::Closed)?;
-        Ok(read(&machine))
-    }
-}
 
 pub(super) fn health_of(shared: &Shared) -> Health {
     let inspected = shared.inspect(|machine| {

@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker, ready};
 
 use tokio::task::coop;
 
-use crate::call::Call;
+use crate::channel::call::Call;
 
 /// Room for more calls than these is given back after a burst.
 const KEPT_ROOM: usize = 1024;

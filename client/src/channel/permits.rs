@@ -8,8 +8,8 @@ use metrics::Gauge;
 use tokio::sync::Notify;
 use waltz_core::client::CallId;
 
-use crate::queue::CallSender;
-use crate::waiter::{Awaited, CompletionSlab, OpenSlab, Waiter, ends};
+use crate::channel::queue::CallSender;
+use crate::channel::waiter::{Awaited, CompletionSlab, OpenSlab, Waiter, ends};
 
 /// Both ends of a call that has got room; `Err`: how many calls are pending.
 pub(crate) type Admitted = Result<(Waiter, Awaited), usize>;
@@ -160,7 +160,7 @@ pub(crate) mod tests {
     use std::task::Poll;
 
     use super::*;
-    use crate::queue::call_queue;
+    use crate::channel::queue::call_queue;
 
     /// Room for so many calls and 100 bytes, and a queue that nobody reads.
     pub(crate) fn room(calls: usize) -> (Arc<CallPermits>, CallSender) {

@@ -13,10 +13,10 @@ use std::task::{Context, Poll, Waker};
 use waltz_core::client::CallId;
 use waltz_core::id::TransactionId;
 
-use crate::call::Call;
+use crate::channel::call::Call;
+use crate::channel::permits::{CallPermits, Taken};
+use crate::channel::queue::WeakCallSender;
 use crate::error::{AppendError, Outcome};
-use crate::permits::{CallPermits, Taken};
-use crate::queue::WeakCallSender;
 
 /// So many calls share a sheet. One handle that is kept keeps all of it, about a kibibyte.
 const CALLS: usize = 32;
@@ -262,8 +262,8 @@ mod tests {
     use std::thread;
 
     use super::*;
+    use crate::channel::permits::tests::room;
     use crate::error::SubmitError;
-    use crate::permits::tests::room;
 
     fn commit(id: u64) -> End {
         End::Committed(TransactionId(id))

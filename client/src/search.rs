@@ -1,0 +1,59 @@
+//! Requests one page of a search from a partition's server. Histories and feeds with a query are built from these pages.
+
+use waltz_core::client::{Answer, SearchPage, Unanswered};
+use waltz_core::id::{CreationId, Mark, PartitionId};
+use waltz_core::query::{Order, Search};
+use waltz_core::wire::FetchRefusal;
+
+use crate::channel::call::{Question, ask};
+use crate::channel::queue::CallSender;
+use crate::error::FeedError;
+use crate::transaction::Transaction;
+
+/// The transactions of a partition that match a query: all of them after one mark and up to another.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct History {
+    /// In the order that was asked for, with their data.
+    pub transactions: Vec<Transaction>,
+    /// They are all that match after this mark.
+    pub after: Mark,
+    /// And up to this one. A decision that rests on them names it in [`Client::append_unless`](crate::Client::append_unless).
+    pub mark: Mark,
+    /// Where the search was to end. Unless a mark was given, that is the log's end after the call began.
+    pub newest: Mark,
+    /// The log that the marks are of.
+    pub log: CreationId,
+}
+
+/// The first page of a search, in this log if one is named.
+pub(crate) async fn page(
+    calls: &CallSender,
+    partition: PartitionId,
+    search: Search,
+    followed: Option<CreationId>,
+) -> Result<History, FeedError> {
+    let Search { after, upto: wanted, order, .. } = search;
+    let found = match ask(calls, Question::Search { partition, search }).await {
+        Ok(Answer::Found(found)) => found,
+        Ok(other) => unreachable!("a search is answered by a page, not {other:?}"),
+        Err(Unanswered::Refused(FetchRefusal::Trimmed { start })) => {
+            return Err(FeedError::Trimmed { partition, client: after, start });
+        }
+        Err(why) => return Err(FeedError::loading(partition, why)),
+    };
+    let SearchPage { log, upto, ref page } = found;
+    if let Some(client) = followed.filter(|followed| *followed != log) {
+        return Err(FeedError::OtherLog { partition, client, log });
+    }
+    if after > upto && upto < wanted {
+        return Err(FeedError::AheadOfLog { partition, client: after, log: upto });
+    }
+    let mut transactions = Vec::with_capacity(found.matches());
+    transactions.extend(found.records().map(|one| Transaction::of_view(&one, &page.records, None)));
+    let (after, mark) = match order {
+        Order::OldestFirst => (after, page.reached),
+        Order::NewestFirst => (page.reached, upto),
+    };
+    Ok(History { transactions, after, mark, newest: upto, log })
+}
