@@ -20,7 +20,7 @@ const REFUSALS: [&str; 8] = [
     "SignatureDoesNotMatch",
 ];
 
-/// Why an archive can't be used, or something in it.
+/// An error in accessing an archive or one of its objects.
 #[derive(Debug, Error)]
 pub enum ArchiveError {
     /// It names no store.
@@ -35,7 +35,7 @@ pub enum ArchiveError {
         reason: String,
     },
     /// A local archive's directory does not exist. It is not made: perhaps it was to be mounted.
-    #[error("the archive's directory {} is not there; make it, or mount its disk", .0.display())]
+    #[error("the archive's directory {} is not there; create it, or mount its disk", .0.display())]
     Absent(PathBuf),
     /// Something else is where the archive was.
     #[error("{url} is not archive {expected} any more; mount or name that one again")]
@@ -68,7 +68,7 @@ pub enum ArchiveError {
     },
     /// The bucket does not exist. It is not made either.
     #[error(
-        "can't {action} {object}: the store has no such bucket: {source}; make it, or name another \
+        "can't {action} {object}: the store has no such bucket: {source}; create it, or name another \
          one"
     )]
     NoBucket {
@@ -81,8 +81,8 @@ pub enum ArchiveError {
     },
     /// The store does not let this user do that.
     #[error(
-        "can't {action} {object}: the store refuses it to this user: {source}; check \
-         AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and what they may do with the bucket"
+        "can't {action} {object}: the store denies access: {source}; check \
+         AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and their permissions on the bucket"
     )]
     Refused {
         /// What was tried.
@@ -94,7 +94,7 @@ pub enum ArchiveError {
     },
     /// The bucket has Object Lock, and the upload had no checksum.
     #[error(
-        "can't {action} {object}: the bucket has Object Lock, and takes only what comes with a \
+        "can't {action} {object}: the bucket has Object Lock, and requires uploads to have a \
          checksum: {source}; set AWS_CHECKSUM_ALGORITHM=SHA256"
     )]
     NoChecksum {
@@ -107,8 +107,8 @@ pub enum ArchiveError {
     },
     /// A store over the network does not answer, or with what is no answer.
     #[error(
-        "can't {action} {object}: the store does not serve it: {source}; check that it runs and is \
-         the one that AWS_ENDPOINT and AWS_REGION say, then try again"
+        "can't {action} {object}: the store is unavailable: {source}; check that it is running and \
+         that AWS_ENDPOINT and AWS_REGION are correct, then try again"
     )]
     Unreachable {
         /// What was tried.
@@ -165,7 +165,7 @@ pub enum ArchiveError {
         source: object_store::Error,
     },
     /// An object is not what was written.
-    #[error("{object} is no sound piece of an archive: {source}")]
+    #[error("{object} is not a valid archive object: {source}")]
     Damaged {
         /// The object.
         object: String,

@@ -107,9 +107,9 @@ impl Archive {
     async fn state_at_horizon(&self, horizon: WallTime, accept_gap: bool) -> anyhow::Result<State> {
         let state = State::of(self, RestoreTime::At(horizon), &BTreeMap::new()).await?;
         if let Some(gap) = state.gaps().next().filter(|_| !accept_gap) {
-            bail!("{} {gap}: put the missing objects back, or say --accept-gap", self.url());
+            bail!("{} {gap}: put the missing objects back, or pass --accept-gap", self.url());
         }
-        // The new manifest would present a guess as a fact.
+        // The new manifest would record an estimated end as certain.
         let is_certain = |one: &StatePartition| !one.is_end_unproven && one.lacks <= one.end.id();
         ensure!(
             state.unlisted.is_empty() && state.partitions().all(is_certain),

@@ -1,4 +1,4 @@
-//! Asks a cluster again while it fails over, or while a metadata change spreads to its nodes.
+//! Retries requests to a cluster during a failover, or while a metadata change propagates to its nodes.
 
 use std::time::Duration;
 

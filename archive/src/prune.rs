@@ -25,13 +25,13 @@ pub struct DeletedLog {
     pub objects: BTreeMap<(LogName, ArchiveObject), u64>,
 }
 
-/// A log that some catalog has.
+/// A log that some manifest has.
 #[derive(Debug, Default)]
 struct Known {
     name: String,
-    /// The folders of its pieces.
+    /// The folders of its objects.
     names: BTreeSet<LogName>,
-    /// The moment of the first catalog that lacks it, unless a later one has it.
+    /// The time of the first manifest that lacks it, unless a later one has it.
     deleted: Option<WallTime>,
 }
 
@@ -105,7 +105,7 @@ impl Archive {
 async fn known_logs(archive: &Archive) -> anyhow::Result<BTreeMap<LogId, Known>> {
     let times = archive.catalogs().await?.times;
     let none =
-        || format!("{} has no catalog, so nobody knows which logs were deleted", archive.url());
+        || format!("{} has no manifest, so its deleted logs can't be determined", archive.url());
     let last = archive.catalog(*times.last().with_context(none)?).await?;
     let own = &last.logs[0].partitions[0].lineage;
     let (mut known, mut owned) = (BTreeMap::<LogId, Known>::new(), BTreeSet::new());

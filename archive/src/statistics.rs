@@ -1,10 +1,9 @@
-//! Counts the reads and writes of an archive, for code that watches the node from another thread.
+//! Counters of archive reads and writes, which other threads read for metrics.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Counts since the node began to use an archive. Each is exact; those that belong together may be
-/// read a moment apart.
+/// Counters since the node began to use an archive. Each is exact, but they are not read as one atomic snapshot.
 #[derive(Debug, Default)]
 pub struct ArchiveStatistics {
     reads: AtomicU64,
@@ -30,7 +29,7 @@ impl ArchiveStatistics {
         self.failed_reads.load(Relaxed)
     }
 
-    /// Objects, or parts of them, that were read from the store and were sound. Other reads found theirs in memory.
+    /// Objects, or parts of them, that were read from the store and were valid. Other reads found theirs in memory.
     pub fn objects(&self) -> u64 {
         self.objects.load(Relaxed)
     }

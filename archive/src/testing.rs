@@ -1,4 +1,4 @@
-//! Helpers for tests: records and pieces.
+//! Helpers for tests: records and objects.
 
 use bytes::{Bytes, BytesMut};
 use waltz_core::id::{ClientId, CreationId, Generation, Mark, PartitionId, ReqId, TransactionId};

@@ -1,4 +1,4 @@
-//! Virtual time, and alarms that wake a task at a moment of it.
+//! The simulation's virtual time, and timers that wake a task at a given virtual time.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -40,7 +40,7 @@ impl VirtualTime {
     }
 }
 
-/// The clock of the simulation itself, and one alarm by it: for what no host's clock touches.
+/// A timer on the simulation's true time, unaffected by the clock faults of any host.
 pub struct TrueTimer {
     time: VirtualTime,
     alarm: Alarm,

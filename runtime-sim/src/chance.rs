@@ -1,4 +1,4 @@
-//! The chances of faults and the durations of operations. Both are drawn from the seed.
+//! Fault probabilities and operation latencies, both sampled from the seeded random generator.
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ impl Latency {
     }
 }
 
-/// How a process dies without having been asked.
+/// The kind of a simulated crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Crash {
     /// The process is killed: its host resets its connections, and what it wrote is still in the

@@ -1,7 +1,7 @@
-//! The monotonic clocks of hosts: each starts somewhere else, runs at its own rate and may jump.
+//! The monotonic clocks of simulated hosts. Each has its own offset and rate, and may jump forward.
 //!
-//! A clock never goes back, as a monotonic clock promises. A jump forward makes alarms early by
-//! true time, a slow rate makes them late; between two hosts both are skew.
+//! A clock never goes back. Measured in true time, timers fire early after a jump and late on a slow clock. Both cause
+//! skew between hosts.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -113,7 +113,7 @@ impl Clocks {
         self.change(host, |clock| clock.drift_ppm = ppm.max(SLOWEST_PPM));
     }
 
-    /// This host's clock leaps forward, as after a suspended virtual machine.
+    /// Moves this host's clock forward, as when a suspended virtual machine resumes.
     pub fn jump(&self, host: &Address, forward: Duration) {
         self.change(host, |clock| clock.anchor_local = clock.anchor_local + forward);
     }
@@ -150,7 +150,7 @@ impl Clocks {
     }
 }
 
-/// A host's clock, and one alarm by it.
+/// A timer on a simulated host's clock.
 pub struct SimTimer {
     clocks: Clocks,
     host: Address,

@@ -1,8 +1,7 @@
-//! A journal whose writes, syncs and reads take virtual time.
+//! Implements `JournalPort` on a simulated disk, where writes, syncs and reads take virtual time.
 //!
-//! Entries that are flushed while a sync is under way make the next batch, as with a thread of its
-//! own. All work is done while the process is polled: one that stands still writes nothing, and one
-//! that is killed leaves on the disk whatever was written by then.
+//! Entries that are flushed during a sync form the next batch, as with the real journal thread. All work happens while
+//! the process is polled: a paused process writes nothing, and a killed one leaves whatever it had written.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll, Waker};
@@ -21,7 +20,7 @@ use crate::chance::Chance;
 use crate::disk::{SimDisk, SimDisks};
 use crate::trace::{Event, Trace};
 
-/// One process' way to its journal.
+/// A simulated process's handle to its journal.
 pub struct SimJournal {
     host: Address,
     time: VirtualTime,
@@ -35,7 +34,7 @@ pub struct SimJournal {
     queued: Vec<(Ticket, Entry)>,
     /// Flushed; the next batch.
     staged: Vec<(Ticket, Entry)>,
-    /// What the sync under way makes durable.
+    /// What the sync in flight makes durable.
     syncing: Vec<EntryHead>,
     /// When the sync of what is written ends.
     sync_ends: Option<Time>,

@@ -1,10 +1,9 @@
-//! The simulated world: links, disks, clocks and an object store under `madsim`, with faults drawn
-//! from a seed.
+//! The runtime for deterministic simulation: network, disks, clocks and an object store on `madsim`, with seeded
+//! faults.
 //!
-//! It implements what the loops of `waltz-runtime` need and decides nothing about Waltz. Time is
-//! virtual, there is one thread, and everything random comes from one seed: the same seed gives
-//! the same run, event for event, in every process. Nothing here reads a real clock, a real file
-//! or a randomly seeded map.
+//! It implements the traits of `waltz-runtime` and contains no protocol logic. Time is virtual, there is one thread,
+//! and all randomness comes from one seed. The same seed gives the same run, event for event, in every process. Nothing
+//! here uses a real clock, a real file or a randomly seeded map.
 
 #[cfg(not(madsim))]
 compile_error!(

@@ -1,4 +1,4 @@
-//! The runtime of a client on one simulated host.
+//! Implements `Runtime` for a client on a simulated host.
 
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,7 +11,7 @@ use crate::clock::SimTimer;
 use crate::network::SimNet;
 use crate::world::SimHost;
 
-/// A runtime whose tasks, connections and clock are those of one life of one host.
+/// A runtime whose tasks, connections and clock belong to one boot of a simulated host.
 #[derive(Clone)]
 pub struct SimRuntime {
     host: SimHost,

@@ -1,9 +1,10 @@
-//! An object store that all hosts share, and that outlives them.
+//! A simulated object store, which all hosts share and which survives their crashes.
 //!
-//! An object is there whole or not at all. A request takes its time, is slow or fails now and then,
-//! and is refused while the store is away. A failed write may have been carried out.
+//! Writes are atomic. Requests have latency, are occasionally slow or fail, and are refused during an outage. A failed
+//! write may still have taken effect.
 //!
-//! A store that is *tardy* may also carry a failed write out later, and lists a new object only after a while.
+//! A *tardy* store is eventually consistent: it may also apply a failed write later, and lists new objects with a
+//! delay.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,7 +17,7 @@ use crate::alarm::VirtualTime;
 use crate::chance::{Chance, Latency};
 use crate::trace::{Event, Trace};
 
-/// How well a store works.
+/// The latency and fault rates of the simulated store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoreQuality {
     /// How long a request takes.
@@ -47,7 +48,7 @@ impl Default for StoreQuality {
     }
 }
 
-/// Why a request came to nothing.
+/// Why a request to the simulated store failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StoreError {
     /// The store is away.

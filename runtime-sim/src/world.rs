@@ -146,8 +146,7 @@ impl SimWorld {
         }
     }
 
-    /// No more faults from now on: links, disks, clocks and the store are sound. Processes that
-    /// are down stay down.
+    /// Stops injecting faults into links, disks, clocks and the store. Processes that are down stay down.
     pub fn calm(&self) {
         self.network.calm();
         self.disks.calm();
@@ -164,7 +163,7 @@ impl SimWorld {
     }
 }
 
-/// A host as one process on it sees it: where its parts come from.
+/// A process's handle to its simulated host, which provides its network, disk and clock.
 #[derive(Clone)]
 pub struct SimHost {
     world: SimWorld,

@@ -1,10 +1,10 @@
-//! The files of one directory, on a real file system.
+//! Implements `Disk` for one directory on a real file system.
 //!
-//! A directory belongs to one process at a time: a lock on its file `lock` says so, and the
-//! operating system releases it however the process ends.
+//! A lock on the file `lock` gives one process exclusive use of the directory. The operating system releases the lock
+//! however the process exits.
 //!
-//! Writes go through the page cache, and long ones leave nothing in it. `O_DIRECT` and `io_uring` are no
-//! faster: `benches/journal/` has both, and `docs/performance.md` the figures.
+//! Writes go through the page cache, and large writes don't stay in it. `O_DIRECT` and `io_uring` are no faster:
+//! `benches/journal/` implements both, and `docs/performance.md` has the figures.
 
 mod descriptor;
 mod entries;

@@ -1,7 +1,6 @@
-//! Waltz on real machines: sockets, files, threads and clocks of the operating system.
+//! The production runtime of Waltz: real sockets, files, threads and clocks, on tokio.
 //!
-//! It implements the traits of `waltz-runtime` and decides nothing: it moves bytes, durability,
-//! time and randomness.
+//! It implements the traits of `waltz-runtime` and contains no protocol logic.
 //!
 //! ```text
 //!   shard thread (one current-thread runtime)             journal threads

@@ -1,13 +1,12 @@
-//! The mailbox between a loop and a journal's threads: bounded, in order, batches in and batches
-//! out.
+//! A bounded FIFO channel between a node's event loop and the journal threads, which sends and receives in batches.
 //!
-//! Either end may be a task, which polls, or a thread, which blocks; both wait for the other in the
-//! same state, under one lock that nobody holds while doing anything else. The end that changes the
-//! state notes whether the other one waits before it lets go of the lock, and wakes it afterwards.
+//! Either end may be a task that polls or a thread that blocks. Both share one state under one lock, which is never
+//! held during other work. The end that changes the state checks under the lock whether the other end is waiting, and
+//! wakes it after unlocking.
 //!
-//! Messages that were put in before the sender was dropped can still be taken.
+//! Messages that were sent before the sender was dropped can still be received.
 //!
-//! The module around this one says whose locks these are: `tests/machine/interleavings.rs` runs the same code with loom's.
+//! The parent module supplies the lock types, so that `tests/machine/interleavings.rs` can run this code under loom.
 
 use std::collections::VecDeque;
 use std::sync::PoisonError;

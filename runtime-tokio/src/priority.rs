@@ -1,4 +1,4 @@
-//! Priorities of threads.
+//! Lowers the scheduling priority of background threads.
 
 use rustix::process::{getpriority_process, setpriority_process};
 

@@ -1,4 +1,4 @@
-//! A shard: one thread, one current-thread runtime, one loop.
+//! Runs a shard: one node's event loop on one thread, in its own current-thread tokio runtime.
 
 use std::future::Future;
 use std::io;

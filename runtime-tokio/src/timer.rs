@@ -1,4 +1,4 @@
-//! The monotonic clock and its alarm. Both are tokio's, which a test may pause.
+//! Implements `Timer` with tokio's monotonic clock, which a test may pause.
 
 use std::future::Future;
 use std::pin::Pin;

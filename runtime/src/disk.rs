@@ -1,10 +1,10 @@
-//! The file interface under a journal: small enough that a simulated disk is an honest stand-in.
+//! The file traits that the journal uses. They are small enough for a simulated disk to model them faithfully.
 
 use std::io;
 
 use bytes::Bytes;
 
-/// The files of one journal's directory, to be read. Blocking.
+/// Blocking, read-only access to the files in a journal's directory.
 pub trait ReadDisk: Send + 'static {
     /// An open file.
     type File: Send;

@@ -1,7 +1,8 @@
-//! The loops that drive machines, and the traits that a runtime implements for them.
+//! The event loop and journal I/O that drive Waltz's state machines, and the traits for network, disk and time below
+//! them.
 //!
-//! This crate knows no runtime. `runtime-tokio` and `runtime-sim` implement its traits and decide
-//! nothing: they move bytes, durability, time and randomness.
+//! This crate depends on no async runtime. `runtime-tokio` and `runtime-sim` implement its traits, and contain no
+//! protocol logic.
 
 mod clock;
 pub mod disk;

@@ -1,4 +1,4 @@
-//! The loop that drives a node's machine.
+//! A node's event loop: polls for I/O and timer events, steps the node's state machine, and executes its effects.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -16,7 +16,7 @@ use crate::world::{
     NetEvent, Observer, Timer,
 };
 
-/// Everything a node's loop touches.
+/// The I/O interfaces that a node's event loop uses.
 #[derive(Debug)]
 pub struct World<N, J, T> {
     /// Its connections.

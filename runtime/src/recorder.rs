@@ -1,7 +1,5 @@
-//! The flight recorder in a node's loop: decides when a recording is written out.
-//!
-//! It is written when somebody asks for it, when the node has to stop, and when the loop panics.
-//! The recorder does not know where it is written to.
+//! Decides when a node's event loop dumps its flight recorder: on request, when the node has to stop, and on a panic.
+//! The caller decides where the recording is written.
 
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,5 @@
-//! The traits through which a loop reaches the world around a machine. Everything is polled, so a
-//! loop is `Send` exactly when its parts are.
+//! The traits through which an event loop reaches the network, journal, coordinator, archive and clock. All are
+//! poll-based, so a loop is `Send` exactly when its parts are.
 
 use std::fmt;
 use std::future::Future;
@@ -96,12 +96,12 @@ pub enum JournalEvent {
     },
     /// See [`waltz_core::io::Input::Space`].
     Space {
-        /// There is no room.
+        /// Whether the disk is full.
         is_full: bool,
     },
 }
 
-/// The loop's end of the way to the journal.
+/// The event loop's interface to the journal.
 pub trait JournalPort: Send + 'static {
     /// Queues an entry; it goes out with `flush`.
     fn append(&mut self, entry: Entry, ticket: Ticket);
@@ -119,11 +119,10 @@ pub trait JournalPort: Send + 'static {
     fn poll(&mut self, cx: &mut Context<'_>, events: &mut Vec<JournalEvent>) -> Poll<()>;
 }
 
-/// The loop's end of the way to a coordinator that is no node of the cluster.
+/// The event loop's interface to an external coordinator, such as etcd or ZooKeeper.
 ///
-/// It asks and answers as the embedded coordinator does, which is its specification: one conformance
-/// suite runs against all of them. It bounds what it holds: who does not take answers is told that the
-/// coordinator is lost.
+/// An implementation must behave like the embedded coordinator; one conformance suite runs against all of them. Its
+/// buffers are bounded: if the caller does not take the responses, the coordinator is reported as lost.
 pub trait CoordinatorPort: fmt::Debug + Send + 'static {
     /// Asks; in order after what was asked before.
     fn ask(&mut self, request: ToCoordinator);
@@ -133,7 +132,7 @@ pub trait CoordinatorPort: fmt::Debug + Send + 'static {
     fn poll_finished(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 }
 
-/// A read of the archive that ended; see [`waltz_core::io::Input::ArchiveRead`].
+/// A completed read of the archive; see [`waltz_core::io::Input::ArchiveRead`].
 #[derive(Debug)]
 pub struct ArchiveEvent {
     /// The read.
@@ -142,8 +141,8 @@ pub struct ArchiveEvent {
     pub result: Result<Bytes, ArchiveFailure>,
 }
 
-/// The loop's end of the way to the archive of trimmed records. It bounds what it holds: reads that
-/// are too many fail.
+/// The event loop's interface for reading trimmed records from the archive. Its queue is bounded, and excess reads
+/// fail.
 pub trait ArchivePort: fmt::Debug + Send + 'static {
     /// Asks for records; exactly one event follows.
     fn read(&mut self, ticket: ArchiveTicket, read: ArchiveRead);
@@ -151,23 +150,23 @@ pub trait ArchivePort: fmt::Debug + Send + 'static {
     fn poll(&mut self, cx: &mut Context<'_>, events: &mut Vec<ArchiveEvent>) -> Poll<()>;
 }
 
-/// The loop's end of the way to whoever watches the node from outside.
+/// The event loop's interface to monitoring.
 pub trait Observer: fmt::Debug + Send + 'static {
     /// Answers everyone who has asked, with what the node says of itself now, and wakes the loop when
     /// somebody asks. No input comes of it: a node that is watched does what one that is not does.
     fn poll(&mut self, cx: &mut Context<'_>, measure: &dyn Fn() -> Measurements);
 
-    /// A turn is over, and what came of it is under way.
+    /// Called after each turn of the loop, once the turn's effects have been started.
     fn turned(&mut self, _now: Time, _node: &Node) {}
 }
 
-/// The loop's end of the way to whoever changes the rules of access.
+/// The source from which the event loop receives updated access rules.
 pub trait AccessPort: fmt::Debug + Send + 'static {
     /// Ready with rules that have come, each once.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<AccessConfig>;
 }
 
-/// A clock and one alarm.
+/// A clock with a single resettable deadline.
 pub trait Timer: Send + 'static {
     /// This process' monotonic time.
     fn now(&self) -> Time;
@@ -179,31 +178,34 @@ pub trait Timer: Send + 'static {
     fn poll_until(&mut self, cx: &mut Context<'_>, deadline: Option<Time>) -> Poll<()>;
 }
 
-/// What the client needs of a runtime; users never see it as a generic.
+/// The tasks, network, time and randomness that a client runs on.
+///
+/// `Client::connect` uses the current tokio runtime, so most applications don't need this trait. `Client::connect_on`
+/// accepts another implementation, such as the simulator's. `Client` itself is not generic over the runtime.
 pub trait Runtime: Clone + Send + Sync + 'static {
-    /// Its connections.
+    /// The network transport.
     type Net: Net;
-    /// Its clock and alarm.
+    /// The clock and timer.
     type Timer: Timer;
 
-    /// The same, with connections that are secured by what these files hold.
+    /// Returns this runtime configured to connect over TLS, with the certificates and key in `files`.
     ///
     /// # Errors
-    /// When the files can't be used. Runtimes without TLS say so.
+    /// When the files are unreadable or invalid. The default implementation has no TLS, and always fails.
     fn secured(self, files: &TlsFiles) -> Result<Self, String> {
         let path = files.authorities.display();
-        Err(format!("this runtime has no TLS, and {path} was to be used for it"))
+        Err(format!("this runtime has no TLS support, so it can't use {path}"))
     }
 
-    /// Runs a task until it ends.
+    /// Spawns a detached task, which runs to completion in the background.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);
-    /// New connections, of a process that only dials.
+    /// Creates a transport for outbound connections. It does not listen.
     fn net(&self) -> Self::Net;
-    /// A new alarm.
+    /// Creates an independent timer.
     fn timer(&self) -> Self::Timer;
-    /// 64 random bits.
+    /// Returns 64 random bits. The simulator derives them from its seed.
     fn random(&self) -> u64;
-    /// Runs work that may block: on another thread, or in place in the simulator.
+    /// Runs `work`, which may block, and returns its result. It runs on another thread, or inline in the simulator.
     fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

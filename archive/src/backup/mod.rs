@@ -19,7 +19,7 @@ use crate::{
 /// The consumer that keeps partitions from being trimmed while a backup reads them. It is never restored.
 pub const BACKUP_CONSUMER: &str = "backup-create";
 
-/// A backup that is to be made.
+/// The parameters of one backup.
 pub struct Backup<'a> {
     /// A client of all logs.
     pub client: &'a Client,

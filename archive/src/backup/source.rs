@@ -1,4 +1,4 @@
-//! The cluster that a backup reads: keeps its partitions from being trimmed, and finds where they can be read from.
+//! The source side of a backup: suspends retention, and finds the first readable transaction of each partition.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub async fn while_held<T>(
         let held = stream::iter(partitions).map(hold).buffer_unordered(AT_ONCE);
         if let Err(error) = held.try_collect::<()>().await {
             tracing::warn!(
-                "retention goes on during the backup, which fails if it falls behind: {error}"
+                "retention continues during the backup, which fails if it falls behind: {error}"
             );
         }
         work.await

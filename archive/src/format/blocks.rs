@@ -1,5 +1,5 @@
-//! The second format of pieces: records in small compressed blocks, and an index of these in front. A reader takes
-//! the index and then the blocks that it wants, by two requests. All numbers are little-endian.
+//! Version 2 of the archive object format: an index, followed by records in small compressed blocks. A reader needs two
+//! requests, one for the index and one for the blocks that it wants. All numbers are little-endian.
 //!
 //! ```text
 //!  0  magic      "WALTZARC"
@@ -18,8 +18,8 @@
 //!     blocks, end to end: each is one frame of zstd, of records as a run has them: plain or in bundles
 //! ```
 //!
-//! A block ends with the record or bundle that brings it to 128 KiB. After packing (`packer.rs`) or unpacking one, a
-//! thread lets others go first: it shares its processors with appends.
+//! A block ends with the record or bundle that brings it to 128 KiB. A thread yields after it compresses (`packer.rs`)
+//! or decompresses a block, because it shares the CPUs with appends.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -39,17 +39,17 @@ use crate::format::verified::{Seams, VerifiedObject};
 
 pub(crate) const VERSION: u32 = 2;
 const BLOCK_BYTES: usize = 128 << 10;
-/// A bundle of so many bytes gains little by being joined with others.
+/// A bundle of this size gains little from being merged with others.
 const LONG_BUNDLE: usize = 2 << 10;
 const FIXED_BYTES: usize = 36;
 const ENTRY_BYTES: usize = 24;
-/// No piece has more bytes of records: what says otherwise is damage, and nothing is allocated for it.
+/// The limit on an object's uncompressed records. A larger size means corruption, and nothing is allocated for it.
 const LONGEST_PIECE: usize = 4 * PIECE_BYTES;
-/// The index of every piece is within so many of its first bytes.
+/// An object's index always fits in this many leading bytes.
 pub(crate) const HEAD_BYTES: u64 = 32 << 10;
 const _: () = assert!((LONGEST_PIECE / BLOCK_BYTES + 3) * ENTRY_BYTES < HEAD_BYTES as usize);
 
-/// Writes the blocks of a piece.
+/// Writes the blocks of an object.
 pub(crate) struct BlockWriter {
     head: Vec<u8>,
     blocks: Vec<u8>,
@@ -57,10 +57,10 @@ pub(crate) struct BlockWriter {
     begun: (Vec<u8>, u32),
     /// The others, which are being bundled.
     open: RunWriter,
-    /// How many bytes the records of the former blocks have.
+    /// The uncompressed size of the earlier blocks.
     unpacked: u64,
     packer: Packer,
-    /// The last of these blocks, which are not in the piece yet.
+    /// The last of these blocks, which are not in the object yet.
     packing: VecDeque<Arc<Packing>>,
     /// For those that the packer has not got to.
     press: Press,
@@ -73,7 +73,7 @@ impl std::fmt::Debug for BlockWriter {
 }
 
 impl BlockWriter {
-    /// Begins a piece with these fields: partition, creation and first id.
+    /// Begins an object with these fields: partition, creation and first id.
     pub(crate) fn new(fields: &[u8], packer: Packer) -> Self {
         let head = [&MAGIC[..], &VERSION.to_le_bytes(), fields, &[0; 4]].concat();
         let open = RunWriter::new(Encoding::Bundled);
@@ -94,7 +94,7 @@ impl BlockWriter {
         self.end_block_if_full();
     }
 
-    /// Long bundles stay as they are. Short ones are joined, as each has a head of its own.
+    /// Long bundles are copied unchanged. Short bundles are merged, because each has a header of its own.
     pub(crate) fn push_run(&mut self, run: &Run) {
         let mut rest = &run.bytes[..];
         while let Some((length, count)) = said_extent(rest) {
@@ -176,14 +176,14 @@ impl BlockWriter {
 struct Block {
     ids: ArchiveObject,
     unpacked: usize,
-    /// Where it is in the piece.
+    /// Where it is in the object.
     place: Range<u64>,
     checksum: u32,
     /// Of its first record.
     time: Option<WallTime>,
 }
 
-/// The index of a piece, verified.
+/// The index of an object, verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Index {
     log: LogName,
@@ -192,7 +192,7 @@ pub(crate) struct Index {
 }
 
 impl Index {
-    /// The index in the first bytes of this piece of this log; none if they are not of this format.
+    /// Parses the index from an object's first bytes. Returns `None` if the object has another format.
     pub(crate) fn parse(
         log: LogName,
         piece: ArchiveObject,
@@ -218,7 +218,8 @@ impl Index {
             let [held, unpacked, stored, checksum] = [0, 4, 8, 12].map(|at| u32_at(entry, at));
             let most = left.min(BLOCK_BYTES + LONGEST_RECORD as usize);
             if held == 0 || unpacked as usize > most || stored as usize > 2 * most {
-                let reason = format!("no block has {held} records of {unpacked} bytes in {stored}");
+                let reason =
+                    format!("invalid block: {held} records, {unpacked} bytes, {stored} compressed");
                 return Err(damaged(FIXED_BYTES, reason));
             }
             let first = TransactionId(piece.first.0.saturating_add(records));
@@ -236,17 +237,17 @@ impl Index {
         Ok(Some(Self { log, blocks }))
     }
 
-    /// When the piece's first record was committed, if it says so.
+    /// When the object's first record was committed, if it says so.
     pub(crate) fn first_time(&self) -> Option<WallTime> {
         self.blocks[0].time
     }
 
-    /// How many bytes the piece's records have.
+    /// How many bytes the object's records have.
     pub(crate) fn unpacked_bytes(&self) -> usize {
         self.blocks.iter().map(|block| block.unpacked).sum()
     }
 
-    /// The block with a record of the piece, and as many after it as fit in so many bytes of records.
+    /// The block with a record of the object, and as many after it as fit in so many bytes of records.
     pub(crate) fn from(&self, id: TransactionId, unpacked_bytes: usize) -> Range<usize> {
         let first = self.blocks.partition_point(|block| block.ids.last < id);
         let sums = self.blocks[first..].iter().scan(0, |sum, block| {
@@ -256,7 +257,7 @@ impl Index {
         first..first + sums.take_while(|sum| *sum <= unpacked_bytes).count().max(1)
     }
 
-    /// Where these blocks are in the piece.
+    /// Where these blocks are in the object.
     pub(crate) fn place(&self, blocks: &Range<usize>) -> Range<u64> {
         self.blocks[blocks.start].place.start..self.blocks[blocks.end - 1].place.end
     }
@@ -269,7 +270,7 @@ impl Index {
     ) -> Result<VerifiedObject, StreamError> {
         let (place, blocks) = (self.place(&blocks), &self.blocks[blocks]);
         if bytes.len() as u64 != place.end - place.start {
-            let reason = format!("its blocks are to end at byte {}", place.end);
+            let reason = format!("its blocks should end at byte {}", place.end);
             return Err(StreamError::Damaged { offset: place.start + bytes.len() as u64, reason });
         }
         let mut unpacked = vec![0; blocks.iter().map(|block| block.unpacked).sum()];
@@ -296,7 +297,7 @@ impl Index {
         Ok(VerifiedObject::of_verified(ids, Bytes::from(unpacked), seams, bytes.len()))
     }
 
-    /// Verifies a whole piece, one block at a time, and keeps nothing of it.
+    /// Verifies a whole object, one block at a time, and keeps nothing of it.
     pub(crate) fn verify(&self, piece: &[u8]) -> Result<(), StreamError> {
         let last = self.blocks.len() - 1;
         self.blocks.iter().enumerate().try_for_each(|(at, Block { place, .. })| {

@@ -1,25 +1,25 @@
-//! Pieces: the objects that an archive consists of. Each holds records of consecutive ids of one
-//! log, whole, and is never changed.
+//! Archive objects, and the layout of an archive. An archive object is immutable, and contains whole records with
+//! consecutive ids from one partition.
 //!
 //! ```text
 //! PREFIX/partition-3/creation-00000000000000c5/00000000000000000100-00000000000000000199.waltz
 //! ```
 //!
-//! - `creation-` is followed by the random number that a partition gets when it is created. It tells logs apart, also
-//!   those of several clusters.
-//! - The name ends with the ids of the first and the last record, so names sort as ids do. Readers ignore objects of
-//!   any other name.
-//! - A piece has about 32 MiB of records, or fewer. The records of a damaged piece are written again, under
-//!   the same name or another one. Pieces may overlap, because equal ids hold equal records.
-//! - `PREFIX/archive-id` names the archive: 16 random hexadecimal digits and a line feed. The first writer makes it,
-//!   and nobody changes it. An archive that only the first release has written to has none, and is still read.
-//! - `PREFIX/archive-owner` has the name of the cluster whose nodes write the archive, if those of any do.
-//! - `PREFIX/archive-successor` says that another cluster has taken over from that one, and when.
-//! - `PREFIX/cluster/` has the manifests of the cluster (`manifest/mod.rs`).
-//! - `PREFIX/batches/` has recent pieces of many partitions in shared objects (`batch.rs`).
+//! - `creation-` is followed by the random number that a partition gets when it is created. It distinguishes logs, even
+//!   those of different clusters.
+//! - The name ends with the ids of the first and the last record, so names sort in id order. Readers ignore objects
+//!   with any other name.
+//! - An object contains up to about 32 MiB of records. The records of a damaged object are written again, under the
+//!   same name or a different one. Objects may overlap, because equal ids mean equal records.
+//! - `PREFIX/archive-id` identifies the archive: 16 random hexadecimal digits and a line feed. The first writer creates
+//!   it, and it never changes. An archive written only by 0.1.0 (01b2313) has no id, and is still readable.
+//! - `PREFIX/archive-owner` contains the name of the cluster whose nodes write the archive, if there is one.
+//! - `PREFIX/archive-successor` records that another cluster has taken over from the owner, and when.
+//! - `PREFIX/cluster/` contains the cluster's manifests (`manifest/mod.rs`).
+//! - `PREFIX/batches/` contains recent records of many partitions in shared objects (`batch.rs`).
 //!
-//! `blocks.rs` has the format of pieces. One of the first format is a stream of records (`stream.rs`) with these
-//! fields. In both formats they have to agree with its name.
+//! `blocks.rs` describes format version 2. Version 1 is a record stream (`stream.rs`) with the fields below. In both
+//! versions, the fields must match the object's name.
 //!
 //! ```text
 //!  0  magic      "WALTZARC"
@@ -45,11 +45,11 @@ use crate::format::verified::{Seams, VerifiedObject};
 
 pub(crate) const MAGIC: [u8; 8] = *b"WALTZARC";
 const FORMAT: Format = Format { magic: MAGIC, version: 1 };
-/// A piece is begun anew once its records have so many bytes; it has one record at least.
+/// A new object is started once the current one has this many bytes of records. An object has at least one record.
 pub const PIECE_BYTES: usize = 32 << 20;
 const SUFFIX: &str = ".waltz";
 
-/// One partition's log, of one creation of it.
+/// Identifies a partition's folder in the archive: the partition's number and its creation id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogName {
     /// The partition.
@@ -59,13 +59,13 @@ pub struct LogName {
 }
 
 impl LogName {
-    /// The folders that its pieces are in.
+    /// The folders that its objects are in.
     pub fn folders(self) -> [String; 2] {
         let Self { partition, creation } = self;
         [format!("partition-{}", partition.0), format!("creation-{:016x}", creation.0)]
     }
 
-    /// The log whose pieces are in these folders.
+    /// The log whose objects are in these folders.
     pub fn parse(partition: &str, creation: &str) -> Option<Self> {
         let partition = partition.strip_prefix("partition-")?.parse().ok()?;
         let creation = u64::from_str_radix(creation.strip_prefix("creation-")?, 16).ok()?;
@@ -80,7 +80,7 @@ impl fmt::Display for LogName {
     }
 }
 
-/// Which records a piece holds.
+/// Identifies an archive object within its partition's folder, by the range of ids that it contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ArchiveObject {
     /// The first one.
@@ -116,7 +116,7 @@ impl ArchiveObject {
         format!("{:020}-{:020}{SUFFIX}", self.first.0, self.last.0)
     }
 
-    /// The piece of this name.
+    /// The object of this name.
     pub fn parse(file_name: &str) -> Option<Self> {
         let (first, last) = file_name.strip_suffix(SUFFIX)?.split_once('-')?;
         let id = |digits: &str| (digits.len() == 20).then(|| digits.parse().ok()).flatten();
@@ -124,17 +124,17 @@ impl ArchiveObject {
         (first <= last && last.0 < u64::MAX).then_some(Self { first, last })
     }
 
-    /// Makes sure that the fields in an object say that it is this piece of this log.
+    /// Checks that the header fields match this object's name and log.
     pub(crate) fn check_fields(self, log: LogName, bytes: [u8; 20]) -> Result<(), StreamError> {
         match fields(bytes) {
             (Holding { first, .. }, said) if (said, first) == (log, self.first) => Ok(()),
             (Holding { first, .. }, said) => {
-                Err(misnamed(format!("it says that it begins with {first} of {said}")))
+                Err(misnamed(format!("its header says that it begins with {first} of {said}")))
             }
         }
     }
 
-    /// Makes sure that an object with so many records can be this piece.
+    /// Checks that the number of records matches this object's name.
     pub(crate) fn check_count(self, found: u64) -> Result<(), StreamError> {
         match self.count() {
             named if named == found => Ok(()),
@@ -165,10 +165,10 @@ impl From<ArchiveObject> for IdRange {
     }
 }
 
-/// The formats of pieces.
+/// The formats of objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ObjectFormat {
-    /// The first one: records as they are. Such a piece is read whole.
+    /// Version 1: uncompressed records. Such an object is always read whole.
     Plain,
     /// Compressed blocks with an index.
     Compressed,
@@ -181,7 +181,7 @@ impl ObjectFormat {
     }
 }
 
-/// Writes a piece.
+/// Encodes an archive object in memory.
 #[derive(Debug)]
 pub struct ObjectWriter {
     first: TransactionId,
@@ -197,7 +197,7 @@ enum Out {
 }
 
 impl ObjectWriter {
-    /// Begins a piece with the record of this id.
+    /// Begins an object with the record of this id.
     pub fn new(format: ObjectFormat, log: LogName, first: TransactionId) -> Self {
         Self::packed_by(Packer::default(), format, log, first)
     }
@@ -227,7 +227,7 @@ impl ObjectWriter {
     /// # Panics
     /// When it is another one.
     pub fn push(&mut self, record: &RecordView<'_>) {
-        assert_eq!(record.id(), self.next, "a piece leaves nothing out");
+        assert_eq!(record.id(), self.next, "an archive object has consecutive ids");
         self.next = self.next.next();
         match &mut self.out {
             Out::Plain(records, bytes) => {
@@ -238,15 +238,15 @@ impl ObjectWriter {
         }
     }
 
-    /// Adds the log's next records, until those of the piece have so many bytes.
+    /// Adds the log's next records, until the object has `most_bytes` of records.
     ///
     /// # Panics
-    /// When they are others.
+    /// When the run does not start at the next id.
     pub fn push_run(&mut self, run: &Run, most_bytes: u64) {
         let fits = self.unpacked_bytes() + (run.bytes.len() as u64) < most_bytes;
         match &mut self.out {
             Out::Compressed(blocks) if fits => {
-                assert_eq!(run.first, self.next, "a piece leaves nothing out");
+                assert_eq!(run.first, self.next, "an archive object has consecutive ids");
                 self.next = run.last().next();
                 blocks.push_run(run);
             }
@@ -278,7 +278,7 @@ impl ObjectWriter {
         self.unpacked_bytes() >= PIECE_BYTES as u64
     }
 
-    /// Ends the piece, unless it is empty.
+    /// Ends the object, unless it is empty.
     pub fn end(self) -> Option<(ArchiveObject, Bytes)> {
         let last = Mark::before(self.next).id().filter(|last| *last >= self.first)?;
         let bytes = match self.out {
@@ -289,9 +289,9 @@ impl ObjectWriter {
     }
 }
 
-const IN_MEMORY: &str = "memory takes what is written";
+const IN_MEMORY: &str = "writing to memory can't fail";
 
-/// Verifies that bytes are this piece of this log in the first format, whole.
+/// Verifies that bytes are this object of this log in the first format, whole.
 pub(crate) fn verify_plain(
     log: LogName,
     piece: ArchiveObject,

@@ -1,7 +1,7 @@
-//! The packer: it compresses blocks in processor time that appends leave over.
+//! Compresses the blocks of archive objects on a background thread, in CPU time that appends don't use.
 //!
-//! Its thread has the lowest priority, so a busy machine may keep it waiting for long. Therefore nobody waits for it,
-//! and writers bring the memory that it packs into. A writer packs a block by itself if it needs one that is not ready.
+//! The thread has the lowest priority, so a busy machine may starve it. Writers therefore never wait for it, and they
+//! allocate its output buffers. A writer that needs a block before it is ready compresses the block itself.
 
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, Weak};
@@ -16,7 +16,7 @@ const LEVEL: i32 = 1;
 /// So many blocks wait for the thread at most.
 const WAITING: usize = 256;
 
-/// Packs blocks ahead of their writers. The default one has no thread, and leaves all to them.
+/// A handle to the compression thread. The default value has no thread, so writers compress all blocks themselves.
 #[derive(Debug, Clone, Default)]
 pub struct Packer(Option<SyncSender<Weak<Packing>>>);
 
@@ -93,7 +93,7 @@ impl Press {
         packed
     }
 
-    /// It also unpacks the block and checks its records, so a piece that is read back as it was written is sound.
+    /// It also unpacks the block and checks its records, so an object that is read back as it was written is valid.
     fn pack_into(&mut self, Packing { records, count, .. }: &Packing, packed: &mut Vec<u8>) {
         self.compressor.compress_to_buffer(records, packed).expect("zstd takes any bytes");
         self.unpacked.clear();

@@ -1,5 +1,5 @@
-//! A stream of records: consecutive ids, one after another in one file or object, with a count and
-//! checksums that show that all of them are there. All numbers are little-endian.
+//! The record stream format: records with consecutive ids in one file or object, with a count and checksums that prove
+//! it complete. Backup files and version 1 archive objects use it. All numbers are little-endian.
 //!
 //! ```text
 //!  0  magic      8 bytes: what it is
@@ -12,7 +12,7 @@
 //!     checksum   u32  CRC32C of everything before, from the first byte on
 //! ```
 //!
-//! Every record has a checksum of its own as well. A reader checks the whole stream before it gives out any record.
+//! Every record also has a checksum of its own. The stream is known to be complete only once it was read to its end.
 
 use std::io::{self, Read, Write};
 
@@ -25,7 +25,7 @@ use waltz_core::record::{HEADER_BYTES, RecordView};
 /// Records are longer nowhere: what says otherwise is damage, and nothing is allocated for it.
 pub(crate) const LONGEST_RECORD: u32 = 16 << 20;
 
-/// What kind of stream it is.
+/// The magic bytes and version that identify a kind of record stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Format {
     /// How it begins.
@@ -34,7 +34,7 @@ pub struct Format {
     pub version: u32,
 }
 
-/// Whose records a stream holds.
+/// The partition and first id of the records in a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Holding {
     /// The partition.
@@ -43,14 +43,14 @@ pub struct Holding {
     pub first: TransactionId,
 }
 
-/// Why bytes are not a sound stream of records.
+/// Why bytes are not a valid stream of records.
 #[derive(Debug, Error)]
 pub enum StreamError {
     /// They can't be read or written.
     #[error(transparent)]
     Io(#[from] io::Error),
     /// It is something else.
-    #[error("it does not begin as one")]
+    #[error("it does not start with the expected magic bytes")]
     Magic,
     /// Another program wrote it.
     #[error("it has format version {found}, and the newest that this program reads is {read}")]
@@ -178,7 +178,7 @@ impl<R: Read> RecordReader<R> {
         self.offset
     }
 
-    /// The next record; none at the end, once all of the stream was found to be sound.
+    /// The next record; none at the end, once all of the stream was found to be valid.
     ///
     /// # Errors
     /// When it is damaged or cut short, or can't be read.
@@ -231,7 +231,7 @@ impl<R: Read> RecordReader<R> {
                 self.is_over = true;
                 Ok(())
             }
-            _ => Err(self.damaged("it goes on after its end".to_owned())),
+            _ => Err(self.damaged("it has extra bytes after its end".to_owned())),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The records of a piece that was read and verified, by id.
+//! An archive object in memory whose checksums were verified, with access to its records by id.
 
 use bytes::Bytes;
 use waltz_core::id::{Mark, ReqId, TransactionId};
@@ -9,7 +9,7 @@ use crate::format::blocks::Index;
 use crate::format::object::{ArchiveObject, LogName, verify_plain};
 use crate::format::stream::StreamError;
 
-/// A piece that was read and is sound, or some of its blocks.
+/// The verified records of an archive object, or of some of its blocks.
 #[derive(Debug, Clone)]
 pub struct VerifiedObject {
     piece: ArchiveObject,
@@ -48,7 +48,7 @@ impl Seams {
 }
 
 impl VerifiedObject {
-    /// Verifies that bytes are this piece of this log, whole.
+    /// Verifies that bytes are this object of this log, whole.
     ///
     /// # Errors
     /// When they are not.
@@ -112,7 +112,7 @@ impl VerifiedObject {
         Some(self.views(id).next()?.req_id())
     }
 
-    /// Fails if another piece of the same log has a different transaction under the last id that both have.
+    /// Fails if another object of the same log has a different transaction under the last id that both have.
     pub(crate) fn check_agrees(&self, other: &Self) -> Result<(), StreamError> {
         let id = self.piece.last.min(other.piece.last);
         if self.attempt(id).zip(other.attempt(id)).is_none_or(|(own, other)| own == other) {

@@ -1,4 +1,4 @@
-//! Takes a catalog of a cluster that runs, for its archive or a backup.
+//! Queries a running cluster to build a manifest of its current state, for its archive or for a backup.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use waltz_core::cluster::{DEFAULT_LOG, is_system_consumer, listed_archive_hold};
 
 use crate::{Manifest, ManifestLog, ManifestPartition};
 
-/// A cluster as it is now.
+/// The current manifest of a cluster, and how far each partition is archived.
 #[derive(Debug)]
 pub struct Census {
     /// Its logs.
@@ -19,8 +19,8 @@ pub struct Census {
 }
 
 impl Census {
-    /// Asks all nodes, by a client of all logs. None: the cluster is being copied from an archive, so that its
-    /// partitions are not of one moment.
+    /// Queries all nodes through a client of all logs. Returns `None` while the cluster is being restored from an
+    /// archive, because its partitions are not consistent with each other then.
     ///
     /// # Errors
     /// When some partition is not served, or the logs change meanwhile.

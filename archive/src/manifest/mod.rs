@@ -1,15 +1,16 @@
-//! Catalogs: the logs of a cluster at one moment, with their settings, consumers and ends.
+//! Manifests, their format and their storage. A manifest lists a cluster's logs at one point in time, with their
+//! settings, their consumers and the end of each partition.
 //!
 //! ```text
 //! PREFIX/cluster/00001798270000000000.catalog   written when logs, settings or consumers change (`publisher.rs`)
-//! PREFIX/cluster/newest.catalog                 the last moment of which the archive has every transaction
-//! PREFIX/cluster/pruned-7                       the pieces of the deleted log 7 were removed
+//! PREFIX/cluster/newest.catalog                 the newest restore point: all of its transactions are archived
+//! PREFIX/cluster/pruned-7                       the objects of the deleted log 7 were removed
 //! PREFIX/cluster/horizon-00001798270000000000   the archive begins with the manifest of this time (`expiry.rs`)
 //! ```
 //!
-//! The number is the moment, in microseconds since 1970. The first line of a catalog is `waltz catalog 1` and the
-//! CRC-32C of the rest in 8 hexadecimal digits. The rest is [`Manifest`] in JSON, where a mark is the number of
-//! transactions up to it. Readers ignore fields that they don't know.
+//! The long number is the manifest's time, in microseconds since 1970. The first line of a manifest is
+//! `waltz catalog 1` and the CRC-32C of the rest in 8 hexadecimal digits. The rest is [`Manifest`] in JSON, where a
+//! mark is the number of transactions up to it. Readers ignore unknown fields.
 
 pub mod census;
 pub(crate) mod publisher;
@@ -34,10 +35,10 @@ pub(crate) const NEWEST: &str = "cluster/newest.catalog";
 const MAGIC: &str = "waltz catalog ";
 const VERSION: u32 = 1;
 
-/// A cluster at one moment.
+/// The logs of a cluster at one point in time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// The moment.
+    /// When the manifest was taken.
     pub time: WallTime,
     /// All logs, ascending; the first one is `default`.
     pub logs: Vec<ManifestLog>,
@@ -50,7 +51,7 @@ pub struct Manifest {
     pub is_kept_point: bool,
 }
 
-/// A log at a catalog's moment.
+/// A log at a manifest's time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManifestLog {
     /// Its number.
@@ -65,19 +66,19 @@ pub struct ManifestLog {
     pub partitions: Vec<ManifestPartition>,
 }
 
-/// A partition at a catalog's moment. Partitions can't be asked all at once, so each is asked before that moment and
-/// after it.
+/// A partition in a manifest. Partitions can't all be queried at the same instant, so each is queried once before the
+/// manifest's time and once after it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManifestPartition {
     /// The names that its log has had.
     pub lineage: Lineage,
     /// What was trimmed. In a partition's first manifest, only what was trimmed before its first object.
     pub start: Mark,
-    /// What was committed before the moment.
+    /// What was committed before the manifest's time.
     pub before: Mark,
     /// What was committed after it.
     pub after: Mark,
-    /// What its consumers had applied before the moment, by their names. Archives are not among them.
+    /// The marks of its consumers before the manifest's time, by name. Archives are not included.
     pub consumers: BTreeMap<String, Mark>,
 }
 
@@ -104,7 +105,7 @@ impl Manifest {
         })
     }
 
-    /// Whether another one differs in nothing but its moment and its marks.
+    /// Whether another one differs in nothing but its time and its marks.
     pub fn is_like(&self, other: &Self) -> bool {
         let has_like = |one: &ManifestLog, other: &ManifestLog| {
             let mut pairs = one.partitions.iter().zip(&other.partitions);
@@ -131,7 +132,7 @@ impl Manifest {
             let (version, checksum) = head.strip_prefix(MAGIC)?.split_once(' ')?;
             Some((version.parse().ok()?, checksum, json))
         };
-        let (found, checksum, json) = parts().ok_or_else(|| damaged("it is no catalog"))?;
+        let (found, checksum, json) = parts().ok_or_else(|| damaged("it is not a manifest"))?;
         if found != VERSION {
             return Err(StreamError::Version { found, read: VERSION });
         }
@@ -141,7 +142,7 @@ impl Manifest {
         let catalog: Self = serde_json::from_str(json).map_err(|it| damaged(&it.to_string()))?;
         match catalog.is_sound() {
             true => Ok(catalog),
-            false => Err(damaged("no cluster has such logs")),
+            false => Err(damaged("its list of logs is invalid")),
         }
     }
 
@@ -157,19 +158,19 @@ impl Manifest {
     }
 }
 
-/// The catalogs in an archive, beside the newest one.
+/// A listing of an archive's manifests, without `newest.catalog`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Manifests {
-    /// Their moments.
+    /// Their times.
     pub times: BTreeSet<WallTime>,
-    /// The deleted logs whose pieces were removed.
+    /// The deleted logs whose objects were removed.
     pub pruned: BTreeSet<LogId>,
     /// The time of the first manifest, if older restore points have expired.
     pub horizon: Option<WallTime>,
 }
 
 impl Archive {
-    /// Lists its catalogs.
+    /// Lists its manifests.
     ///
     /// # Errors
     /// When the store can't tell.
@@ -209,44 +210,44 @@ impl Archive {
         Ok(Manifests { times, horizon, pruned: names.iter().filter_map(log).collect() })
     }
 
-    /// The catalog of one of those moments.
+    /// Reads the manifest with this timestamp.
     ///
     /// # Errors
-    /// When it can't be read, or is not sound.
+    /// When it can't be read, or is damaged.
     pub async fn catalog(&self, time: WallTime) -> Result<Manifest, ArchiveError> {
         let name = name_of(time);
         let bytes = self.required_note(&name).await?;
         self.decoded(&name, &bytes)
     }
 
-    /// The catalog of the last moment of which it has every transaction, if there is one.
+    /// Reads the manifest of the newest restore point, if there is one.
     ///
     /// # Errors
-    /// When it can't be read, or is not sound.
+    /// When it can't be read, or is damaged.
     pub async fn newest_catalog(&self) -> Result<Option<Manifest>, ArchiveError> {
         self.note(NEWEST).await?.map(|bytes| self.decoded(NEWEST, &bytes)).transpose()
     }
 
-    /// Keeps a catalog under its moment.
+    /// Stores a manifest under its timestamp.
     ///
     /// # Errors
-    /// When the store takes nothing.
+    /// When the write fails.
     pub async fn add_catalog(&self, catalog: &Manifest) -> Result<(), ArchiveError> {
         self.put_note(&name_of(catalog.time), catalog.encode()).await
     }
 
-    /// Says that it has every transaction of this catalog.
+    /// Publishes a manifest as the newest restore point. The archive must contain all of its transactions.
     ///
     /// # Errors
-    /// When the store takes nothing.
+    /// When the write fails.
     pub async fn complete(&self, catalog: &Manifest) -> Result<(), ArchiveError> {
         self.put_note(NEWEST, catalog.encode()).await
     }
 
-    /// Says that a deleted log is to be restored no more, before its pieces are removed.
+    /// Marks a deleted log as no longer restorable, before its objects are removed.
     ///
     /// # Errors
-    /// When the store takes nothing.
+    /// When the write fails.
     pub async fn give_up(&self, log: LogId) -> Result<(), ArchiveError> {
         self.put_note(&format!("{FOLDER}/pruned-{}", log.0), Bytes::from_static(b"\n")).await
     }

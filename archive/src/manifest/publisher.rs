@@ -11,7 +11,7 @@ use waltz_core::time::WallTime;
 use crate::census::Census;
 use crate::{Archive, ArchiveError, ArchiveStatistics, Chain, Manifest, ObjectSource, Stall};
 
-/// So many catalogs are taken within the archive's lag.
+/// So many manifests are taken within the archive's lag.
 const WITHIN_LAG: u32 = 8;
 /// So many wait for their transactions at most.
 const WAITING: usize = 16;
@@ -43,7 +43,7 @@ impl Manifest {
 /// What one node has written since it serves the first partition.
 #[derive(Debug, Default)]
 struct Written {
-    /// The last catalog under its own moment.
+    /// The last timestamped manifest.
     added: Option<Manifest>,
     /// The last one that was taken, whether or not it was stored.
     last_census: Option<Manifest>,
@@ -69,7 +69,7 @@ pub(crate) async fn run(
         if !serves_first_partition(&client, node).await {
             (written, report_at) = (Written::default(), None);
         } else if let Err(error) = written.renew(&client, &archive, lag).await {
-            // For a moment that is part of every failover.
+            // Brief failures are part of every failover.
             if clock.now() >= *report_at.get_or_insert(clock.now() + lag.max(LONGEST_PAUSE)) {
                 report_at = Some(clock.now() + BETWEEN_REPORTS);
                 if error.is::<ArchiveError>()
@@ -77,7 +77,7 @@ pub(crate) async fn run(
                 {
                     statistics.write_failed();
                 }
-                tracing::warn!("the archive gets no newer moment to restore: {}", explain(&error));
+                tracing::warn!("can't publish a newer restore point: {}", explain(&error));
             }
         } else {
             (pause, report_at) = (lag / WITHIN_LAG, None);

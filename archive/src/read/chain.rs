@@ -1,4 +1,4 @@
-//! The pieces that hold one partition's log, under all names that it has had.
+//! Lists and reads the archive objects of one partition, across the folders that forks and restores have given it.
 
 use bytes::Bytes;
 use waltz_core::id::{IdRange, Mark, PartitionId, TransactionId};
@@ -13,7 +13,7 @@ use crate::format::verified::VerifiedObject;
 use crate::store::Archive;
 use crate::store::objects::ObjectSource;
 
-/// Hardly any piece has more records. Pieces are listed by their first ids.
+/// Hardly any object has more records. Objects are listed by their first ids.
 const MOST_RECORDS: u64 = 1 << 20;
 
 /// An object that could not be read, and why.
@@ -39,7 +39,7 @@ impl Packed {
     }
 }
 
-/// The pieces of a log as they were listed.
+/// The listed archive objects of one partition, across all of its forks.
 #[derive(Debug, Clone)]
 pub struct Chain {
     archive: Archive,
@@ -60,7 +60,7 @@ impl Chain {
         &self.lineage
     }
 
-    /// Lists the pieces anew, from the one with this record on at least.
+    /// Lists the objects anew, from the one with this record on at least.
     pub(crate) async fn list(&mut self, needed: TransactionId) -> Result<(), ArchiveError> {
         let near = TransactionId(needed.0.saturating_sub(MOST_RECORDS));
         self.list_from(near).await?;
@@ -70,7 +70,7 @@ impl Chain {
         Ok(())
     }
 
-    /// Takes the pieces from the known batches, without a request. Returns whether they hold all of a range.
+    /// Takes the objects from the known batches, without a request. Returns whether they hold all of a range.
     pub(crate) fn find_in_batches(&mut self, after: Mark, to: Mark) -> bool {
         let log = LogName { partition: self.partition, creation: self.lineage.log() };
         self.objects = Resolver::of(
@@ -106,16 +106,17 @@ impl Chain {
         Ok(())
     }
 
-    /// Reads the piece with a record, and tells up to where that is the log's. None: the archive lacks the record.
+    /// Reads the object that contains a record, and returns up to where the object belongs to this log. Returns `None`
+    /// if the archive lacks the record.
     ///
     /// # Errors
-    /// When the store can't tell, or the piece is not sound.
+    /// When the store fails, or the object is damaged.
     pub async fn read(
         &mut self,
         id: TransactionId,
     ) -> Result<Option<(VerifiedObject, Mark)>, ArchiveError> {
         match self.read_listed(id).await {
-            // Nodes may have joined it with others.
+            // Nodes may have merged it with others.
             Ok(None) | Err(ArchiveError::Missing { .. }) => {
                 self.list(id).await?;
                 self.read_listed(id).await
@@ -182,8 +183,8 @@ impl Chain {
         Ok(())
     }
 
-    /// Its last record that is not after a moment, and when that was committed. Records without a time are before
-    /// every moment.
+    /// The last record that was committed by a given time, and its commit time. Records without a time count as older
+    /// than any time.
     pub(crate) async fn last_by(
         &mut self,
         moment: WallTime,

@@ -1,5 +1,5 @@
-//! The port through which a node's loop reads an archive: on a thread of its own, so that no store
-//! holds the loop up.
+//! Implements `ArchivePort`, through which a node reads trimmed records from the archive. Reads run on a separate
+//! thread, so a slow store never blocks the node's event loop.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -19,7 +19,7 @@ use crate::store::Archive;
 
 /// So many reads may wait; more fail at once.
 const WAITING: usize = 4096;
-/// So many are under way.
+/// The maximum number of reads in flight.
 const UNDER_WAY: usize = 4;
 /// A read that takes longer fails; the store's client notices a silent one sooner.
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -68,7 +68,7 @@ impl ArchivePort for StorePort {
         self.statistics.asked();
         if self.asked.try_send((ticket, read)).is_err() {
             self.statistics.failed();
-            let reason = "too many reads of it wait already".to_owned();
+            let reason = "too many archive reads are queued".to_owned();
             let result = Err(ArchiveFailure::Failed { reason });
             // This end has the receiver.
             let _ = self.refused.send(ArchiveEvent { ticket, result });

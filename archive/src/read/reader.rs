@@ -1,6 +1,7 @@
-//! Reads an archive by id. One record costs the index of its piece and one block. A reader that goes on where the
-//! last load ended gets more each time, and the next load begins before it is wanted. What was read lately stays in
-//! memory.
+//! Reads records from an archive by id, with a cache and read-ahead.
+//!
+//! A single record costs its object's index and one block. For a sequential reader, each load is larger than the last,
+//! and the next load starts before it is needed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,9 +19,9 @@ use crate::store::objects::ObjectSource;
 
 /// So many bytes of records are kept, unless the reader is given another size.
 const KEPT_BYTES: u64 = 4 * PIECE_BYTES as u64;
-/// In no more loads than these. Of as many pieces the index is kept.
+/// The maximum number of cached loads, and of cached object indexes.
 const KEPT: usize = 256;
-/// Of so many logs it is known which pieces they have.
+/// The maximum number of logs whose object listings are cached.
 const LISTED: usize = 64;
 /// A load that follows another is so many times as long.
 const GROWTH: usize = 4;
@@ -41,7 +42,7 @@ pub struct ArchiveReader<A> {
 
 #[derive(Debug, Default)]
 struct Memory {
-    /// The pieces of logs, as they were listed last.
+    /// The objects of logs, as they were listed last.
     listed: BTreeMap<LogName, Resolver>,
     /// The one read last is the last one.
     indexes: VecDeque<(LogName, ArchiveObject, Index)>,
@@ -102,7 +103,7 @@ impl<A: ObjectSource> ArchiveReader<A> {
     /// at least. `None`: the archive does not have `first`.
     ///
     /// # Errors
-    /// When the store can't be asked, or nothing that should hold `first` is sound.
+    /// When the store can't be asked, or nothing that should hold `first` is valid.
     pub async fn read(
         &self,
         log: LogName,
@@ -116,7 +117,7 @@ impl<A: ObjectSource> ArchiveReader<A> {
             return Ok(Some(records));
         }
         let sound = match self.load(log, first).await {
-            // What was listed may have been joined since, or replaced by what is sound.
+            // The listed objects may have been compacted since, or replaced by intact copies.
             Err(error) if A::is_of_piece(&error) => self.load(log, first).await?,
             loaded => loaded?,
         };
@@ -127,7 +128,7 @@ impl<A: ObjectSource> ArchiveReader<A> {
         Ok(records)
     }
 
-    /// Loads a record and its neighbours, from the first piece that has them sound.
+    /// Loads a record and its neighbours from the first object in which they are intact.
     async fn load(
         &self,
         log: LogName,
@@ -152,7 +153,7 @@ impl<A: ObjectSource> ArchiveReader<A> {
         failure.map_or(Ok(None), Err)
     }
 
-    /// Loads the block with a record, and later ones up to so many bytes of records. A piece without blocks is
+    /// Loads the block with a record, and later ones up to so many bytes of records. An object without blocks is
     /// loaded whole.
     async fn load_from(
         &self,
@@ -188,7 +189,7 @@ impl<A: ObjectSource> ArchiveReader<A> {
         Ok(sound)
     }
 
-    /// The pieces that hold a record by their names, the ones that reach furthest first.
+    /// The objects that hold a record by their names, the ones that reach furthest first.
     async fn holding(
         &self,
         log: LogName,

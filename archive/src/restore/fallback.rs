@@ -31,7 +31,7 @@ impl Archive {
     /// When the store can't be read.
     pub async fn identity_for_restore(&self, state: &State) -> Result<ArchiveId, ArchiveError> {
         Ok(self.identity().await?.unwrap_or_else(|| {
-            tracing::warn!("{} lacks its object `archive-id`; the restore goes on", self.url());
+            tracing::warn!("{} lacks its object `archive-id`; the restore continues", self.url());
             let first = state.partitions().next();
             ArchiveId(first.map_or(0, |first| first.chain.lineage().log().0))
         }))

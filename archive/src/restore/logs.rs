@@ -1,4 +1,4 @@
-//! Gives a cluster the logs of a state: their numbers, names, partitions and settings.
+//! Gives the target cluster of a restore the logs that the original had: their numbers, names, partitions and settings.
 
 use std::collections::BTreeMap;
 
@@ -92,7 +92,7 @@ pub(super) async fn make(asker: &Asker, wanted: &[StateLog]) -> anyhow::Result<(
     }
     for log in named {
         let made = make_one(asker, log, own.get(&log.id)).await;
-        made.with_context(|| format!("log {} can't be made", log.name))?;
+        made.with_context(|| format!("log {} can't be created", log.name))?;
     }
     let there = async || {
         let known = asker.client.lineages(None).await?.partitions.into_iter();

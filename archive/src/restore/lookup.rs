@@ -15,17 +15,17 @@ use crate::read::chain::{Chain, first_time};
 use crate::store::Archive;
 use crate::{ArchiveObject, BACKUP_CONSUMER, LogName, ObjectSource};
 
-/// The catalogs that tell of a moment.
+/// The manifests before and after the requested time.
 pub(super) struct Around<'a> {
     archive: &'a Archive,
     pub(super) time: WallTime,
-    /// The last one up to the moment.
+    /// The last manifest up to the requested time.
     pub(super) then: Option<Manifest>,
     /// The first one after it, unless `then` is of that very time.
     pub(super) next: Option<Manifest>,
-    /// The archive has every transaction of this one, which is not before the moment.
+    /// A restore point that is not before the requested time.
     complete: Option<Manifest>,
-    /// The times of the catalogs beside the newest one. They are not listed for the newest state.
+    /// The times of the manifests beside the newest one. They are not listed for the newest state.
     times: BTreeSet<WallTime>,
     pub(super) copied: &'a BTreeMap<PartitionId, Mark>,
 }
@@ -115,7 +115,7 @@ impl<'a> Around<'a> {
         }
     }
 
-    /// Nodes write catalogs of the empty cluster that a restore begins with, and none during the restore. These say
+    /// Nodes write manifests of the empty cluster that a restore begins with, and none during the restore. These say
     /// nothing about the logs of their time, although the restored transactions are that old.
     pub(super) async fn check_not_before_restore(&self) -> Result<(), RestoreTimeError> {
         let Some(empty) = self.then.as_ref().or(self.next.as_ref()).filter(|it| is_empty(it))
@@ -126,7 +126,7 @@ impl<'a> Around<'a> {
         for time in self.times.iter().filter(|time| **time > empty.time) {
             let later = self.archive.catalog(*time).await?;
             if !is_empty(&later) {
-                // A restore gives a log former names. A fork gives it a new one, too.
+                // A restore adds earlier identities to a log's lineage. A fork also gives the log a new identity.
                 let lineage = &later.logs[0].partitions[0].lineage;
                 return match has_past(lineage) && lineage.log() == own.log() {
                     true => Err(RestoreTimeError::BeforeRestore { first: later.time }),
@@ -217,7 +217,7 @@ impl<'a> Around<'a> {
         Ok(ended >= Some(then) && self.next.as_ref().is_none_or(|next| ended <= Some(next.time)))
     }
 
-    /// What was made between two catalogs is there if it has a record by then.
+    /// A log that was created between two manifests is included if it had a record by the requested time.
     pub(super) async fn log(&self, log: &ManifestLog) -> Result<Option<StateLog>, ArchiveError> {
         let count =
             |catalog: &Option<Manifest>| Some(catalog.as_ref()?.log(log.id)?.partitions.len());
@@ -261,10 +261,10 @@ impl<'a> Around<'a> {
         Ok(true)
     }
 
-    /// Where the log has forked between two catalogs, the one with the later record was the log at the moment.
+    /// If the log forked between two manifests, the branch with the later record was current at the requested time.
     async fn partition(&self, id: PartitionId) -> Result<StatePartition, ArchiveError> {
         let [then, next] = [&self.then, &self.next].map(|it| it.as_ref()?.partition(id));
-        let newer = next.or(then).expect("one of the catalogs has it");
+        let newer = next.or(then).expect("one of the manifests has it");
         let (state, time) = self.as_named(id, newer, then).await?;
         let Some(older) = then.filter(|then| then.lineage.log() != newer.lineage.log()) else {
             return Ok(state);
@@ -277,7 +277,7 @@ impl<'a> Around<'a> {
         Ok(StatePartition { is_end_unproven: true, ..state })
     }
 
-    /// A partition under the names that one catalog has for it, and the time of its last record if that was read.
+    /// A partition under the names that one manifest has for it, and the time of its last record if that was read.
     async fn as_named(
         &self,
         id: PartitionId,
@@ -312,7 +312,7 @@ impl<'a> Around<'a> {
         let (found, time) = if is_known { (least, None) } else { chain.last_by(self.time).await? };
         let end = found.max(least).min(most.unwrap_or(found.max(least)));
         let start = if end <= copied { end } else { chain.objects.whole_after(end) };
-        // Only the next record can tell that it is after the moment.
+        // Only the next record's timestamp can show that it is after the requested time.
         let has_next = chain.objects.has(end.next());
         let may_go_on = end < bound.unwrap_or(chain.objects.end()) && !has_next;
         let is_end_unproven = bound.is_none() && !has_next && !was_exempt && self.next.is_some();

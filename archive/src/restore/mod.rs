@@ -196,7 +196,7 @@ impl<'a> Restore<'a> {
         Restored { time: *time, partitions, copied, is_held, ..Restored::default() }
     }
 
-    /// The state at a moment, if the archive has all of it or gaps are accepted.
+    /// The state at a time, if the archive has all of it or gaps are accepted.
     async fn look_up(&self, archive: &Archive, moment: RestoreTime) -> anyhow::Result<State> {
         check_current(archive, moment).await?;
         self.accept(archive, State::of(archive, moment, self.target.ends()).await)
@@ -212,7 +212,7 @@ impl<'a> Restore<'a> {
         for gap in state.gaps() {
             ensure!(
                 self.options.accept_gap,
-                "{url} {gap}: put the missing objects back, or say --accept-gap"
+                "{url} {gap}: put the missing objects back, or pass --accept-gap"
             );
             tracing::warn!("{url} {gap}");
         }
@@ -222,7 +222,7 @@ impl<'a> Restore<'a> {
         {
             ensure!(
                 self.options.accept_gap,
-                "{error}. It may have a log's last transactions: put an intact copy back, or say --accept-gap"
+                "{error}. It may have a log's last transactions: put an intact copy back, or pass --accept-gap"
             );
         }
         warn_of_limits(&state);
@@ -248,7 +248,7 @@ async fn check_current(archive: &Archive, moment: RestoreTime) -> Result<(), Arc
 fn with_advice(archive: &Archive, error: RestoreTimeError) -> anyhow::Error {
     match error {
         RestoreTimeError::TooLate { newest } => anyhow!(
-            "the newest moment that {} has whole is {}: name that or an earlier one, or leave --at out",
+            "the newest restore point of {} is {}: name that or an earlier time, or leave --at out",
             archive.url(),
             shown_moment(newest)
         ),

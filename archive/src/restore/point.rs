@@ -1,8 +1,8 @@
-//! The state of a cluster at a moment, as its archive has it: which logs there were, and where each partition ended.
+//! The target state of a point-in-time restore: which logs existed at that time, and where each partition ended.
 //!
-//! A partition ends with the last record that its server had numbered by then. What that record was computed from
-//! was committed earlier, in whichever partition. So a state has the cause of everything in it, as far as the clocks
-//! of servers agree.
+//! A partition ends with the last record to which its server had assigned an id by then. Everything that the record was
+//! computed from was committed earlier, in whichever partition. So the state is causally consistent, to the extent that
+//! the servers' clocks agree.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::{Archive, ArchiveError, Chain, LogName, ManifestLog, Manifests};
 /// So many partitions are looked up at a time.
 pub(crate) const AT_ONCE: usize = 8;
 
-/// Which state is wanted.
+/// The point in time to restore to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreTime {
     /// The last one of which the archive has every transaction.
@@ -29,20 +29,20 @@ pub enum RestoreTime {
     Everything,
 }
 
-/// Why an archive can't tell a state.
+/// Why an archive can't be restored to the requested time.
 #[derive(Debug, Error)]
 pub enum RestoreTimeError {
     /// It can't be read.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
-    /// Nobody has written a catalog of which it has every transaction.
+    /// The archive has no restore point.
     #[error(
-        "it has no complete catalog of a cluster: nodes with archive.keep write one within archive.lag, \
+        "it has no restore point: nodes with archive.keep write one within archive.lag, \
          and `waltz backup create` does at its end"
     )]
     NoCatalog,
-    /// The moment is after the newest one.
-    #[error("that moment is not in the archive yet")]
+    /// The time is after the newest restore point.
+    #[error("that time is not in the archive yet")]
     TooLate {
         /// The newest one.
         newest: WallTime,
@@ -61,10 +61,10 @@ pub enum RestoreTimeError {
     },
 }
 
-/// A cluster at a moment.
+/// The state of a cluster at the time to restore to.
 #[derive(Debug)]
 pub struct State {
-    /// The moment, if it is one.
+    /// The time of the state, if all partitions end at the same time.
     pub time: Option<WallTime>,
     /// Its logs, ascending.
     pub logs: Vec<StateLog>,
@@ -83,7 +83,7 @@ pub struct State {
     pub damaged_batches: Vec<String>,
 }
 
-/// A log at a moment.
+/// A log at the time to restore to.
 #[derive(Debug)]
 pub struct StateLog {
     /// Its number.
@@ -98,12 +98,12 @@ pub struct StateLog {
     pub partitions: Vec<StatePartition>,
 }
 
-/// A partition at a moment.
+/// A partition at the time to restore to.
 #[derive(Debug)]
 pub struct StatePartition {
     /// The partition.
     pub id: PartitionId,
-    /// Its pieces.
+    /// Its objects.
     pub chain: Chain,
     /// The archive has every record after this mark, up to the end.
     pub start: Mark,
@@ -122,7 +122,7 @@ impl State {
     /// Looks a state up. Of partitions that are `copied` up to some mark, only what follows is looked at.
     ///
     /// # Errors
-    /// When the archive can't be read, or does not have that moment.
+    /// When the archive can't be read, or does not have that time.
     pub async fn of(
         archive: &Archive,
         moment: RestoreTime,
@@ -205,8 +205,8 @@ impl State {
         self.logs.iter().flat_map(|log| &log.partitions)
     }
 
-    /// What was trimmed before the first catalog is not missed. Nor is what a restored partition began without,
-    /// although earlier catalogs tell of the empty cluster that it was restored into.
+    /// What was trimmed before the first manifest is not missed. Nor is what a restored partition began without,
+    /// although earlier manifests tell of the empty cluster that it was restored into.
     async fn excuse_old_trims(&mut self, archive: &Archive) -> Result<(), ArchiveError> {
         let partitions = self.logs.iter_mut().flat_map(|log| &mut log.partitions);
         // Each with the name that its log had while it was empty.
@@ -233,7 +233,7 @@ impl State {
                     *name = listed.map(|empty| empty.lineage.log());
                     return has_past(one.chain.lineage());
                 };
-                // A restore gives a log former names. A fork gives it a new one, too.
+                // A restore adds earlier identities to a log's lineage. A fork also gives the log a new identity.
                 let is_renamed = name.is_some_and(|name| name != first.lineage.log());
                 if index == 0 || has_past(&first.lineage) && !is_renamed {
                     one.lacks.take_if(|id| first.start.includes(*id) && one.end.includes(*id));

@@ -1,4 +1,4 @@
-//! Tests which state an archive tells for a moment.
+//! Tests which cluster state is derived from an archive for a given time.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -50,7 +50,7 @@ impl Site {
         Archive::open(self.0.path().to_str().unwrap()).unwrap()
     }
 
-    /// Record `n` is committed at `10 * n + late`. Pieces have both formats.
+    /// Record `n` is committed at `10 * n + late`. Objects have both formats.
     async fn write(&self, name: u64, ids: Range<u64>, late: u64) {
         let log = LogName { creation: CreationId(name), ..LOG };
         let format = FORMATS[ids.start as usize % 2];

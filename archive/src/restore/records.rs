@@ -1,4 +1,4 @@
-//! Copies the records of one partition, from wherever the cluster has them to.
+//! Copies one partition's records from the archive to the target cluster, resuming after those that it already has.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -202,7 +202,7 @@ async fn send(
     }
 }
 
-/// The piece with a record, and up to where it is the log's. It stays in `held` for the next ones.
+/// The object with a record, and up to where it is the log's. It stays in `held` for the next ones.
 async fn with<'a>(
     wanted: &mut StatePartition,
     id: TransactionId,

@@ -1,4 +1,4 @@
-//! The cluster that an archive is copied into.
+//! The target cluster of a restore: checks that it can be restored into, and brings its logs to the requested state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,9 +19,9 @@ use crate::census::Census;
 use crate::polling::{PAUSE, retry_for};
 use crate::{Archive, Progress, State};
 
-/// So many partitions are copied at a time, each with one piece in memory.
+/// So many partitions are copied at a time, each with one object in memory.
 const AT_ONCE: usize = 8;
-/// So many requests that bring no records are under way at a time.
+/// The maximum number of requests in flight that carry no records.
 const REQUESTS_AT_ONCE: usize = 32;
 /// Each request leaves a line in the log of a node.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 pub(super) const AHEAD: &str = "begin again with empty nodes, or keep what the cluster has with `waltz \
                                 restore --take-over --without-archive`";
 const NO_CLUSTER: &str =
-    "the nodes have made no cluster yet: start all of them, with --partitions 1";
+    "the nodes have not formed a cluster yet: start all of them, with --partitions 1";
 
 /// A cluster that is copied into, and what this run knows of it.
 #[derive(Debug)]

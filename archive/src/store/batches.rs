@@ -1,4 +1,4 @@
-//! Finds and reads the sections of batches, so that readers see them as ordinary pieces of their partitions.
+//! Finds and reads the sections of batches, so that readers see them as ordinary objects of their partitions.
 //!
 //! Compaction moves transactions from batches to later batches, and from there to the partitions' folders. Readers
 //! list in the same order, so they miss nothing. A batch never changes, so each process reads its index once.
@@ -140,14 +140,14 @@ impl Archive {
         cache.values().filter(|_| self.reads_batches).flat_map(of_batch).collect()
     }
 
-    /// The known batch that has this piece, for messages.
+    /// The known batch that has this object, for messages.
     pub(super) fn batch_with(&self, log: LogName, piece: ArchiveObject) -> Option<Path> {
         let (batch, _) =
             self.known_sections(log).into_iter().find(|(_, one)| one.piece == piece)?;
         Some(self.batch_path(batch.name))
     }
 
-    /// Reads a piece from any batch that has it intact. Returns `None` if no batch has it.
+    /// Reads an object from any batch that has it intact. Returns `None` if no batch has it.
     pub(super) async fn get_batched(
         &self,
         log: LogName,

@@ -1,7 +1,7 @@
 //! The directory of a local archive, held open while an object is written.
 //!
-//! Its path may lead elsewhere at any moment, as when a disk is unmounted. What goes through one [`Directory`] goes to
-//! one place, so a writer that has read the archive's identity writes to that archive.
+//! Its path may resolve to another directory at any time, for example after an unmount. All operations on one
+//! [`Directory`] use the same file descriptor, so a writer writes to the archive whose id it has checked.
 
 use std::fs::File;
 use std::io::{self, Read, Write};

@@ -1,4 +1,5 @@
-//! An archive in an object store: pieces below one folder.
+//! `Archive`, the handle to an archive in a local directory or in S3. It opens the store, maps archive objects to paths
+//! under one prefix, and reads and writes the archive's id, owner and successor.
 
 pub(crate) mod batches;
 pub(crate) mod credentials;
@@ -48,9 +49,9 @@ const IDENTITY: &str = "archive-id";
 const OWNER: &str = "archive-owner";
 /// The object that says when another cluster has taken over from that one.
 pub(crate) const SUCCESSOR: &str = "archive-successor";
-/// No object beside the pieces is longer.
+/// The size limit for metadata objects, such as manifests.
 const LONGEST_NOTE: u64 = 64 << 20;
-/// An archive, open. Clones share it.
+/// An open archive. Clones share it.
 #[derive(Debug, Clone)]
 pub struct Archive {
     store: Arc<dyn ObjectStore>,
@@ -64,7 +65,7 @@ pub struct Archive {
     /// Which archive it has to be.
     expected: Option<ArchiveId>,
     batches: Arc<BatchCache>,
-    /// Whether the sections of batches count as pieces.
+    /// Whether the sections of batches count as objects.
     reads_batches: bool,
     /// Draws the id of a new archive, and the names of batches.
     random: fn() -> u64,
@@ -111,7 +112,8 @@ impl Archive {
         match parsed.scheme() {
             "file" => {
                 let directory = parsed.to_file_path();
-                let directory = directory.map_err(|()| wrong("it is no path".to_owned()))?;
+                let directory =
+                    directory.map_err(|()| wrong("it is not a valid path".to_owned()))?;
                 Self::local(directory).map_err(wrong)
             }
             "s3" => {
@@ -123,7 +125,7 @@ impl Archive {
                     Requests { deadlines: Some(Arc::default()), statistics: Arc::default() };
                 Ok(Self { requests, url, ..Self::in_store(store, folder, identity::random) })
             }
-            other => Err(wrong(format!("archives of {other:?} are not known"))),
+            other => Err(wrong(format!("the scheme {other:?} is not supported"))),
         }
     }
 
@@ -173,7 +175,7 @@ impl Archive {
         self
     }
 
-    /// The same, which [confirms](PieceStore::confirm) that it has this identity, and that nobody has taken over.
+    /// The same, which [confirms](ObjectSource::confirm) that it has this identity, and that nobody has taken over.
     /// A directory without this identity is neither written nor listed.
     #[must_use]
     pub fn expecting(self, identity: ArchiveId) -> Self {
@@ -185,10 +187,10 @@ impl Archive {
         &self.url
     }
 
-    /// All logs with pieces in it, and those pieces with their lengths in bytes.
+    /// Lists the archive objects of all logs, with their sizes in bytes.
     ///
     /// # Errors
-    /// When the store can't tell.
+    /// When the listing fails.
     pub async fn logs(
         &self,
     ) -> Result<BTreeMap<LogName, BTreeMap<ArchiveObject, u64>>, ArchiveError> {
@@ -200,7 +202,7 @@ impl Archive {
         Ok(logs)
     }
 
-    /// One log's pieces, with their lengths in bytes. They may overlap.
+    /// One log's objects, with their lengths in bytes. They may overlap.
     ///
     /// # Errors
     /// When the store can't tell.
@@ -208,7 +210,7 @@ impl Archive {
         self.pieces_from(log, TransactionId::FIRST).await
     }
 
-    /// One log's pieces that begin with this id or later, in batches and in its folder.
+    /// One log's objects that begin with this id or later, in batches and in its folder.
     async fn pieces_from(
         &self,
         log: LogName,
@@ -226,7 +228,7 @@ impl Archive {
         Ok(pieces)
     }
 
-    /// The pieces in a folder; of those whose names come after another, if one is given.
+    /// The objects in a folder; of those whose names come after another, if one is given.
     async fn list_in(
         &self,
         folder: &Path,
@@ -245,7 +247,7 @@ impl Archive {
         self.select(&self.folder, None, 1, |_| Some(())).await.map(drop)
     }
 
-    /// The piece that an object is by its name, if it is one.
+    /// Parses a path as the name of an archive object.
     fn named(&self, object: &Path) -> Option<(LogName, ArchiveObject)> {
         let parts: Vec<PathPart<'_>> = object.prefix_match(&self.folder)?.collect();
         let [partition, creation, file] = &parts[..] else {
@@ -319,7 +321,7 @@ impl Archive {
         self.fetch(&self.beside(name), Some(0..LONGEST_NOTE)).await
     }
 
-    /// Writes an object beside the logs, in place of a former one.
+    /// Writes or replaces a metadata object.
     pub(crate) async fn put_note(&self, name: &str, bytes: Bytes) -> Result<(), ArchiveError> {
         self.put_object(&self.beside(name), bytes, IfExists::Replaced).await
     }
@@ -355,18 +357,18 @@ impl Archive {
         let object = self.folder.clone().join(IDENTITY);
         let bytes = self.fetch(&object, None).await?;
         identity_in(&bytes).ok_or_else(|| {
-            let reason = "it is to say which archive this is, in 16 hexadecimal digits".to_owned();
+            let reason = "it must contain the archive's id as 16 hexadecimal digits".to_owned();
             let source = StreamError::Damaged { offset: 0, reason };
             ArchiveError::Damaged { object: self.shown(&object), source }
         })
     }
 
-    /// Where a piece is, for people.
+    /// The location of an archive object, for messages.
     pub fn place(&self, log: LogName, piece: ArchiveObject) -> String {
         self.shown(&self.holder(log, piece))
     }
 
-    /// The batch that has a piece, or else its own object.
+    /// The location of the batch that contains these records, or else of their own object.
     fn holder(&self, log: LogName, piece: ArchiveObject) -> Path {
         self.batch_with(log, piece).unwrap_or_else(|| self.object(log, piece))
     }

@@ -1,4 +1,4 @@
-//! The store of an archive: it lists, reads, writes and removes pieces.
+//! The `ObjectSource` trait, through which archive objects are listed, read, written and removed.
 
 use std::fmt;
 use std::future::Future;
@@ -11,19 +11,19 @@ use crate::format::object::{ArchiveObject, LogName};
 use crate::format::stream::StreamError;
 use crate::format::verified::VerifiedObject;
 
-/// Where pieces are.
+/// A store of archive objects.
 pub trait ObjectSource: Send + Sync + 'static {
-    /// Why it can't be asked, or a piece is not sound.
+    /// A failure of the store, or a damaged object.
     type Error: fmt::Display + Send;
 
-    /// The pieces of one log that begin with this id or later. They may overlap.
+    /// The objects of one log that begin with this id or later. They may overlap.
     fn list(
         &self,
         log: LogName,
         from: TransactionId,
     ) -> impl Future<Output = Result<Vec<ArchiveObject>, Self::Error>> + Send;
 
-    /// A piece's bytes within a range, as far as it has any; without a range all of them.
+    /// An object's bytes within a range, as far as it has any; without a range all of them.
     fn get(
         &self,
         log: LogName,
@@ -31,7 +31,7 @@ pub trait ObjectSource: Send + Sync + 'static {
         range: Option<Range<u64>>,
     ) -> impl Future<Output = Result<Bytes, Self::Error>> + Send;
 
-    /// Stores a piece, in place of one with the same ids.
+    /// Stores an object, in place of one with the same ids.
     fn put(
         &self,
         log: LogName,
@@ -39,7 +39,7 @@ pub trait ObjectSource: Send + Sync + 'static {
         bytes: Bytes,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Removes a piece, if it is there.
+    /// Removes an object, if it is there.
     fn remove(
         &self,
         log: LogName,
@@ -49,13 +49,13 @@ pub trait ObjectSource: Send + Sync + 'static {
     /// Makes sure that it is still the archive that it was, and not an empty directory in its place.
     fn confirm(&self) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// The error that a piece is not sound.
+    /// Builds the error for a damaged object.
     fn damaged(&self, log: LogName, piece: ArchiveObject, source: StreamError) -> Self::Error;
 
-    /// Whether an error tells of one piece, and not of the store: it is missing or damaged.
+    /// Whether an error means that one object is missing or damaged, rather than that the store has failed.
     fn is_of_piece(error: &Self::Error) -> bool;
 
-    /// Reads a piece, and verifies all of it.
+    /// Reads an object, and verifies all of it.
     fn read(
         &self,
         log: LogName,
@@ -67,7 +67,7 @@ pub trait ObjectSource: Send + Sync + 'static {
         }
     }
 
-    /// Writes a piece, then reads it back and verifies it.
+    /// Writes an object, then reads it back and verifies it.
     fn write(
         &self,
         log: LogName,

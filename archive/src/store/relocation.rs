@@ -22,7 +22,7 @@ const INCOMING: &str = "archive-incoming";
 const MOVED_TO: &str = "moved to ";
 /// Each copy has one object in memory.
 const CONCURRENT_COPIES: usize = 8;
-/// Writes that were in flight may change the archive for a moment after it was closed.
+/// Writes that were in flight may still change the archive shortly after it was closed.
 const MAX_PASSES: usize = 16;
 /// So many of the last manifests are copied whether or not the store lists them.
 const RECENT_MANIFESTS: usize = 32;

@@ -1,4 +1,4 @@
-//! Archives in S3: how the store is reached.
+//! Configures the S3 client for an `s3://` archive.
 
 use std::sync::Arc;
 use std::time::Duration;

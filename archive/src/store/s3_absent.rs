@@ -1,4 +1,4 @@
-//! The place of S3 in a program that is built without it.
+//! The stub that replaces `s3.rs` in builds without the feature `s3`.
 
 use std::sync::Arc;
 

@@ -102,7 +102,7 @@ async fn a_changed_object_is_named_and_so_is_one_that_is_gone() {
     std::fs::write(&file, bytes).unwrap();
     let error = archive.read(LOG, name).await.unwrap_err();
     assert!(matches!(error, ArchiveError::Damaged { .. }), "{error:?}");
-    assert_says(&error, &[&archive.place(LOG, name), "no sound piece"]);
+    assert_says(&error, &[&archive.place(LOG, name), "not a valid archive object"]);
     std::fs::write(&file, b"").unwrap();
     assert_eq!(archive.get(LOG, name, Some(0..9)).await.unwrap(), "", "it ends before that");
     std::fs::remove_file(&file).unwrap();
@@ -137,7 +137,7 @@ async fn a_bucket_that_is_not_there_is_no_empty_archive() {
     let archive = Archive::open_with("s3://absent/waltz", server.variables()).unwrap();
     for error in [archive.logs().await.unwrap_err(), archive.pieces(LOG).await.unwrap_err()] {
         assert!(matches!(error, ArchiveError::NoBucket { .. }), "{error:?}");
-        assert_says(&error, &["s3://absent/waltz", "no such bucket", "make it"]);
+        assert_says(&error, &["s3://absent/waltz", "no such bucket", "create it"]);
     }
     assert!(!server.directory("absent").exists());
 }

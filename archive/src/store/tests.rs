@@ -80,7 +80,7 @@ async fn an_archive_gets_one_identity_for_good() {
     let open = || Archive::open(directory.path().to_str().unwrap()).unwrap();
     let (name, bytes) = piece(0..3);
     open().write(LOG, name, bytes).await.unwrap();
-    assert_eq!(open().identity().await.unwrap(), None, "a former release has written to it");
+    assert_eq!(open().identity().await.unwrap(), None, "an older version has written to it");
     let (one, other) = (open(), open());
     let (one, other) = tokio::join!(one.identify(), other.identify());
     let identity = one.unwrap();

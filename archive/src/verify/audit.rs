@@ -130,7 +130,7 @@ impl Manifests {
                 timeline.name.clone_from(&log.name);
                 timeline.lineage.clone_from(&partition.lineage);
                 if partition.after > Mark::NONE || has_former_names(&partition.lineage) {
-                    // A fork inherits its start, so former names mean a restore here.
+                    // A fork inherits its start, so earlier identities mean a restore here.
                     let began_trimmed = is_first || has_former_names(&partition.lineage);
                     let start = if began_trimmed { partition.start } else { Mark::NONE };
                     timeline.start.get_or_insert(start);

@@ -19,7 +19,7 @@ const CONCURRENT_READS: usize = 8;
 /// How often the objects are listed again while their gaps change.
 const MAX_RELISTINGS: usize = 8;
 
-/// All pieces of an archive, log by log.
+/// All objects of an archive, log by log.
 #[derive(Debug)]
 pub struct Inventory {
     logs: Objects,
@@ -29,11 +29,11 @@ pub struct Inventory {
     /// Whether nodes write the archive.
     has_owner: bool,
     gaps: Vec<Gap>,
-    /// Those that are not sound, once all were read.
+    /// The damaged objects, once all objects were read.
     unsound: Option<BTreeSet<(LogName, ArchiveObject)>>,
 }
 
-/// One log of an archive.
+/// The summary of one partition's folder in an archive listing.
 #[derive(Debug, Serialize)]
 pub struct LogLine {
     /// Its last name, if a manifest has it.
@@ -55,9 +55,9 @@ pub struct LogLine {
     pub bytes: u64,
     /// How many records are there once more, in objects that overlap.
     pub doubles: u64,
-    /// How many of the objects are not sound, if they were read.
+    /// How many of the objects are damaged, if they were read.
     pub unsound: Option<usize>,
-    /// The ids between first and last that no object has, or no sound one if they were read.
+    /// The ids between first and last that no object has, or no valid one if they were read.
     pub missing: Vec<(u64, u64)>,
 }
 
@@ -107,7 +107,7 @@ impl Inventory {
         Ok(findings)
     }
 
-    /// The first release wrote no `archive-id`, but also no owner, no manifests and no compressed objects.
+    /// 0.1.0 (01b2313) wrote no `archive-id`, but also no owner, no manifests and no compressed objects.
     async fn check_identity(&self, archive: &Archive) -> Result<Option<Finding>, ArchiveError> {
         match archive.identity().await {
             Ok(Some(_)) => return Ok(None),
@@ -138,10 +138,10 @@ impl Inventory {
         self.logs.values().map(|pieces| pieces.len() as u64).sum()
     }
 
-    /// Reads everything, one piece after another; what is wrong with pieces.
+    /// Reads all objects, one after another, and returns their errors.
     ///
     /// # Errors
-    /// When the store can't be asked: that says nothing of its pieces.
+    /// When the store fails, which says nothing about its objects.
     pub async fn verify(
         &mut self,
         archive: &Archive,
@@ -234,7 +234,8 @@ fn compare(
     Ok(())
 }
 
-/// Reads a piece. Where a node has joined it with others since it was listed, reads the piece that has its records now.
+/// Reads an object. Where a node has merged it with others since it was listed, reads the object that has its records
+/// now.
 async fn read_or_joined(
     archive: &Archive,
     log: LogName,

@@ -1,5 +1,5 @@
-//! Holds an archive against the terms on which logs are kept: one that was not mounted is an empty directory
-//! like any other, and what another archive has is not in it.
+//! Registers an archive's retention hold on logs, and checks that the archive has the id recorded with that hold in the
+//! cluster metadata. Without the check, an empty mount point or a different archive would pass for the right one.
 
 use anyhow::{Context, anyhow, bail};
 use waltz_client::tools::survey::terms;
@@ -12,7 +12,7 @@ use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 
 use crate::Archive;
 
-/// An archive that logs are to be in.
+/// A request to retain logs until their transactions are in an archive.
 #[derive(Debug)]
 pub struct Claim<'a> {
     /// Asks the cluster.
@@ -28,11 +28,11 @@ pub struct Claim<'a> {
 }
 
 impl Claim<'_> {
-    /// Has the logs kept for the archive: from then on trims by age, size and consumers wait for it. Nodes of
-    /// former releases wait where it is registered as a consumer. Returns which archive it is.
+    /// Registers the retention hold, and returns the archive's id. From then on, trims by age, size and consumers wait
+    /// for the archive. Nodes of older versions wait only in partitions where it is registered as a consumer.
     ///
     /// # Errors
-    /// When they are kept for another archive under its name, or that can't be recorded.
+    /// When another archive has a hold under the same name, or the hold can't be recorded.
     pub async fn make(&self) -> anyhow::Result<ArchiveId> {
         let Self { client, archive, consumer, log, is_whole } = *self;
         let mut logs = logs_of(client, log).await?;
@@ -67,7 +67,9 @@ impl Claim<'_> {
                     OperateError::TooOld { .. }
                     | OperateError::Refused(OperatorRefusal::UnknownLog { .. }),
                 ) => {}
-                result => result.with_context(|| format!("{} is not followed", archive.url()))?,
+                result => result.with_context(|| {
+                    format!("can't register a retention hold for {}", archive.url())
+                })?,
             }
         }
         archive.settle_identity(identity).await?;

@@ -25,7 +25,7 @@ use crate::{Archive, ArchiveStatistics, Archiver, ArchiverConfig, Packer};
 
 /// The pause before a node tries again to claim the archive.
 const PAUSE: Duration = Duration::from_millis(500);
-/// That it can't is said first after so long, as a cluster takes a moment to form.
+/// A failure to claim the archive is first reported after this time, because a cluster needs time to form.
 const FIRST_REPORT: Duration = Duration::from_secs(5);
 /// And then this often.
 const BETWEEN_REPORTS: Duration = Duration::from_secs(60);

@@ -1,7 +1,7 @@
-//! The tail of a log: its next piece, and the feed that fills it.
+//! The tail of a partition: the archive object that is being built, and the feed that fills it.
 //!
-//! A busy partition keeps its tail between turns. Its node then sends each run as it is committed, and need not read
-//! its journal in bursts, which appends would wait for.
+//! A busy partition keeps its tail between the archiver's turns. The node then sends records as they are committed, and
+//! avoids bursts of journal reads, which would delay appends.
 
 use std::collections::VecDeque;
 
@@ -15,13 +15,13 @@ use crate::format::packer::Packer;
 #[derive(Debug)]
 pub(super) struct Tail {
     log: LogName,
-    /// The piece begins after this.
+    /// The object begins after this.
     after: Mark,
     writer: ObjectWriter,
     format: ObjectFormat,
     /// It is full with so many bytes.
     most_bytes: u64,
-    /// What has come, and is for later pieces.
+    /// What has come, and is for later objects.
     surplus: VecDeque<Run>,
     feed: Feed,
     packer: Packer,
@@ -44,7 +44,7 @@ impl Tail {
         (self.log, self.after) == (log, after)
     }
 
-    /// The id of the record that its piece gets next.
+    /// The id of the record that its object gets next.
     pub(super) fn next(&self) -> TransactionId {
         self.writer.next()
     }
@@ -59,7 +59,7 @@ impl Tail {
 
     /// Takes the next records that fit, and discards those after `last`. It may be dropped while it waits for them.
     pub(super) async fn grow(&mut self, last: Option<Mark>) -> Result<(), FeedError> {
-        assert!(!self.is_full(), "a full piece is cut first");
+        assert!(!self.is_full(), "a full object is cut first");
         if self.surplus.is_empty() {
             self.surplus = self.feed.next_runs().await.unwrap_or(Err(FeedError::Closed))?.into();
         }
@@ -79,7 +79,7 @@ impl Tail {
         Ok(())
     }
 
-    /// Takes its piece, and begins the next one.
+    /// Takes its object, and begins the next one.
     pub(super) fn cut(&mut self) -> ObjectWriter {
         self.after = Mark::before(self.next());
         let next = ObjectWriter::packed_by(self.packer.clone(), self.format, self.log, self.next());

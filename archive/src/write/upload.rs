@@ -21,7 +21,7 @@ use crate::{
 /// The pause before a store is asked again whether it lists a new object.
 const BETWEEN_LISTINGS: Duration = Duration::from_millis(500);
 
-/// What is to be in an archive.
+/// An upload of one partition to an archive, up to a given transaction.
 #[derive(Debug)]
 pub struct Upload<'a> {
     /// Reads the log.
@@ -42,7 +42,7 @@ pub struct Upload<'a> {
     pub timeout: Duration,
 }
 
-/// What is in an archive now, sound.
+/// The result of an upload. Everything that it counts was read back and verified.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Archived {
     /// Records that are there and were not before.
@@ -59,7 +59,7 @@ impl fmt::Display for Archived {
         write!(
             f,
             "{records} transactions written ({bytes} bytes), {found} found there, all read back and \
-             sound"
+             verified"
         )
     }
 }
@@ -100,7 +100,7 @@ impl Upload<'_> {
             last >= trimmed || self.accept_gap,
             "transactions {} to {trimmed} of partition {partition} were trimmed and are not in {}, \
              which ends with {last}: it would have a hole, where readers are told that the log starts \
-             behind it; say --accept-gap to go on, or name another archive",
+             behind it; pass --accept-gap to continue, or name another archive",
             last.0 + 1,
             self.archive.url()
         );

@@ -23,7 +23,7 @@ const LISTINGS: usize = 8;
 pub(super) enum Unlisted<E> {
     #[error("{0}")]
     Store(E),
-    #[error("the store has taken {0}/{1}, and does not list it")]
+    #[error("the store has accepted {0}/{1}, but does not list it")]
     Absent(LogName, ArchiveObject),
 }
 
@@ -48,7 +48,7 @@ pub(super) fn check_own(
     if object.attempt(id) == own { Ok(()) } else { Err(Foreign { log, id }) }
 }
 
-/// Stores an object that a [`ObjectWriter`](crate::PieceWriter) has encoded, and reads it back.
+/// Stores an object that an [`ObjectWriter`](crate::ObjectWriter) has encoded, and reads it back.
 pub(super) async fn store<S: ObjectSource>(
     store: &S,
     (log, piece): (LogName, ArchiveObject),
@@ -94,5 +94,5 @@ pub(super) async fn store_batch(
         }
         clock.sleep(pause).await;
     }
-    anyhow::bail!("the store has taken the batch {name}, and does not list it")
+    anyhow::bail!("the store has accepted the batch {name}, but does not list it")
 }

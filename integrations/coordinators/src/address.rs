@@ -1,4 +1,4 @@
-//! The address of a coordinator, as people write it.
+//! Parses the `etcd://` and `zookeeper://` addresses of external coordinators.
 
 use std::fmt;
 use std::str::FromStr;
@@ -42,7 +42,7 @@ pub struct CoordinatorAddress {
     members: Vec<String>,
 }
 
-/// Not where a coordinator can be.
+/// An invalid coordinator address.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum AddressError {
     /// Not of a kind that is known.
@@ -52,7 +52,7 @@ pub enum AddressError {
     )]
     Scheme(String),
     /// No host and port.
-    #[error("{:?} is no HOST:PORT of a coordinator's member", redact(.0))]
+    #[error("{:?} is not a valid HOST:PORT of a coordinator member", redact(.0))]
     Member(String),
 }
 

@@ -1,4 +1,4 @@
-//! Dials connections that TLS secures.
+//! Opens TLS connections to the members of a coordinator.
 
 use std::io;
 use std::pin::Pin;

@@ -1,8 +1,6 @@
-//! Translates the numbers of leases into numbers that every engine keeps.
+//! Maps a node's lease ids to 63-bit ids, which are safe in every external coordinator.
 //!
-//! etcd up to 3.4.19 and 3.5.2 forgets leases with a negative number when it is started again, and
-//! the keys that are tied to one stay for ever. So outside of the node, a node's lease has a number
-//! of 63 bits.
+//! etcd up to 3.4.19 and 3.5.2 loses leases with a negative id when it restarts, and their keys then never expire.
 
 use std::collections::BTreeMap;
 

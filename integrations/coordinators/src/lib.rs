@@ -1,8 +1,7 @@
-//! Coordinators outside of the cluster: etcd and ZooKeeper.
+//! External coordinators: stores the cluster metadata in etcd or ZooKeeper instead of the embedded metadata quorum.
 //!
-//! A node makes the same requests to them as to the embedded coordinator, and gets the same
-//! answers: versioned values with compare-and-set, leases, watches. `waltz_core::coordinator` is
-//! their specification, and one suite of tests runs against all of them.
+//! Both offer a node the same interface as the embedded coordinator: versioned values with compare-and-set, leases and
+//! watches. `waltz_core::coordinator` is the specification, and one conformance suite runs against all three.
 //!
 //! ```text
 //!  node ── Port ──▶ NodeEnd ──▶ session ──▶ etcd or ZooKeeper
@@ -10,9 +9,8 @@
 //!                               └─ ends with any failure; the next one starts over
 //! ```
 //!
-//! Nothing is remembered from one session to the next but the lease: each time it is connected, the
-//! node compares the coordinator's values with the values that it wants there. A failure of any
-//! kind ends the session, so there is one way to recover and it is used often.
+//! Only the lease survives from one session to the next. After each reconnect, the node reconciles the coordinator's
+//! values with its desired values. Any failure ends the session, so there is a single, well-exercised recovery path.
 
 mod address;
 #[cfg(feature = "conformance")]

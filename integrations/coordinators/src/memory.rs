@@ -1,5 +1,5 @@
-//! The embedded coordinator's machine in memory, outside of any node: for tests and simulations of
-//! nodes whose coordinator is outside. Its decisions are durable at once, and gone with it.
+//! An in-memory stand-in for an external coordinator, for tests and simulations. It runs the embedded coordinator's
+//! state machine outside any node. Writes count as durable at once, and are lost when it is dropped.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -33,7 +33,7 @@ struct Line {
     waker: Option<Waker>,
 }
 
-/// A node's end of the way to a coordinator in memory.
+/// A node's connection to a [`MemoryCoordinator`].
 pub struct MemoryPort<T: Timer> {
     coordinator: MemoryCoordinator,
     conn: ConnectionId,

@@ -1,4 +1,5 @@
-//! The node's end of a session: it takes the requests of a node and hands out events.
+//! The background task behind a `Port`: receives the node's requests, sends events back, and reconnects with backoff
+//! whenever a coordinator session fails.
 
 use std::future::Future;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The port through which a node reaches its coordinator.
+//! Implements `CoordinatorPort` for etcd and ZooKeeper, with channels to a background task.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -17,7 +17,7 @@ use crate::security::Security;
 /// How many events wait for the node; a session with more of them stops reading.
 const EVENTS: usize = 1024;
 
-/// A node's end of the way to etcd or ZooKeeper.
+/// A node's handle to etcd or ZooKeeper.
 #[derive(Debug)]
 pub struct Port {
     asked: mpsc::UnboundedSender<Asked>,

@@ -8,7 +8,7 @@ use waltz_core::text::secret::Secret;
 use waltz_core::text::{self, TextError};
 use waltz_runtime_tokio::Tls;
 
-/// What secures the way to a coordinator; by default nothing.
+/// The TLS settings and login for a coordinator. The default has neither.
 ///
 /// ```no_run
 /// use std::path::Path;
@@ -60,11 +60,11 @@ pub struct Login {
     password: Secret,
 }
 
-/// Why nobody can log in like that.
+/// An invalid user name or password, or an unreadable password file.
 #[derive(Debug, Error)]
 pub enum LoginError {
     /// The name is none.
-    #[error("{0:?} is no user of a coordinator: a name has no colon and is not empty")]
+    #[error("{0:?} is not a valid coordinator user: the name must not be empty or contain a colon")]
     User(String),
     /// There is no password.
     #[error("the password is empty")]

@@ -1,4 +1,4 @@
-//! Remembers the newest change of each key that a session has told, so that no older one follows.
+//! Tracks the newest revision that a session has reported for each key, so that stale changes are dropped.
 
 use std::collections::HashMap;
 
@@ -12,7 +12,7 @@ use waltz_core::coordinator::{Key, Revision};
 pub(crate) struct Seen(HashMap<Key, Revision>);
 
 impl Seen {
-    /// Whether a change is news; what is older than what was told is not.
+    /// Whether a change still has to be reported. A change older than the last reported one does not.
     pub(crate) fn is_news(&mut self, key: &Key, revision: Revision) -> bool {
         match self.0.get_mut(key) {
             Some(last) if *last >= revision => false,

@@ -1,9 +1,8 @@
-//! A session with an engine: it decides which requests are under way together, and how they are
-//! answered.
+//! Schedules a node's requests within one session with etcd or ZooKeeper, and returns the responses.
 //!
-//! Requests about one key are carried out in order, and those about different keys at once. A watch
-//! and the end of a lease wait for all earlier requests, and all later ones wait for them. Requests
-//! after the first one of a lease wait for that one, too, as they may be tied to the lease.
+//! Requests for one key run in order, and requests for different keys run concurrently. Starting a watch and revoking a
+//! lease are barriers: they wait for all earlier requests, and all later requests wait for them. Later requests also
+//! wait for the first request of a lease, because they may attach keys to that lease.
 
 use std::collections::HashSet;
 
@@ -15,7 +14,7 @@ use waltz_core::wire::{FromCoordinator, ToCoordinator};
 
 use crate::node_end::{Abandoned, Asked, Ended, NodeEnd};
 
-/// How many requests are under way at once.
+/// How many requests are in flight at once.
 const UNDER_WAY: usize = 64;
 
 /// A call to an engine. It fails in bounded time, and the session with it.
@@ -42,10 +41,10 @@ pub(crate) trait Service: Send {
         told: &mut Vec<FromCoordinator>,
     ) -> Result<Option<Call<Self::Outcome>>, String>;
 
-    /// Waits for news. Nothing is lost when it is dropped.
+    /// Waits for a notification. Cancel-safe.
     fn news(&mut self) -> impl Future<Output = Result<Self::Notification, String>> + Send;
 
-    /// Takes news.
+    /// Handles a notification.
     ///
     /// # Errors
     /// When the session has to end.
@@ -68,13 +67,13 @@ pub(crate) async fn serve(engine: impl Service, node: &mut NodeEnd) -> Ended {
     session.serve(node).await
 }
 
-/// A call under way, with the key that is asked about.
+/// A call in flight, with the key that is asked about.
 type InFlight<T> = BoxFuture<'static, (Option<Key>, Result<T, String>)>;
 
 struct Session<E: Service> {
     engine: E,
     under_way: FuturesUnordered<InFlight<E::Outcome>>,
-    /// Keys with a request under way: another one has to wait.
+    /// Keys with a request in flight: another one has to wait.
     busy: HashSet<Key>,
     /// Leases that were alive.
     leases: HashSet<LeaseId>,
@@ -137,7 +136,7 @@ impl<E: Service> Session<E> {
         self.under_way.push(async move { (key, call.await) }.boxed());
     }
 
-    /// Waits until nothing that was asked about a key is under way.
+    /// Waits until nothing that was asked about a key is in flight.
     async fn reserve(&mut self, node: &NodeEnd, key: &Key) -> Result<(), Ended> {
         while self.busy.contains(key) {
             let Some((key, outcome)) = self.under_way.next().await else { break };
@@ -147,7 +146,7 @@ impl<E: Service> Session<E> {
         Ok(())
     }
 
-    /// Waits until nothing is under way.
+    /// Waits until nothing is in flight.
     async fn settle(&mut self, node: &NodeEnd) -> Result<(), Ended> {
         while let Some((key, outcome)) = self.under_way.next().await {
             self.go_on(node, key, outcome).await?;

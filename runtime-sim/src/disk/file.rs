@@ -1,4 +1,4 @@
-//! One simulated file: its contents, and the writes that a loss of power may spare.
+//! One simulated file: its contents, and its unsynced writes, which may or may not survive a power loss.
 
 use std::io;
 

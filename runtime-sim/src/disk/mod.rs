@@ -1,12 +1,11 @@
 //! The disks of simulated hosts, and their faults.
 //!
-//! A write is in the page cache until a sync. A killed process leaves the page cache as it is; a
-//! host that loses power keeps or loses each 512-byte sector of each unsynced write for itself, so
-//! that writes are torn, and later ones survive earlier ones. A failed sync loses sectors in the
-//! same way. Until a loss of power, reads still get them from the page cache, as on real systems.
-//! Names are durable at once: the disk loses sectors, not files.
+//! A write stays in the page cache until a sync. Killing a process leaves the page cache intact. On a power loss, each
+//! 512-byte sector of each unsynced write is kept or lost independently, so writes can be torn or reordered. A failed
+//! sync loses sectors in the same way, but reads still get them from the page cache until a power loss, as on real
+//! systems. Directory entries are durable at once: the disk loses sectors, not files.
 //!
-//! Every boot has its own epoch: a [`SimDisk`] of an earlier life of the host is refused.
+//! Every boot has its own epoch, and operations on a [`SimDisk`] from an earlier boot fail.
 
 mod content;
 mod file;
@@ -27,7 +26,7 @@ use crate::alarm::VirtualTime;
 use crate::chance::{Chance, Crash, Latency};
 use crate::trace::{Event, Trace};
 
-/// What a host's disk does wrong, and how slow it is.
+/// The fault rates and latencies of a simulated disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskQuality {
     /// How long a sync takes.
@@ -178,7 +177,7 @@ impl SimDisks {
         self.lock().hosts.get(host).map_or(0, HostDisk::bytes)
     }
 
-    /// Every disk is sound, roomy and fast again.
+    /// Clears the faults, space limits and slowness of all disks.
     pub fn calm(&self) {
         let mut state = self.lock();
         state.hosts.values_mut().for_each(|disk| disk.quality = DiskQuality::default());
@@ -192,7 +191,7 @@ impl SimDisks {
         disk.names.iter().map(|(name, inode)| (name.clone(), length(inode))).collect()
     }
 
-    /// Rot: turns one bit of a file around, in the cache and on the platter.
+    /// Simulates corruption: flips one bit of a file, both in the page cache and on disk.
     ///
     /// # Errors
     /// When there is no such byte.
@@ -273,7 +272,7 @@ impl SimDisks {
     }
 }
 
-/// A host's disk, as one life of one process sees it.
+/// A process's handle to its host's disk, valid for one boot.
 pub struct SimDisk {
     disks: SimDisks,
     host: Address,

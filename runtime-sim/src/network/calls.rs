@@ -1,4 +1,4 @@
-//! The calls that processes and the harness make to the network.
+//! The operations that processes and the test harness perform on the simulated network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::{Context, Poll};
@@ -193,7 +193,7 @@ impl Engine {
         wanted.map(|(key, _, side)| (key, side)).collect()
     }
 
-    /// An end is gone with its process, perhaps with all that it still had under way.
+    /// Drops the endpoint of a dead process, possibly with all the data that it had in flight.
     fn abandon(&mut self, key: Key, side: Side, crash: Crash) {
         let Some(connection) = self.connections.get_mut(&key) else { return };
         let end = connection.end_mut(side);

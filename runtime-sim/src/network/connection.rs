@@ -1,4 +1,4 @@
-//! A connection: two ends, which may disagree about each other's state.
+//! The state of a simulated connection: two endpoints, which may disagree about each other's state.
 
 use waltz_core::io::ConnectionId;
 

@@ -1,4 +1,4 @@
-//! Moves packets: each sets out, travels, arrives or is lost, and is sent again.
+//! The packet engine of the simulated network: delays, delivers, drops and retransmits packets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::{Context, Waker};

@@ -1,4 +1,4 @@
-//! One direction between two hosts: how well packets travel it, and whether they do at all.
+//! A one-way link between two simulated hosts: its latency, its fault rates, and whether it is cut.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use waltz_core::time::{Random, Time};
 use super::HostId;
 use crate::chance::{Chance, Latency};
 
-/// How well packets travel one way between two hosts.
+/// The latency and fault rates of a one-way link between two hosts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Quality {
     /// How long a packet takes; each draws its own, so packets overtake each other.

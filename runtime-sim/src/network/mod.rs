@@ -1,23 +1,21 @@
 //! The network between simulated hosts.
 //!
-//! A connection looks to its processes like TCP: bytes in order, until it ends. Below, packets
-//! are lost, delayed, duplicated and overtake each other, each direction of each pair of hosts
-//! for itself; a lost one is sent again after a growing time-out, as is one whose acknowledgement
-//! is lost. So a process sees delays, stalls, resets with a lost tail, and half-open connections:
+//! To a process, a connection behaves like TCP: an ordered byte stream. Underneath, packets are lost, delayed,
+//! duplicated and reordered, independently for each direction of each pair of hosts. Unacknowledged packets are
+//! retransmitted with backoff. So a process sees delays, stalls, resets that lose the last bytes, and half-open
+//! connections:
 //!
-//! - A cut is silence. Packets that are sent into it stall until the cut heals, or until the sender
-//!   runs out of patience and closes its own end. The other end learns nothing: it stays open until
-//!   it sends something itself and is answered by a reset.
-//! - A one-way cut also swallows acknowledgements: the peer has received what the sender takes
-//!   for lost.
-//! - A dial into a cut hangs and times out; one to a host where nothing listens is refused.
-//! - A killed process resets its connections, a host that lost power is silent until it is back;
-//!   either may take bytes with it that were under way.
-//! - A close delivers everything that was sent before it, unless the peer is still sending: then a
-//!   reset may overtake it.
+//! - A cut (network partition) drops packets silently. The connection stalls until the cut heals, or until the sender
+//!   times out and closes its end. The other end stays open until it sends something and gets a reset.
+//! - A one-way cut also drops acknowledgements, so the peer has received data that the sender considers lost.
+//! - Connecting across a cut hangs and times out. Connecting to a host where nothing listens is refused.
+//! - A killed process resets its connections, and a host without power is silent until it is back. In both cases, bytes
+//!   in flight may be lost.
+//! - A close delivers everything that was sent before it, unless the peer is still sending: then a reset may overtake
+//!   it.
 //!
-//! Frames pass as bytes, cut anywhere, through the codec that real connections use. There is no
-//! flow control, which a process could observe only as delay.
+//! Frames travel as bytes, split at arbitrary points, through the same codec as on real connections. There is no flow
+//! control, which a process could observe only as delay.
 
 mod calls;
 mod connection;

@@ -1,4 +1,4 @@
-//! The connections of one process.
+//! Implements `Net` for one simulated process.
 
 use std::task::{Context, Poll};
 
@@ -8,8 +8,8 @@ use waltz_runtime::{Net, NetEvent};
 
 use super::{NetId, Network};
 
-/// The connections of one process. Dropping it resets them, as the end of a process does; one
-/// that outlives its process' kill does nothing any more.
+/// The connections of one simulated process. Dropping it resets them, as a process exit does. After its process was
+/// killed, it does nothing.
 pub struct SimNet {
     network: Network,
     id: NetId,

@@ -11,8 +11,8 @@ use waltz_trace_viewer::{About, Event as Told, Kind, Notes};
 
 use super::hash::Hash;
 
-/// Something that happened. It borrows what it is about: unless notes are kept, nothing of it is
-/// formatted but free text, and that goes right into the hash.
+/// A trace event, which borrows its data. Unless notes are enabled, only free text is formatted, directly into the
+/// hash.
 #[derive(Debug, Clone, Copy)]
 pub struct Event<'a> {
     hosts: [Option<&'a Address>; 2],

@@ -1,9 +1,8 @@
-//! The trace of a run: all events in order, folded into a running hash, with notes for readers on
-//! demand.
+//! The trace of a simulation run: a running hash of all events in order, and optional human-readable notes.
 //!
-//! Two runs of one seed have equal hashes, in one process or in two; a difference shows that
-//! something leaks in which the seed does not decide. Events are put into words only if somebody
-//! reads them. Notes say more than the hash covers, and never change it.
+//! Two runs of one seed have equal hashes, in the same process or in different ones. A difference reveals
+//! nondeterminism. Events are formatted only if notes are requested. Notes contain more than the hash covers, and never
+//! affect it.
 
 mod event;
 mod hash;

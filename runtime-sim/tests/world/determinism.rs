@@ -1,4 +1,4 @@
-//! Tests that one seed gives one run: any difference between two runs of a seed is a leak.
+//! Tests determinism: two runs of the same seed must be identical.
 
 use std::future::poll_fn;
 use std::io::Write;
@@ -47,7 +47,7 @@ async fn babble(host: SimHost) {
             for event in events.drain(..) {
                 if let NetEvent::Received { frame, .. } = event {
                     let offset = u64::from(frame.payload[0]) * 256;
-                    disk.write_at(&file, offset, &[frame.payload]).expect("the disk is sound");
+                    disk.write_at(&file, offset, &[frame.payload]).expect("the disk is healthy");
                 }
             }
         }

@@ -25,10 +25,10 @@ fn left_after(seed: u64, crash: Crash) -> Bytes {
     simulate(seed, HOUR, move |world| async move {
         let mut disk = boot(&world, "a").disk();
         let file = disk.create_zeroed("file", LENGTH as u64).expect("there is room");
-        disk.write_at(&file, 0, &[full_of(1)]).expect("the disk is sound");
-        disk.sync(&file).expect("the disk is sound");
+        disk.write_at(&file, 0, &[full_of(1)]).expect("the disk is healthy");
+        disk.sync(&file).expect("the disk is healthy");
         disk.write_at(&file, 0, &[full_of(2).slice(..100), full_of(2).slice(100..)])
-            .expect("the disk is sound");
+            .expect("the disk is healthy");
         world.crash(&address("a"), crash);
         whole(&mut boot(&world, "a").disk(), "file")
     })
@@ -64,7 +64,7 @@ fn what_a_kill_left_in_the_page_cache_is_lost_with_the_power() {
         simulate(seed, HOUR, |world| async move {
             let mut disk = boot(&world, "a").disk();
             let file = disk.create_zeroed("file", LENGTH as u64).expect("there is room");
-            disk.write_at(&file, 0, &[full_of(2)]).expect("the disk is sound");
+            disk.write_at(&file, 0, &[full_of(2)]).expect("the disk is healthy");
             world.crash(&address("a"), Crash::Process);
             assert_eq!(whole(&mut boot(&world, "a").disk(), "file"), full_of(2));
             world.crash(&address("a"), Crash::Power);
@@ -81,12 +81,12 @@ fn a_sync_that_failed_loses_what_the_next_one_seems_to_save() {
         simulate(seed, HOUR, |world| async move {
             let mut disk = boot(&world, "a").disk();
             let file = disk.create_zeroed("file", LENGTH as u64).expect("there is room");
-            disk.write_at(&file, 0, &[full_of(2)]).expect("the disk is sound");
+            disk.write_at(&file, 0, &[full_of(2)]).expect("the disk is healthy");
             let failing = DiskQuality { failing_sync: Chance::ALWAYS, ..DiskQuality::default() };
             world.disks().set_quality(&address("a"), failing);
             disk.sync(&file).expect_err("syncs fail");
             world.disks().calm();
-            disk.sync(&file).expect("the disk is sound again");
+            disk.sync(&file).expect("the disk is healthy again");
             assert_eq!(whole(&mut disk, "file"), full_of(2), "the cache still shows it");
             world.crash(&address("a"), Crash::Power);
             whole(&mut boot(&world, "a").disk(), "file") != full_of(2)
@@ -152,7 +152,7 @@ fn names_follow_their_files() {
         disk.create_zeroed("old", 9).expect("there is room");
         disk.rename("spare", "old").expect("both are there");
         disk.write_at(&file, 0, &[Bytes::from_static(b"kept")]).expect("the handle still holds");
-        assert_eq!(disk.list().expect("the disk is sound"), ["old"]);
+        assert_eq!(disk.list().expect("the disk is healthy"), ["old"]);
         assert_eq!(whole(&mut disk, "old"), "kept");
         assert_eq!(world.disks().files(&address("a")), [("old".to_owned(), 4)]);
         disk.remove("old").expect("it is there");
@@ -168,8 +168,8 @@ fn rot_is_there_at_once_and_for_good() {
         let host = address("a");
         let mut disk = boot(&world, "a").disk();
         let file = disk.create_zeroed("file", 2048).expect("there is room");
-        disk.write_at(&file, 512, &[vec![7; 512].into()]).expect("the disk is sound");
-        disk.sync(&file).expect("the disk is sound");
+        disk.write_at(&file, 512, &[vec![7; 512].into()]).expect("the disk is healthy");
+        disk.sync(&file).expect("the disk is healthy");
         world.disks().misdirect(&host, "file", 512, 1024).expect("both sectors exist");
         world.disks().flip(&host, "file", 3, 1).expect("the byte exists");
         world.disks().flip(&host, "file", 2048, 1).expect_err("the byte is past the end");
@@ -181,6 +181,6 @@ fn rot_is_there_at_once_and_for_good() {
             world.crash(&host, crash);
         }
         world.disks().replace(&host);
-        assert_eq!(boot(&world, "a").disk().list().expect("the disk is sound"), [""; 0]);
+        assert_eq!(boot(&world, "a").disk().list().expect("the disk is healthy"), [""; 0]);
     });
 }

@@ -1,5 +1,4 @@
-//! The least work that a disk can do: a file of zeros that already exists is written from one end
-//! to the other, and synced after each write.
+//! The benchmark's baseline: sequential writes to an existing zero-filled file, with a sync after each write.
 
 use std::fs::File;
 use std::io;

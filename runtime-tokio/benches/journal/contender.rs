@@ -1,4 +1,4 @@
-//! The contenders of this benchmark, and their measurement.
+//! The interface of the write methods that the benchmark compares, and their timing.
 
 use std::io;
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! A disk that writes past the page cache, in whole blocks from aligned memory.
+//! A `Disk` that uses `O_DIRECT`: it bypasses the page cache, and writes whole blocks from aligned memory.
 //!
-//! Batches are whole blocks as they are; seals share theirs with earlier ones, so the last block of
-//! each lane is kept and written again.
+//! Batches are already whole blocks. A seal shares its block with earlier seals, so the last block of each lane is kept
+//! in memory and rewritten.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -1,11 +1,10 @@
-//! Measures the speed of a journal on real files, against the bare minimum that its disk takes, and
-//! compares ways of writing: `cargo bench -p waltz-runtime-tokio --bench journal`.
+//! Benchmarks the journal on real files against a raw write-and-sync baseline, and compares write methods:
+//! `cargo bench -p waltz-runtime-tokio --bench journal`.
 //!
-//! The contenders take turns, a few operations at a time. The result is the median of the ratios of
-//! all turns: a disk that others use, too, is slow for everyone for a while.
+//! The contenders take turns, a few operations at a time. The result is the median ratio over all turns, because a
+//! shared disk has slow phases that affect all contenders.
 //!
-//! The ways of writing are implementations of [`waltz_runtime::disk::Disk`]: all that a journal
-//! knows of files.
+//! Each write method implements [`waltz_runtime::disk::Disk`], the journal's only interface to files.
 
 mod bare;
 mod contender;

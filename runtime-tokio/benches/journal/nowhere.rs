@@ -1,4 +1,4 @@
-//! A disk that forgets everything at once, so that only the journal's own time is left.
+//! A `Disk` that discards all writes, to measure the journal's own overhead.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,8 +1,6 @@
-//! A disk that writes and syncs in one system call: a chain of operations, each begun when the one
-//! before is done.
+//! A `Disk` that uses `io_uring` to write and sync in one system call, as a chain of linked operations.
 //!
-//! The kernel reads the memory of a submitted operation by itself, which no safe interface
-//! expresses. So this stays in the benchmark.
+//! The kernel reads submitted buffers asynchronously, which requires `unsafe`. So this code stays in the benchmark.
 #![allow(unsafe_code)]
 
 use std::fs::File;

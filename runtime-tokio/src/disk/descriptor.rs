@@ -1,4 +1,4 @@
-//! Handles a lack of file descriptors, which is no fault of the disk.
+//! Retries opening a file while no file descriptor is available (`EMFILE`, `ENFILE`), instead of failing the disk.
 
 use std::time::Duration;
 use std::{io, thread};

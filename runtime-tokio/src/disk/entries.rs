@@ -1,8 +1,7 @@
-//! The entries of one directory: the names of files that are created, renamed and removed.
+//! Creates, renames and removes the files of one directory, and tracks which of these changes are not durable yet.
 //!
-//! A sync of a file does not make its name durable. Until its directory is synced, a loss of power
-//! may take a new file away, bring a removed one back, or give one its former name. So each change
-//! is noted here until then, and code that relies on a name asserts that it is settled.
+//! Syncing a file does not make its directory entry durable. Until the directory is synced, a power loss may undo a
+//! creation, removal or rename. Code that relies on a file name asserts that the name has no unsynced change.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,4 +1,4 @@
-//! A directory that is only read, and stays as it is.
+//! Implements `ReadDisk`, to inspect a journal's directory without changing it.
 
 use std::fs::{File, TryLockError};
 use std::io::{self, ErrorKind};

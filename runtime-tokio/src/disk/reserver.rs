@@ -1,8 +1,8 @@
-//! Reserves the space of new files.
+//! Preallocates the space of new files.
 //!
-//! A file system in memory clears each page that it gives out, which takes a processor for many milliseconds a
-//! file. A thread of low priority does that in the time that appends leave. Once it falls behind the pace at which
-//! files are needed, the rest is done at the usual priority: a busy journal would wait for its next segment.
+//! An in-memory file system (tmpfs) zeroes each page that it allocates, which costs many milliseconds of CPU per file.
+//! A low-priority thread does that work, so that appends go first. If the thread falls behind the demand for files, the
+//! rest is done at normal priority, because a busy journal would otherwise wait for its next segment.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};

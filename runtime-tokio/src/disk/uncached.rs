@@ -1,7 +1,7 @@
-//! Long writes that leave nothing in the page cache.
+//! Keeps large writes from filling the page cache, with `RWF_DONTCACHE` where it is supported.
 //!
-//! The newest records are in memory, so the journal's pages are hardly ever read. Free as soon as they are on the
-//! disk, they take the next write, and other programs keep theirs.
+//! The newest records are in memory anyway, so the journal's pages are rarely read. Freeing them right after writeback
+//! lets the next write reuse them, and avoids evicting the pages of other programs.
 
 use std::fs::File;
 use std::io::IoSlice;

@@ -1,9 +1,8 @@
-//! The threads of one journal.
+//! Implements `JournalPort` with background threads.
 //!
-//! One writes and syncs: it takes everything queued as one batch, makes it durable, reports it,
-//! and takes what was queued meanwhile. So the slower the disk, the larger the batches; no timer
-//! is involved. A second one reads, and others are there while a spare segment is being filled
-//! with zeros, or files of released segments are removed; none of them makes a sync wait.
+//! The writer thread does group commit: it writes everything queued as one batch, syncs, reports the result, and
+//! repeats. A slower disk gives larger batches, and no timer is involved. A second thread serves reads. Temporary
+//! threads zero-fill spare segments and remove released segments. None of these other threads blocks a sync.
 //!
 //! After a failed write or sync nothing more is written.
 
@@ -53,7 +52,7 @@ enum Query {
     Release(u32),
 }
 
-/// A loop's end of a journal. Dropping it waits until everything flushed is durable, or failed.
+/// The event loop's handle to the journal threads. Dropping it blocks until all flushed entries are durable or failed.
 #[derive(Debug)]
 pub struct JournalThread {
     /// Not flushed, or there was no room.

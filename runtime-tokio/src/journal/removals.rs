@@ -1,4 +1,4 @@
-//! Removes the files of released segments, beside the journal's own work.
+//! Removes the files of released journal segments on a background thread.
 
 use std::thread::{self, JoinHandle};
 

@@ -1,7 +1,7 @@
-//! Makes spare segments, beside the journal's own work.
+//! Creates spare journal segments on a background thread.
 //!
-//! The thread that makes them is the first to find out that the disk is full. It tells the loop,
-//! tries again every now and then, and tells when there is room.
+//! This thread is the first to notice a full disk. It notifies the node's event loop, retries periodically, and
+//! notifies the loop again when space is available.
 
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
@@ -85,7 +85,7 @@ impl Spares {
                     self.state = SpareState::Idle;
                 }
                 Answer::Made(Err(error)) => {
-                    tracing::warn!(%error, "no spare journal segment can be made ready");
+                    tracing::warn!(%error, "can't create a spare journal segment");
                     self.state = SpareState::GivenUp;
                 }
             }

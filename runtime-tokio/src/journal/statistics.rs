@@ -1,4 +1,4 @@
-//! The counts of the writing thread, for code that watches the node from another thread.
+//! Counters of the journal's writer thread, which other threads read for metrics.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,8 +13,7 @@ const BYTES_BOUND: u64 = 64;
 /// The first bound of batches' entries.
 const ENTRIES_BOUND: u64 = 1;
 
-/// A journal's counts since it was opened. Each is exact; those that belong together may be read a
-/// moment apart.
+/// A journal's counters since it was opened. Each is exact, but they are not read as one atomic snapshot.
 #[derive(Debug)]
 pub struct JournalStatistics {
     sync_micros: Counts,

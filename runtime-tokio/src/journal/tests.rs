@@ -350,7 +350,7 @@ async fn append_until_told(port: &mut JournalThread, mut last: u64, body: usize)
                 match event {
                     JournalEvent::Space { is_full } => told = Some(is_full),
                     JournalEvent::Durable { up_to, .. } => is_durable = up_to == Ticket(last),
-                    other => panic!("expected news of the space, got {other:?}"),
+                    other => panic!("expected a disk space event, got {other:?}"),
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Admits connections: bounds their number, in all and from one address.
+//! Limits the number of inbound connections, in total and per IP address.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -34,13 +34,13 @@ impl Admission {
     pub(super) fn admit(self: &Arc<Self>, address: IpAddr) -> Result<Place, String> {
         let mut open = self.lock();
         if open.total >= self.most {
-            return Err(format!("the node has {} connections, as many as it takes", self.most));
+            return Err(format!("the node has {} connections, which is its limit", self.most));
         }
         let here = open.by_address.entry(address).or_default();
         if *here >= self.most_per_address {
             let most = self.most_per_address;
             return Err(format!(
-                "{most} connections come from that address, as many as the node takes"
+                "{most} connections come from that address, which is the limit per address"
             ));
         }
         *here += 1;

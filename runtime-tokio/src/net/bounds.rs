@@ -1,25 +1,21 @@
-//! The bounds on connections that others have dialled: how fast they are read, and how much they
-//! hold of unfinished frames. They apply until the node knows that a node of the cluster is at the
-//! other end.
+//! Limits the read rate of inbound connections, and the memory that their partial frames use. The limits apply until
+//! the peer is known to be a node of the cluster.
 //!
-//! A connection over its rate is not read until it is due again, so that its peer has to wait. None
-//! of its frames is refused or lost. All connections of a client have a rate together, too; for that
-//! none of them waits longer than [`LONGEST_WAIT`], as whoever completes no frame for long counts as
-//! dead.
+//! A connection that exceeds its rate is not read for a while, which applies backpressure. No frame is refused or lost.
+//! All connections of one client also share a rate. That rate delays a connection by at most [`LONGEST_WAIT`], because
+//! a peer that completes no frame for a long time is considered dead.
 //!
-//! # Frames that are not whole
+//! # Partial frames
 //!
-//! A connection holds [`ALLOWANCE_BYTES`] of its own. A longer frame takes room for all of itself
-//! out of what all connections share ([`FramePermits`]) before any more of it is read, and gives it
-//! back when the loop's inbox has the frame, or with the connection. So connections hold no more
-//! than the allowance each and the room once; a frame longer than the whole room takes all of it,
-//! alone.
+//! Each connection may buffer [`ALLOWANCE_BYTES`]. A longer frame must acquire permits for its full length from a
+//! shared pool ([`FramePermits`]) before more of it is read. The permits are released when the frame reaches the event
+//! loop's inbox, or the connection closes. So memory is bounded by one allowance per connection plus the pool. A frame
+//! longer than the whole pool takes all permits.
 //!
-//! No connection waits for ever. One that has room needs nothing that another one holds, only the
-//! rest of its frame from its peer and a place in the inbox, which the loop empties in every turn.
-//! A peer that does not send the rest has completed no frame meanwhile, so the node's links close
-//! it as silent (`LinkConfig::give_up_after`), and its room is free. Connections wait for room in a
-//! queue, so each gets its turn. Frames within the allowance, and nodes of the cluster, never wait.
+//! This can't deadlock. A connection with permits needs only the rest of its frame and space in the inbox, which the
+//! loop empties in every turn. If the peer never sends the rest, the node closes the connection as silent
+//! (`LinkConfig::give_up_after`), which frees the permits. Permits are granted in FIFO order. Frames within the
+//! allowance, and nodes of the cluster, never wait.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,12 +26,12 @@ use waltz_core::access::rate::Rates;
 
 use super::meters::SharedMeter;
 
-/// What a connection may hold without asking for room.
+/// How many bytes a connection may buffer without permits.
 pub(super) const ALLOWANCE_BYTES: usize = 32 << 10;
 /// How long a connection waits at most for what others of its client have sent.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
-/// Room for frames that are longer than the allowance, shared by all connections.
+/// The permits for frames that are longer than the allowance, shared by all connections.
 #[derive(Debug)]
 pub(super) struct FramePermits {
     bytes: u32,
@@ -49,7 +45,7 @@ impl FramePermits {
         Self { bytes: bytes as u32, free: Arc::new(Semaphore::new(bytes)) }
     }
 
-    /// Waits for room; in order, so that a long frame gets some, too.
+    /// Waits for permits in FIFO order, so that a long frame is not starved.
     async fn take(&self, bytes: usize) -> OwnedSemaphorePermit {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes);
         let taken = self.free.clone().acquire_many_owned(bytes).await;

@@ -1,5 +1,4 @@
-//! Tests clients that send too fast, or hold too much of unfinished frames, and nodes, who may do
-//! both.
+//! Tests the limits on the read rate and on partial frames, which apply to clients but not to nodes.
 
 use std::num::NonZeroU64;
 
@@ -105,7 +104,7 @@ fn long_frame(number: u32) -> Frame {
 #[tokio::test]
 async fn many_unfinished_frames_take_no_more_than_their_room_and_hold_up_nobody_else() {
     let (incoming_bytes_in_all, room) = (8 << 20, 4 << 20);
-    // Whoever is closed is read for longer than this test takes: room comes back before.
+    // A closed connection is drained for longer than this test takes, so its permits must be released earlier.
     let close_timeout = Duration::from_secs(3600);
     let config = NetConfig { incoming_bytes_in_all, close_timeout, ..NetConfig::default() };
     let (mut server, address) = End::listening(config);

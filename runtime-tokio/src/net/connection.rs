@@ -1,4 +1,4 @@
-//! The loop's end of one connection: it queues frames and writes them.
+//! The write side of one connection, owned by the event loop: queues frames and writes them.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ enum Socket {
 /// The way that frames take. All of a connection take the same one, so none overtakes another.
 #[derive(Debug)]
 enum Way {
-    /// The first frame decides. It answers one that was sent after a shortcut was offered.
+    /// The first frame decides. It answers a frame that was sent after the in-process transport was offered.
     Undecided(Ends),
     Socket,
     /// With the frames that are queued for it.

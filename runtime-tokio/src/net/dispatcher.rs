@@ -1,11 +1,11 @@
-//! The entrance of a process with several shards: one listener, and a way from there to each shard's
-//! connections. What comes first on a connection says which shard it is to.
+//! Routes inbound connections to the shards of a process, which share one listening port. A connection's preface names
+//! its shard. Connections without a preface go to shard 0.
 //!
 //! ```text
 //!   listener ─▶ a task for each connection: which shard? ─▶ the shard's thread, as if it had accepted it
 //! ```
 //!
-//! A dialler that says nothing costs a place among those that are asked, and nobody waits for it.
+//! A peer that sends nothing occupies one slot for pending connections until it times out, and blocks no other peer.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,7 +23,7 @@ use super::listener::{Incoming, next_of};
 /// How many connections may be on their way to a shard that takes none.
 const QUEUED: usize = 1024;
 
-/// Takes a process' connections in, and gives each to the shard that it is to.
+/// Accepts a process's connections, and passes each to the shard that it names.
 #[derive(Debug)]
 pub struct Dispatcher {
     listener: std::net::TcpListener,
@@ -33,7 +33,7 @@ pub struct Dispatcher {
     patience: Duration,
 }
 
-/// The connections that are to one shard.
+/// The queue from which one shard receives its inbound connections.
 #[derive(Debug)]
 pub struct Entrance(mpsc::Receiver<Dispatched>);
 
@@ -98,7 +98,7 @@ impl Dispatcher {
                         let asked =
                             tokio::time::timeout(patience, dispatch(stream, from, place, &shards));
                         let outcome = asked.await.unwrap_or_else(|_| {
-                            Err(format!("it did not say within {patience:?} what it is to"))
+                            Err(format!("the peer did not select a shard within {patience:?}"))
                         });
                         if let Err(reason) = outcome {
                             tracing::warn!(from = %from.ip(), "closed a connection: {reason}");
@@ -132,12 +132,17 @@ async fn dispatch(
         }
     }
     let Some(entrance) = shards.get(shard) else {
-        return Err(format!("it is to shard {shard}, and there are {}", shards.len()));
+        return Err(format!(
+            "the peer asked for shard {shard}, but the shard count is {}",
+            shards.len()
+        ));
     };
     let stream = stream.into_std().map_err(|error| error.to_string())?;
     entrance.try_send(Dispatched { stream, from, begun, _place: place }).map_err(
         |error| match error {
-            mpsc::error::TrySendError::Full(_) => format!("shard {shard} takes none in"),
+            mpsc::error::TrySendError::Full(_) => {
+                format!("the accept queue of shard {shard} is full")
+            }
             mpsc::error::TrySendError::Closed(_) => format!("shard {shard} has stopped"),
         },
     )

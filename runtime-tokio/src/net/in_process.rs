@@ -1,9 +1,9 @@
-//! Shortcuts: a node hands its frames to a reader in its own process through memory.
+//! The in-process transport: a node passes frames through memory to a client in the same process, such as its archiver.
 //!
-//! The connection is made over a socket like any other, with its handshake and its rights, and ends with that socket.
-//! Only the frames from the accepting end take the shortcut. So a feed costs the node's loop no copy, no encryption
-//! and no system call. The reader is in no hurry: it rests after it has taken records, and is then woken for replies
-//! only, or for many records.
+//! The connection still opens over a socket, with the usual handshake and access checks, and closes with that socket.
+//! Only frames from the accepting end go through memory. So a feed costs the node's event loop no copy, encryption or
+//! system call. The reader is not latency-sensitive: it pauses after it has taken records, and is woken early only for
+//! replies or for many records.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -63,7 +63,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl InProcessTransport {
-    /// The shortcut of an accepted connection, if its other end has offered one.
+    /// The in-process transport of an accepted connection, if the peer has offered one.
     pub(super) fn take(ends: Ends) -> Option<Arc<Self>> {
         lock(&OFFERED).remove(&ends)
     }
@@ -87,7 +87,7 @@ impl InProcessTransport {
     }
 }
 
-/// The reader's end of a shortcut.
+/// The reader's end of an in-process transport.
 #[derive(Debug)]
 pub(super) struct Offer {
     ends: Ends,
@@ -95,7 +95,7 @@ pub(super) struct Offer {
 }
 
 impl Offer {
-    /// Offers a shortcut to the other end, which may be another process and never take it.
+    /// Offers an in-process transport to the peer, which may be another process and never take it.
     pub(super) fn new(ends: Ends) -> Self {
         let shortcut = Arc::<InProcessTransport>::default();
         lock(&OFFERED).insert(ends, shortcut.clone());

@@ -1,4 +1,4 @@
-//! Tests a listening end and an unhurried one in the same process.
+//! Tests the in-process transport between a listener and a reader in the same process.
 
 use super::tests::{End, close_with_frames_queued, exchange_frames_of_all_sizes, frame};
 use super::*;

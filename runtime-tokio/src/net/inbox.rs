@@ -1,9 +1,8 @@
-//! The inbox: the tasks of all connections put arrived frames in, and the loop takes them.
+//! The queue of received frames, which the reader tasks of all connections fill and the event loop drains.
 //!
-//! It is bounded for each connection: one whose frames the loop has not taken waits, so that its
-//! socket fills up and the peer has to wait too. Each taking empties the inbox, so it is enough for
-//! a connection to know how much it left there since the last one. The frames of all connections
-//! together are bounded, too. Unfinished frames are not here (`bounds.rs`).
+//! The queue is bounded per connection and in total. A connection at its limit stops reading, so TCP applies
+//! backpressure to the peer. The loop always takes everything, so a connection only has to count what it has added
+//! since the last drain. Partial frames are limited separately (`bounds.rs`).
 
 use std::future::poll_fn;
 use std::net::SocketAddr;

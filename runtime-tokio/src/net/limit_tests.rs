@@ -1,4 +1,4 @@
-//! Tests peers that ask for too much.
+//! Tests peers that exceed the transport's limits.
 
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;

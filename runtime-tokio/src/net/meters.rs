@@ -1,5 +1,5 @@
-//! The meters of clients: each is shared by all connections of one client, which is known by its
-//! certificate, or else by its address.
+//! Per-client rate limiters, each shared by all connections of one client. A client is identified by its certificate,
+//! or else by its IP address.
 
 use std::collections::HashMap;
 use std::net::IpAddr;

@@ -1,10 +1,10 @@
-//! Connections over TCP, secured by TLS where that is configured.
+//! Implements `Net` over TCP, with optional TLS.
 //!
-//! Each connection has a task that reads and splits frames; the loop writes by itself, so that a
-//! frame leaves without a detour. Each connection is bounded both ways: one whose frames are not
-//! taken is not read, one that does not read is closed. Bounds also limit how fast clients send,
-//! and how much they hold of unfinished frames (`bounds.rs`). A reader in the node's own process can get
-//! its frames through memory (`shortcut.rs`).
+//! Each connection has a task that reads bytes and splits them into frames. The event loop writes to sockets directly,
+//! which saves a task switch. Buffers are bounded in both directions: a connection is not read while the loop has not
+//! taken its frames, and is closed if its peer does not read. `bounds.rs` also limits the rate of clients and the
+//! memory of their partial frames. A client in the node's own process can receive frames through memory
+//! (`in_process.rs`).
 //!
 //! ```text
 //!   socket ─▶ task of the connection ─▶ inbox ─▶ poll ─▶ loop
@@ -60,7 +60,7 @@ use waltz_runtime::{Net, NetEvent};
 
 use crate::tls::Tls;
 
-/// How connections behave.
+/// The limits, timeouts and other settings of TCP connections.
 #[derive(Debug, Clone)]
 pub struct NetConfig {
     /// What a frame may be at most; a longer one closes its connection.
@@ -83,7 +83,7 @@ pub struct NetConfig {
     pub connections: usize,
     /// How many of them may come from one address.
     pub connections_per_address: usize,
-    /// How many TLS handshakes of accepted connections may be under way; more wait to be accepted.
+    /// How many TLS handshakes of accepted connections may be in flight; more wait to be accepted.
     pub handshakes: usize,
     /// What secures every connection; none: they are plain.
     pub tls: Option<Tls>,

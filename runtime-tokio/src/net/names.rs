@@ -1,4 +1,4 @@
-//! Looks up the addresses of a name, and connects to the first that answers.
+//! Resolves a host name, and connects to the first of its addresses that answers.
 
 use std::collections::HashMap;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -19,10 +19,10 @@ const FRESH: Duration = Duration::from_secs(5);
 type Addresses = io::Result<Vec<SocketAddr>>;
 type LookUp = JoinHandle<(Instant, Addresses)>;
 
-/// Knows, or finds out, which addresses a name has.
+/// Resolves host names.
 ///
-/// With one of its name servers down the system takes longer than whoever dials waits. So a look-up goes on
-/// when its dial is given up, and the next dial of the name takes its answer.
+/// When a name server is down, the system's resolver takes longer than the connect timeout. So a lookup continues after
+/// its connection attempt is abandoned, and the next attempt for that name uses the result.
 #[derive(Clone)]
 pub struct Names {
     resolve: Arc<dyn Fn(&str) -> Addresses + Send + Sync>,

@@ -25,7 +25,7 @@ const SMALLEST_READ_BYTES: usize = 8 << 10;
 const LARGEST_READ_BYTES: usize = 256 << 10;
 
 const OTHER_SPEAKS_TLS: &str =
-    "the peer speaks TLS and this end does not; name the certificates of its authorities";
+    "the peer speaks TLS and this end does not; configure its CA certificates";
 
 /// Dials, then reads.
 pub(super) async fn dial(
@@ -201,7 +201,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads so many bytes at most. Meanwhile it hands over what comes by the shortcut.
+    /// Reads at most `room` bytes. Meanwhile it forwards the frames that arrive through the in-process transport.
     async fn read_socket(&mut self, room: usize) -> io::Result<usize> {
         loop {
             let mut buffer = (&mut self.buffer).limit(room);
@@ -242,7 +242,7 @@ impl<'a> Reader<'a> {
             }
             return self.buffer.capacity() - self.buffer.len();
         }
-        // No more than the frame that there is room for, or than the allowance.
+        // No more than the frame that has permits, or than the allowance.
         let room = match announced > ALLOWANCE_BYTES {
             true => missing,
             false => self.read_bytes.min(ALLOWANCE_BYTES - self.buffer.len()),

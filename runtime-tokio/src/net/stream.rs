@@ -1,6 +1,6 @@
-//! A connection's bytes, plain or secured, and its two directions.
+//! A plain TCP or TLS stream, and its read and write halves.
 //!
-//! The plain ones are the socket's own halves, so that TLS costs nothing where it is not used.
+//! A plain stream uses the socket's own halves, so TLS support costs nothing when it is not used.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,5 +1,4 @@
-//! The place of TLS in a program that is built without it: nothing can be loaded, so that there is no
-//! [`Tls`] to call.
+//! Stubs for builds without the feature `tls`. Loading always fails, so no [`Tls`] value can exist.
 
 use thiserror::Error;
 use tokio::net::TcpStream;
@@ -9,7 +8,7 @@ use waltz_core::io::tls::TlsFiles;
 
 use super::ClientCertificates;
 
-/// TLS was asked for, and is not there.
+/// TLS was requested, but this build does not support it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("this program was built without TLS; build it with the feature `tls`")]
 pub struct TlsError;
@@ -21,7 +20,7 @@ impl TlsError {
     }
 }
 
-/// Keys and certificates, of which there are none.
+/// An uninhabited stub for keys and certificates.
 #[derive(Debug, Clone)]
 pub enum Tls {}
 
@@ -65,7 +64,7 @@ impl Tls {
     }
 }
 
-/// The time of a certificate, of which there is none.
+/// An uninhabited stub for a certificate's validity period.
 #[derive(Debug, Clone, Copy)]
 pub enum Validity {}
 

@@ -1,4 +1,4 @@
-//! The names in a verified certificate.
+//! Extracts a peer's identity from the names in its verified certificate.
 
 use waltz_core::access::Identity;
 use x509_parser::certificate::X509Certificate;

@@ -1,4 +1,4 @@
-//! The contents of the TLS files, and the configurations that the library makes of them.
+//! Reads the PEM files, and builds the rustls client and server configurations from them.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,8 +1,7 @@
-//! TLS: how this end proves itself, and how it checks others.
+//! TLS: this endpoint's certificate, and the verification of peers.
 //!
-//! The files are taken as a whole: new files are used together or not at all, by handshakes that
-//! begin afterwards. Existing connections stay as they are. Files that can't be used are reported,
-//! and the former ones stay in use.
+//! The files are reloaded atomically: later handshakes use all of the new files or none. Existing connections are
+//! unaffected. Invalid files are reported, and the previous ones stay in use.
 //!
 //! Without the feature `tls` no files can be loaded, and all connections are plain.
 
@@ -48,7 +47,7 @@ pub(crate) fn socket_of(connection: &Secured) -> &tokio::net::TcpStream {
     connection.get_ref().0
 }
 
-/// What is asked of those who connect.
+/// Whether connecting clients must present a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ClientCertificates {
     /// A certificate of one of the authorities.

@@ -112,7 +112,7 @@ impl Tls {
     ) -> Result<client::TlsStream<TcpStream>, String> {
         let host = host_of(address);
         let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| format!("{host:?} is no host name that a certificate can have"))?;
+            .map_err(|_| format!("{host:?} is not a valid host name for a certificate"))?;
         let protocols = protocols.iter().map(|name| name.to_vec()).collect();
         let connector = TlsConnector::from(self.loaded().client);
         let secured = connector.with_alpn(protocols).connect(name, stream).await;

@@ -1,5 +1,4 @@
-//! Watches the TLS files, so that certificates are renewed without a restart, and the time of the certificate
-//! in use, so that it is renewed at all.
+//! Polls the TLS files to reload certificates without a restart, and warns before the certificate in use expires.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -51,14 +50,14 @@ impl Tls {
                 let hours = validity.until.duration_since(SystemTime::now()).unwrap_or_default();
                 let hours = hours.as_secs() / 3600;
                 tracing::warn!(
-                    "the certificate in {path} ends in {} days and {} hours: renew the file, which is taken up \
+                    "the certificate in {path} expires in {} days and {} hours: renew the file, which is reloaded \
                      without a restart",
                     hours / 24,
                     hours % 24
                 );
             }
             Left::Nothing => tracing::error!(
-                "the certificate in {path} has ended, and others refuse it: renew the file, which is taken up \
+                "the certificate in {path} has expired, and peers refuse it: renew the file, which is reloaded \
                  without a restart"
             ),
         }
@@ -77,7 +76,9 @@ fn tell(looked: Result<bool, TlsError>, complaint: Option<String>) -> Option<Str
         Err(error) => {
             let text = error.in_one_line();
             if complaint.as_ref() != Some(&text) {
-                tracing::error!("new certificates can't be used, the former stay in use: {text}");
+                tracing::error!(
+                    "new certificates can't be used, the previous ones stay in use: {text}"
+                );
             }
             Some(text)
         }

@@ -1,11 +1,11 @@
-//! Zeros ahead of batches and seals.
+//! Writes zeros ahead of the journal's write positions, to keep most syncs fast.
 //!
-//! The blocks of a new segment are only reserved. A sync after the first write to a block has to write
-//! records of the file system, too, which takes longer than the data. So every now and then a write goes on
-//! with zeros, and those after it find blocks that were written.
+//! The blocks of a new segment are only preallocated. The sync after the first write to a block must also write file
+//! system metadata, which takes longer than the data. So an occasional write is padded with zeros, and the following
+//! writes go to blocks that are already initialized.
 //!
-//! Replicas write the same at about the same time. Each node goes on with zeros at other places, so that a
-//! commit, for which a quorum is enough, need not wait for the slow syncs.
+//! Replicas write the same data at about the same time. Each node pads at different offsets, so a commit, which needs
+//! only a quorum, does not have to wait for the slow syncs.
 
 use bytes::Bytes;
 use waltz_core::id::NodeId;
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn zeros_reach_ahead_now_and_then_and_never_out_of_the_area() {
-        let layout = Layout::new(32 << 20).expect("a sound size");
+        let layout = Layout::new(32 << 20).expect("a valid size");
         let areas = [layout.data(), layout.lane(1), layout.lane(0)];
         for (node, area) in (0..50).flat_map(|node| areas.clone().map(|area| (node, area))) {
             let mut ahead = Ahead::new(NodeId(node), layout);
@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn only_short_writes_have_zeros_however_small_the_segment_is() {
         let writes = |segment_bytes, lane: bool, bytes: u32| {
-            let layout = Layout::new(segment_bytes).expect("a sound size");
+            let layout = Layout::new(segment_bytes).expect("a valid size");
             let area = if lane { layout.lane(0) } else { layout.data() };
             let mut ahead = Ahead::new(NodeId(1), layout);
             let offsets = (area.start..=area.end - bytes).step_by(bytes as usize);
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn nodes_take_turns() {
-        let layout = Layout::new(32 << 20).expect("a sound size");
+        let layout = Layout::new(32 << 20).expect("a valid size");
         let first_reach = |node| {
             let (mut ahead, mut slices) = (Ahead::new(NodeId(node), layout), Vec::new());
             slices.push(Bytes::from_static(&ZEROS[..1]));

@@ -1,7 +1,6 @@
-//! The chain of a journal's segments: from the last one's header back along `previous`.
+//! Finds a journal's segments by following the `previous` links back from the newest segment's header.
 //!
-//! Segments before the newest header's `first_segment` were released. Their files may still be
-//! there; that means nothing.
+//! Segments before the newest header's `first_segment` were released. They don't count even if their files still exist.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Tests crashes at any operation, over and over: the journal comes back with a prefix that has
-//! everything synced, but for released entries, and with nothing else.
+//! Tests repeated crashes at any disk operation. Recovery must return a prefix of what was written, which includes
+//! every synced entry that was not released.
 
 use bytes::Bytes;
 use proptest::prelude::*;

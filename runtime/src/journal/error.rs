@@ -1,12 +1,12 @@
-//! The errors that keep a journal from opening, or from going on.
+//! The errors of opening and writing a journal.
 
 use std::io;
 
 use thiserror::Error;
 use waltz_core::journal::{HeaderError, UnknownEntry};
 
-/// Why a journal can't be opened, or can't go on. After any of them it is not to be used again: what
-/// a failed write or sync left on the disk is found out by opening it anew.
+/// Why a journal can't be opened or written. Don't use the journal after any of these errors: only reopening it shows
+/// what a failed write or sync has left on the disk.
 #[derive(Debug, Error)]
 pub enum JournalError {
     /// The disk refused.
@@ -21,7 +21,7 @@ pub enum JournalError {
     },
     /// The configured size is none that a segment can have.
     #[error(
-        "segments of {segment_bytes} bytes are not possible: take a multiple of 4096 from 65536 to \
+        "segments of {segment_bytes} bytes are not possible: use a multiple of 4096 from 65536 to \
          1073741824, and at least {smallest} for the configured frame limits"
     )]
     SegmentBytes {
@@ -40,7 +40,7 @@ pub enum JournalError {
     },
     /// A segment's file has another length than it had.
     #[error(
-        "{file} has {found} bytes where {expected} belong; restore it from a copy, or bring the \
+        "{file} has {found} bytes instead of {expected}; restore it from a copy, or bring the \
          node back as a new replica with an empty journal"
     )]
     Length {
@@ -77,7 +77,7 @@ pub enum JournalError {
     #[error(transparent)]
     Unknown(#[from] UnknownEntry),
     /// The entries can be read and don't add up.
-    #[error("entry {index} of the batch at byte {offset} of {file} can't be: {reason}")]
+    #[error("entry {index} of the batch at byte {offset} of {file} can't be replayed: {reason}")]
     Fold {
         /// The file.
         file: String,
@@ -95,7 +95,7 @@ pub enum JournalError {
         reason: String,
     },
     /// It is suspect.
-    #[error("the journal is damaged, nobody can tell what it held, and nothing is written to it")]
+    #[error("the journal is damaged and may have lost entries, so it accepts no writes")]
     Suspect,
     /// One entry is longer than a segment has room for.
     #[error(
@@ -109,7 +109,7 @@ pub enum JournalError {
     #[error("the journal has no numbers left for segments or incarnations")]
     Exhausted,
     /// It failed before.
-    #[error("the journal stopped before: {0}")]
+    #[error("the journal has stopped after an earlier error: {0}")]
     Stopped(String),
 }
 

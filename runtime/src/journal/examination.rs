@@ -1,4 +1,4 @@
-//! Examines a journal that nobody has open: finds what opening it would find, and changes nothing.
+//! Inspects a closed journal read-only, and reports what recovery would find.
 
 use waltz_core::id::StorageId;
 use waltz_core::journal::{Fold, FoundBatch, SegmentHeader, segment_name};
@@ -10,7 +10,7 @@ use super::recovery::{Recovery, list, recover};
 use super::replay::replay;
 use crate::disk::ReadDisk;
 
-/// What there is of a journal.
+/// The result of inspecting a journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Examination {
     /// The headers of the segments, from the oldest on.
@@ -23,7 +23,7 @@ pub struct Examination {
     pub recovery: Recovery,
 }
 
-/// Who is shown a journal.
+/// A visitor that receives a journal's contents during an inspection.
 pub trait Examiner {
     /// What ends the examination.
     type Error: From<JournalError>;

@@ -1,8 +1,7 @@
-//! Helpers for tests: a fold that can do with the end of a journal, and a node that writes
-//! checkpoints of it.
+//! Test helpers: a minimal state that can be replayed from a checkpoint, and a node that writes its checkpoints.
 //!
-//! Its state is a number: each control entry has to be the next one. A checkpoint is one part with
-//! that number, and its end.
+//! The state is a counter, and each control entry must carry the next number. A checkpoint consists of one part with
+//! that number, and an end entry.
 
 use bytes::Bytes;
 use waltz_core::id::CheckpointNumber;

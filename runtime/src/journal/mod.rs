@@ -1,11 +1,11 @@
-//! Drives the journal of [`waltz_core::journal`] over a [`Disk`]: opening and recovery, one batch
-//! at a time with its sync, rotation, and reads.
+//! Performs the I/O for the journal format of [`waltz_core::journal`] on a [`Disk`]: recovery, writing and syncing
+//! batches, segment rotation, and reads.
 //!
 //! - At most one batch is written and not yet durable.
-//! - A segment's header is durable before its file has a segment's name, and every opening starts
-//!   a new segment, so nothing is ever written over what an earlier opening left.
-//! - After an error nothing more is written: a failed sync is never tried again.
-//! - A file is removed only when a durable header says that its segment is not needed.
+//! - A segment's header is durable before its file gets a segment name. Opening the journal always starts a new
+//!   segment, so new entries never overwrite those of an earlier run.
+//! - After an error nothing more is written. A failed sync is never retried.
+//! - A file is removed only after a durable header records that its segment is not needed.
 
 mod ahead;
 mod chain;
@@ -59,7 +59,7 @@ use waltz_core::planted::{Planted, PlantedBug};
 
 use crate::disk::Disk;
 
-/// Whose journal it is, and how large its files are.
+/// The owner of a journal, and the sizes and format of its files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct JournalConfig {
     /// The cluster; a journal of another one is refused.
@@ -74,7 +74,7 @@ pub struct JournalConfig {
     pub limits: Limits,
     /// The rule that a simulation breaks.
     pub planted: Planted,
-    /// How new segments are written: an older version while a former release may have to read them.
+    /// The format of new segments. It stays at an older version while an older Waltz may have to read them.
     pub version: HeaderVersion,
 }
 

@@ -1,4 +1,4 @@
-//! Reads the bodies of entries, on a handle of its own beside the writing one.
+//! Reads the bodies of journal entries, through a disk handle that is separate from the writer's.
 
 use std::io;
 use std::ops::Range;

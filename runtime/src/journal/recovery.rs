@@ -1,12 +1,10 @@
-//! Opens a journal: finds the segments, walks them through the scan, makes the tail durable and
-//! begins a new incarnation.
+//! Journal recovery at startup: finds and scans the segments, makes the tail durable, and starts a new incarnation.
 //!
-//! - The last batch that counts is written again and synced: it may have been read from the page
-//!   cache only.
-//! - A suspect journal is left as it is: no byte of it is written, now or later.
-//! - A segment in which nothing was written before the node stopped is left out of the journal by
-//!   the next opening: the new segment follows the one before it. It is removed once the new one
-//!   is durable, so that openings in a row don't add up. So are files of released segments.
+//! - The last valid batch is rewritten and synced, because it may exist only in the page cache.
+//! - A suspect journal, in which damage may hide entries, is never written to.
+//! - If the node stopped before it wrote anything to its last segment, the new segment links to the one before it. The
+//!   empty segment is removed once the new one is durable, so repeated restarts don't accumulate files. The files of
+//!   released segments are removed too.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +23,7 @@ use super::spare::Spares;
 use super::{Journal, JournalConfig, Tail};
 use crate::disk::{Disk, ReadDisk};
 
-/// What an opening found.
+/// The result of recovering a journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovery {
     /// Names the journal, from its formatting on.
@@ -52,7 +50,7 @@ pub struct Recovery {
     pub suspect: Option<Damage>,
 }
 
-/// A replay from a checkpoint that came to nothing, and cost time only.
+/// A replay from a checkpoint that failed, so that recovery restarted from the oldest segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Abandoned {
     /// The segment with which it began.

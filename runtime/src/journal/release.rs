@@ -6,8 +6,7 @@ use waltz_core::journal::segment_name;
 
 use crate::disk::Disk;
 
-/// A released segment, whose file is still there. The journal says durably that it is not needed:
-/// a file that is never removed is removed by the next opening.
+/// A released segment whose file still exists. The release is durable, so the next recovery removes a leftover file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Released {
     segment: u32,

@@ -1,11 +1,9 @@
-//! Folds a journal from the checkpoint that the newest header names, or from the oldest segment.
+//! Replays a journal from the checkpoint that the newest header names, or else from the oldest segment.
 //!
-//! A checkpoint holds the whole state that earlier entries have led to, except records, which are
-//! read from their places and checked then. So the fold misses nothing when it passes over the
-//! segments before it. If anything goes wrong before the end of a complete and sound checkpoint,
-//! the fold begins once more with the oldest segment, as if no header had named a checkpoint. A
-//! header that names the wrong segment, and a checkpoint that is torn or rotten, cost time and
-//! nothing else.
+//! A checkpoint contains all state from earlier entries except the records, which are read and verified on demand. So
+//! replay can skip the segments before it. If anything fails before the end of a complete and valid checkpoint, replay
+//! restarts from the oldest segment. A header that names the wrong segment, or a torn or corrupt checkpoint, only costs
+//! time.
 
 use waltz_core::journal::{Fold, FoundBatch, SegmentHeader};
 use waltz_core::planted::Planted;
@@ -60,7 +58,7 @@ fn replay_from<D: ReadDisk>(
     };
     let end = recover(disk, (chain, first), planted, recovery, visit)?;
     if is_shortened && !fold.has_checkpoint() {
-        return Err(refused("no complete and sound checkpoint is in these segments".to_owned()));
+        return Err(refused("no complete and valid checkpoint is in these segments".to_owned()));
     }
     fold.end(recovery.suspect.as_ref()).map_err(refused)?;
     Ok(end)

@@ -1,4 +1,4 @@
-//! Tests openings that begin with a checkpoint, and those that had better not.
+//! Tests recovery from a checkpoint, and the cases in which it must fall back to a full replay.
 
 use std::ops::Range;
 
@@ -33,7 +33,7 @@ fn opened(disk: &MemoryDisk) -> Clerk {
 
 fn header(disk: &MemoryDisk, segment: u32) -> SegmentHeader {
     let contents = disk.contents(&segment_name(segment));
-    SegmentHeader::decode(&contents).expect("a sound header")
+    SegmentHeader::decode(&contents).expect("a valid header")
 }
 
 fn segments(disk: &MemoryDisk) -> Vec<u32> {
@@ -134,7 +134,7 @@ fn a_rotten_checkpoint_leaves_the_next_one_and_rotten_ones_leave_the_beginning()
     assert_eq!((clerk.ledger.last, clerk.ledger.begun), (last, vec![true, false]));
     let abandoned = clerk.recovery.abandoned.expect("it is told");
     assert_eq!(abandoned.segment, parts[1].0);
-    assert!(abandoned.reason.contains("no complete and sound checkpoint"), "{abandoned:?}");
+    assert!(abandoned.reason.contains("no complete and valid checkpoint"), "{abandoned:?}");
     assert_eq!((clerk.recovery.replayed_from, clerk.recovery.damaged.len()), (Some(1), 2));
 }
 
@@ -205,7 +205,7 @@ fn a_header_that_names_a_wrong_segment_costs_time_and_nothing_else() {
     assert_eq!(clerk.recovery.replayed_from, Some(below), "what is left is read");
 }
 
-/// A segment as the former release wrote it.
+/// A segment in format version 3.
 fn version_three() -> MemoryDisk {
     let disk = MemoryDisk::default();
     drop(Clerk::open(&disk, 7).expect("the disk works"));

@@ -1,10 +1,9 @@
-//! Spares: files of zeros that wait to become segments, so that no append waits for one to be made.
+//! Spare segments: zero-filled files that are created in advance, so that no append waits for a new segment.
 //!
-//! Recovery tells a lost sector by its zeros, so a spare is used only if all of it is zero.
+//! Recovery recognizes a lost sector by its zeros, so a spare is used only if it is entirely zero.
 //!
-//! While the disk has no room for another spare, those at hand are the reserve with which space is given
-//! back. A segment that is begun only for what its header says is a short one then, so that the reserve
-//! outlives many of them.
+//! When the disk is full, the existing spares are the reserve that the journal needs to free space. A segment that is
+//! started only to record a new header is then a short one, so that the reserve lasts for many of them.
 
 use std::collections::VecDeque;
 use std::io;
@@ -28,7 +27,7 @@ pub(super) const RESERVED: usize = 1;
 /// How often a segment is halved to make a short one.
 const HALVINGS: usize = 5;
 
-/// Asks for a file of zeros, on whatever thread has the time.
+/// A request to create a spare segment, which any thread can execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SpareRequest {
     name: String,
@@ -61,7 +60,7 @@ pub(super) struct Spares {
 }
 
 impl Spares {
-    /// Takes over what an earlier opening left: what is sound is kept, the rest removed.
+    /// Adopts the valid spares of an earlier run, and removes the others.
     pub(super) fn adopt<D: Disk>(
         disk: &mut D,
         numbers: impl IntoIterator<Item = u64>,

@@ -382,7 +382,7 @@ fn stale_bytes_in_a_spare_never_come_to_life() {
     disk.put("spare-9.wal", vec![0; SEGMENT_BYTES as usize]);
     let (mut journal, _, found) = opened(&disk, 8);
     assert_eq!(found.entries.len(), 9);
-    assert!(journal.wants_spare(), "of the three only the sound one was kept, and used");
+    assert!(journal.wants_spare(), "of the three only the valid one was kept, and used");
     commit(&mut journal, 1, &[control(50)]);
     drop(journal);
 

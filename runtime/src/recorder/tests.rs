@@ -1,4 +1,4 @@
-//! Tests a node's loop in a world where nothing happens but what its journal does.
+//! Tests the flight recorder in a node's event loop whose only events come from the journal.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;

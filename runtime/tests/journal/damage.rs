@@ -1,4 +1,4 @@
-//! Tests random damage and forgeries, each from a seed that repeats it.
+//! Tests journals with random corruption, with and without repaired checksums. Each case is reproducible from its seed.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -1,13 +1,13 @@
-//! Tests files that programs of each format version left, unchanged: they can be read for ever, and
-//! nobody changes how new ones are written without noticing.
+//! Golden-file tests for every journal format version: old files must stay readable, and any change to how new files
+//! are written must be noticed.
 //!
-//! To bring in the next version:
+//! To add a version:
 //!
-//! 1. Raise the number in the header of a segment (`core/src/journal/segment.rs`), and go on reading the former one.
-//! 2. Raise `NEWEST` here, and keep the former number in `VERSIONS`.
-//! 3. Run `cargo test -p waltz-runtime --test journal rewrite -- --ignored`, which writes the new directory. The
-//!    former one stays as it is, for ever.
-//! 4. Say in `segment.rs` and in `docs/formats.md` what differs.
+//! 1. Raise the version in the segment header (`core/src/journal/segment.rs`), and keep reading the previous one.
+//! 2. Raise `NEWEST` here, and keep the previous number in `VERSIONS`.
+//! 3. Run `cargo test -p waltz-runtime --test journal rewrite -- --ignored`, which writes the new directory. Never
+//!    change the older directories.
+//! 4. Describe the difference in `segment.rs` and in `docs/formats.md`.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};

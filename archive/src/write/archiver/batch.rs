@@ -1,7 +1,7 @@
-//! Collects the small pieces of one round of turns, and writes them as one batch.
+//! Collects the new records of quiet partitions during one archiver round, and uploads them as one batch object.
 //!
-//! Such a turn sends no request of its own to the store, so the cost does not grow with the number of partitions. A
-//! partition's folder is listed only after a failover or a failure, and once within `batch_for`.
+//! These partitions send no requests of their own to the store, so the cost does not grow with their number. A
+//! partition's folder is listed only after a failover or a failure, and once per `batch_for`.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -83,7 +83,7 @@ impl<'a> Round<'a> {
         Some((archive, pieces.find(|piece| piece.contains(archived.next()))?))
     }
 
-    /// Takes a small piece into the batch. Returns the tail if its piece is to be an object of its own.
+    /// Adds a small tail to the batch. Returns the tail if it needs an object of its own.
     pub(super) fn collect(
         &self,
         followed: &mut Followed,

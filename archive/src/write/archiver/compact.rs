@@ -1,6 +1,8 @@
-//! Joins the newest pieces of a log where they are small or overlap, and removes those that another one contains.
+//! Compacts one partition's archive objects: merges the newest objects if they are small or overlap, and removes
+//! objects whose records are all in another object.
 //!
-//! A joined piece is written in one turn, and its parts go in a later one, when the store lists it.
+//! The merged object is written in one turn of the archiver. Its inputs are removed in a later turn, once the store
+//! lists the merged object.
 
 use waltz_core::id::IdRange;
 use waltz_core::log::archiving::Listing;
@@ -14,7 +16,7 @@ use crate::format::verified::VerifiedObject;
 use crate::store::objects::ObjectSource;
 use crate::write::writer::check_own;
 
-/// Older pieces than so many are not joined.
+/// Only this many of the newest objects are considered for compaction.
 const NEWEST: usize = 256;
 
 impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
@@ -40,7 +42,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         Ok(())
     }
 
-    /// The bytes of the last needed pieces, the last one first, as far as one of them might be joined.
+    /// The uncompressed sizes of the candidates for compaction, newest first.
     async fn newest_bytes(
         &self,
         followed: &mut Followed,
@@ -57,7 +59,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
                 Some(bytes) => *bytes,
                 None => match self.unpacked_bytes(log, piece).await {
                     Ok(bytes) => *followed.bytes.entry(piece).or_insert(bytes),
-                    // Another writer has joined it, or it is for `waltz archive verify` to tell of.
+                    // Another writer has compacted the object, or else `waltz archive verify` will report it.
                     Err(error) if S::is_of_piece(&error) => break,
                     Err(error) => return Err(of_store(error)),
                 },
@@ -76,7 +78,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         }
     }
 
-    /// Writes one piece with the records of these neighbours.
+    /// Writes one object with the records of these neighbours.
     async fn join(
         &self,
         followed: &mut Followed,
@@ -96,13 +98,13 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
                 agree(log, &former, &sound)?;
             }
             sound.views(writer.next()).for_each(|record| writer.push(&record));
-            assert_eq!(writer.next(), part.last.next(), "joined pieces leave no hole");
+            assert_eq!(writer.next(), part.last.next(), "compaction leaves no gap");
             former = Some(sound);
         }
         self.store_piece(followed, log, writer).await.map(drop)
     }
 
-    /// Removes pieces that all lie within one other, once that is known to be sound and to have their records.
+    /// Removes objects that one other object covers, after checking that it is intact and contains their records.
     async fn remove(&self, log: LogName, spares: &[(IdRange, IdRange)]) -> Result<(), Failure> {
         let around = match self.store.read(log, spares[0].1.into()).await {
             // They may be all that is left of it.
@@ -120,7 +122,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
     }
 }
 
-/// Makes sure that another piece has the last record of one, too.
+/// Checks that `other` also contains the last record of `one`.
 fn agree(log: LogName, one: &VerifiedObject, other: &VerifiedObject) -> Result<(), Failure> {
     let id = one.piece().last;
     check_own(log, other, id, one.attempt(id)).map_err(of_store)

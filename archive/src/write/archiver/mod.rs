@@ -1,11 +1,12 @@
-//! The archiver of a node: it writes the partitions that the node serves to the archive.
+//! A node's archiver, which continuously uploads the partitions that the node serves.
 //!
-//! It is a client of the cluster, and the system consumer [`ARCHIVE_HOLD`] of each partition. No trim by age, size or
-//! consumers overtakes that consumer, and it advances only over pieces that the store lists and gives back sound. A
-//! new server goes on from its mark. [`waltz_core::log::archiving`] has the rules that make several writers safe.
+//! The archiver is a client of the cluster, and holds back retention as the system consumer [`ARCHIVE_HOLD`] of each
+//! partition. No trim by age, size or consumers overtakes that consumer. It advances only over objects that the store
+//! lists and returns intact. After a failover, the new server continues from its mark. [`waltz_core::log::archiving`]
+//! has the rules that make concurrent writers safe.
 //!
-//! This file says when a partition has its turn. `pass.rs` writes, `batch.rs` writes for many partitions at once,
-//! and `tidy.rs` joins and removes.
+//! This file schedules the turns of partitions. `pass.rs` runs one turn, `batch.rs` uploads many partitions in one
+//! object, and `compact.rs` merges and removes objects.
 
 pub(super) mod batch;
 mod compact;
@@ -44,7 +45,7 @@ const AT_ONCE: usize = 4;
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// The archive is listed so many more times after a takeover or a failure: an upload may still arrive.
 const LOOKS_IN_DOUBT: u32 = 8;
-/// So many keep their tails between turns. Each has up to a piece in memory.
+/// So many keep their tails between turns. Each has up to an object in memory.
 const TAILS: usize = 8;
 /// Failures are reported this often at most.
 const BETWEEN_REPORTS: Duration = Duration::from_secs(60);
@@ -56,9 +57,9 @@ pub struct ArchiverConfig {
     pub node: NodeId,
     /// A committed record is in the archive after this time. Its partition has a turn after half of it.
     pub lag: Duration,
-    /// A partition has its turn sooner once the archive lacks a piece of it, or its share of so many bytes.
+    /// A partition's turn comes early once its backlog fills an object, or reaches its share of this many bytes.
     pub urgent_bytes: u64,
-    /// The size of pieces.
+    /// The size of objects.
     pub sizes: ObjectSizes,
     /// The rule that it breaks, in tests.
     pub planted: Planted,
@@ -103,7 +104,7 @@ impl<F: Fn(Report, &LogNames) + Sync> Reporter for F {}
 enum Failure {
     /// The archive is at fault. That is worth a report at once.
     Store(String),
-    /// The cluster does not answer. For a moment that is part of every failover.
+    /// The cluster does not answer. That happens briefly in every failover.
     Cluster(String),
 }
 
@@ -116,19 +117,19 @@ struct Followed {
     log: Option<CreationId>,
     /// The consumer's mark; none if it is not registered.
     archived: Option<Mark>,
-    /// How long a record of the last piece was.
+    /// How long a record of the last object was.
     record_bytes: u64,
-    /// Pieces that begin before this id stay as they are, and are not listed.
+    /// Objects that begin before this id stay as they are, and are not listed.
     settled: TransactionId,
-    /// The bytes of the records in later pieces, as far as they were asked for.
+    /// The bytes of the records in later objects, as far as they were asked for.
     bytes: BTreeMap<ArchiveObject, u64>,
     /// How many more turns it gets without a new record.
     looks: u32,
     /// When it has its next turn, if there is something to do.
     due: Time,
-    /// When its last piece was ended.
+    /// When its last object was ended.
     cut_at: Option<Time>,
-    /// Its next piece, while it is busy.
+    /// Its next object, while it is busy.
     tail: Option<Tail>,
     /// When its folder was last listed.
     listed_at: Option<Time>,
@@ -247,7 +248,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
     async fn served(&self) -> Option<(Vec<PartitionStatus>, usize, RetentionHolds)> {
         let node = self.client.status(Some(self.config.node)).await.ok()?;
         let terms = match self.client.terms().await {
-            // Former releases have none.
+            // Older versions have no retention holds.
             Err(ClientError::Refused(_)) => RetentionHolds::default(),
             terms => terms.ok()?,
         };
@@ -347,7 +348,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
     }
 }
 
-/// Takes in which partitions the node serves. One that it has given up stays until its last pieces are in order.
+/// Takes in which partitions the node serves. One that it has given up stays until its last objects are in order.
 fn follow(followed: &mut BTreeMap<PartitionId, Followed>, served: Vec<PartitionStatus>, now: Time) {
     followed.values_mut().for_each(|one| one.status.open = false);
     for status in served.into_iter().filter(|status| status.open) {

@@ -1,4 +1,5 @@
-//! One turn of a partition: the archive gets what it lacks, and the consumer advances.
+//! One turn of the archiver for one partition: uploads the transactions that are not archived yet, then advances the
+//! retention hold.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -19,11 +20,11 @@ use crate::store::objects::ObjectSource;
 use crate::write::tail::Tail;
 use crate::write::writer::{check_own, store, wait_until_listed};
 
-/// A turn ends after so many pieces, so that a partition that is far behind holds up no other.
+/// A turn ends after so many objects, so that a partition that is far behind holds up no other.
 const PIECES: usize = 4;
 /// A feed that gives nothing for so long has no server.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// A partition is busy if it fills a piece within this time.
+/// A partition is busy if it fills an object within this time.
 const BUSY_WITHIN: Duration = Duration::from_secs(16);
 
 pub(super) fn of_store(error: impl Display) -> Failure {
@@ -89,7 +90,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         Ok(Listing::new(pieces.into_iter().map(Into::into), self.config.planted))
     }
 
-    /// Takes over the pieces that come next, and writes those that nobody has.
+    /// Takes over the objects that come next, and writes those that nobody has.
     async fn catch_up(
         &self,
         followed: &mut Followed,
@@ -102,7 +103,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         followed.tail.take_if(|_| followed.archived.unwrap_or(start) >= committed);
         for written in 0..PIECES {
             let archived = followed.archived.unwrap_or(start);
-            // The rest of a busy partition begins its next piece.
+            // The rest of a busy partition begins its next object.
             let may_wait = followed.tail.is_some() && !followed.lacks(self.config.sizes.bytes);
             if archived >= committed || written > 0 && may_wait {
                 return Ok(());
@@ -144,7 +145,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         Ok(())
     }
 
-    /// A piece that the consumer has not passed, if it is sound. Its writer may have died before it read it back.
+    /// An object that the consumer has not passed, if it is valid. Its writer may have died before it read it back.
     async fn take_over<T: ObjectSource>(
         &self,
         store: &T,
@@ -168,7 +169,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         Ok(Some(ArchiveObject { last: id, ..piece }))
     }
 
-    /// Writes the next piece after a mark. Returns `None` if it is left for the batch.
+    /// Writes the next object after a mark. Returns `None` if it is left for the batch.
     async fn write(
         &self,
         followed: &mut Followed,
@@ -195,7 +196,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         Ok(Some(piece))
     }
 
-    /// Reads the records of the next piece: up to what is committed, or until it is full.
+    /// Reads the records of the next object: up to what is committed, or until it is full.
     async fn fill(
         &self,
         followed: &mut Followed,
@@ -221,7 +222,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         Ok(tail)
     }
 
-    /// Writes a piece and reads it back.
+    /// Writes an object and reads it back.
     pub(super) async fn store_piece(
         &self,
         followed: &mut Followed,
@@ -229,7 +230,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         writer: ObjectWriter,
     ) -> Result<ArchiveObject, Failure> {
         let unpacked = writer.unpacked_bytes();
-        let (piece, bytes) = writer.end().ok_or_else(|| of_cluster("its server gave nothing"))?;
+        let (piece, bytes) = writer.end().ok_or_else(|| of_cluster("its server sent no data"))?;
         store(&self.store, (log, piece), &bytes).await.map_err(of_store)?;
         self.statistics.written(bytes.len());
         followed.bytes.insert(piece, unpacked);

@@ -147,7 +147,7 @@ impl Compactor<'_> {
         Ok(self.remove(batches).await?)
     }
 
-    /// Joins the consecutive sections of each partition. The inputs are ascending, so each batch takes one request.
+    /// Merges the consecutive sections of each partition. The inputs are ascending, so each batch takes one request.
     async fn join(&mut self, inputs: &[Input<'_>]) -> Result<Sections, ArchiveError> {
         let mut ranges = BTreeMap::<BatchName, (&Batch, Range<u64>)>::new();
         for (batch, section) in inputs {
@@ -213,10 +213,10 @@ impl Compactor<'_> {
     }
 }
 
-/// Joins sections that are added in ascending order. They may overlap, or leave holes.
+/// Merges sections that are added in ascending order. They may overlap, or leave holes.
 struct SectionMerger {
     most_bytes: u64,
-    /// The piece that is being filled, and the section that has its last transaction.
+    /// The object that is being filled, and the section that has its last transaction.
     open: Option<(LogName, ObjectWriter, VerifiedObject)>,
     joined: Sections,
 }

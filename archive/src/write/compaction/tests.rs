@@ -1,4 +1,4 @@
-//! Tests of joining sections, and of sections that contradict each other.
+//! Tests of merging sections, and of sections that contradict each other.
 
 use std::ops::Range;
 
@@ -16,7 +16,7 @@ fn sound(ids: Range<u64>) -> VerifiedObject {
     VerifiedObject::verify(LOG, name, bytes).unwrap()
 }
 
-/// A piece whose transaction 3 comes from another request.
+/// An object whose transaction 3 comes from another request.
 fn foreign() -> (ArchiveObject, bytes::Bytes) {
     let (other, mut renumbered) = (record(99), bytes::BytesMut::new());
     waltz_core::record::append_with_id(

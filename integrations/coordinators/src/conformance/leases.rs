@@ -1,4 +1,4 @@
-//! Scenarios of leases, and of the keys that live with them.
+//! Conformance scenarios for leases and the keys attached to them.
 
 use std::time::Duration;
 

@@ -1,7 +1,6 @@
-//! The conformance suite: scenarios that every coordinator has to pass, so that a node can rely on
-//! it.
+//! The conformance suite: scenarios that every coordinator must pass, so that a node can rely on it.
 //!
-//! They only ask and listen, through ports, so they run on every runtime. A scenario panics where
+//! Scenarios reach the coordinator only through `CoordinatorPort`, so they run on every runtime. A scenario panics if
 //! the coordinator fails it.
 
 mod keys;

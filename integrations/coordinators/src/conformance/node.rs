@@ -1,4 +1,4 @@
-//! A node of these scenarios, which uses its port as a real one does.
+//! A stand-in node for the conformance scenarios, which uses its `CoordinatorPort` as a real node does.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;

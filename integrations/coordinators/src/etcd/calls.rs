@@ -1,4 +1,4 @@
-//! Calls of etcd's API, each bounded in time.
+//! gRPC calls to etcd, each with a timeout.
 
 use std::time::Duration;
 
@@ -109,7 +109,7 @@ impl Calls {
         });
         match prolonged.await? {
             Some(answer) => Ok(answer.ttl > 0),
-            None => Err(Fault::Broken("etcd did not answer for a lease".to_owned())),
+            None => Err(Fault::Broken("etcd did not answer a lease request".to_owned())),
         }
     }
 
@@ -152,7 +152,7 @@ impl Calls {
         loop {
             match self.call(path, message.clone()).await {
                 Err(Fault::Refused(reason)) if since.elapsed() < REFUSED_PATIENCE => {
-                    tracing::warn!("etcd refuses a change, and is asked again: {reason}");
+                    tracing::warn!("etcd refused a write, retrying: {reason}");
                     sleep(REFUSED_PAUSE).await;
                 }
                 answered => return answered,

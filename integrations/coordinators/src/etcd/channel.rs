@@ -1,4 +1,4 @@
-//! A connection to a member, and the description of its failures.
+//! Opens the gRPC channel to an etcd member, and turns its failures into error messages.
 
 use std::io;
 

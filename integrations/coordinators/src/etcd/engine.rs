@@ -1,4 +1,4 @@
-//! A session with a member of etcd.
+//! The etcd side of a coordinator session: runs a node's requests and its watch against one etcd member.
 
 use tonic::{Status, Streaming};
 use waltz_core::coordinator::{Key, Revision, Versioned};

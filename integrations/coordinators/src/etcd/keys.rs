@@ -1,4 +1,4 @@
-//! The keys in etcd: all are below a root that names the cluster.
+//! Maps metadata keys to etcd keys, under a prefix that contains the cluster's name.
 
 use bytes::Bytes;
 use waltz_core::coordinator::{Key, LeaseId, Revision, Versioned};

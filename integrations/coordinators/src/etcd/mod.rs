@@ -1,9 +1,8 @@
-//! etcd as a coordinator.
+//! Stores the cluster metadata in etcd.
 //!
-//! A key's revision is that of etcd's last change of it, a lease is a lease of etcd, and a
-//! compare-and-set is one transaction. A watch begins with a range that was read at a revision and
-//! goes on with the changes after it, so that none is missed; a member that lost its leader ends
-//! it.
+//! A key's revision is etcd's `mod_revision`, a lease is an etcd lease, and a compare-and-set is one transaction. A
+//! watch reads a range at one revision and continues with the changes after that revision, so no change is missed. A
+//! member that has lost its leader cancels the watch.
 
 mod api;
 mod calls;

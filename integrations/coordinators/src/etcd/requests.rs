@@ -1,4 +1,4 @@
-//! Requests about one key or one lease.
+//! Translates a node's requests for one key or one lease into etcd calls.
 
 use bytes::Bytes;
 use waltz_core::coordinator::{Key, LeaseId, Revision, Versioned};
@@ -64,7 +64,7 @@ pub(super) async fn compare_and_set(calls: &Calls, set: SetRequest) -> Result<Do
         let current = found.and_then(first);
         return Ok(FromCoordinator::Conflict { request, current }.into());
     }
-    let header = answered.header.ok_or("etcd named no revision")?;
+    let header = answered.header.ok_or("etcd returned no revision")?;
     let revision = revision(header.revision);
     let SetRequest { key, expected, value, .. } = set;
     let changed = expected.is_some() || value.is_some();

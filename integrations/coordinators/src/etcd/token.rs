@@ -1,7 +1,7 @@
-//! The tokens by which a member of etcd knows the user.
+//! Obtains and renews etcd authentication tokens.
 //!
-//! etcd gives a token for a name and a password, and every call brings it along. When a member no
-//! longer accepts a token, the first call that notices asks for a new one.
+//! etcd issues a token for a user name and password, and every call carries it. When a member no longer accepts the
+//! token, the first call that notices requests a new one.
 
 use std::sync::Arc;
 
@@ -103,7 +103,7 @@ async fn authenticate(grpc: &mut Grpc<Channel>, login: &Login) -> Result<Token, 
             Ok(Some(token))
         }
         Err(status) if status.message() == IS_OFF => {
-            tracing::warn!("etcd asks nobody for a password: authentication is not enabled there");
+            tracing::warn!("etcd ignores the password: authentication is not enabled there");
             Ok(None)
         }
         Err(status) => Err(Status::new(

@@ -1,4 +1,4 @@
-//! Calls of a member of ZooKeeper, each bounded in time.
+//! Requests to a ZooKeeper member, each with a timeout.
 
 use std::time::Duration;
 
@@ -293,7 +293,7 @@ impl Fault {
     pub(super) fn text(self) -> String {
         match self {
             Self::Missing => "a directory is gone from ZooKeeper".to_owned(),
-            Self::Unexpected => "ZooKeeper refused what it should not".to_owned(),
+            Self::Unexpected => "ZooKeeper reported an unexpected znode conflict".to_owned(),
             Self::Forbidden(reason) | Self::Broken(reason) => reason,
         }
     }

@@ -1,4 +1,4 @@
-//! A session with a member of ZooKeeper.
+//! The ZooKeeper side of a coordinator session: runs a node's requests and its watch against one ZooKeeper member.
 
 use std::time::Duration;
 

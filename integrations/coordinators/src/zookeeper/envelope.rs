@@ -1,7 +1,7 @@
-//! The envelope of a key's value, which is what its znode holds.
+//! The format of a key's znode: an envelope around the value.
 //!
-//! A deleted key stays as a znode that says so: its version only grows, so a write that names an
-//! expected version never overwrites another value. `remains.rs` has the exception.
+//! A deleted key stays as a tombstone znode. Its version therefore only grows, and a conditional write never overwrites
+//! a value that it did not expect. `remains.rs` describes the exception.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

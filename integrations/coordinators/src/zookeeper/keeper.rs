@@ -1,12 +1,11 @@
-//! Keeps one lease: a session of ZooKeeper with an ephemeral znode.
+//! The task that keeps one lease alive, as a ZooKeeper session with an ephemeral znode.
 //!
-//! The client keeps its session alive by itself, as long as this process runs. So the keeper ends a
-//! lease that nobody asks to prolong, and a node that hangs loses it. While nobody can ask, as no
-//! session serves the node, only ZooKeeper ends the lease.
+//! The ZooKeeper client sends heartbeats for as long as the process runs. So this task revokes a lease that the node
+//! stops renewing, and a hung node loses its lease. While the node has no coordinator session and can't renew, only
+//! ZooKeeper expires the lease.
 //!
-//! The session outlives connections: its client reconnects at once, and where that does not succeed
-//! soon, another client takes the session over. A client tries less and less often by itself, and a
-//! lease would run out after a cut of half its time.
+//! The ZooKeeper session outlives connections. Its client reconnects at once, and if that does not succeed soon, a new
+//! client takes the session over. With the client's own backoff, an outage of half the TTL would expire the lease.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,14 +97,14 @@ async fn live(
                 Some(KeeperRequest::Resume) => ends = Some(Instant::now() + ttl),
                 Some(KeeperRequest::Bury(name)) => {
                     if attached(held).is_some_and(|attached| attached.name == name) {
-                        held.send_replace(Held::Not("it was ended by somebody else".to_owned()));
+                        held.send_replace(Held::Not("another client revoked it".to_owned()));
                         return Life::Over;
                     }
                 }
             },
             () = reached(ends) => {
                 let last = attached(held);
-                held.send_replace(Held::Not("nobody kept it alive".to_owned()));
+                held.send_replace(Held::Not("the node did not renew it".to_owned()));
                 if let Some(Attached { path, client, .. }) = last {
                     // Where this fails, the session runs out by itself: it is kept no longer.
                     let _ = timeout(PATIENCE, client.delete(&path, None)).await;

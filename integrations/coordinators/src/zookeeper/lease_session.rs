@@ -1,4 +1,4 @@
-//! A session of ZooKeeper that holds a lease's ephemeral znode, from one connection to the next.
+//! The ZooKeeper session that owns a lease's ephemeral znode, and its resumption on a new connection.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::place::{LeaseName, Place};
 use super::route::Route;
 
 /// Why a lease that nobody ended is over.
-pub(super) const OVER: &str = "its session has run out";
+pub(super) const OVER: &str = "its session has expired";
 
 /// Any version will do: it is only checked that a znode is there.
 const ANY_VERSION: i32 = -1;
@@ -72,7 +72,7 @@ impl<'a> LeaseSession<'a> {
         let client = in_time(self.connect(&members)).await?;
         if client.session_timeout() < self.ttl {
             return Err(Lapse::Failed(format!(
-                "ZooKeeper lets no session live for {:?}, only for {:?}: see its maxSessionTimeout",
+                "ZooKeeper does not allow a session timeout of {:?}, only {:?}: see its maxSessionTimeout",
                 self.ttl,
                 client.session_timeout()
             )));
@@ -83,7 +83,7 @@ impl<'a> LeaseSession<'a> {
             Some(name) => {
                 let path = self.site.place.lease(&name);
                 if in_time(client.check_stat(&path)).await?.is_none() {
-                    return Err(Lapse::Over("it was ended by somebody else".to_owned()));
+                    return Err(Lapse::Over("another client revoked it".to_owned()));
                 }
                 name
             }

@@ -1,4 +1,4 @@
-//! The leases that a node holds.
+//! The leases that a node holds in ZooKeeper. Each has a task of its own (`keeper.rs`).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -86,7 +86,7 @@ impl Keeper {
             Err(_) => Err(match &*self.held.borrow() {
                 Held::Not(reason) => format!("the lease can't be kept alive: {reason}"),
                 Held::Attached(_) => {
-                    format!("ZooKeeper did not answer for a lease for {} s", PATIENCE.as_secs())
+                    format!("ZooKeeper did not answer a lease request for {} s", PATIENCE.as_secs())
                 }
             }),
         }

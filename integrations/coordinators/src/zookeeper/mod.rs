@@ -1,14 +1,13 @@
-//! ZooKeeper as a coordinator.
+//! Stores the cluster metadata in ZooKeeper.
 //!
-//! A key is a permanent znode with its value in an envelope. Its revision is ZooKeeper's number of
-//! the znode's last change. A compare-and-set is a write that names the version that was read. A
-//! lease is not the connection: it has a session of its own, and an ephemeral znode that lives with
-//! it. A key that is tied to a lease exists as long as the lease's znode does, and every change of
-//! the key checks that in the same transaction. Keys are not ephemeral znodes themselves: these
-//! begin again at version 0 each time, so a late write could hit the wrong one.
+//! A key is a persistent znode with its value in an envelope. Its revision is the znode's `mzxid`. A compare-and-set is
+//! a write conditional on the version that was read. A lease is independent of the node's connection: it has its own
+//! ZooKeeper session with an ephemeral znode. A key attached to a lease exists as long as the lease's znode does, and
+//! every change of the key checks that in the same transaction. Keys are not ephemeral themselves, because a recreated
+//! znode restarts at version 0, so a delayed write could hit the wrong one.
 //!
-//! One recursive watch tells which znodes changed, and each is read then. So a change that another
-//! one follows at once may not be told by itself; the last one always is.
+//! One recursive watch reports which znodes changed, and each of them is then read. Changes in quick succession may
+//! therefore be coalesced, but the last change is always reported.
 
 mod calls;
 mod engine;

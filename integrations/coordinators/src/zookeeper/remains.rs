@@ -1,7 +1,7 @@
-//! The znodes that deleted logs leave behind.
+//! Decides which tombstone znodes can be removed: those of the partitions of deleted logs.
 //!
-//! Other deleted keys keep their znodes, as a znode that is made again begins at version 0, and a late write could hit
-//! it. No log gets the number of a deleted one, so nothing depends on the keys of its partitions any more.
+//! Other deleted keys keep their znodes, because a recreated znode restarts at version 0 and a delayed write could hit
+//! it. Log numbers are never reused, so nothing depends on the keys of a deleted log's partitions.
 
 use waltz_core::cluster::{Logs, MetadataEntry, Name};
 

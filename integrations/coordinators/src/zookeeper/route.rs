@@ -1,5 +1,4 @@
-//! The route to the members: their addresses, the user that the client logs in as, and who may
-//! change the znodes that it makes.
+//! The connection settings for ZooKeeper: the members' addresses, the login, and the ACL of new znodes.
 
 use std::sync::Arc;
 

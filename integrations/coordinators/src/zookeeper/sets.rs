@@ -1,4 +1,4 @@
-//! Judges compare-and-sets by what is known of their keys.
+//! Evaluates a compare-and-set against the known state of its key: write the znode, answer at once, or read it again.
 
 use bytes::Bytes;
 use waltz_core::coordinator::{Key, LeaseId, Revision};

@@ -1,10 +1,8 @@
-//! A tunnel to a member, secured by TLS.
+//! A local TLS proxy between the ZooKeeper client and a member.
 //!
-//! The client speaks to a port of loopback, and the tunnel passes its bytes to the member through
-//! TLS: the same TLS as everywhere else, whose certificates change while it is in use. (The
-//! client's own would bring another cryptographic library, and could not say why a handshake
-//! failed.) Other users of this machine are turned away from the port: the system tells who owns a
-//! connection.
+//! The client connects to a loopback port, and the tunnel forwards its bytes through Waltz's own TLS, which reloads
+//! certificates at run time. (The client's built-in TLS would add a second cryptographic library, and could not report
+//! why a handshake failed.) The tunnel looks up who owns each connection, and rejects other local users.
 //!
 //! ```text
 //!  client ── 127.0.0.1 ──▶ tunnel ══ TLS ══▶ member
@@ -114,7 +112,7 @@ async fn pass(client: &mut TcpStream, member: &str, tls: &Tls) -> Result<(), Str
 /// Who was let in and is sent away without an answer has the wrong certificate, or none.
 fn turned_away(reason: &str) -> String {
     format!(
-        "it ended the connection after the TLS handshake, as for want of a certificate ({reason})"
+        "it ended the connection after the TLS handshake, possibly because it requires a client certificate ({reason})"
     )
 }
 
@@ -122,6 +120,6 @@ fn turned_away(reason: &str) -> String {
 fn check(client: &TcpStream) -> io::Result<()> {
     match (client.peer_addr()?, client.local_addr()?) {
         (SocketAddr::V4(peer), SocketAddr::V4(local)) if is_ours(peer, local)? => Ok(()),
-        (peer, _) => Err(io::Error::other(format!("{peer} is another user's"))),
+        (peer, _) => Err(io::Error::other(format!("{peer} belongs to another user"))),
     }
 }

@@ -1,9 +1,8 @@
-//! A session's view of its cluster's znodes, and of the changes that it has told.
+//! A session's cache of the cluster's znodes, and of the changes that it has reported to the node.
 //!
-//! A member answers, and tells of changes, in the order in which it sees them. So once everything
-//! that came before an answer was taken in, the leases are exactly those of that moment. A key's
-//! znode is only known as it was when it was read. Later replacements of it are counted, as nobody
-//! may be told that a key went with its lease when another lease already has it.
+//! A member sends responses and watch events in the order in which it sees them. So once all events before a response
+//! are processed, the cached leases are exact as of that response. A key's znode is only known as of its last read.
+//! Later changes to it are counted, so that a key is never reported as expired when another lease already owns it.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -13,7 +12,7 @@ use waltz_core::wire::FromCoordinator;
 use super::envelope::{Content, Entry, Envelope, Tie};
 use super::place::LeaseName;
 
-/// A moment, counted in the changes of keys that were told before it.
+/// A logical time: the number of key changes that were reported so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(super) struct ChangeCount(u64);
 

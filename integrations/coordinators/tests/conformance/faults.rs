@@ -1,4 +1,4 @@
-//! Tests faults of servers and nodes, and what becomes of leases then.
+//! Tests how leases behave when coordinator servers or nodes fail.
 
 use std::time::Duration;
 

@@ -69,7 +69,7 @@ async fn deleted_logs_leave_no_znodes() {
     logs.delete("drafts", drafts).expect("it is there");
 
     let mut node = Node::open(&address).await;
-    // This one stays, as all of a former release did.
+    // This one stays, as all did in older versions.
     come_and_go(&mut node, drafts, 0).await;
     node.write(&Name::Logs.key(), None, Some(MetadataEntry::Logs(logs).value()), None)
         .await

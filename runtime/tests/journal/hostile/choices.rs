@@ -1,4 +1,4 @@
-//! Choices that are taken from bytes.
+//! Derives a test's choices from a string of input bytes, such as a fuzzer's.
 
 /// Bytes that choices are taken from; when they are used up, every choice is the first one.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
-//! Forges segments: makes the checksums of changed ones right again, as far as their structure can
-//! still be followed. Then only the other checks stand between the bytes and the program.
+//! Recomputes the checksums of mutated segments, as far as their structure can still be parsed, so that the checks
+//! behind the checksums are tested.
 //!
-//! It is written from the headers of `waltz_core::journal`, not with the program's own code.
+//! It follows the format documentation in `waltz_core::journal`, and does not use the production encoder.
 
 use waltz_core::journal::{BLOCK_BYTES, SECTOR_BYTES};
 

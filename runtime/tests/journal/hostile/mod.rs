@@ -1,9 +1,9 @@
-//! Tests the program on bytes that nobody wrote. A small journal is changed as a random generator
-//! or a coverage-guided fuzzer tells, and then looked at, opened and read.
+//! Fuzzes journal recovery. A random generator or a coverage-guided fuzzer mutates a small journal, which is then
+//! inspected, opened and read.
 //!
-//! Two kinds of change have a verdict each. Damage leaves checksums as they are: no entry may be
-//! found that was not written, and none be missing in silence. A forgery makes checksums right
-//! again, to reach the code behind them: the program only has to end in order.
+//! There are two kinds of mutation. *Damage* leaves the checksums unchanged: recovery must neither invent an entry nor
+//! lose one silently. A *forgery* recomputes the checksums to reach the code behind them: that code only has to
+//! terminate cleanly.
 
 mod choices;
 mod forgery;

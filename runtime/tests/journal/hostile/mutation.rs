@@ -1,4 +1,4 @@
-//! The ways to change a journal's files.
+//! The mutations that the fuzz tests apply to a journal's files.
 
 use std::ops::Range;
 
@@ -64,7 +64,7 @@ fn fill(contents: &mut Contents, structure: &Structure, choices: &mut Choices<'_
     bytes[range].fill(with);
 }
 
-/// Copies a piece to where another one is, perhaps of another file.
+/// Copies one range of bytes over another, possibly in another file.
 fn splice(contents: &mut Contents, structure: &Structure, choices: &mut Choices<'_>) {
     let Some(from) = file(contents, choices) else { return };
     let piece = from[range(from.len(), structure, choices)].to_vec();

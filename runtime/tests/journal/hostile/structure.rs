@@ -1,4 +1,4 @@
-//! The structure of a sound journal: the places of its batches and seals.
+//! The structure of a valid journal: the places of its batches and seals.
 
 use std::ops::Range;
 
@@ -8,7 +8,7 @@ use waltz_runtime::journal::{Examiner, JournalError, examine};
 
 use crate::files::{Contents, Files};
 
-/// A batch of a sound journal.
+/// A batch of a valid journal.
 #[derive(Debug)]
 pub(super) struct Written {
     pub(super) segment: u32,
@@ -29,7 +29,7 @@ pub(super) struct Structure {
 impl Structure {
     pub(super) fn of(contents: &Contents) -> Self {
         let mut structure = Self::default();
-        examine(&mut Files::new(contents), &mut structure).expect("the journal is sound");
+        examine(&mut Files::new(contents), &mut structure).expect("the journal is valid");
         for batch in &mut structure.batches {
             batch.seal = seal(&contents[&segment_name(batch.segment)], batch.bytes.start);
         }

@@ -1,4 +1,4 @@
-//! The verdict on a program that has read changed files.
+//! The oracle of the fuzz tests: checks the outcome of reading a mutated journal.
 
 use std::ops::Range;
 
