@@ -1,7 +1,8 @@
-//! Values as bytes; `Request.java` and `Reply.java` are the other side. They are never stored.
+//! The encoding of requests and replies that cross JNI. `Request.java` and `Reply.java` implement the Java side. These
+//! bytes are never stored.
 //!
-//! A value is a tag and its content, big-endian. A request is the name of a call and its arguments. A reply is a
-//! byte that says how the call went, and a value.
+//! A value is a tag followed by its content, big-endian. A request is the name of a call followed by its arguments. A
+//! reply is a status byte followed by a value.
 
 use bytes::{Buf, Bytes};
 use waltz_bridge::{Arguments, Ended, Fault, Value, lock_kind_name, mark_number, micros};

@@ -1,4 +1,4 @@
-//! The table of Java's objects and calls. No number is given out twice.
+//! The handle table: maps the numbers that Java holds to native objects and calls. Handles are never reused.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};

@@ -1,7 +1,7 @@
-//! The native methods of `waltz.client.Native`: the objects of the bridge, for Java.
+//! The JNI methods of `waltz.client.Native`, which expose the bridge's objects to Java.
 //!
-//! Java knows objects by numbers, so one that was released is refused and never read. A request and its reply
-//! cross as one array of bytes each.
+//! Java refers to objects by numeric handles, so using a released object is an error and never reads freed memory. Each
+//! request and each reply crosses JNI as one byte array.
 
 mod codec;
 mod held;

@@ -24,12 +24,12 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
     /** A subclass that has its own {@link #applyTransaction(Transaction)} gets every transaction there. */
     private final boolean appliesOneByOne;
 
-    /** Keeps the marks in {@code waltz_marks}, as the other languages do. */
+    /** Stores the marks in the table {@code waltz_marks}, like the clients for other languages. */
     public AbstractClientCallbacksForJDBC(DataSource dataSource) {
         this(dataSource, new JdbcOptions());
     }
 
-    /** Keeps the marks in this table, which is created when it is first needed. */
+    /** Stores the marks in the named table, which is created on first use. */
     public AbstractClientCallbacksForJDBC(DataSource dataSource, String clientHighWaterMarkTableName) {
         this(dataSource, new JdbcOptions().table(clientHighWaterMarkTableName));
     }
@@ -46,9 +46,9 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
     }
 
     /**
-     * Changes rows, in the serializable database transaction that moves the mark. It may be called again, so it must
-     * do nothing else. The connection refuses {@code commit} and whatever else would end that transaction; savepoints
-     * are allowed.
+     * Updates the database for one transaction, inside the serializable database transaction that advances the mark.
+     * This method may be retried, so it must have no other side effects. The connection refuses {@code commit} and
+     * anything else that would end the database transaction; savepoints are allowed.
      */
     protected abstract void applyTransaction(Transaction transaction, Connection connection) throws SQLException;
 
@@ -62,8 +62,8 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
     }
 
     /**
-     * A connection that reads one state of the database, until it is closed. The log judges the builder's transaction
-     * by the mark of this state.
+     * Returns a connection that reads a consistent snapshot until it is closed. The snapshot's mark is passed to the
+     * builder, so changes that the snapshot lacks are checked for conflicts.
      */
     public Connection snapshot(TransactionBuilder builder) throws SQLException {
         MarksOperation operation =

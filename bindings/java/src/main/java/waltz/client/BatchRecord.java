@@ -5,11 +5,11 @@ import java.util.List;
 /**
  * One of several records that are appended as one transaction.
  *
- * @param header 32 bits that are the application's own
- * @param data its bytes
+ * @param header an application-defined 32-bit value
+ * @param data the record's payload
  */
 public record BatchRecord(int header, byte[] data) {
-    /** Writes and reads the data of such a transaction. */
+    /** Converts between a list of records and the data of one transaction. */
     public static final Serializer<List<BatchRecord>> BATCH = new Serializer<>() {
         @Override
         public byte[] serialize(List<BatchRecord> records) {

@@ -1,6 +1,6 @@
 package waltz.client;
 
-/** The client was closed, and nothing was appended. Connect anew. */
+/** The client was closed, and nothing was appended. Create a new client to continue. */
 public final class ClientClosedException extends WaltzClientRuntimeException {
     private static final long serialVersionUID = 1;
 

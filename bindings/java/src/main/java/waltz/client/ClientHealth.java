@@ -5,7 +5,7 @@ import java.util.Locale;
 import java.util.OptionalLong;
 
 /**
- * What a client knows about its connections and partitions at one moment. See {@link WaltzClient#getHealth}.
+ * A snapshot of the state of a client's connections and partitions. See {@link WaltzClient#getHealth}.
  *
  * @param healthy whether the client is connected and every mounted partition is {@link State#READY}
  * @param connected whether some node answers
@@ -32,7 +32,7 @@ public record ClientHealth(boolean healthy, boolean connected, String problem, L
         READY,
         /** The next transaction fails to apply, is left to a newer instance, or takes too long. */
         STALLED,
-        /** The feed has ended for good, for example because the log was trimmed too far. */
+        /** The feed has stopped permanently, for example because unapplied transactions were trimmed. */
         ENDED
     }
 

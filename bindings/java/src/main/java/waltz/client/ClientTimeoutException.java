@@ -1,6 +1,6 @@
 package waltz.client;
 
-/** The time was up, and nothing was appended. The message says what stood in the way. */
+/** The call timed out, and nothing was appended. The message gives the cause of the delay. */
 public final class ClientTimeoutException extends UnavailableException {
     private static final long serialVersionUID = 1;
 

@@ -4,7 +4,7 @@ import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Semaphore;
 
-/** The {@link TransactionContext}s of a client that are under way. */
+/** Tracks a client's in-flight {@link TransactionContext}s, and limits their number per partition. */
 final class Contexts {
     private final Map<Long, TransactionContext> byNumber = new ConcurrentHashMap<>();
     private final Map<Integer, Semaphore> room = new ConcurrentHashMap<>();

@@ -1,12 +1,13 @@
 package waltz.client;
 
 /**
- * Computes a transaction, as often as it takes. So it must do nothing but read and decide.
+ * Computes a transaction from the application's state. The client executes it again after each conflict, so it must
+ * have no side effects.
  *
- * @param <T> what it tells its caller
+ * @param <T> the type of the value that is returned to the submitter
  */
 @FunctionalInterface
 public interface Decision<T> {
-    /** Declines, unless it sets something in the builder. */
+    /** Sets the transaction in the builder. If nothing is set, the decision declines and nothing is appended. */
     T decide(TransactionBuilder builder) throws Exception;
 }

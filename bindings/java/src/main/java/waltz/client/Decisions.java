@@ -5,7 +5,7 @@ import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicReference;
 
-/** Submits {@link Decision}s, and turns their ends into {@link Decided} results. */
+/** Submits {@link Decision}s, and converts their outcomes to {@link Decided} results. */
 final class Decisions {
     private final Submissions submissions;
 
@@ -13,11 +13,11 @@ final class Decisions {
         this.submissions = submissions;
     }
 
-    <T> CompletableFuture<Decided<T>> submit(int partition, Patience patience, Decision<T> decision) {
+    <T> CompletableFuture<Decided<T>> submit(int partition, CallLimits limits, Decision<T> decision) {
         AtomicReference<T> value = new AtomicReference<>();
         Submission submission;
         try {
-            submission = submissions.submitDecision(partition, patience, codeOf(decision, value));
+            submission = submissions.submitDecision(partition, limits, codeOf(decision, value));
         } catch (WaltzClientRuntimeException | IllegalArgumentException error) {
             return CompletableFuture.failedFuture(error);
         }
@@ -38,10 +38,10 @@ final class Decisions {
         return decided;
     }
 
-    <T> Decided<T> submitAndWait(int partition, Patience patience, Decision<T> decision) {
+    <T> Decided<T> submitAndWait(int partition, CallLimits limits, Decision<T> decision) {
         AtomicReference<T> value = new AtomicReference<>();
         Submission.Code code = codeOf(Objects.requireNonNull(decision, "the decision"), value);
-        Submission submission = submissions.submitDecision(partition, patience, execution -> {
+        Submission submission = submissions.submitDecision(partition, limits, execution -> {
             boolean appends = code.execute(execution);
             if (appends && submissions.deadlocks.applies(partition)) {
                 throw Deadlocks.inCallback(partition, ". Nothing was appended");

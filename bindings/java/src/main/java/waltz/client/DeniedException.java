@@ -1,6 +1,6 @@
 package waltz.client;
 
-/** The token or certificate lacks the role. */
+/** Access was denied: the client's token or certificate does not grant the required role. */
 public final class DeniedException extends RefusedException {
     private static final long serialVersionUID = 1;
 

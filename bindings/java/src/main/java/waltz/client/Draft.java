@@ -9,8 +9,8 @@ import java.util.Map;
 import java.util.Objects;
 
 /**
- * A transaction that is not in the log yet. Its methods change it, and return it. Several threads may add labels,
- * locks and conditions at once.
+ * A transaction to be appended. The methods modify this draft and return it for chaining. Several threads may add
+ * labels, locks and conditions concurrently.
  */
 public final class Draft {
     private static final int ROOM_BESIDE_DATA = 32;
@@ -25,62 +25,63 @@ public final class Draft {
     private Collection<Match> unless;
     private Long at;
 
-    /** A transaction with this data. */
+    /** Creates a draft with the given data. */
     public Draft(byte[] data) {
         data(data);
     }
 
-    /** A transaction with a text as its data, in UTF-8. */
+    /** Creates a draft whose data is the UTF-8 encoding of a string. */
     public Draft(String text) {
         this(Serializer.UTF_8.serialize(text));
     }
 
-    /** Sets 32 bits that are the application's own. Readers see them without loading the data. */
+    /** Sets the header, an application-defined 32-bit value. Readers see it without loading the data. */
     public Draft header(int bits) {
         header = bits;
         return this;
     }
 
-    /** Names what it says, such as "deposited". */
+    /** Sets the event name, such as "deposited". Queries can filter by it. */
     public Draft event(String name) {
         event = name;
         return this;
     }
 
-    /** Sets a text beside the data, such as the {@code traceparent} of a trace. */
+    /** Sets a label: a named string that is stored with the data, such as a {@code traceparent}. */
     public synchronized Draft label(String name, String text) {
         labels = labels == null ? new LinkedHashMap<>() : labels;
         labels.put(name, text);
         return this;
     }
 
-    /** Depends on a lock, and changes it. */
+    /** Adds a write lock. The append conflicts if the lock changed after the mark, and otherwise changes it. */
     public synchronized Draft writeLock(PartitionLocalLock lock) {
         writeLocks = with(writeLocks, lock);
         return this;
     }
 
-    /** Depends on a lock: there is a conflict if it was changed since the mark. */
+    /** Adds a read lock. The append conflicts if the lock changed after the mark, and does not change it. */
     public synchronized Draft readLock(PartitionLocalLock lock) {
         readLocks = with(readLocks, lock);
         return this;
     }
 
-    /** Changes a lock without depending on it. */
+    /** Adds an append lock. The append changes the lock, but does not check it for conflicts. */
     public synchronized Draft appendLock(PartitionLocalLock lock) {
         appendLocks = with(appendLocks, lock);
         return this;
     }
 
-    /** Conflicts with every transaction since the mark that matches. */
+    /** Adds a condition: the append conflicts if any transaction after the mark matches. */
     public synchronized Draft unless(Match match) {
         unless = with(unless, match);
         return this;
     }
 
     /**
-     * Names the mark of the state that it was computed from, replacing an earlier one. By default that is what the
-     * client has applied. A decision that reads several states calls {@link TransactionBuilder#computedAt} for each.
+     * Sets the mark of the state from which the transaction was computed, replacing any earlier value. The default is
+     * the mark that the client has applied. A decision that reads several states calls
+     * {@link TransactionBuilder#computedAt} for each.
      */
     public Draft at(long mark) {
         at = mark;
@@ -129,9 +130,9 @@ public final class Draft {
         labels = other.labels;
     }
 
-    Request toAppend(int partition, Patience patience, Map<String, String> trace) {
+    Request toAppend(int partition, CallLimits limits, Map<String, String> trace) {
         Request request = new Request("append", data.length + ROOM_BESIDE_DATA).putNumber(partition).put(at);
-        return putInto(request.put(patience.timeout()).put(patience.retries()), trace);
+        return putInto(request.put(limits.timeout()).put(limits.retries()), trace);
     }
 
     /** The answer of an execution. */

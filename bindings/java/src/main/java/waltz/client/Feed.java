@@ -10,7 +10,10 @@ import java.util.Set;
 import java.util.TreeMap;
 import java.util.concurrent.TimeoutException;
 
-/** Committed transactions, in the order of each partition. One thread reads it, and any may close it. */
+/**
+ * A subscription to committed transactions, ordered within each partition. Only one thread may read a feed, but any
+ * thread may close it.
+ */
 public final class Feed implements Iterable<Transaction>, AutoCloseable {
     private final Request next = Request.of("next");
     private final Handle feed;
@@ -29,7 +32,7 @@ public final class Feed implements Iterable<Transaction>, AutoCloseable {
         this.open = open;
     }
 
-    /** Goes on where the last one has stopped. Its {@code hasNext} waits. */
+    /** Returns an iterator that continues at the feed's current position. Its {@code hasNext} blocks. */
     @Override
     public Iterator<Transaction> iterator() {
         return new Iterator<>() {
@@ -48,7 +51,10 @@ public final class Feed implements Iterable<Transaction>, AutoCloseable {
         };
     }
 
-    /** Waits for transactions, and gives all that are ready: none after the timeout, null once the feed has ended. */
+    /**
+     * Waits for transactions and returns all that are ready. Returns an empty list on timeout, and null once the feed
+     * has ended.
+     */
     public List<Transaction> poll(Duration timeout) {
         if (!fill(timeout)) {
             return null;
@@ -58,7 +64,7 @@ public final class Feed implements Iterable<Transaction>, AutoCloseable {
         return all;
     }
 
-    /** How far each partition was given out. Another feed can go on after this. */
+    /** Returns the position up to which each partition was delivered. A new feed can resume after these. */
     public synchronized Map<Integer, Position> positions() {
         Map<Integer, Position> positions =
             endedAt == null ? Position.byPartition(feed.ask("positions")) : new TreeMap<>(endedAt);
@@ -69,7 +75,7 @@ public final class Feed implements Iterable<Transaction>, AutoCloseable {
         return positions;
     }
 
-    /** Ends the feed, also for whoever waits in it. */
+    /** Closes the feed, and wakes a thread that is waiting for it. */
     @Override
     public void close() {
         isClosed = true;

@@ -7,7 +7,10 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 
-/** What a {@link Feed} reads. By default all, from the beginning and for ever. Its methods change and return it. */
+/**
+ * Selects what a {@link Feed} reads. By default a feed delivers every transaction from the start of the log, and then
+ * waits for new ones. The methods modify this object and return it for chaining.
+ */
 public final class FeedOptions {
     private final Integer partition;
     /** A list of positions, microseconds since 1970, or null for the end. */
@@ -25,20 +28,20 @@ public final class FeedOptions {
         return new FeedOptions(partitionId);
     }
 
-    /** Reads all partitions, also those that are added later. */
+    /** Reads all partitions, including those that are added later. */
     public static FeedOptions allPartitions() {
         return new FeedOptions(null);
     }
 
-    /** Begins after a mark of its one partition. */
+    /** Starts after a mark. Only valid for a feed of one partition. */
     public FeedOptions after(long mark) {
         if (partition == null) {
-            throw new IllegalStateException("a feed of all partitions begins after a position for each of them");
+            throw new IllegalStateException("a feed of all partitions needs a map of positions, not a single mark");
         }
         return after(Map.of(partition, new Position(mark, null)));
     }
 
-    /** Goes on where a feed or consumer was. Partitions that are left out are read from their beginning. */
+    /** Resumes after the positions of a feed or consumer. Omitted partitions are read from their start. */
     public FeedOptions after(Map<Integer, Position> positions) {
         List<List<?>> told = new ArrayList<>();
         positions.forEach((one, position) -> told.add(Arrays.asList(one, position.mark(), position.log())));
@@ -46,31 +49,31 @@ public final class FeedOptions {
         return this;
     }
 
-    /** Begins with the first transaction from a time on. */
+    /** Starts with the first transaction that was committed at or after the given time. */
     public FeedOptions since(Instant time) {
         beginning = ChronoUnit.MICROS.between(Instant.EPOCH, time);
         return this;
     }
 
-    /** Begins after what is committed when the feed is opened. */
+    /** Skips all transactions that are already committed when the feed is opened. */
     public FeedOptions fromEnd() {
         beginning = null;
         return this;
     }
 
-    /** Ends with what is committed now. */
+    /** Stops at the current end of the log, instead of waiting for new transactions. */
     public FeedOptions untilNow() {
         untilNow = true;
         return this;
     }
 
-    /** Loads the data of a transaction when it is asked for. */
+    /** Loads a transaction's data only when the application accesses it. */
     public FeedOptions lazy() {
         lazy = true;
         return this;
     }
 
-    /** Gives only what matches one of these. */
+    /** Delivers only the transactions that match at least one of the alternatives. */
     public FeedOptions matching(Match... alternatives) {
         query = List.of(alternatives);
         return this;

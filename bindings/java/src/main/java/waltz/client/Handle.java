@@ -3,7 +3,7 @@ package waltz.client;
 import java.time.Duration;
 import java.util.concurrent.TimeoutException;
 
-/** An object of the native library. Once it is released, its calls fail as closed. */
+/** A handle to an object of the native library. After its release, calls throw {@link ClientClosedException}. */
 record Handle(long number) {
     private static final Runnable NO_CHECK = () -> { };
 
@@ -51,14 +51,14 @@ record Handle(long number) {
     }
 
     /** As {@link #ask}, at most so long; null is for ever. */
-    Object askWithin(Duration patience, Request request) throws TimeoutException {
-        return await(patience, request, NO_CHECK);
+    Object askWithin(Duration timeout, Request request) throws TimeoutException {
+        return await(timeout, request, NO_CHECK);
     }
 
-    private Object await(Duration patience, Request request, Runnable check) throws TimeoutException {
+    private Object await(Duration timeout, Request request, Runnable check) throws TimeoutException {
         long began = System.nanoTime();
         boolean isVirtual = VirtualThreads.isCurrent();
-        Reply reply = new Reply(Native.ask(number, request.bytes(), isVirtual ? 0 : left(patience, began)));
+        Reply reply = new Reply(Native.ask(number, request.bytes(), isVirtual ? 0 : left(timeout, began)));
         if (!reply.isUnfinished()) {
             return reply.result();
         }
@@ -66,7 +66,7 @@ record Handle(long number) {
         try {
             while (!Thread.currentThread().isInterrupted()) {
                 check.run();
-                long left = left(patience, began);
+                long left = left(timeout, began);
                 byte[] ended = isVirtual ? VirtualThreads.resume(call, left) : Native.resume(call, left);
                 if (ended != null) {
                     return new Reply(ended).result();
@@ -102,7 +102,7 @@ record Handle(long number) {
         Native.release(number);
     }
 
-    private static long left(Duration patience, long began) {
-        return patience == null ? Long.MAX_VALUE : Request.micros(patience) - (System.nanoTime() - began) / 1000;
+    private static long left(Duration timeout, long began) {
+        return timeout == null ? Long.MAX_VALUE : Request.micros(timeout) - (System.nanoTime() - began) / 1000;
     }
 }

@@ -3,10 +3,10 @@ package waltz.client;
 import java.util.List;
 
 /**
- * What a query has found.
+ * The result of {@link WaltzClient#history}.
  *
- * @param transactions those that match, oldest first
- * @param mark they are complete up to here
+ * @param transactions the matching transactions, oldest first
+ * @param mark the mark up to which the list is complete
  */
 public record History(List<Transaction> transactions, long mark) {
 }

@@ -1,10 +1,13 @@
 package waltz.client;
 
-/** The transaction was sent, and given up before its answer came. Don't simply append it again. */
+/**
+ * The transaction was sent, but the client stopped waiting before the reply arrived, so it may have committed.
+ * Appending it again could create a duplicate: check with {@link WaltzClient#outcomeOf} first.
+ */
 public final class InDoubtException extends WaltzClientRuntimeException {
     private static final long serialVersionUID = 1;
 
-    /** {@link WaltzClient#outcomeOf} tells by this what became of it. It can be stored. Null after an interrupt. */
+    /** Identifies the attempt for {@link WaltzClient#outcomeOf}, and can be stored. Null after an interrupt. */
     public final String attempt;
 
     InDoubtException(String message, String attempt) {

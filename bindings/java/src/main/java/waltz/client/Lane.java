@@ -44,7 +44,7 @@ final class Lane {
         });
     }
 
-    /** Whether one of the lane's partitions stands still until the current callback returns. */
+    /** Whether one of the lane's partitions is stalled until the current callback returns. */
     boolean holdsUpPartition() {
         return unanswered.get() > 0;
     }

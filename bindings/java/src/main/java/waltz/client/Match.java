@@ -3,10 +3,10 @@ package waltz.client;
 import java.util.List;
 
 /**
- * An alternative of a query. A transaction matches if it has any of the events, and changes all of the locks.
+ * One alternative of a query. A transaction matches if it has any of the event names and changes all of the locks.
  *
- * @param events none stands for all
- * @param locks those that it has to change
+ * @param events the event names; an empty list matches any event
+ * @param locks the locks that the transaction must change
  */
 public record Match(List<String> events, List<PartitionLocalLock> locks) {
     /** Copies the lists. */
@@ -15,7 +15,7 @@ public record Match(List<String> events, List<PartitionLocalLock> locks) {
         locks = List.copyOf(locks);
     }
 
-    /** Transactions that change a lock, and have one of these events if any is named. */
+    /** Matches transactions that change the lock and, if event names are given, have one of them. */
     public static Match of(PartitionLocalLock lock, String... events) {
         return new Match(List.of(events), List.of(lock));
     }

@@ -6,7 +6,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.StandardCopyOption;
 
-/** The native library, which the jar has inside. {@code native/src/lib.rs} describes its methods. */
+/** Loads the native library from the jar, and declares the JNI methods of {@code native/src/lib.rs}. */
 final class Native {
     private static final String FILE = Platform.LIBRARY_FILE;
 
@@ -64,7 +64,7 @@ final class Native {
 
     private static UnsatisfiedLinkError unloadable(Throwable cause) {
         UnsatisfiedLinkError error = new UnsatisfiedLinkError("the native library of Waltz can't be loaded: " + cause
-            + "; -Dwaltz.tmpdir names another folder to unpack it to, from which programs may run");
+            + "; set -Dwaltz.tmpdir to a writable directory that is not mounted noexec");
         error.initCause(cause);
         return error;
     }

@@ -1,6 +1,6 @@
 package waltz.client;
 
-/** The mark is of another log, or beyond the end of this one. Find out where it is from. */
+/** The mark belongs to another log, or lies beyond the end of this log. Check which log the state was built from. */
 public final class OtherLogException extends WaltzClientRuntimeException {
     private static final long serialVersionUID = 1;
 

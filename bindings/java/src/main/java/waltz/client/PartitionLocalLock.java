@@ -4,23 +4,26 @@ import java.util.List;
 import java.util.Objects;
 import java.util.UUID;
 
-/** A fact that transactions of one partition depend on or change, named by a word and a number or key. */
+/**
+ * A conflict key within one partition, made of a name and a number or key. A transaction lists the locks that it
+ * depends on or changes. Locks are never held: the server only checks them when the transaction is appended.
+ */
 public class PartitionLocalLock {
     private final String name;
     private final long id;
     private final String key;
 
-    /** The lock {@code name:id}, such as that of account 7. */
+    /** Creates the lock {@code name:id}, such as {@code account:7}. */
     public PartitionLocalLock(String name, long id) {
         this(name, id, null);
     }
 
-    /** The lock {@code name=key}, such as that of the user "ada". */
+    /** Creates the lock {@code name=key}, such as {@code user=ada}. */
     public PartitionLocalLock(String name, String key) {
         this(name, 0, Objects.requireNonNull(key, "the key of a lock"));
     }
 
-    /** The lock whose key is the UUID's canonical text. Other languages use the same key. */
+    /** Creates a lock whose key is the UUID's canonical string, as the clients for other languages do. */
     public PartitionLocalLock(String name, UUID key) {
         this(name, Objects.requireNonNull(key, "the key of a lock").toString());
     }
@@ -35,12 +38,12 @@ public class PartitionLocalLock {
         return name;
     }
 
-    /** Its number; 0 where it has a key. */
+    /** Returns the lock's number, or 0 if the lock has a string or UUID key. */
     public long getId() {
         return id;
     }
 
-    /** The 64 bits by which the log knows it. All languages agree on them. */
+    /** Returns the 64-bit hash that identifies the lock in the log. It is the same in all languages. */
     public final long hash() {
         return Native.LIBRARY.askNumber("lock", this);
     }

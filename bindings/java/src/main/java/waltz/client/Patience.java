@@ -3,17 +3,22 @@ package waltz.client;
 import java.time.Duration;
 
 /**
- * How long and how often a call may try.
+ * The original name of {@link CallLimits}. Every call accepts both types; prefer {@code CallLimits} in new code.
  *
- * @param timeout null is for ever
- * @param retries null: a decision is executed as often as it takes, and a single append is not sent again
+ * @param timeout see {@link CallLimits#timeout()}
+ * @param retries see {@link CallLimits#retries()}
  */
 public record Patience(Duration timeout, Integer retries) {
-    /** What calls have that name none. */
+    /** The equivalent of {@link CallLimits#DEFAULT}. */
     public static final Patience DEFAULT = new Patience(null, null);
 
-    /** Gives up after this long. */
+    /** The equivalent of {@link CallLimits#of}. */
     public static Patience of(Duration timeout) {
         return new Patience(timeout, null);
+    }
+
+    /** Returns the same timeout and retry limit as {@link CallLimits}. */
+    public CallLimits toCallLimits() {
+        return new CallLimits(timeout, retries);
     }
 }

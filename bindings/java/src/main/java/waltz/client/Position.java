@@ -5,13 +5,13 @@ import java.util.Map;
 import java.util.TreeMap;
 
 /**
- * A mark with the id of its log. Whoever stores both is never fed another log.
+ * A mark together with the id of its log. Storing both lets the client refuse to resume on a different log.
  *
  * @param mark the id of the last transaction, or -1
- * @param log null where it is not known
+ * @param log the id of the log, or null if it is unknown
  */
 public record Position(long mark, String log) {
-    /** Before the first transaction of any log. */
+    /** The position before the first transaction of any log. */
     public static final Position NOTHING = new Position(-1, null);
 
     /** Reads lists of a partition, a mark and a log. */

@@ -1,6 +1,6 @@
 package waltz.client;
 
-/** The request is wrong or over a limit. Trying again does not help. */
+/** The request is invalid or exceeds a limit. Retrying does not help. */
 public class RefusedException extends WaltzClientRuntimeException {
     private static final long serialVersionUID = 1;
 

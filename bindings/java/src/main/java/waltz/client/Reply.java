@@ -6,7 +6,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.OptionalLong;
 
-/** Reads what {@code native/src/codec.rs} says of a call. */
+/** Decodes a reply from {@code native/src/codec.rs} into a result or an exception. */
 final class Reply {
     private static final byte TRANSACTIONS = 5;
     private static final byte OBJECT = 6;

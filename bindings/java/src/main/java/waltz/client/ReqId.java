@@ -2,7 +2,10 @@ package waltz.client;
 
 import java.util.Objects;
 
-/** Names the attempt that appended a transaction. Its numbers have 64 bits, of which the lower 32 are shown. */
+/**
+ * Identifies the attempt that appended a transaction, like Kafka's producer id and sequence number. The client id,
+ * generation and sequence number have 64 bits, of which the accessors return the lower 32.
+ */
 public final class ReqId {
     private final long client;
     private final long generation;
@@ -16,27 +19,27 @@ public final class ReqId {
         this.sequence = sequence;
     }
 
-    /** What {@link WaltzClient#clientId} of its client says. */
+    /** Returns the {@link WaltzClient#clientId} of the client that appended the transaction. */
     public int clientId() {
         return (int) client;
     }
 
-    /** Grows as the partition gets other servers. */
+    /** Returns the partition's generation, which increases when the partition's server changes. */
     public int generation() {
         return (int) generation;
     }
 
-    /** The partition. */
+    /** Returns the partition of the transaction. */
     public int partitionId() {
         return partition;
     }
 
-    /** Counts the client's attempts in the partition. */
+    /** Returns the sequence number of the attempt among the client's attempts in this partition. */
     public int seqNum() {
         return (int) sequence;
     }
 
-    /** As {@link #equals}. */
+    /** Equivalent to {@link #equals}. */
     public boolean eq(ReqId other) {
         return equals(other);
     }

@@ -9,7 +9,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
 
-/** A call's name and arguments as bytes. {@code native/src/codec.rs} reads them. */
+/** Encodes a call's name and arguments for {@code native/src/codec.rs}. */
 final class Request {
     static final byte NOTHING = 0;
     static final byte NUMBER = 1;

@@ -3,12 +3,12 @@ package waltz.client;
 import java.nio.charset.StandardCharsets;
 
 /**
- * Turns values into the data of transactions, and back.
+ * Converts values to and from transaction data.
  *
- * @param <T> the values
+ * @param <T> the type of the values
  */
 public interface Serializer<T> {
-    /** Texts as UTF-8. */
+    /** Encodes strings as UTF-8. */
     Serializer<String> UTF_8 = new Serializer<>() {
         @Override
         public byte[] serialize(String data) {
@@ -21,9 +21,9 @@ public interface Serializer<T> {
         }
     };
 
-    /** The bytes of a value. */
+    /** Encodes a value. */
     byte[] serialize(T data);
 
-    /** The value of bytes. */
+    /** Decodes a value. */
     T deserialize(byte[] bytes);
 }

@@ -4,7 +4,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 
-/** A context or decision that was submitted. It is executed whenever the native client says so. */
+/** Drives one submitted context or decision: executes it whenever the native client requests that. */
 final class Submission {
     private final Submissions all;
     private final Handle submitted;

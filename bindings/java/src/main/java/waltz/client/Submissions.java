@@ -36,19 +36,19 @@ final class Submissions {
         return numbers.incrementAndGet();
     }
 
-    Submission submitDecision(int partition, Patience patience, Submission.Code code) {
-        return submit(nextNumber(), false, partition, patience, code);
+    Submission submitDecision(int partition, CallLimits limits, Submission.Code code) {
+        return submit(nextNumber(), false, partition, limits, code);
     }
 
     /** The client's tasks report under the number when the context is committed and applied. */
     Submission submitContext(long number, int partition, Submission.Code code) {
-        return submit(number, true, partition, Patience.DEFAULT, code);
+        return submit(number, true, partition, CallLimits.DEFAULT, code);
     }
 
-    private Submission submit(long number, boolean isContext, int partition, Patience patience, Submission.Code code) {
+    private Submission submit(long number, boolean isContext, int partition, CallLimits limits, Submission.Code code) {
         deadlocks.checkAppend(partition);
         Map<String, String> trace = tracing.capture();
-        Handle submitted = (Handle) client.ask("submit", partition, patience.timeout(), patience.retries(),
+        Handle submitted = (Handle) client.ask("submit", partition, limits.timeout(), limits.retries(),
             isContext ? number : null, isContext ? orderKey() : null);
         Submission submission = new Submission(this, submitted, number, isContext, partition, code, trace);
         pending.add(submission);

@@ -3,7 +3,7 @@ package waltz.client;
 import java.util.Collections;
 import java.util.List;
 
-/** Gives the tasks of a client to the application. Those of one partition are done in order. */
+/** Fetches callback tasks and log lines from the native client, and runs each partition's tasks in order. */
 final class Tasks implements Runnable {
     private static final int APPLIED_AT_ONCE = 256;
 

@@ -2,7 +2,7 @@ package waltz.client;
 
 import java.util.Map;
 
-/** A cluster within a test: the machines that run in production, without sockets and disks. */
+/** An in-process cluster for tests. It runs the production state machines without sockets or disks. */
 public final class TestCluster implements AutoCloseable {
     private static final int PARTITIONS = 4;
 
@@ -13,42 +13,42 @@ public final class TestCluster implements AutoCloseable {
         this(PARTITIONS, 1);
     }
 
-    /** Starts so many nodes, each of which keeps every partition. */
+    /** Starts the given number of nodes, each with a replica of every partition. */
     public TestCluster(int partitions, int nodes) {
         cluster = (Handle) Native.LIBRARY.ask("test_cluster", partitions, nodes);
     }
 
-    /** The settings of a client of this cluster. It heeds no variables. */
+    /** Returns the settings for a client of this cluster. That client ignores environment variables. */
     public WaltzClientConfig config() {
         return config(Map.of());
     }
 
-    /** The same, with more settings. */
+    /** Like {@link #config()}, with additional settings. */
     public WaltzClientConfig config(Map<?, ?> configValues) {
         return new WaltzClientConfig("", configValues, cluster);
     }
 
-    /** Loses so many of the next appends: contexts are executed again, single appends fail. */
+    /** Drops the next {@code count} appends. Contexts are executed again, and plain appends fail. */
     public void loseAppends(int count) {
         cluster.ask("lose_appends", count);
     }
 
-    /** Has so many of the next appends meet a conflict, once their partition has a transaction. */
+    /** Rejects the next {@code count} appends to non-empty partitions with a conflict. */
     public void failLocks(int count) {
         cluster.ask("fail_locks", count);
     }
 
-    /** Feeds clients nothing, so that they don't learn what becomes of their appends. */
+    /** Pauses all feeds, so that clients do not learn the outcomes of their appends. */
     public void suspendFeeds() {
         cluster.ask("suspend_feeds");
     }
 
-    /** Gives clients what was held back, and all that follows. */
+    /** Resumes the feeds, starting with the transactions that were held back. */
     public void resumeFeeds() {
         cluster.ask("resume_feeds");
     }
 
-    /** Breaks the connections of all clients, which connect again by themselves. */
+    /** Breaks all client connections. The clients reconnect automatically. */
     public void dropConnections() {
         cluster.ask("drop_connections");
     }
@@ -68,7 +68,7 @@ public final class TestCluster implements AutoCloseable {
         cluster.ask("start_nodes");
     }
 
-    /** Ends the cluster and its thread. */
+    /** Stops the cluster and its thread. */
     @Override
     public void close() {
         try {

@@ -8,7 +8,7 @@ import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 
-/** The threads of a client. They are daemons, so they keep no program from ending. */
+/** Creates and stops a client's threads. They are daemon threads, so they do not prevent the JVM from exiting. */
 final class Threads {
     static final System.Logger LOG = System.getLogger("waltz");
 

@@ -9,9 +9,9 @@ import java.util.Map;
 
 /** A committed transaction. */
 public final class Transaction {
-    /** The attempt that appended it. */
+    /** Identifies the attempt that appended this transaction. */
     public final ReqId reqId;
-    /** Its place in its partition. */
+    /** The transaction's position in its partition, counted from 0. */
     public final long transactionId;
 
     private final int header;
@@ -47,8 +47,8 @@ public final class Transaction {
     }
 
     /**
-     * Makes a transaction for a test of callbacks, as if the draft had been committed now. It needs no cluster, and
-     * the draft's conditions are not checked.
+     * Creates a transaction for a unit test of callbacks, as if the draft had been committed now. No cluster is needed,
+     * and the draft's conditions are not checked.
      */
     public static Transaction of(int partitionId, long transactionId, Draft draft) {
         long now = ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
@@ -66,22 +66,22 @@ public final class Transaction {
         return transactions;
     }
 
-    /** Its partition. */
+    /** Returns the partition of the transaction. */
     public int getPartitionId() {
         return reqId.partitionId();
     }
 
-    /** 32 bits that are the application's own. */
+    /** Returns the header, an application-defined 32-bit value. */
     public int getHeader() {
         return header;
     }
 
-    /** The name of its event, or null. */
+    /** Returns the event name, or null if there is none. */
     public String getEvent() {
         return event;
     }
 
-    /** The texts beside its data, by name. */
+    /** Returns the labels: named strings that are stored with the data. */
     public Map<String, String> getLabels() {
         Map<String, String> named = new LinkedHashMap<>();
         for (int index = 0; index < labels.size(); index += 2) {
@@ -90,7 +90,7 @@ public final class Transaction {
         return named;
     }
 
-    /** Its locks. */
+    /** Returns the transaction's write, read and append locks. */
     public List<Lock> getLocks() {
         List<Lock> named = new ArrayList<>();
         for (int index = 0; index < locks.size(); index += 2) {
@@ -99,17 +99,17 @@ public final class Transaction {
         return named;
     }
 
-    /** The mark of the state that it was computed from. */
+    /** Returns the mark of the state from which the transaction was computed. */
     public long getComputedAt() {
         return computedAt;
     }
 
-    /** When it was committed. Null for what the first release stored. */
+    /** Returns the commit time, or null for a transaction that was written by 0.1.0 (01b2313). */
     public Instant getTime() {
         return micros < 0 ? null : Instant.EPOCH.plus(micros, ChronoUnit.MICROS);
     }
 
-    /** Its data, which is not copied. That of a lazy feed is loaded now, and the thread waits. */
+    /** Returns the data without copying it. With a lazy feed, the first call blocks while the data is fetched. */
     public byte[] getData() {
         if (fed != null) {
             return fed;
@@ -120,15 +120,15 @@ public final class Transaction {
         return loaded;
     }
 
-    /** The value of its data. */
+    /** Deserializes and returns the data. */
     public <T> T getTransactionData(Serializer<T> serializer) {
         return serializer.deserialize(getData());
     }
 
     /**
-     * Makes the trace context that it was appended in current, until the scope is closed. Readers of a feed and
-     * callbacks that override {@link WaltzClientCallbacks#applySome} call this for each transaction. It does nothing
-     * if the client has no {@link Tracing}, or if this thread has activated the context already.
+     * Activates the trace context in which this transaction was appended, until the scope is closed. Feed readers and
+     * callbacks that override {@link WaltzClientCallbacks#applySome} should call this for each transaction. It does
+     * nothing if the client has no {@link Tracing}, or if this thread has already activated the context.
      */
     public Tracing.Scope activateTrace() {
         Tracing.Scope scope = tracedOn == Thread.currentThread() ? SafeTracing.NO_SCOPE : source.tracing.activate(this);

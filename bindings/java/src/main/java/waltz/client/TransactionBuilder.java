@@ -3,34 +3,35 @@ package waltz.client;
 import java.util.List;
 
 /**
- * Takes what one execution of a context or decision computes. Locks, conditions and marks accumulate: no call removes
- * one that was set before. After the execution has returned, the setters throw {@link IllegalStateException}.
+ * Collects the transaction that one execution of a context or decision computes. Locks, conditions and marks
+ * accumulate: no call removes an earlier one. After the execution has returned, the setters throw
+ * {@link IllegalStateException}.
  */
 public interface TransactionBuilder {
     /** Replaces the data, header, event and labels by those of a draft, and adds its locks, conditions and mark. */
     void set(Draft draft);
 
-    /** Sets 32 bits that are the application's own. */
+    /** Sets the header, an application-defined 32-bit value. */
     void setHeader(int header);
 
     /** Sets the data to a serialized value. */
     <T> void setTransactionData(T transactionData, Serializer<T> serializer);
 
-    /** Adds locks that it depends on, and changes. */
+    /** Adds write locks, which the transaction both depends on and changes. */
     void setWriteLocks(List<PartitionLocalLock> partitionLocalLocks);
 
-    /** Adds locks that it depends on, and leaves as they are. */
+    /** Adds read locks, which the transaction depends on but does not change. */
     void setReadLocks(List<PartitionLocalLock> partitionLocalLocks);
 
-    /** Adds locks that it changes without depending on them. */
+    /** Adds append locks, which the transaction changes but does not depend on. */
     void setAppendLocks(List<PartitionLocalLock> partitionLocalLocks);
 
-    /** The partition that the transaction is for. */
+    /** Returns the partition to which the transaction will be appended. */
     int getPartitionId();
 
-    /** What the client had applied before this execution. The locks are checked against it. */
+    /** Returns the mark that the client had applied before this execution. Locks are checked against this mark. */
     long getHighWaterMark();
 
-    /** Names the mark of a state that was read. The oldest of all marks counts. */
+    /** Reports the mark of a state that the decision has read. Locks are checked against the oldest mark. */
     void computedAt(long mark);
 }

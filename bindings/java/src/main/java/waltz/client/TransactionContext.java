@@ -1,43 +1,43 @@
 package waltz.client;
 
 /**
- * One thing to be done to the application's state. The client executes it until its transaction is committed, so
- * {@link #execute} must do nothing but read and decide. It ends once: by {@link #onCompletion} or
+ * A command that computes a transaction from the application's state. The client executes it again after each conflict,
+ * so {@link #execute} must have no side effects. The outcome is reported once, to either {@link #onCompletion} or
  * {@link #onException}.
  */
 public abstract class TransactionContext {
-    /** When it was made, in milliseconds since 1970. */
+    /** The creation time, in milliseconds since the Unix epoch. */
     public final long creationTime;
 
-    /** A context that is made now. */
+    /** Creates a context whose creation time is now. */
     public TransactionContext() {
         this(System.currentTimeMillis());
     }
 
-    /** A context that was made at another time. */
+    /** Creates a context with the given creation time. */
     public TransactionContext(long creationTime) {
         this.creationTime = creationTime;
     }
 
-    /** Where the transaction belongs, of so many partitions. */
+    /** Returns the partition to append to, given the log's number of partitions. */
     public abstract int partitionId(int numPartitions);
 
-    /** Computes the transaction. False says that there is nothing to append. */
+    /** Computes the transaction and sets it in the builder. Returns false if there is nothing to append. */
     public abstract boolean execute(TransactionBuilder builder);
 
-    /** The transaction is in the log and not applied yet (true), or there was nothing to append (false). */
+    /** Called with true after the commit and before the apply, or with false if there was nothing to append. */
     public void onCompletion(boolean result) {
     }
 
-    /** The transaction was applied. */
+    /** Called after this client has applied the transaction. */
     public void onApplication() {
     }
 
-    /** A lock stood against the transaction. The context is executed again once that change is applied. */
+    /** Called after a lock conflict. The context is executed again once the conflicting transaction is applied. */
     public void onLockFailure() {
     }
 
-    /** The context has failed. Its transaction is not in the log, unless this is an {@link InDoubtException}. */
+    /** Called on failure. The transaction is not in the log, except possibly after an {@link InDoubtException}. */
     public void onException(Throwable ex) {
     }
 }

@@ -1,6 +1,6 @@
 package waltz.client;
 
-/** What is needed was trimmed. Restore newer data. */
+/** The required transactions were trimmed from the log. Restore application state that reaches {@link #start}. */
 public final class TrimmedException extends WaltzClientRuntimeException {
     private static final long serialVersionUID = 1;
 

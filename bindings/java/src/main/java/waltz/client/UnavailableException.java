@@ -1,6 +1,6 @@
 package waltz.client;
 
-/** It can't be done now, and nothing was appended. Try again. */
+/** The call failed for a temporary reason, and nothing was appended. It is safe to retry. */
 public class UnavailableException extends WaltzClientRuntimeException {
     private static final long serialVersionUID = 1;
 

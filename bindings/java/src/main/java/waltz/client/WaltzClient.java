@@ -21,14 +21,15 @@ import java.util.stream.IntStream;
 import java.util.stream.Stream;
 
 /**
- * A client of a cluster. Any number of platform or virtual threads may share it.
+ * A client of a Waltz cluster. Any number of platform or virtual threads may share it.
  *
- * <p>Its futures are completed on its own threads. Code that is chained to a future should not block there: use
- * {@code thenCompose} or {@code thenApplyAsync}. A wait that could never end, because the waiting thread has to
- * complete the future or apply the transaction itself, throws {@link IllegalStateException}.
+ * <p>Futures are completed on the client's threads. Code that is chained to a future should not block there: use
+ * {@code thenCompose} or {@code thenApplyAsync}. A wait that would deadlock, because the waiting thread itself has to
+ * complete the future or apply the transaction, throws {@link IllegalStateException}.
  *
- * <p>Cancelling a future withdraws the call, but a transaction that was sent already may be committed all the same.
- * To learn the outcome, give the call a {@link Patience}, which fails it with {@link InDoubtException}.
+ * <p>If you cancel a future, a transaction that was already sent may still commit, and the outcome is not reported.
+ * Pass a timeout in {@link CallLimits} instead: the call then fails with an {@link InDoubtException}, which
+ * {@link #outcomeOf} can resolve.
  */
 public class WaltzClient implements AutoCloseable {
     private static final Duration CLOSE_TIMEOUT = Duration.ofSeconds(10);
@@ -58,7 +59,7 @@ public class WaltzClient implements AutoCloseable {
         this(null, config);
     }
 
-    /** Connects, and gives every committed transaction to the callbacks from now on. */
+    /** Connects a client that delivers committed transactions to the callbacks, starting after their marks. */
     public WaltzClient(WaltzClientCallbacks callbacks, WaltzClientConfig config) {
         int appliers =
             config.count(WaltzClientConfig.NUM_CONSUMER_THREADS, WaltzClientConfig.DEFAULT_NUM_CONSUMER_THREADS);
@@ -95,45 +96,52 @@ public class WaltzClient implements AutoCloseable {
         }
     }
 
-    /** The partition of a key. All languages and releases agree on it. */
+    /** Returns the partition of a key. The mapping is the same in all languages and versions. */
     public static int partitionOf(byte[] key, int numPartitions) {
         return (int) Native.LIBRARY.askNumber("partition_of", key, numPartitions);
     }
 
-    /** The partition of a text's UTF-8. */
+    /** Returns the partition of a string's UTF-8 encoding. */
     public static int partitionOf(String key, int numPartitions) {
         return partitionOf(Serializer.UTF_8.serialize(key), numPartitions);
     }
 
-    /** The partition of a UUID's canonical text. */
+    /** Returns the partition of a UUID's canonical string. */
     public static int partitionOf(UUID key, int numPartitions) {
         return partitionOf(key.toString(), numPartitions);
     }
 
     /**
-     * Executes a context on this thread, and again on the client's after each conflict. What the first execution
-     * throws is thrown here, too. Called by a callback, it leaves all executions to the client's threads. The contexts
-     * that one thread submits to a partition are appended in that order, unless they have to be executed again.
+     * Executes a context on the calling thread, and again on the client's threads after each conflict. An exception
+     * from the first execution is also thrown here. If the caller is a callback, all executions run on the client's
+     * threads. The contexts that one thread submits to a partition are appended in that order, unless they have to be
+     * executed again.
      */
     public void submit(TransactionContext context) {
         contexts.submit(context);
     }
 
     /**
-     * Executes a decision on the client's threads until its transaction is committed, or it declines. The future is
-     * completed once the transaction is applied, or else says {@link Decided#committedButNotApplied}. Decisions run
-     * concurrently, and are appended in any order.
+     * Executes a decision on the client's threads until its transaction is committed or it declines. The future
+     * completes once the transaction is applied, unless the result reports {@link Decided#committedButNotApplied}.
+     * Decisions run concurrently, and are appended in any order.
      */
     public <T> CompletableFuture<Decided<T>> submit(int partitionId, Decision<T> decision) {
+        // Calls without limits pass through both overloads, because a subclass may override either one.
         return submit(partitionId, Patience.DEFAULT, decision);
     }
 
     /**
-     * The same, with a deadline or a bound on executions. The future fails at the deadline even if the decision is
-     * blocked. That execution is not interrupted, and its transaction is never appended.
+     * Like {@link #submit(int, Decision)}, with a timeout or a retry limit. The future fails at the deadline even if
+     * the decision is blocked. That execution is not interrupted, and its transaction is never appended.
      */
+    public <T> CompletableFuture<Decided<T>> submit(int partitionId, CallLimits limits, Decision<T> decision) {
+        return decisions.submit(partitionId, limits, decision);
+    }
+
+    /** Equivalent to {@link #submit(int, CallLimits, Decision)}. */
     public <T> CompletableFuture<Decided<T>> submit(int partitionId, Patience patience, Decision<T> decision) {
-        return decisions.submit(partitionId, patience, decision);
+        return submit(partitionId, patience.toCallLimits(), decision);
     }
 
     /**
@@ -146,34 +154,50 @@ public class WaltzClient implements AutoCloseable {
     }
 
     /**
-     * The same, with a deadline or a bound on executions. If the decision returns after the deadline, nothing is
-     * appended and this throws {@link ClientTimeoutException}.
+     * Like {@link #submitAndWait(int, Decision)}, with a timeout or a retry limit. If the decision returns after the
+     * deadline, nothing is appended and this method throws {@link ClientTimeoutException}.
      */
-    public <T> Decided<T> submitAndWait(int partitionId, Patience patience, Decision<T> decision) {
-        return decisions.submitAndWait(partitionId, patience, decision);
+    public <T> Decided<T> submitAndWait(int partitionId, CallLimits limits, Decision<T> decision) {
+        return decisions.submitAndWait(partitionId, limits, decision);
     }
 
-    /** Appends one transaction, once, and tells its id. Those of a partition are sent in the order of the calls. */
+    /** Equivalent to {@link #submitAndWait(int, CallLimits, Decision)}. */
+    public <T> Decided<T> submitAndWait(int partitionId, Patience patience, Decision<T> decision) {
+        return submitAndWait(partitionId, patience.toCallLimits(), decision);
+    }
+
+    /**
+     * Appends one transaction without retries. The future completes with the transaction id. Appends to the same
+     * partition are sent in call order.
+     */
     public CompletableFuture<Long> append(int partitionId, Draft draft) {
         return append(partitionId, Patience.DEFAULT, draft);
     }
 
     /**
-     * The same, with a deadline for the commit, or with further tries for a transaction that got lost with its server.
-     * After the commit, the future still waits until the callbacks have tried to apply the transaction.
+     * Like {@link #append(int, Draft)}, with a timeout for the commit, or with retries for an append that is lost in a
+     * failover. After the commit, the future still waits until the callbacks have tried to apply the transaction.
      */
-    public CompletableFuture<Long> append(int partitionId, Patience patience, Draft draft) {
+    public CompletableFuture<Long> append(int partitionId, CallLimits limits, Draft draft) {
         deadlocks.checkAppend(partitionId);
-        return appends.start(client, draft.toAppend(partitionId, patience, tracing.capture()), partitionId);
+        return appends.start(client, draft.toAppend(partitionId, limits, tracing.capture()), partitionId);
     }
 
-    /** What became of {@link InDoubtException#attempt}, for certain: the id of its transaction, or none. */
+    /** Equivalent to {@link #append(int, CallLimits, Draft)}. */
+    public CompletableFuture<Long> append(int partitionId, Patience patience, Draft draft) {
+        return append(partitionId, patience.toCallLimits(), draft);
+    }
+
+    /**
+     * Resolves an {@link InDoubtException#attempt}. Returns the transaction id if the attempt committed, or an empty
+     * result if it did not. The answer is final.
+     */
     public OptionalLong outcomeOf(String attempt) {
         return Reply.optional(client.ask("outcome_of", attempt));
     }
 
     /**
-     * Waits until all earlier calls are decided, and all that is committed by then is applied.
+     * Waits until all earlier calls have an outcome, and every transaction committed by then is applied.
      *
      * @throws IllegalStateException in a decision or callback that the flush would have to wait for
      */
@@ -213,19 +237,22 @@ public class WaltzClient implements AutoCloseable {
         return Metric.parseAll(askEvenIfClosed("metrics"));
     }
 
-    /** Whether an append or context has not ended. */
+    /** Returns whether any append, decision or context is in flight. */
     public boolean hasPendingTransactions() {
         return client.askNumber("pending") > 0;
     }
 
-    /** Opens a feed, which lives until it or the client is closed. */
+    /** Opens a feed, which stays open until it or the client is closed. */
     public Feed feed(FeedOptions options) {
         Feed feed = new Feed((Handle) client.ask(options.toRequest()), source, feeds);
         feeds.add(feed);
         return feed;
     }
 
-    /** Looks up what matches one of the alternatives, after a mark. {@link Draft#unless} goes on from there. */
+    /**
+     * Returns the transactions after a mark that match any of the alternatives. To append only if nothing else has
+     * matched since, pass the query to {@link Draft#unless} and the result's mark to {@link Draft#at}.
+     */
     public History history(int partitionId, long after, Match... query) {
         List<?> found = (List<?>) client.ask("history", partitionId, List.of(query), after);
         return new History(Transaction.listOf(found.get(0), source), (Long) found.get(1));
@@ -236,17 +263,20 @@ public class WaltzClient implements AutoCloseable {
         return Transaction.listOf(client.ask("fetch", partitionId, transactionId), source).get(0);
     }
 
-    /** The id of a partition's last committed transaction, or -1. */
+    /** Returns the id of a partition's last committed transaction, or -1 if there is none. */
     public long getHighWaterMark(int partitionId) {
         return client.askNumber("end_of", partitionId);
     }
 
-    /** The mark of what this client has applied of a partition; none until that is mounted. */
+    /** Returns the mark up to which this client has applied a partition; empty until the partition is mounted. */
     public OptionalLong getApplied(int partitionId) {
         return Reply.optional(client.ask("applied", partitionId));
     }
 
-    /** The partitions whose next transaction is not applied, and why. {@link #getHealth} tells more. */
+    /**
+     * Returns the stalled partitions, each with the reason why its next transaction is not applied. See also
+     * {@link #getHealth}.
+     */
     public Map<Integer, String> getStandstills() {
         Map<Integer, String> standstills = new TreeMap<>();
         for (Object told : (List<?>) client.ask("standstills")) {
@@ -255,12 +285,12 @@ public class WaltzClient implements AutoCloseable {
         return standstills;
     }
 
-    /** How many partitions the log has. */
+    /** Returns the number of partitions in the log. */
     public int getNumPartitions() {
         return (int) client.askNumber("partitions");
     }
 
-    /** Mounts these partitions from now on, and no others. They take appends as soon as this returns. */
+    /** Mounts these partitions and unmounts all others. They accept appends as soon as this method returns. */
     public void setPartitions(Set<Integer> partitionIds) {
         Set<Integer> wanted = Set.copyOf(partitionIds);
         choosing.lock();
@@ -273,33 +303,36 @@ public class WaltzClient implements AutoCloseable {
         }
     }
 
-    /** The partitions that it mounts. */
+    /** Returns the partitions that this client is set to mount. */
     public Set<Integer> getPartitions() {
         Set<Integer> only = chosen;
         return new TreeSet<>(only == null ? IntStream.range(0, getNumPartitions()).boxed().toList() : only);
     }
 
-    /** How far the cluster remembers a consumer to be. A feed can begin after this. */
+    /** Returns the positions that the cluster stores for a consumer. A feed can resume after them. */
     public Map<Integer, Position> getConsumerPositions(String consumer) {
         return Position.byPartition(client.ask("consumer_positions", consumer));
     }
 
-    /** Registers a consumer, or notes how far it is: what follows is not trimmed. Do so now and then. */
+    /**
+     * Stores a consumer's positions in the cluster, and registers the consumer if it is new. Retention does not trim
+     * transactions after these positions. Call this periodically.
+     */
     public void advanceConsumer(String consumer, Map<Integer, Position> positions) {
         positions.forEach((partition, at) -> client.ask("advance_consumer", consumer, partition, at.mark(), at.log()));
     }
 
-    /** Keeps nothing for a consumer any more. */
+    /** Unregisters a consumer, so that it no longer holds back retention. */
     public void removeConsumer(String consumer) {
         getConsumerPositions(consumer).keySet().forEach(one -> client.ask("remove_consumer", consumer, one));
     }
 
-    /** What the {@link ReqId} of its transactions says. Each client draws its own. */
+    /** Returns this client's random id, which appears in the {@link ReqId} of its transactions. */
     public int clientId() {
         return id;
     }
 
-    /** The setting {@code client.cluster}. Without it, the cluster's key: nodes don't tell their cluster's name. */
+    /** Returns the setting {@code client.cluster}, or else the cluster's key: nodes do not report the name. */
     public String clusterName() {
         return clusterName;
     }
@@ -311,10 +344,10 @@ public class WaltzClient implements AutoCloseable {
     }
 
     /**
-     * Waits for the appends and submissions that are in flight, and then ends the client with its feeds and threads.
-     * Calls that outlast the timeout fail, in doubt if they were sent, and a warning is logged. Callbacks and decisions
-     * that are running are awaited without a limit. On a thread of a client, or after an interrupt, this returns at
-     * once and the client closes in the background.
+     * Waits for the appends and submissions in flight, then stops the client, its feeds and its threads. Calls that
+     * outlast the timeout fail, with {@link InDoubtException} if they were sent, and a warning is logged. Running
+     * callbacks and decisions are awaited without a limit. On a client's own thread, or after an interrupt, this method
+     * returns at once and the client closes in the background.
      */
     public void close(Duration timeout) {
         end(Objects.requireNonNull(timeout, "the timeout"));

@@ -3,25 +3,26 @@ package waltz.client;
 import java.util.List;
 
 /**
- * The application's state, which the log drives. The client calls these on its own threads: one at a time and in
- * order for each partition, several partitions at once.
+ * Applies committed transactions to the application's state. The client calls these methods on its own threads:
+ * sequentially and in order within a partition, and concurrently for different partitions.
  */
 public interface WaltzClientCallbacks {
-    /** The id of the last transaction that was applied of a partition, or -1. Its feed starts there. */
+    /** Returns the id of the partition's last applied transaction, or -1. The feed resumes after that id. */
     long getClientHighWaterMark(int partitionId);
 
-    /** Applies a committed transaction. After an exception it comes again. */
+    /** Applies a committed transaction. If this method throws, the transaction is delivered again. */
     void applyTransaction(Transaction transaction);
 
-    /** Hears that a transaction could not be applied. By default that is logged. */
+    /** Called when a transaction could not be applied. The default implementation logs the error. */
     default void uncaughtException(int partitionId, long transactionId, Throwable exception) {
         Threads.LOG.log(System.Logger.Level.ERROR, "transaction " + transactionId + " of partition " + partitionId
-            + " failed to apply, and will come again", exception);
+            + " failed to apply, and will be retried", exception);
     }
 
     /**
-     * Applies the first of these transactions or more, and says how many. An exception says: none. The list is
-     * unmodifiable. An override calls {@link Transaction#activateTrace} for each transaction, to continue its trace.
+     * Applies a non-empty prefix of the list, and returns its length. An exception means that nothing was applied. The
+     * list is unmodifiable. An override should call {@link Transaction#activateTrace} for each transaction, to continue
+     * its trace.
      */
     default int applySome(List<Transaction> ready) {
         try (Tracing.Scope scope = ready.get(0).activateTrace()) {
@@ -30,19 +31,20 @@ public interface WaltzClientCallbacks {
         return 1;
     }
 
-    /** The mark of a partition with the log that {@link #follow} has stored. Null begins at the log's end. */
+    /** Returns the partition's mark and the log id stored by {@link #follow}, or null to start at the log's end. */
     default Position getPosition(int partitionId) {
         return new Position(getClientHighWaterMark(partitionId), null);
     }
 
     /**
-     * Stores the id of the log beside the mark. Unless {@code former} is null, that log was recovered by force:
-     * replace it only if the mark is not beyond that of {@code former}.
+     * Stores the log id with the partition's mark, for {@link #getPosition} to return. A non-null {@code former} means
+     * that the log has a new id after an unsafe recovery. In that case, replace the stored id only if the stored mark
+     * is at most {@code former.mark()}.
      */
     default void follow(int partitionId, String log, Position former) {
     }
 
-    /** Hears that a partition can't be fed any more: it was trimmed too far, or is another log. */
+    /** Called when a partition's feed stops permanently, for example after a trim or a log id mismatch. */
     default void onFeedEnd(int partitionId, RuntimeException exception) {
     }
 }

@@ -10,28 +10,31 @@ import java.util.Set;
 import java.util.stream.Collectors;
 
 /**
- * The settings of a client. {@code client.server}, {@code client.log} and so on are those of the variables
- * {@code WALTZ_CLIENT_…}, and win over them. {@code client.config} names a file with such settings, and
- * {@code client.token} is the token itself. Keys that don't begin with {@code client.} are the application's own.
+ * The settings of a client. Keys such as {@code client.server} and {@code client.log} correspond to the environment
+ * variables {@code WALTZ_CLIENT_…}, and override them. {@code client.config} is the path of a settings file, and
+ * {@code client.token} is the access token itself. Unknown keys without the prefix {@code client.} are ignored.
  */
 public class WaltzClientConfig {
-    /** Addresses of nodes, with commas between them. */
+    /** A comma-separated list of node addresses. */
     public static final String SERVER = "client.server";
     /** Whether callbacks load the data of a transaction only when they ask for it. */
     public static final String LAZY = "client.lazy";
     /** Whether all partitions are mounted. Otherwise {@link WaltzClient#setPartitions} chooses. */
     public static final String AUTO_MOUNT = "client.autoMount";
-    /** How many threads execute decisions, and contexts after a conflict. As many complete decisions' futures. */
+    /** The size of the pool that executes decisions and retries contexts, and of the pool for their results. */
     public static final String NUM_TRANSACTION_RETRY_THREADS = "client.numTransactionRetryThreads";
     /** How many threads call the callbacks. */
     public static final String NUM_CONSUMER_THREADS = "client.numConsumerThreads";
-    /** With so many contexts under way in a partition, {@link WaltzClient#submit} waits. */
+    /** The number of in-flight contexts per partition at which {@link WaltzClient#submit} blocks. */
     public static final String MAX_CONCURRENT_TRANSACTIONS = "client.maxConcurrentTransactions";
     /** Has no effect: the client finds lost appends by itself. */
     public static final String LONG_WAIT_THRESHOLD = "client.longWaitThreshold";
-    /** These keys are refused: {@code client.tls_ca}, {@code client.tls_cert} and {@code client.tls_key} name files. */
+    /**
+     * Keys with this prefix are rejected. Set {@code client.tls_ca}, {@code client.tls_cert} and {@code client.tls_key}
+     * to PEM files instead.
+     */
     public static final String CLIENT_SSL_CONFIG_PREFIX = "client.ssl.";
-    /** Stands for {@link #SERVER}, and takes addresses of nodes: clients never speak to ZooKeeper. */
+    /** An alias of {@link #SERVER}. It takes addresses of Waltz nodes: clients never connect to ZooKeeper. */
     public static final String ZOOKEEPER_CONNECT_STRING = "zookeeper.connectString";
     /** Has no effect. */
     public static final String ZOOKEEPER_SESSION_TIMEOUT = "zookeeper.sessionTimeout";
@@ -52,17 +55,17 @@ public class WaltzClientConfig {
     /** Null if the application has installed none. */
     private final Tracing tracing;
 
-    /** All is as the variables say. */
+    /** Takes all settings from environment variables. */
     public WaltzClientConfig() {
         this(Map.of());
     }
 
-    /** Values may be texts, numbers, paths, durations and collections. */
+    /** Reads settings from a map. Values may be strings, numbers, paths, durations and collections. */
     public WaltzClientConfig(Map<?, ?> configValues) {
         this("", configValues);
     }
 
-    /** Reads only the keys that begin with a prefix. */
+    /** Reads only the keys that start with the prefix, and strips the prefix. */
     public WaltzClientConfig(String configPrefix, Map<?, ?> configValues) {
         this(configPrefix, configValues, null);
     }
@@ -108,7 +111,7 @@ public class WaltzClientConfig {
         values.forEach((key, value) -> {
             if (key.startsWith(CLIENT_SSL_CONFIG_PREFIX)) {
                 throw new IllegalArgumentException(
-                    key + ": key stores are not read; client.tls_ca, client.tls_cert and client.tls_key name files");
+                    key + ": key stores are not supported; use client.tls_ca, client.tls_cert and client.tls_key");
             }
             if (key.startsWith(CLIENT) && !OF_JAVA.contains(key)) {
                 settings.put(key.substring(CLIENT.length()), value);
@@ -128,7 +131,7 @@ public class WaltzClientConfig {
     int count(String key, int otherwise) {
         String text = values.getOrDefault(key, String.valueOf(otherwise));
         if (!text.matches("0*[1-9][0-9]{0,8}")) {
-            throw new IllegalArgumentException(key + ": write a number from 1 on, not \"" + text + "\"");
+            throw new IllegalArgumentException(key + ": expected a number of at least 1, not \"" + text + "\"");
         }
         return Integer.parseInt(text);
     }

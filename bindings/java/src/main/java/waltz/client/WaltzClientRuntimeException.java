@@ -1,15 +1,15 @@
 package waltz.client;
 
-/** Something failed in the client or the cluster. Each subclass says what to do. */
+/** The base class of client and cluster errors. Each subclass documents how to react. */
 public class WaltzClientRuntimeException extends RuntimeException {
     private static final long serialVersionUID = 1;
 
-    /** Says what happened. */
+    /** Creates an exception with a message. */
     public WaltzClientRuntimeException(String message) {
         super(message);
     }
 
-    /** Says what happened, and why. */
+    /** Creates an exception with a message and a cause. */
     public WaltzClientRuntimeException(String message, Throwable cause) {
         super(message, cause);
     }

@@ -12,7 +12,7 @@ import java.util.UUID;
 import java.util.function.Consumer;
 import org.junit.jupiter.api.Test;
 
-/** Nothing that protects a decision is dropped on its way to the log. */
+/** Tests that a decision's locks, conditions and marks all reach the log. */
 class BuilderTest extends OnCluster {
     private static final PartitionLocalLock STOCK = new PartitionLocalLock("stock", 1);
     private static final PartitionLocalLock AUDIT = new PartitionLocalLock("audit", 1);
@@ -75,7 +75,7 @@ class BuilderTest extends OnCluster {
     @Test
     void aSecondDraftKeepsTheConditionOfTheFirst() {
         client.append(0, new Draft("Ada").event("sold").appendLock(STOCK)).join();
-        failure(ConflictException.class, client.submit(0, new Patience(null, 0), building(builder -> {
+        failure(ConflictException.class, client.submit(0, new CallLimits(null, 0), building(builder -> {
             builder.computedAt(-1);
             builder.set(new Draft("").unless(Match.of(STOCK, "sold")));
             builder.set(new Draft("Bob"));

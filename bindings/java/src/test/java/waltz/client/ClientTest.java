@@ -86,15 +86,15 @@ class ClientTest extends OnCluster {
         assertThrows(NotFoundException.class, () -> client.fetch(0, 1));
         cluster.loseAppends(2);
         failure(UnavailableException.class, client.append(0, new Draft("lost")));
-        assertEquals(1, client.append(0, new Patience(null, 1), new Draft("sent again")).join());
+        assertEquals(1, client.append(0, new CallLimits(null, 1), new Draft("sent again")).join());
     }
 
     @Test
     void whatIsInDoubtIsToldLater() {
         client.flushTransactions();
         cluster.suspendFeeds();
-        Patience patience = Patience.of(Duration.ofMillis(500));
-        InDoubtException doubt = failure(InDoubtException.class, client.append(0, patience, new Draft("x")));
+        CallLimits limits = CallLimits.of(Duration.ofMillis(500));
+        InDoubtException doubt = failure(InDoubtException.class, client.append(0, limits, new Draft("x")));
         cluster.resumeFeeds();
         assertEquals(OptionalLong.of(0), client.outcomeOf(doubt.attempt));
     }
@@ -124,7 +124,7 @@ class ClientTest extends OnCluster {
         assertEquals(new Decided<>(4, OptionalLong.of(1)), client.submit(0, pay).join());
         assertEquals(new Decided<>(1L, OptionalLong.empty()), client.submit(0, it -> it.getHighWaterMark()).join());
         cluster.failLocks(2);
-        failure(ConflictException.class, client.submit(0, new Patience(null, 1), pay));
+        failure(ConflictException.class, client.submit(0, new CallLimits(null, 1), pay));
         failure(IOException.class, client.submit(0, builder -> Files.readString(Path.of("missing"))));
     }
 

@@ -20,7 +20,7 @@ import org.junit.jupiter.api.Test;
 
 /** The deadlines and results of decisions, and the threads that they run on. */
 class DecisionTest extends OnCluster {
-    private static final Patience SHORT = Patience.of(Duration.ofMillis(300));
+    private static final CallLimits SHORT = CallLimits.of(Duration.ofMillis(300));
 
     private static void assertTimesOut(CompletableFuture<?> future) {
         ExecutionException failure = assertThrows(ExecutionException.class, () -> future.get(30, TimeUnit.SECONDS));
@@ -41,7 +41,7 @@ class DecisionTest extends OnCluster {
         try (WaltzClient service = new WaltzClient(cluster.config(Map.of("client.numTransactionRetryThreads", 1)))) {
             service.submit(0, builder -> null).join();
             try {
-                var running = service.submit(0, Patience.of(Duration.ofSeconds(2)), blocking);
+                var running = service.submit(0, CallLimits.of(Duration.ofSeconds(2)), blocking);
                 CompletableFuture.anyOf(started, running).join();
                 assertTimesOut(service.submit(0, SHORT, blocking));
                 assertTimesOut(running);
@@ -108,7 +108,7 @@ class DecisionTest extends OnCluster {
         try (WaltzClient service = new WaltzClient(callbacks, cluster.config())) {
             service.flushTransactions();
             try {
-                var decided = service.submit(0, Patience.of(Duration.ofSeconds(2)), appending("x"));
+                var decided = service.submit(0, CallLimits.of(Duration.ofSeconds(2)), appending("x"));
                 assertTrue(decided.get(30, TimeUnit.SECONDS).committedButNotApplied());
             } finally {
                 unblock.complete(null);

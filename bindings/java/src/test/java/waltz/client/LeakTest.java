@@ -14,7 +14,7 @@ import java.util.logging.Level;
 import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
 
-/** Contexts that end badly leave neither memory nor threads behind. */
+/** Tests that failed submissions leak neither memory nor threads. */
 class LeakTest extends OnCluster {
     private static final int AT_ONCE = 1000;
     private static final int ROUNDS = 100;
@@ -59,7 +59,7 @@ class LeakTest extends OnCluster {
             for (int one = 0; one < AT_ONCE / 4; one++) {
                 assertThrows(ArithmeticException.class, () -> service.submit(new Throwing()));
                 thrown.add(service.submit(0, new Throwing()::execute));
-                late.add(service.submit(1, Patience.of(Duration.ofMillis(1)), builder -> null));
+                late.add(service.submit(1, CallLimits.of(Duration.ofMillis(1)), builder -> null));
                 service.submit(one % 2, builder -> null).cancel(false);
                 service.append(1, new Draft("x")).cancel(false);
             }

@@ -11,7 +11,7 @@ import java.util.concurrent.CompletionException;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Timeout;
 
-/** Gives each test a cluster and a client, and sees that nothing is left afterwards. */
+/** Gives each test a cluster and a client, and checks afterwards that no thread or native object has leaked. */
 @Timeout(300)
 abstract class OnCluster {
     static final PartitionLocalLock ACCOUNT = new PartitionLocalLock("account", 7);

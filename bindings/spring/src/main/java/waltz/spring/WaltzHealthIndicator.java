@@ -6,7 +6,7 @@ import org.springframework.boot.health.contributor.Health;
 import org.springframework.boot.health.contributor.HealthIndicator;
 import waltz.client.ClientHealth;
 
-/** Reports the client's own verdict, without a request to the cluster. */
+/** Reports the client's health to Spring Boot Actuator, without a request to the cluster. */
 final class WaltzHealthIndicator implements HealthIndicator {
     private final WaltzLifecycle lifecycle;
 

@@ -2,6 +2,7 @@ package waltz.spring;
 
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
+import waltz.client.CallLimits;
 import waltz.client.Decided;
 import waltz.client.Decision;
 import waltz.client.Draft;
@@ -19,13 +20,13 @@ import waltz.client.WaltzClientRuntimeException;
  */
 public class WaltzTemplate {
     private final WaltzLifecycle lifecycle;
-    private final Patience defaultPatience;
+    private final CallLimits defaultLimits;
     /** Null if the property is not set. */
     private final Integer partitions;
 
     WaltzTemplate(WaltzLifecycle lifecycle, WaltzProperties properties) {
         this.lifecycle = lifecycle;
-        this.defaultPatience = Patience.of(properties.timeout());
+        this.defaultLimits = CallLimits.of(properties.timeout());
         this.partitions = properties.partitions();
     }
 
@@ -40,39 +41,49 @@ public class WaltzTemplate {
      * exception of the decision is thrown as it is, and a checked one inside a {@link WaltzClientRuntimeException}.
      */
     public <T> Decided<T> submit(int partitionId, Decision<T> decision) {
-        return submit(partitionId, defaultPatience, decision);
+        return submit(partitionId, defaultLimits, decision);
     }
 
-    /** The same, with another deadline or a limit on retries. */
+    /** Like {@link #submit(int, Decision)}, with the given limits instead of {@code waltz.timeout}. */
+    public <T> Decided<T> submit(int partitionId, CallLimits limits, Decision<T> decision) {
+        return await(submitAsync(partitionId, limits, decision));
+    }
+
+    /** Equivalent to {@link #submit(int, CallLimits, Decision)}. */
     public <T> Decided<T> submit(int partitionId, Patience patience, Decision<T> decision) {
-        return await(submitAsync(partitionId, patience, decision));
+        return submit(partitionId, patience.toCallLimits(), decision);
     }
 
-    /** The same, without waiting. The future completes on a thread of the client. */
-    public <T> CompletableFuture<Decided<T>> submitAsync(int partitionId, Patience patience, Decision<T> decision) {
+    /** Submits a decision without waiting. The future completes on one of the client's threads. */
+    public <T> CompletableFuture<Decided<T>> submitAsync(int partitionId, CallLimits limits, Decision<T> decision) {
         WaltzLifecycle.Running running = prepareToWait("submit");
         SpringCallbacks callbacks = running.callbacks();
         return running.client()
-            .submit(partitionId, patience, callbacks == null ? decision : callbacks.inSnapshot(decision));
+            .submit(partitionId, limits, callbacks == null ? decision : callbacks.inSnapshot(decision));
+    }
+
+    /** Equivalent to {@link #submitAsync(int, CallLimits, Decision)}. */
+    public <T> CompletableFuture<Decided<T>> submitAsync(int partitionId, Patience patience, Decision<T> decision) {
+        return submitAsync(partitionId, patience.toCallLimits(), decision);
     }
 
     /** Appends one transaction without a decision, and returns its id. */
     public long append(int partitionId, Draft draft) {
-        return await(prepareToWait("append").client().append(partitionId, defaultPatience, draft));
+        return await(prepareToWait("append").client().append(partitionId, defaultLimits, draft));
     }
 
-    /** Waits until this instance's database has a transaction, for at most {@code waltz.timeout}. */
+    /** Waits until a transaction is applied to this instance's database, for at most {@code waltz.timeout}. */
     public void awaitApplied(int partitionId, long transactionId) {
-        prepareToWait("awaitApplied").client().awaitApplied(partitionId, transactionId, defaultPatience.timeout());
+        prepareToWait("awaitApplied").client().awaitApplied(partitionId, transactionId, defaultLimits.timeout());
         detachStaleEntities();
     }
 
-    /** The same, for the partition of a key. */
+    /** Like {@link #awaitApplied(int, long)}, for the partition of a key. */
     public void awaitApplied(String key, long transactionId) {
         awaitApplied(partitionOf(key), transactionId);
     }
 
-    /** The partition of a key, out of {@code waltz.partitions}. */
+    /** Returns the partition of a key. Keys are spread over {@code waltz.partitions} partitions. */
     public int partitionOf(String key) {
         if (partitions == null) {
             throw new IllegalStateException("set waltz.partitions to the number of partitions that keys are spread "
@@ -82,7 +93,7 @@ public class WaltzTemplate {
         return WaltzClient.partitionOf(key, partitions);
     }
 
-    /** The client, for feeds and other calls. Decisions that are submitted there get no snapshot. Don't close it. */
+    /** Returns the underlying client. Decisions submitted directly to it get no snapshot. Do not close it. */
     public WaltzClient client() {
         return running().client();
     }
