@@ -8,7 +8,7 @@ import waltz.client.Transaction;
 import waltz.client.WaltzClient;
 import waltz.client.WaltzClientConfig;
 
-/** Java's part of compare.py: prints appends or records a second. */
+/** The Java benchmark that compare.py runs. Prints appends or records per second. */
 public final class Measure {
     private static final byte[] DATA = new byte[100];
     private static final int ROUNDS_TO_WARM_UP = 4;
@@ -20,7 +20,7 @@ public final class Measure {
     private Measure() {
     }
 
-    /** Takes an address, a log, and "read" or how many appends are under way and for how many seconds. */
+    /** Takes an address, a log, and "read" or how many appends are in flight and for how many seconds. */
     public static void main(String[] arguments) throws InterruptedException {
         Map<String, String> settings = Map.of("client.server", arguments[0], "client.log", arguments[1]);
         try (WaltzClient client = new WaltzClient(new WaltzClientConfig(settings))) {

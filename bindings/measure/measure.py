@@ -1,7 +1,7 @@
-"""Python's part of compare.py: prints appends or records a second.
+"""The Python benchmark that compare.py runs. Prints appends or records per second.
 
-It takes "threads" or "asyncio", an address, a log, and "read" or how many appends are under way and for how many
-seconds.
+Arguments: "threads" or "asyncio", an address, a log, and either "read" or the number of appends in flight and the
+duration in seconds.
 """
 
 import asyncio

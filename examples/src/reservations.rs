@@ -1,8 +1,7 @@
-//! A service that reserves the seats of a theatre, and keeps its state in memory.
+//! A service that reserves theatre seats and keeps its state in memory.
 //!
-//! It is here for its tests, `tests/reservations.rs`, which show how a service is tested on a
-//! cluster in the same process. A service that keeps nothing on a disk starts with an empty memory,
-//! and reads the log from its beginning.
+//! Its tests, `tests/reservations.rs`, show how to test a service on an in-process cluster. The service stores nothing
+//! on disk, so it replays the whole log at every start.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

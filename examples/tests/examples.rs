@@ -1,4 +1,4 @@
-//! Tests each example: runs it to its end, beside a real node and real databases.
+//! Runs each example to completion against a real node and real databases.
 
 #[path = "../../integrations/sql/tests/databases/node.rs"]
 mod node;

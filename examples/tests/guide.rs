@@ -1,5 +1,4 @@
-//! Tests that the guide is true: its excerpts, commands and flags exist. Its programs are tests of
-//! the documentation.
+//! Checks that the guide's code excerpts, commands and flags exist. The guide's complete programs run as doctests.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,7 +1,7 @@
-//! Shows how to test a service: on a cluster in this process, which fails when it is told to.
+//! Shows how to test a service on an in-process cluster with fault injection.
 //!
-//! The clock is paused: it jumps to the next event whenever nothing else is to be done, so that
-//! waits and deadlines take no time.
+//! The clock is paused, and jumps to the next timer whenever all tasks are idle, so waits and deadlines take no real
+//! time.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Tasks for the application's code, and its answers.
+//! Sends tasks (callbacks and executions of decisions) to the Python or Java application, and receives its answers.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -13,7 +13,7 @@ use crate::engine::{Listener, locked};
 use crate::fault::Fault;
 use crate::value::{Arguments, Target, Value};
 
-/// What the application's code came to.
+/// The application's answer to a task.
 pub(crate) enum Answer {
     Done,
     Position(FeedStart),
@@ -28,7 +28,7 @@ impl Answer {
     pub(crate) fn into_error(self) -> CallbackError {
         match self {
             Self::Failed(_, error) => error,
-            _ => Fault::failed("the language gave the answer to another task").into(),
+            _ => Fault::failed("the binding's answer does not match the task").into(),
         }
     }
 
@@ -75,7 +75,8 @@ impl Target for Asker {
     }
 }
 
-/// Where tasks are put. The client waits for each answer before it has more for the same partition or context.
+/// The sending end of a task queue. The client waits for each answer before it queues another task for the same
+/// partition or context.
 #[derive(Clone)]
 pub(crate) struct Asking {
     pub(crate) tasks: mpsc::UnboundedSender<Value>,

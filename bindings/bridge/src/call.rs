@@ -1,4 +1,4 @@
-//! Calls that are under way.
+//! An in-flight call from Python or Java into the Rust client: a future that any thread can poll or block on.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use waltz_client::{Append, Client, Transaction};
 use crate::fault::Fault;
 use crate::value::Value;
 
-/// How a call ended.
+/// The result of a call.
 pub type Ended = Result<Value, Fault>;
 
-/// A call. Any thread may poll it; dropping it withdraws it.
+/// An in-flight call. Any thread may poll it, and dropping it cancels it.
 pub struct Call(Kind);
 
 enum Kind {

@@ -1,4 +1,4 @@
-//! The client's callbacks, as tasks for the application.
+//! Implements the Rust client's `ClientCallbacks` by queueing each callback as a task for Python or Java.
 
 use waltz_client::{
     CallbackError, ClientCallbacks, CreationId, FeedError, FeedStart, LogFork, Mark, PartitionId,
@@ -47,7 +47,9 @@ impl ClientCallbacks for Callbacks {
         let task = |asker| list!["follow", partition, asker, log, list![shared, former]];
         self.0.ask(task).await.into_result()?;
         match self.feed_start(partition).await?.log {
-            Some(stored) if stored != log => Err(format!("it still follows log {stored}").into()),
+            Some(stored) if stored != log => {
+                Err(format!("`follow` left the old log id {stored}").into())
+            }
             _ => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! A whole cluster within the tests of an application.
+//! Exposes the in-process test cluster and its fault injection to tests in Python and Java.
 
 use std::sync::Arc;
 

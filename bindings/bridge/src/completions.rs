@@ -1,4 +1,4 @@
-//! Many calls for which one thread waits: an event loop, or the thread that completes futures.
+//! A completion queue, with which one thread waits for many calls: an asyncio loop, or Java's thread for futures.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
@@ -11,7 +11,7 @@ use crate::engine::locked;
 use crate::fault::Fault;
 use crate::value::{Arguments, Target, Value};
 
-/// Calls under numbers that the language has chosen. Those that end together are told together.
+/// In-flight calls, keyed by numbers that the binding chooses. Completed calls are reported in batches.
 #[derive(Default)]
 pub struct Completions {
     calls: Mutex<FxHashMap<i64, (Call, Waker)>>,

@@ -1,4 +1,5 @@
-//! A client with its thread, and the tasks that it has for its application.
+//! The client object that Python and Java call. It owns a Rust client, that client's thread and the queue of callback
+//! tasks, and dispatches calls such as `append`, `submit` and `feed` by name.
 
 use std::sync::{Arc, OnceLock};
 

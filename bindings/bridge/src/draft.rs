@@ -1,4 +1,4 @@
-//! Reads what an application wants appended, with its locks and conditions.
+//! Parses the arguments of an append: data, labels, locks, conditions, timeout and retries.
 
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ impl Draft {
     }
 }
 
-/// How long and how often a call may try.
+/// The timeout and retry limit of a call.
 pub(crate) struct CallOptions {
     timeout: Option<Duration>,
     retries: Option<u32>,
@@ -90,7 +90,7 @@ pub(crate) fn take_lock(arguments: &mut Arguments) -> Result<LockId, Fault> {
         Value::Number(number) => Ok(LockId::new(&name, number.cast_unsigned())),
         Value::Text(key) => Ok(LockId::keyed(&name, key.as_bytes())),
         Value::Bytes(key) => Ok(LockId::keyed(&name, &key)),
-        _ => Err(Fault::invalid(format!("the lock {name} needs a number, a text or bytes"))),
+        _ => Err(Fault::invalid(format!("the lock {name} needs a number, a string or bytes"))),
     }
 }
 

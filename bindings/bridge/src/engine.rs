@@ -1,4 +1,4 @@
-//! The thread on which a client or a test cluster runs. Each has its own, which ends with it.
+//! A Tokio runtime on a dedicated thread. Each client and each test cluster owns one, and stops it when it closes.
 
 use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
@@ -17,7 +17,7 @@ use crate::value::Value;
 
 const LONGEST_HOLD: Duration = Duration::from_millis(2);
 
-/// Something that happens once. It has happened, too, when its last [`Signal`] is dropped.
+/// A one-time event. It also fires when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Signal(watch::Sender<bool>);
 
@@ -115,7 +115,7 @@ impl Engine {
         }
     }
 
-    /// Has the thread stand still until the sender is dropped, and for [`LONGEST_HOLD`] at most.
+    /// Pauses the thread until the sender is dropped, and for [`LONGEST_HOLD`] at most.
     ///
     /// An application that is told of many appends at once makes the next ones. Were each sent as it comes, the
     /// nodes would get small frames, and commit fewer of them in a second.

@@ -1,4 +1,5 @@
-//! The client's errors, sorted by what an application does about them. Each kind is a class of exceptions.
+//! Classifies the Rust client's errors by how an application should react. Each kind maps to an exception class in
+//! Python and Java.
 
 use std::fmt;
 
@@ -68,7 +69,7 @@ impl Fault {
     }
 
     pub(crate) fn unknown(call: &str) -> Self {
-        Self::failed(format!("the native library has no call {call}: it is of another release"))
+        Self::failed(format!("version mismatch: the native library has no call {call}"))
     }
 
     pub(crate) fn abandoned() -> Self {

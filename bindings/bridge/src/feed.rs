@@ -1,4 +1,4 @@
-//! Feeds, which a language reads in batches.
+//! Opens feeds (subscriptions to committed transactions), and hands their transactions to Python or Java in batches.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
@@ -23,7 +23,7 @@ const BATCH_BYTES: usize = 1 << 20;
 /// When a partition without a server is asked for its end again.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 
-/// What an application wants to read.
+/// The partition, start position and options of a feed that the application requests.
 pub(crate) struct Wanted {
     partition: Option<PartitionId>,
     start: Beginning,

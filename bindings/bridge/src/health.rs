@@ -1,4 +1,4 @@
-//! A client's health as a value for the languages.
+//! Converts a client's health report to a `Value` for Python and Java.
 
 use waltz_client::Health;
 

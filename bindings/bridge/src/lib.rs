@@ -1,13 +1,13 @@
-//! The client of Waltz for other languages. All that Java and Python have in common is here.
+//! The layer between the Rust client and its bindings, with all the logic that Python and Java share.
 //!
-//! A language holds [`Object`]s, beginning with the [`library`], and calls them by name with [`Value`]s. Each
-//! [`Call`] is a future: a thread waits for it, or [`Completions`] collect many.
+//! A binding holds [`Object`]s, starting from the [`library`], and calls their methods by name with [`Value`]s. Each
+//! [`Call`] is a future: a thread can block on one call, or wait for many through [`Completions`].
 //!
-//! The bridge never calls a language. What the application has to do comes out of calls named `next`, with an
-//! object that takes the answer. So callbacks run on threads of the language, and the bridge holds nothing that a
-//! garbage collector would have to know of.
+//! The bridge never calls into Python or Java. The binding fetches work for the application through calls named `next`,
+//! which return a task and an object that accepts the answer. Callbacks therefore run on the binding's own threads, and
+//! the bridge holds no references to garbage-collected objects.
 //!
-//! A mark is a number: the id of the last transaction, or -1. A position is a list of a mark and a log's id.
+//! A mark is passed as a number: the id of the last transaction, or -1. A position is a list of a mark and a log id.
 
 mod asking;
 mod call;

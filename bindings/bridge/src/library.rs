@@ -1,4 +1,5 @@
-//! The first object of a language: it opens clients, and computes what all languages have to agree on.
+//! The root object of the bridge. It creates clients, test clusters and marks tables, and implements the functions that
+//! must match in all languages: lock hashes, key partitioning and the batch format.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -13,7 +14,7 @@ use crate::draft::{Draft, take_lock};
 use crate::fault::Fault;
 use crate::value::{Arguments, Object, Target, Value, list};
 
-/// The object that leads to all others.
+/// Returns the root object, through which all other objects are created.
 pub fn library() -> Object {
     Arc::new(Library)
 }

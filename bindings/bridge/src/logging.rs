@@ -1,4 +1,4 @@
-//! Hands the client's log lines to the language's own logging.
+//! Forwards the Rust client's log lines to the logging framework of Python or Java.
 
 use std::fmt::{self, Write};
 

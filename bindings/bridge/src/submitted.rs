@@ -1,4 +1,5 @@
-//! A decision that was submitted. The language executes it whenever `next` says so.
+//! Runs a Python or Java decision as a `TransactionContext`. The binding calls `next` repeatedly, and receives a
+//! request to execute the decision, a conflict notification, or the outcome.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -34,8 +35,8 @@ struct InFlight {
     waker: Option<Waker>,
 }
 
-/// Tells among the client's tasks, under a number, when a transaction is committed and applied. So that is in
-/// order with applying it.
+/// Reports that a transaction was committed or applied. It uses the client's task queue, so that these reports are
+/// ordered with the task that applies the transaction.
 pub(crate) struct Reporter {
     pub(crate) tasks: Asking,
     pub(crate) number: u64,

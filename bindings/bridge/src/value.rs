@@ -1,4 +1,4 @@
-//! The values that cross between a language and the client.
+//! The dynamically typed arguments and results that pass between a binding and the Rust client, and their validation.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -32,10 +32,10 @@ pub enum Value {
     Object(Object),
 }
 
-/// What a language holds.
+/// A reference to a bridge object, held by Python or Java.
 pub type Object = Arc<dyn Target>;
 
-/// Takes calls by name.
+/// A bridge object, whose methods are called by name.
 pub trait Target: Send + Sync {
     /// Begins a call. It never waits.
     ///
@@ -163,7 +163,7 @@ impl Arguments {
     pub(crate) fn text(&mut self, what: &str) -> Result<String, Fault> {
         match self.value() {
             Value::Text(text) => Ok(text),
-            _ => Err(Fault::invalid(format!("{what} has to be a text"))),
+            _ => Err(Fault::invalid(format!("{what} has to be a string"))),
         }
     }
 
@@ -172,7 +172,7 @@ impl Arguments {
         match self.value() {
             Value::Bytes(bytes) => Ok(bytes),
             Value::Text(text) => Ok(text.into()),
-            _ => Err(Fault::invalid(format!("{what} has to be bytes or a text"))),
+            _ => Err(Fault::invalid(format!("{what} has to be bytes or a string"))),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Tests the bridge as a language drives it, on a test cluster.
+//! Tests the bridge on a test cluster, with the calls that Python and Java would make.
 
 use std::task::Poll;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-"""The application fails, or the database does."""
+"""Scenarios in which the application or the database fails."""
 
 import pytest
 from harness.proxy import Cut

@@ -1,4 +1,4 @@
-"""The application tries to end the database transaction in which the mark moves."""
+"""Scenarios in which the application tries to end the database transaction that advances the mark."""
 
 import pytest
 from harness.consumer import Consumer

@@ -1,4 +1,4 @@
-"""Decisions, and two instances that share a database."""
+"""Scenarios with decisions, and with two instances that share a database."""
 
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,4 +1,4 @@
-"""The marks table is not what the consumer left there."""
+"""Scenarios in which the marks table is changed behind the consumer's back."""
 
 from harness.scenario import Scenario
 

@@ -188,7 +188,7 @@ impl Appends {
     }
 }
 
-/// An append that is in flight. It goes on if nobody waits for it.
+/// The result of `append_nowait`: an append in flight. The append continues even if nobody waits for it.
 #[pyclass(frozen, module = "waltz")]
 pub(crate) struct Pending {
     append: Local<Shared>,
@@ -222,7 +222,7 @@ impl Pending {
         }
     }
 
-    /// Whether it has ended.
+    /// Returns whether the append has succeeded or failed.
     fn done(&self) -> PyResult<bool> {
         Ok(locked(self.append.get()?).outcome().is_ready())
     }

@@ -1,4 +1,4 @@
-//! The calls of an asyncio loop. A socket tells the loop that some have ended.
+//! The completion queue of an asyncio client. A socket wakes the event loop when calls have completed.
 
 use std::os::fd::RawFd;
 use std::sync::Arc;

@@ -29,7 +29,7 @@ fn value_of(item: &Bound<'_, PyAny>, depth: usize) -> PyResult<Value> {
     Ok(if item.is_none() {
         Value::Nothing
     } else if depth == DEEPEST {
-        return Err(PyValueError::new_err("an argument has too many lists in each other"));
+        return Err(PyValueError::new_err("the lists in an argument are nested too deeply"));
     } else if let Ok(tuple) = item.cast::<PyTuple>() {
         Value::List(values_of(tuple, depth + 1)?)
     } else if let Ok(number) = item.cast::<PyInt>() {
@@ -53,7 +53,7 @@ fn value_of(item: &Bound<'_, PyAny>, depth: usize) -> PyResult<Value> {
     } else {
         let kind = item.get_type().name()?;
         return Err(PyTypeError::new_err(format!(
-            "Waltz takes whole numbers, texts and bytes, and this is of the type {kind}"
+            "Waltz accepts integers, strings and bytes, but this value has the type {kind}"
         )));
     })
 }

@@ -1,4 +1,4 @@
-//! `waltz._native`: the objects of the bridge, for Python. `waltz/_native.pyi` has their types.
+//! The extension module `waltz._native`, which exposes the bridge to Python. Its type stubs are in `waltz/_native.pyi`.
 
 mod appends;
 mod completions;

@@ -1,4 +1,4 @@
-//! Objects of the bridge, which Python calls by name.
+//! The Python wrapper of a bridge object: calls a method by name and waits for the result.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A committed transaction. Python gets each of its parts when it asks for it.
+//! The class `waltz.Transaction`. Each field is converted to a Python object when it is accessed.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -33,7 +33,7 @@ impl Transaction {
 
 #[pymethods]
 impl Transaction {
-    /// Its place in its partition.
+    /// The transaction's position in its partition, counted from 0.
     #[getter]
     fn id(&self) -> u64 {
         self.transaction.id().0
@@ -44,13 +44,13 @@ impl Transaction {
         self.transaction.partition().0
     }
 
-    /// 32 bits that are the application's own.
+    /// An application-defined 32-bit value.
     #[getter]
     fn header(&self) -> u32 {
         self.transaction.header()
     }
 
-    /// The name of its event, if it has one.
+    /// The event name, or `None`.
     #[getter]
     fn event(&self) -> Option<&str> {
         self.transaction.event()
@@ -68,20 +68,20 @@ impl Transaction {
         locks.map(|(kind, lock)| (lock_kind_name(kind), lock.0)).collect()
     }
 
-    /// The mark of the state that it was computed from.
+    /// The mark of the state from which the transaction was computed.
     #[getter]
     fn computed_at(&self) -> i64 {
         mark_number(self.transaction.computed_at())
     }
 
-    /// When it was committed, in UTC. The first release kept no times.
+    /// The commit time in UTC, or `None` for a transaction that was written by 0.1.0 (01b2313).
     #[getter]
     fn time<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
         let of = |time| py.import("waltz._values")?.call_method1("time_of", (micros(time),));
         self.transaction.time().map(of).transpose()
     }
 
-    /// Its data. That of a lazy feed is loaded now, and the thread waits.
+    /// The payload. With a lazy feed, the first access blocks the thread while the data is fetched.
     #[getter]
     fn data(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let Some(Lazy { client, data }) = self.lazy.as_deref() else {

@@ -54,7 +54,7 @@ impl Timeout {
         let Some((began, limit)) = self.0 else { return Ok(None) };
         match limit.saturating_sub(began.elapsed()) {
             Duration::ZERO => {
-                Err(PyTimeoutError::new_err(format!("nothing came within {limit:?}")))
+                Err(PyTimeoutError::new_err(format!("no result arrived within {limit:?}")))
             }
             left => Ok(Some(left)),
         }

@@ -1,4 +1,4 @@
-"""Callbacks over a store of the application's own."""
+"""Tests custom `Callbacks` that apply transactions to the application's own store."""
 
 import threading
 

@@ -1,4 +1,4 @@
-"""Appends, decisions and feeds, for programs of threads."""
+"""Tests appends, decisions and feeds of the blocking client."""
 
 import gc
 import os
@@ -87,14 +87,14 @@ def test_a_condition_refuses_only_what_matches(client):
     [
         ({"partition": 9}, waltz.NotFound, "not mounted"),
         ({"partition": -1}, ValueError, "a partition can't be -1"),
-        ({"data": {"a": 1}}, ValueError, "data has to be bytes or a text"),
+        ({"data": {"a": 1}}, ValueError, "data has to be bytes or a string"),
         ({"data": 1.5}, TypeError, "float"),
         ({"data": bytes(2 << 20)}, waltz.Refused, "1048576"),
         ({"header": 2**32}, ValueError, "a header can't be"),
         ({"header": 2**64}, ValueError, "more than 64 bits"),
         ({"write_locks": ACCOUNT}, ValueError, "locks come in a list"),
         ({"write_locks": ["account:7"]}, ValueError, "locks come in a list"),
-        ({"labels": {"a": 1}}, ValueError, "a label has to be a text"),
+        ({"labels": {"a": 1}}, ValueError, "a label has to be a string"),
         ({"unless": Match(["sold"])}, ValueError, "needs `at`"),
         ({"at": 99, "write_locks": [ACCOUNT]}, waltz.OtherLog, "the log ends"),
     ],

@@ -1,4 +1,4 @@
-"""Decisions that end badly leave neither memory nor threads behind."""
+"""Tests that failed submissions leak neither memory nor threads."""
 
 import asyncio
 import contextlib

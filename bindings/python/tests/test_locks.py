@@ -1,4 +1,4 @@
-"""Nothing that protects a decision is dropped silently."""
+"""Tests that a decision's locks and conditions are never dropped silently."""
 
 from uuid import UUID
 

@@ -1,4 +1,4 @@
-"""What the tests of applications need."""
+"""Tests `waltz.testing`."""
 
 import re
 from datetime import datetime, timezone

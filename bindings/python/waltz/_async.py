@@ -1,4 +1,4 @@
-"""The client for asyncio. `Client` describes its methods."""
+"""The asyncio client. Its methods mirror those of `Client`, which documents them in full."""
 
 import asyncio
 import inspect
@@ -41,7 +41,7 @@ async def connect_async(
     close_timeout: float = 30,
     **settings: object,
 ) -> "AsyncClient":
-    """Connects as `connect` does. The client belongs to the running loop."""
+    """Like `connect`, but returns an `AsyncClient`, which can only be used in the running event loop."""
     loop = asyncio.get_running_loop()
     client = AsyncClient(server, callbacks, lazy, threads, close_timeout, settings, loop)
     client._calls = Calls(client._native, loop)
@@ -54,7 +54,10 @@ async def connect_async(
 
 
 class AsyncFeed(Reading):
-    """Committed transactions, in the order of each partition. One task reads it; a cancelled wait loses none."""
+    """A subscription to committed transactions, ordered within each partition.
+
+    Only one task may read a feed. Cancelling a read loses no transactions.
+    """
 
     def __init__(self, native: Object, client: "AsyncClient") -> None:
         super().__init__(native, client)
@@ -69,7 +72,7 @@ class AsyncFeed(Reading):
         return self._ready.popleft()
 
     async def next_batch(self) -> list[Transaction] | None:
-        """Waits for transactions, and gives all that are ready. `None` says that the feed has ended."""
+        """Waits for transactions and returns all that are ready, or `None` once the feed has ended."""
         return self._take_ready() if self._ready or await self._fill() else None
 
     async def _fill(self) -> bool:
@@ -85,10 +88,10 @@ class AsyncFeed(Reading):
 
 
 class AsyncClient(Connection):
-    """A client, made by `connect_async`.
+    """An asyncio client, created by `connect_async`.
 
-    Cancelling a call withdraws it. A transaction that was sent already may be committed all the same, and
-    nobody is told: give `timeout` to the call itself, which raises `InDoubt` then.
+    If you cancel a call, a transaction that was already sent may still commit, and the outcome is not reported. Pass
+    `timeout` instead: the call then raises `InDoubt`, which `outcome_of` can resolve.
     """
 
     _calls: Calls
@@ -165,7 +168,7 @@ class AsyncClient(Connection):
         timeout: float | None = None,
         retries: int | None = None,
     ) -> int:
-        """Appends one transaction, once, and returns its id."""
+        """Appends one transaction and returns its id. `Client.append` describes the arguments."""
         # This is the hot path, so absent arguments skip their function calls.
         if self._deadlocks.callbacks:
             self._deadlocks.before_applied(partition)
@@ -178,17 +181,17 @@ class AsyncClient(Connection):
         return id
 
     async def outcome_of(self, attempt: str) -> int | None:
-        """What became of `InDoubt.attempt`, for certain: the id of its transaction, or `None`."""
+        """Resolves an `InDoubt.attempt`: returns the transaction id, or `None` if it definitely did not commit."""
         id: int | None = await self._ask("outcome_of", attempt)
         return id
 
     async def flush(self) -> None:
-        """Waits until all earlier calls are decided, and all that is committed by then is applied."""
+        """Waits until all earlier calls have an outcome, and every transaction committed by then is applied."""
         self._deadlocks.before_flush()
         await self._ask("flush")
 
     async def wait_applied(self, partition: int, id: int | None, *, timeout: float | None = None) -> None:
-        """Waits until this client has applied a transaction, whoever appended it: for reading one's own writes."""
+        """Waits until this client has applied a transaction that any client appended (read-your-writes)."""
         await self._ask("wait_until_applied", *self._wait_applied_arguments(partition, id, timeout))
 
     async def feed(
@@ -200,7 +203,7 @@ class AsyncClient(Connection):
         until_now: bool = False,
         lazy: bool = False,
     ) -> AsyncFeed:
-        """Reads a partition, or all of them. `fetch` loads the data of a lazy feed without blocking."""
+        """Opens a feed like `Client.feed`. With `lazy`, load data through `fetch`: `data` would block the loop."""
         start = beginning(partition, after)
         arguments = partition, start, bool(until_now), bool(lazy), alternatives(query)
         return AsyncFeed(await self._ask("feed", *arguments), self)
@@ -224,32 +227,33 @@ class AsyncClient(Connection):
         return transaction
 
     async def end_of(self, partition: int) -> int:
-        """The mark of a partition's last committed transaction."""
+        """Returns the id of a partition's last committed transaction, or -1 if there is none."""
         mark: int = await self._ask("end_of", partition)
         return mark
 
     async def set_partitions(self, partitions: Iterable[int] | None) -> None:
-        """Mounts these partitions from now on; `None`: all of them."""
+        """Mounts these partitions and unmounts all others. `None` mounts all partitions."""
         await self._ask("set_partitions", partitions)
 
     async def consumer_positions(self, consumer: str) -> dict[int, Position]:
-        """How far the cluster remembers a consumer to be."""
+        """Returns the positions that the cluster stores for a consumer. Pass them to `feed` as `after` to resume."""
         return positions_of(await self._ask("consumer_positions", consumer))
 
     async def advance_consumer(self, consumer: str, positions: Mapping[int, int | Position]) -> None:
-        """Registers a consumer, or notes how far it is."""
+        """Stores a consumer's positions in the cluster, and registers the consumer if it is new."""
         for partition, place in positions.items():
             await self._ask("advance_consumer", consumer, partition, *position_of(place))
 
     async def remove_consumer(self, consumer: str) -> None:
-        """Keeps nothing for a consumer any more."""
+        """Unregisters a consumer, so that it no longer holds back retention."""
         for partition in await self.consumer_positions(consumer):
             await self._ask("remove_consumer", consumer, partition)
 
     async def close(self) -> None:
-        """Ends the client with its feeds and threads. What was sent ends `InDoubt`: `flush` first.
+        """Stops the client, its feeds and its threads.
 
-        It may be called from any loop. In a forked child it does nothing.
+        Calls that were sent but not answered raise `InDoubt`, so `flush` first. This method may be called from any
+        event loop. In a forked child it does nothing.
         """
         if self._native.inherited:
             return

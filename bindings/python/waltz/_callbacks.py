@@ -27,23 +27,23 @@ _SECONDS_BETWEEN_LOOP_CHECKS = 1
 
 
 class Callbacks:
-    """The application's state, which the log drives. `Database` is such callbacks for SQL.
+    """Applies committed transactions to the application's state. `Database` implements this class for SQL.
 
-    The client calls these on its own threads: one at a time and in order for each partition, several
-    partitions at once. With an `AsyncClient`, each may be a coroutine, which runs in the client's loop.
-    `connect` refuses coroutines with a `TypeError`, and both clients refuse generators.
+    The client calls these methods on its own threads: sequentially and in order within a partition, and concurrently
+    for different partitions. With an `AsyncClient`, each method may be a coroutine, which runs in the client's loop.
+    `connect` rejects coroutines with a `TypeError`, and both clients reject generators.
     """
 
     def position(self, partition: int) -> int | Position | _End | Awaitable[int | Position | _End]:
-        """What was applied of a partition: its feed starts there."""
-        raise NotImplementedError(f"{type(self).__name__} has to say what it has applied, by `position`")
+        """Returns the mark or `Position` up to which the partition is applied, or `END`. The feed starts after it."""
+        raise NotImplementedError(f"{type(self).__name__} must implement `position` to return its applied mark")
 
     def apply(self, transaction: Transaction) -> Awaitable[None] | None:
-        """Applies a committed transaction. After an exception it comes again."""
-        raise NotImplementedError(f"{type(self).__name__} has to have `apply` or `apply_some`")
+        """Applies a committed transaction. If this method raises, the transaction is delivered again."""
+        raise NotImplementedError(f"{type(self).__name__} must implement `apply` or `apply_some`")
 
     def apply_some(self, ready: Sequence[Transaction]) -> int | Awaitable[int]:
-        """Applies the first of these transactions or more, and says how many. An exception says: none."""
+        """Applies a non-empty prefix of `ready` and returns its length. An exception means nothing was applied."""
         transaction = ready[0]
         if _tracing.active is None or inspect.iscoroutinefunction(self.apply):
             result = self.apply(transaction)
@@ -58,19 +58,19 @@ class Callbacks:
         return 1
 
     def follow(self, partition: int, log: str, former: Position | None) -> Awaitable[None] | None:
-        """Stores the id of the log beside the mark, for `position` to tell.
+        """Stores the log id with the partition's mark, for `position` to return.
 
-        With `former`, that log was recovered by force. Replace it only if the mark is not beyond
-        `former.mark`.
+        If `former` is set, the log has a new id after an unsafe recovery. In that case, replace the stored id only if
+        the stored mark is at most `former.mark`.
         """
 
     def failed(self, transaction: Transaction, error: BaseException) -> Awaitable[None] | None:
-        """Hears that a transaction could not be applied. By default that is logged."""
-        logger.error("%r failed to apply, and will come again", transaction, exc_info=error)
+        """Called when a transaction could not be applied. The default implementation logs the error."""
+        logger.error("%r failed to apply, and will be retried", transaction, exc_info=error)
         return None
 
     def feed_ended(self, partition: int, error: Exception) -> Awaitable[None] | None:
-        """Hears that a partition can't be fed any more: it was trimmed too far, or is another log."""
+        """Called when a partition's feed stops permanently, for example after a trim or a log id mismatch."""
 
 
 async def _one_after(transaction: Transaction, applying: Awaitable[None]) -> int:
@@ -94,7 +94,7 @@ def check_callbacks(callbacks: Callbacks, can_await: bool) -> None:
 
 
 class Worker:
-    """Does the tasks of a client until that has ended. Each callback thread has its own worker."""
+    """Runs a client's callback tasks until the client is closed. Each callback thread has its own worker."""
 
     def __init__(
         self, native: Object, callbacks: Callbacks, loop: asyncio.AbstractEventLoop | None, deadlocks: Deadlocks
@@ -144,7 +144,7 @@ class Worker:
             self._call("follow", partition, log, Position(*former) if former else None)
             asker.ask("done")
         elif (place := self._call("position", partition)) is None:
-            raise TypeError("`position` has returned None; -1 says that nothing was applied")
+            raise TypeError("`position` has returned None; return -1 if nothing was applied")
         else:
             asker.ask("position", *(() if place is END else position_of(place)))
 

@@ -1,4 +1,4 @@
-"""The client for programs of threads."""
+"""The blocking, thread-safe client."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TypeVar
@@ -39,12 +39,13 @@ def connect(
 ) -> "Client":
     """Connects to a cluster.
 
-    `server` has addresses of nodes, or is a `TestCluster`. The other settings, such as `log`, `partitions`,
-    `tls_ca` and `token_file`, are those of the variables `WALTZ_CLIENT_…`, and win over them. `config` names
-    a file with settings, and `token` is the token itself. Times are seconds, or texts such as "2min".
+    `server` is one or more node addresses, or a `TestCluster`. Other settings, such as `log`, `partitions`, `tls_ca`
+    and `token_file`, correspond to the environment variables `WALTZ_CLIENT_…` and override them. `config` is the path
+    of a settings file, and `token` is the access token itself. Durations are seconds, or strings such as "2min".
 
-    `callbacks` get every committed transaction, on so many `threads`. If they are `lazy`, data is loaded when
-    they ask for it. Closing waits at most `close_timeout` seconds for what `append_nowait` has begun.
+    `callbacks` receive every committed transaction, on a pool of `threads` threads. With `lazy`, a transaction's data
+    is fetched only when a callback accesses it. Closing waits at most `close_timeout` seconds for appends started by
+    `append_nowait`.
 
     A client belongs to the process that connected it. In a forked child its calls raise `Closed`.
     """
@@ -58,7 +59,7 @@ def connect(
 
 
 class Feed(Reading):
-    """Committed transactions, in the order of each partition. One thread reads it."""
+    """A subscription to committed transactions, ordered within each partition. Only one thread may read it."""
 
     def __iter__(self) -> Iterator[Transaction]:
         self._native.check_process()
@@ -68,9 +69,9 @@ class Feed(Reading):
                 yield ready.popleft()
 
     def next_batch(self, timeout: float | None = None) -> list[Transaction] | None:
-        """Waits for transactions, and gives all that are ready. The list is empty after the timeout.
+        """Waits for transactions and returns all that are ready.
 
-        `None` says that the feed has ended.
+        Returns an empty list on timeout, and `None` once the feed has ended.
         """
         self._native.check_process()
         try:
@@ -86,7 +87,7 @@ class Feed(Reading):
 
 
 class Client(Connection):
-    """A client, made by `connect`. Any number of threads may share it. Times are in seconds."""
+    """A blocking client, created by `connect`. Any number of threads may share it. Timeouts are in seconds."""
 
     def submit(
         self,
@@ -96,14 +97,14 @@ class Client(Connection):
         timeout: float | None = None,
         retries: int | None = None,
     ) -> Decided[T]:
-        """Executes a function on this thread until its transaction is committed, or it declines.
+        """Executes `decide` on this thread until its transaction is committed or it declines.
 
-        It is executed again after each conflict, at most `retries` times, so it must do nothing but read and
-        decide. Its exceptions are raised here. It cannot be interrupted, but if it returns after the `timeout`,
-        nothing is appended and `TimedOut` is raised.
+        `decide` runs again after each conflict, at most `retries` times, so it must have no side effects. Its
+        exceptions propagate to the caller. It cannot be interrupted, but if it returns after the `timeout`, nothing is
+        appended and `TimedOut` is raised.
 
-        The call returns once the callbacks were given the transaction. `Decided.applied` says whether they succeeded.
-        If they are still running at the `timeout`, it returns then, with `applied` false.
+        The call returns once the callbacks have tried to apply the transaction, and `Decided.applied` reports whether
+        they succeeded. If they are still running at the `timeout`, the call returns with `applied` false.
         """
         submission = Submission(self._native, self._deadlocks, partition, timeout, retries)
         try:
@@ -139,14 +140,15 @@ class Client(Connection):
         timeout: float | None = None,
         retries: int | None = None,
     ) -> int:
-        """Appends one transaction, once, and returns its id.
+        """Appends one transaction and returns its id.
 
-        Readers see `event`, `header` and `labels` without loading the data. Write and append locks are
-        changed. There is a `Conflict` if a write or read lock was changed after the mark `at`, or something
-        came that matches `unless`. Without `at`, locks are checked against what the client has applied.
+        Readers see `event`, `header` and `labels` without loading the data. The transaction changes its write locks and
+        append locks. The call raises `Conflict` if a transaction after the mark `at` changed one of the write or read
+        locks, or matches `unless`. Without `at`, locks are checked against the mark that the client has applied;
+        `unless` requires `at`.
 
-        A transaction that got lost with its server is sent again `retries` times; by default it is not.
-        `timeout` bounds the time until the commit. The call then waits until `apply` has returned or failed.
+        An append that is lost in a failover is resent up to `retries` times, by default never. `timeout` limits the
+        time until the commit. The call then waits until `apply` has returned or failed.
         """
         self._deadlocks.before_applied(partition)
         id: int = self._native.ask(
@@ -171,10 +173,10 @@ class Client(Connection):
         timeout: float | None = None,
         retries: int | None = None,
     ) -> Pending:
-        """Begins an `append`. The appends to a partition are sent in the order of the calls.
+        """Starts an `append` without waiting for it. Appends to the same partition are sent in call order.
 
-        Closing the client waits for it. If it fails and nobody calls `result`, that is logged; and if its `Pending`
-        was dropped, the end of the `with` block raises `AppendsFailed`.
+        Closing the client waits for the append. A failure is logged if nobody calls `result`. If the `Pending` of a
+        failed append was dropped, leaving the client's `with` block also raises `AppendsFailed`.
         """
         # This is the hot path, so absent arguments skip their function calls.
         return self._closer.appends.begin(
@@ -184,21 +186,21 @@ class Client(Connection):
         )  # fmt: skip
 
     def outcome_of(self, attempt: str) -> int | None:
-        """What became of `InDoubt.attempt`, for certain: the id of its transaction, or `None`."""
+        """Resolves an `InDoubt.attempt`: returns the transaction id, or `None` if it definitely did not commit."""
         id: int | None = self._native.ask("outcome_of", attempt)
         return id
 
     def flush(self) -> None:
-        """Waits until all earlier calls are decided, and all that is committed by then is applied."""
+        """Waits until all earlier calls have an outcome, and every transaction committed by then is applied."""
         self._deadlocks.before_flush()
         self._native.ask("flush")
         self._closer.log_failures()
 
     def wait_applied(self, partition: int, id: int | None, *, timeout: float | None = None) -> None:
-        """Waits until this client has applied a transaction, whoever appended it: for reading one's own writes.
+        """Waits until this client has applied a transaction that any client appended (read-your-writes).
 
-        After `timeout`, by default the setting `request_timeout`, it raises `TimedOut`. The id `None`, of a decision
-        that declined, is not waited for.
+        Raises `TimedOut` after `timeout`, which defaults to the setting `request_timeout`. Returns at once if `id` is
+        `None`, as it is for a decision that declined.
         """
         self._native.ask("wait_until_applied", *self._wait_applied_arguments(partition, id, timeout))
 
@@ -211,10 +213,11 @@ class Client(Connection):
         until_now: bool = False,
         lazy: bool = False,
     ) -> Feed:
-        """Reads a partition, or all of them.
+        """Opens a feed of one partition, or of all partitions if `partition` is `None`.
 
-        It begins `after` a mark, a `Position`, a mapping from partitions to these, a time, or the `END`. It
-        goes on for ever, unless it reads `until_now`. If it is `lazy`, data is loaded when it is asked for.
+        `after` is a mark, a `Position`, a mapping from partitions to either, a `datetime`, or `END`. `query` filters
+        the transactions. With `until_now`, the feed stops at the current end of the log instead of waiting for new
+        transactions. With `lazy`, a transaction's data is fetched only when it is accessed.
         """
         start = beginning(partition, after)
         return Feed(self._native.ask("feed", partition, start, bool(until_now), bool(lazy), alternatives(query)), self)
@@ -228,7 +231,10 @@ class Client(Connection):
         limit: int | None = None,
         newest_first: bool = False,
     ) -> History:
-        """Looks up the transactions that match a query. `append(unless=query, at=history.mark)` goes on."""
+        """Returns the transactions that match a query.
+
+        To append only if nothing else has matched since, use `append(unless=query, at=history.mark)`.
+        """
         found = self._native.ask(
             "history", partition, alternatives(query), checked_mark(after), limit, bool(newest_first)
         )
@@ -240,34 +246,37 @@ class Client(Connection):
         return transaction
 
     def end_of(self, partition: int) -> int:
-        """The mark of a partition's last committed transaction."""
+        """Returns the id of a partition's last committed transaction, or -1 if there is none."""
         mark: int = self._native.ask("end_of", partition)
         return mark
 
     def set_partitions(self, partitions: Iterable[int] | None) -> None:
-        """Mounts these partitions from now on; `None`: all of them."""
+        """Mounts these partitions and unmounts all others. `None` mounts all partitions."""
         self._native.ask("set_partitions", partitions)
 
     def consumer_positions(self, consumer: str) -> dict[int, Position]:
-        """How far the cluster remembers a consumer to be. A feed can begin `after` this."""
+        """Returns the positions that the cluster stores for a consumer. Pass them to `feed` as `after` to resume."""
         return positions_of(self._native.ask("consumer_positions", consumer))
 
     def advance_consumer(self, consumer: str, positions: Mapping[int, int | Position]) -> None:
-        """Registers a consumer, or notes how far it is: what follows is not trimmed. Do so now and then."""
+        """Stores a consumer's positions in the cluster, and registers the consumer if it is new.
+
+        Retention does not trim transactions after these positions. Call this periodically.
+        """
         for partition, place in positions.items():
             self._native.ask("advance_consumer", consumer, partition, *position_of(place))
 
     def remove_consumer(self, consumer: str) -> None:
-        """Keeps nothing for a consumer any more."""
+        """Unregisters a consumer, so that it no longer holds back retention."""
         for partition in self.consumer_positions(consumer):
             self._native.ask("remove_consumer", consumer, partition)
 
     def close(self, timeout: float | None = None) -> None:
-        """Waits for what `append_nowait` has begun, then ends the client with its feeds and threads.
+        """Waits for appends started by `append_nowait`, then stops the client, its feeds and its threads.
 
-        It waits at most `timeout`, by default the `close_timeout` of `connect`, and not at all within a callback.
-        Calls that are unfinished then end with `InDoubt` if they were sent, and with `Closed` otherwise. Failed
-        appends that nobody has looked at are logged. In a forked child this does nothing.
+        The wait is limited by `timeout`, which defaults to the `close_timeout` of `connect`, and is skipped inside a
+        callback. Unfinished calls then fail with `InDoubt` if they were sent, and with `Closed` otherwise. Failed
+        appends whose result was never read are logged. In a forked child this method does nothing.
         """
         if self._native.inherited:
             return
@@ -280,7 +289,7 @@ class Client(Connection):
         return self
 
     def __exit__(self, kind: object = None, error: BaseException | None = None, traceback: object = None) -> None:
-        """Closes the client. Unless another exception is on its way, it raises `AppendsFailed` for lost appends."""
+        """Closes the client. Raises `AppendsFailed` for unnoticed failures, unless an exception is propagating."""
         self.close(0 if isinstance(error, KeyboardInterrupt) else None)
         is_normal = error is None or (isinstance(error, SystemExit) and not error.code)
         if is_normal and not self._native.inherited and (failed := self._closer.failures.take_error()):

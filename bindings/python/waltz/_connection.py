@@ -1,4 +1,4 @@
-"""What the clients for threads and for asyncio have in common."""
+"""The base classes that the blocking and the asyncio clients and feeds share."""
 
 import asyncio
 import os
@@ -22,7 +22,7 @@ Server: TypeAlias = str | Iterable[str] | TestCluster | None
 
 
 class Connection:
-    """A client in the native part, and the threads of its callbacks."""
+    """Owns a native client and its callback threads."""
 
     def __init__(
         self,
@@ -63,23 +63,23 @@ class Connection:
 
     @property
     def partitions(self) -> int:
-        """How many partitions the log has."""
+        """The number of partitions in the log."""
         count: int = self._native.ask("partitions")
         return count
 
     @property
     def pending(self) -> int:
-        """How many appends and decisions have not ended."""
+        """The number of appends and decisions in flight."""
         count: int = self._native.ask("pending")
         return count
 
     @property
     def standstills(self) -> dict[int, str]:
-        """The partitions whose next transaction is not applied, and why. For health checks."""
+        """The stalled partitions, each with the reason why its next transaction is not applied."""
         return dict(self._native.ask("standstills"))
 
     def applied(self, partition: int) -> int | None:
-        """The mark of what the client has applied of a partition; `None` until that is mounted."""
+        """Returns the mark up to which this client has applied a partition, or `None` until it is mounted."""
         mark: int | None = self._native.ask("applied", partition)
         return mark
 
@@ -110,7 +110,7 @@ def _setting(key: str, value: object) -> str:
 
 
 class Reading:
-    """A feed in the native part, and what it has given that the application has not taken."""
+    """Owns a native feed, and buffers the transactions that the application has not read yet."""
 
     def __init__(self, native: Object, client: Connection) -> None:
         self._native = native
@@ -122,7 +122,7 @@ class Reading:
 
     @property
     def positions(self) -> dict[int, Position]:
-        """How far each partition was given out. Another feed can go on `after` this."""
+        """The position up to which each partition was delivered. Pass this to `feed` as `after` to resume."""
         if self._closed_at is not None:
             return dict(self._closed_at)
         positions = positions_of(self._native.ask("positions"))
@@ -131,7 +131,7 @@ class Reading:
         return positions
 
     def close(self) -> None:
-        """Ends the feed, also for whoever waits in it. In a forked child this does nothing."""
+        """Closes the feed, and wakes a waiting reader. In a forked child this does nothing."""
         if self._native.inherited:
             return
         self._native.ask("close")

@@ -80,18 +80,18 @@ class _Lease(Lease):
 
 
 class Database(MarksCallbacks[_Lease]):
-    """Applies each transaction once, however many instances of any language share the database.
+    """Callbacks that apply each transaction to a SQL database exactly once, through a DB-API driver.
 
-    `connect` opens a DB-API connection of `sqlite3`, `psycopg`, `psycopg2`, `PyMySQL` or `mysqlclient`; for another
-    driver, `dialect` names its database. `apply` changes rows, in the serializable database transaction that moves
-    the mark. It may be called again, so it must do nothing else, and it can't be a coroutine. The marks table is
-    created now, together with the application's own `tables`.
+    Any number of instances, in any language, may share the database. `connect` opens a connection of `sqlite3`,
+    `psycopg`, `psycopg2`, `PyMySQL` or `mysqlclient`; for another driver, also pass `dialect`. `apply` updates rows
+    inside the serializable database transaction that advances the mark. It may be retried, so it must have no other
+    side effects, and it can't be a coroutine. The constructor creates the marks table and the application's `tables`.
 
     Deadlocks and lost connections are retried for `patience` seconds before they are reported.
 
-    Each process opens at most `pool_size` connections, and snapshots leave one of them to `apply`. A connection is
-    replaced after `pool_lifetime` seconds, or once it was unused for `pool_idle` seconds. To use a pool of your own,
-    let `connect` borrow from it, and pass `pool_idle=0`: Waltz then closes each connection right after its use.
+    Each process opens at most `pool_size` connections, one of which is reserved for `apply`. A connection is replaced
+    after `pool_lifetime` seconds, or after `pool_idle` seconds without use. To use your own pool, let `connect` borrow
+    from it and pass `pool_idle=0`: Waltz then closes each connection right after its use.
     """
 
     def __init__(
@@ -144,7 +144,7 @@ class Database(MarksCallbacks[_Lease]):
 
     @contextlib.contextmanager
     def snapshot(self, decision: Decision | None = None) -> Iterator[Statements]:
-        """Reads one state of the database. The log judges a decision by the mark of this state."""
+        """Opens a consistent, read-only snapshot, and reports its mark to `decision` for the conflict check."""
         with self._marks.snapshot(decision) as lease:
             yield lease.statements
             if not lease.guard.is_inherited:

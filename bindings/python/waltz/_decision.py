@@ -1,4 +1,4 @@
-"""Decisions: functions that compute a transaction, as often as it takes."""
+"""Decisions: functions that compute a transaction, and that are executed again after each conflict."""
 
 import math
 import time
@@ -18,14 +18,14 @@ T = TypeVar("T")
 
 
 class Decision:
-    """One execution of a submitted function. Unless the function calls `append`, it declines."""
+    """The argument of a submitted function, valid for one execution. Not calling `append` declines."""
 
     __slots__ = ("_asker", "_draft", "_has_ended", "_labels", "_lists", "_read_at", "mark", "partition")
 
     def __init__(self, partition: int, mark: int, asker: Object) -> None:
         self.partition = partition
         self.mark = mark
-        """What the client had applied before. The locks are checked against it."""
+        """The mark that the client had applied before this execution. Locks are checked against it."""
         self._asker = asker
         self._read_at = mark
         self._draft: tuple[object, ...] | None = None
@@ -45,7 +45,7 @@ class Decision:
         append_locks: Iterable[Lock] | None = None,
         unless: Query | None = None,
     ) -> None:
-        """Says what is appended when the function returns. `Client.append` describes the arguments."""
+        """Sets the transaction to append when the function returns. `Client.append` describes the arguments."""
         self._require_running("append")
         if self._draft is not None:
             raise ValueError("a decision appends one transaction; `waltz.batch` puts several records in one")
@@ -54,7 +54,7 @@ class Decision:
         self._draft, self._labels = (data, header, event), labels
 
     def computed_at(self, mark: int) -> None:
-        """Names the mark of a state that was read. The oldest of all marks counts."""
+        """Reports the mark of a state that the decision has read. Locks are checked against the oldest mark."""
         self._require_running("computed_at")
         self._read_at = min(self._read_at, checked_mark(mark))
 

@@ -1,17 +1,18 @@
-"""The exceptions. Each class says what to do."""
+"""The client's exceptions, and their conversion from and to the errors of the native library."""
 
 from collections.abc import Sequence
 from typing import Any
 
 
 class WaltzError(Exception):
-    """Something failed in the client or the cluster."""
+    """The base class of client and cluster errors. Each subclass documents how to react."""
 
 
 class Conflict(WaltzError):
-    """A lock was changed since the mark. Apply the transaction `id`, and compute again.
+    """The append was rejected because a lock changed after the mark at which the transaction was computed.
 
-    `lock` is the `Lock.id`. Unless the conflict is `exact`, it is a precaution: the mark is very old.
+    Apply the log up to transaction `id`, then compute the transaction again. `lock` is the `Lock.id`. If `exact` is
+    false, the conflict may be a false positive, because the mark is too old for an exact check.
     """
 
     def __init__(self, message: str, id: int, lock: int, exact: bool) -> None:
@@ -23,9 +24,10 @@ class Conflict(WaltzError):
 
 
 class InDoubt(WaltzError):
-    """The transaction was sent, and given up before its answer came. Don't simply append it again.
+    """The transaction was sent, but the client stopped waiting before the reply arrived, so it may have committed.
 
-    `Client.outcome_of(attempt)` tells what became of it. `attempt` is a text that can be stored.
+    Appending it again could create a duplicate: check with `Client.outcome_of(attempt)` first. `attempt` is a string
+    that can be stored.
     """
 
     def __init__(self, message: str, attempt: str | None = None) -> None:
@@ -34,19 +36,19 @@ class InDoubt(WaltzError):
 
 
 class Unavailable(WaltzError):
-    """It can't be done now, and nothing was appended. Try again."""
+    """The call failed for a temporary reason, and nothing was appended. It is safe to retry."""
 
 
 class TimedOut(Unavailable):
-    """The time was up, and nothing was appended. The message says what stood in the way."""
+    """The call timed out, and nothing was appended. The message gives the cause of the delay."""
 
 
 class Refused(WaltzError):
-    """The request is wrong or over a limit. Trying again does not help."""
+    """The request is invalid or exceeds a limit. Retrying does not help."""
 
 
 class Denied(Refused):
-    """The token or certificate lacks the role."""
+    """Access was denied: the client's token or certificate does not grant the required role."""
 
 
 class NotFound(Refused):
@@ -54,7 +56,7 @@ class NotFound(Refused):
 
 
 class Trimmed(WaltzError):
-    """What is needed was trimmed: the log starts after the mark `start`. Restore newer data."""
+    """The required transactions were trimmed. Restore application state that reaches the mark `start`."""
 
     def __init__(self, message: str, start: int = -1) -> None:
         super().__init__(message)
@@ -62,17 +64,18 @@ class Trimmed(WaltzError):
 
 
 class OtherLog(WaltzError):
-    """The mark is of another log, or beyond the end of this one. Find out where it is from."""
+    """The mark belongs to another log, or lies beyond the end of this log. Check which log the state was built from."""
 
 
 class Closed(WaltzError):
-    """The client was closed, and nothing was appended. Connect anew."""
+    """The client was closed, and nothing was appended. Create a new client to continue."""
 
 
 class AppendsFailed(WaltzError):
-    """Raised at the end of a `with` block: appends failed whose `Pending` was dropped without a call of `result`.
+    """Raised on leaving a `with` block if appends failed whose `Pending` was dropped without a call of `result`.
 
-    `count` says how many, and `errors` has the exceptions of the first 100. An `InDoubt` among them may be committed.
+    `count` is the number of failures, and `errors` contains the first 100 exceptions. An append that failed with
+    `InDoubt` may have committed.
     """
 
     def __init__(self, message: str, count: int = 0, errors: Sequence[Exception] = ()) -> None:
@@ -85,25 +88,26 @@ class WouldDeadlock(WaltzError):
 
 
 class DatabaseError(WaltzError):
-    """A `Database` can't keep its marks, or refuses a statement of the application."""
+    """A `Database` can't read or update its marks table, or refuses a statement of the application."""
 
 
 class NotYetKnown(Exception):
-    """Raised by `apply`: the transaction is for a newer version of the service.
+    """Raised by `apply` when only a newer version of the service can apply a transaction.
 
-    The partition stands still until an instance of that version has applied it to the same database.
+    The partition stalls until an instance of that version has applied the transaction to the same database.
     """
 
 
 class DatabaseWentBack(Exception):
-    """Raised by `apply` or a decision: the database lacks what the client has applied.
+    """Raised by `apply` or a decision when the database lacks transactions that the client has already applied.
 
-    The client asks where the database is, and goes on from there. The decision is executed again.
+    This can happen after a restore. The client reads the database's mark again and resumes from there. The decision is
+    executed again.
     """
 
 
 class ApplicationFailed(WaltzError):
-    """A decision has raised an exception, which its caller gets in the place of this one."""
+    """Signals internally that a decision raised an exception. The caller of `submit` gets the original exception."""
 
 
 _CLASSES: dict[str, type[Exception]] = {

@@ -1,4 +1,4 @@
-"""Submits the application's statements to the statement guard of the Rust state machine."""
+"""Refuses application SQL that would end Waltz's database transaction. The rules are in the Rust state machine."""
 
 from typing import Any
 

@@ -9,7 +9,7 @@ class PartitionHealth:
     """The state of one mounted partition. Marks and lag are `None` while they are unknown."""
 
     state: Literal["mounting", "ready", "stalled", "ended"]
-    """`mounting`: looking for the server, or catching up. `stalled`: `apply` fails or hangs. `ended`: for good."""
+    """`mounting`: finding the server or catching up. `stalled`: `apply` fails or hangs. `ended`: the feed stopped."""
     applied: int | None
     """The mark that this client has applied."""
     end: int | None
@@ -22,7 +22,7 @@ class PartitionHealth:
 
 @dataclass(frozen=True)
 class Health:
-    """What a client knows about itself. It is true if the client is `healthy`."""
+    """A snapshot of a client's connection and partition states. Its truth value is `healthy`."""
 
     healthy: bool
     """The client is connected, and all its partitions are ready."""

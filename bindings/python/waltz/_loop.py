@@ -1,4 +1,4 @@
-"""Has an event loop wait for calls of the native part."""
+"""Turns calls into the native library into asyncio futures."""
 
 import asyncio
 import contextlib

@@ -43,7 +43,7 @@ class Completions:
 
 @final
 class Pending:
-    """An append that is in flight. It goes on if nobody waits for it."""
+    """The result of `append_nowait`: an append in flight. The append continues even if nobody waits for it."""
 
     def result(self, timeout: float | None = None) -> int:
         """Waits for the id of the transaction. After a `TimeoutError` the append is still in flight."""
@@ -70,15 +70,15 @@ class Transaction:
 
     @property
     def computed_at(self) -> int:
-        """The mark of the state that it was computed from."""
+        """The mark of the state from which the transaction was computed."""
 
     @property
     def time(self) -> datetime | None:
-        """When it was committed, in UTC. The first release kept no times."""
+        """The commit time in UTC, or `None` for a transaction that was written by 0.1.0 (01b2313)."""
 
     @property
     def data(self) -> bytes:
-        """Its data. That of a lazy feed is loaded now, and the thread waits."""
+        """The payload. With a lazy feed, the first access blocks the thread while the data is fetched."""
 
 def forks() -> int: ...
 

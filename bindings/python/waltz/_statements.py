@@ -1,4 +1,4 @@
-"""What the application gets instead of a DB-API connection: every statement goes through the guard."""
+"""Wrappers of DB-API connections and cursors, which refuse statements that would end Waltz's transaction."""
 
 import functools
 from collections.abc import Callable, Iterable, Iterator
@@ -23,7 +23,7 @@ class Statements:
         self._connection, self._guard = connection, guard
 
     def execute(self, sql: Any, parameters: Any = None) -> Any:
-        """Returns the driver's cursor, behind the same guard. Parameters are written as the driver wants them."""
+        """Executes a statement and returns a guarded cursor. Use the driver's own parameter style."""
         cursor = self._cursor()
         cursor.execute(*([sql] if parameters is None else [sql, parameters]))
         return cursor

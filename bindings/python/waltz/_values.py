@@ -9,10 +9,10 @@ from uuid import UUID
 from ._native import Transaction, library
 
 Data: TypeAlias = bytes | bytearray | memoryview | str
-"""A text is stored as UTF-8."""
+"""The payload of a transaction. A `str` is stored as UTF-8."""
 
 NOTHING: Final = -1
-"""The mark before a partition's first transaction. Any other mark is the id of the last one."""
+"""The mark before a partition's first transaction. Any other mark is the id of the last included transaction."""
 
 _Mark = TypeVar("_Mark", bound=int | None)
 
@@ -25,13 +25,13 @@ class _End(enum.Enum):
 
 
 END: Final = _End.END
-"""Has a feed, or callbacks, begin after what is committed now."""
+"""A start position for a feed or callbacks that skips all transactions committed so far."""
 
 
 class Lock(NamedTuple):
-    """A fact that transactions depend on or change: `Lock("account", 7)`, `Lock("user", "ada")`.
+    """A conflict key that transactions depend on or change: `Lock("account", 7)`, `Lock("user", "ada")`.
 
-    A `UUID` is the same key as its canonical text.
+    Locks are never held: the server only checks them at the append. A `UUID` is the same key as its canonical string.
     """
 
     name: str
@@ -39,13 +39,16 @@ class Lock(NamedTuple):
 
     @property
     def id(self) -> int:
-        """Its hash, by which the log knows it."""
+        """The 64-bit hash that identifies the lock in the log."""
         bits: int = library.ask("lock", self)
         return bits % 2**64
 
 
 class Match(NamedTuple):
-    """An alternative of a query: transactions that have any of the events, and change all of the locks."""
+    """One alternative of a query: matches transactions that have any of the `events` and change all of the `locks`.
+
+    An empty `events` matches any event.
+    """
 
     events: Sequence[str] = ()
     locks: Sequence[Lock] = ()
@@ -55,7 +58,7 @@ Query: TypeAlias = Match | Sequence[Match]
 
 
 class Position(NamedTuple):
-    """A mark with the id of its log. Whoever stores both is never fed another log."""
+    """A mark together with the id of its log. Storing both lets the client refuse to resume on a different log."""
 
     mark: int
     log: str | None = None
@@ -65,33 +68,33 @@ Start: TypeAlias = int | Position | Mapping[int, int | Position] | datetime | _E
 
 
 class History(NamedTuple):
-    """The transactions that match a query, and the mark that they are complete up to."""
+    """The transactions that match a query, and the mark up to which that list is complete."""
 
     transactions: list[Transaction]
     mark: int
 
 
 class Record(NamedTuple):
-    """A part of a batch."""
+    """One of several records that `batch` packs into one transaction."""
 
     header: int
     data: bytes
 
 
 def partition_of(key: Data | UUID, partitions: int) -> int:
-    """The partition of a key. All languages and releases agree on it. A `UUID` counts as its canonical text."""
+    """Returns a key's partition, the same in all languages and versions. A `UUID` counts as its canonical string."""
     partition: int = library.ask("partition_of", str(key) if isinstance(key, UUID) else key, partitions)
     return partition
 
 
 def batch(parts: Iterable[tuple[int, Data]]) -> bytes:
-    """The data of one transaction that has several records, each with a header."""
+    """Encodes several `(header, data)` records as the data of one transaction."""
     data: bytes = library.ask("write_batch", parts)
     return data
 
 
 def records(data: bytes) -> list[Record]:
-    """The records in the data of a `batch`."""
+    """Decodes transaction data that was encoded by `batch`."""
     return [Record(*record) for record in library.ask("read_batch", data)]
 
 
@@ -136,4 +139,4 @@ def beginning(partition: int | None, after: Start) -> object:
         return [(partition, *position_of(after))]
     if after == NOTHING:
         return ()
-    raise ValueError("a feed of all partitions begins after a mapping from partitions to their marks")
+    raise ValueError("a feed of all partitions needs a mapping from partitions to marks as `after`")

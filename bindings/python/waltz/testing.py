@@ -1,4 +1,4 @@
-"""Tools for the tests of applications: a cluster without sockets and disks, and made-up transactions."""
+"""Tools for testing applications: an in-process cluster, and a factory for transactions."""
 
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timezone
@@ -33,7 +33,10 @@ def transaction(
 
 
 class TestCluster:
-    """Stands in the place of an address: `waltz.connect(cluster)`. Its clients heed no variables."""
+    """An in-process cluster without sockets or disks. Pass it instead of an address: `waltz.connect(cluster)`.
+
+    Its clients ignore environment variables.
+    """
 
     # pytest would take it for a class of tests.
     __test__ = False
@@ -42,23 +45,23 @@ class TestCluster:
         self._native: Object = library.ask("test_cluster", partitions, nodes)
 
     def lose_appends(self, count: int) -> None:
-        """Loses so many of the next appends: decisions are executed again, single appends fail."""
+        """Drops the next `count` appends. Decisions are executed again, and plain appends fail."""
         self._native.ask("lose_appends", count)
 
     def fail_locks(self, count: int) -> None:
-        """Has so many of the next appends meet a conflict, once their partition has a transaction."""
+        """Rejects the next `count` appends to non-empty partitions with a conflict."""
         self._native.ask("fail_locks", count)
 
     def suspend_feeds(self) -> None:
-        """Feeds clients nothing, so that they don't learn what becomes of their appends."""
+        """Pauses all feeds, so that clients do not learn the outcomes of their appends."""
         self._native.ask("suspend_feeds")
 
     def resume_feeds(self) -> None:
-        """Gives clients what was held back, and all that follows."""
+        """Resumes the feeds, starting with the transactions that were held back."""
         self._native.ask("resume_feeds")
 
     def drop_connections(self) -> None:
-        """Breaks the connections of all clients, which connect again by themselves."""
+        """Breaks all client connections. The clients reconnect automatically."""
         self._native.ask("drop_connections")
 
     def restart(self) -> None:
@@ -74,7 +77,7 @@ class TestCluster:
         self._native.ask("start_nodes")
 
     def close(self) -> None:
-        """Ends the cluster and its thread. In a forked child this does nothing."""
+        """Stops the cluster and its thread. In a forked child this does nothing."""
         if not self._native.inherited:
             self._native.ask("close")
 

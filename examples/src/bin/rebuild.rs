@@ -1,8 +1,7 @@
-//! A lost database, built again from the log.
+//! Rebuilds a lost database from the log.
 //!
-//! It appends meter readings and keeps what each meter has used in a SQLite file, deletes the file,
-//! and starts again with an empty one: the log has everything from transaction 0 on. Needs a node:
-//! `cargo run --release -p waltz-server -- serve`.
+//! The example appends meter readings and stores each meter's usage in a SQLite file. It then deletes the file, and
+//! replays the log from transaction 0 into an empty one. Needs a node: `cargo run --release -p waltz-server -- serve`.
 #![expect(clippy::print_stdout, reason = "it shows what it did")]
 
 use std::ffi::OsString;

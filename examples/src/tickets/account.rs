@@ -1,4 +1,4 @@
-//! An account: its money, and what became of its orders.
+//! The account entity: its balance and the payment status of its orders.
 
 use std::collections::BTreeMap;
 

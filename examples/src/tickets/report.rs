@@ -1,4 +1,4 @@
-//! A report over all shows. It is built from the log whenever somebody wants it, while sales go on.
+//! A report on all shows, built from the log on demand while sales continue.
 
 use std::collections::BTreeMap;
 

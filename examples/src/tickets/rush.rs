@@ -1,4 +1,4 @@
-//! A rush on the box office: many customers want few seats, some can't pay, and some change their minds.
+//! A workload for the ticket service: many customers compete for few seats, some can't pay, and some return tickets.
 
 use anyhow::{bail, ensure};
 use tokio::task::JoinSet;

@@ -1,4 +1,4 @@
-//! A show: its seats, and the orders that have them.
+//! The show entity: its seats and the orders that hold them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

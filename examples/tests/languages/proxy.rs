@@ -1,4 +1,4 @@
-//! Gives a port to a database that listens on a socket.
+//! Forwards a TCP port to a database that listens on a Unix socket.
 
 use std::io;
 use std::path::PathBuf;

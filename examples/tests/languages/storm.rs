@@ -1,6 +1,6 @@
-//! One inventory in three languages, on one database and one log, while instances and nodes are killed.
+//! Runs the inventory example in three languages on one database and one log, while instances and nodes are killed.
 //!
-//! `WALTZ_TEST_KILLS` says how often.
+//! `WALTZ_TEST_KILLS` sets the number of kills.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -55,7 +55,7 @@ class Database(MarksCallbacks[OrmLease]):
 
     @contextlib.contextmanager
     def snapshot(self, decision: Decision | None = None) -> Iterator[None]:
-        """Has the ORM read one state of the database. The log judges a decision by the mark of this state."""
+        """Runs ORM queries in a read-only snapshot, and reports its mark to `decision` for the conflict check."""
         # The outer transaction could hold locks that `apply` needs, and its rollback would not undo the append.
         if connections[self._using].in_atomic_block:
             raise DatabaseError(

@@ -25,7 +25,7 @@ def client() -> Client:
 
 
 def snapshot(decision: Decision | None = None) -> contextlib.AbstractContextManager[None]:
-    """Has the ORM read one state of the database. The log judges a decision by the mark of this state."""
+    """Runs ORM queries in a read-only snapshot, and reports its mark to `decision` for the conflict check."""
     return _database.get().snapshot(decision)
 
 

@@ -55,7 +55,7 @@ class AsyncDatabase(Callbacks):
 
     @contextlib.asynccontextmanager
     async def snapshot(self, decision: Decision | None = None) -> AsyncIterator[AsyncSession]:
-        """Reads one state of the database. The log judges a decision by the mark of this state."""
+        """Opens a consistent, read-only snapshot, and reports its mark to `decision` for the conflict check."""
         snapshot = self._snapshot(decision)
         session = await greenlet_spawn(snapshot.__enter__)
         try:

@@ -45,7 +45,7 @@ class Database(MarksCallbacks[SessionLease]):
 
     @contextlib.contextmanager
     def snapshot(self, decision: Decision | None = None) -> Iterator[Session]:
-        """Reads one state of the database. The log judges a decision by the mark of this state."""
+        """Opens a consistent, read-only snapshot, and reports its mark to `decision` for the conflict check."""
         with self._marks.snapshot(decision) as lease, self._session(lease) as session:
             yield session
 

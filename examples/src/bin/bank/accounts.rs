@@ -1,4 +1,4 @@
-//! The first service: it moves money, and keeps each account's balance.
+//! The bank's account service: transfers money and stores each account's balance.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

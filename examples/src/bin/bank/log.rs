@@ -1,4 +1,4 @@
-//! What the bank writes into the log, and where.
+//! The bank's transaction format and partitioning.
 
 use serde::{Deserialize, Serialize};
 use waltz_client::{PartitionId, PartitionLocalLock, partition_of};

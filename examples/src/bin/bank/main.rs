@@ -26,7 +26,7 @@ use crate::statements::Statements;
 
 const BRANCHES: i64 = 4;
 const ACCOUNTS_OF_A_BRANCH: i64 = 10;
-/// How many transfers are under way at the same time.
+/// How many transfers are in flight at the same time.
 const AT_ONCE: usize = 50;
 
 /// Two services over one log: accounts and statements.

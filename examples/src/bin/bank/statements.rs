@@ -1,5 +1,5 @@
-//! The second service: a database of its own with a line for every change of an account. It appends
-//! nothing; all that it knows it has from the log.
+//! The bank's statement service: a read model in its own database, with a row for every change of an account. It only
+//! reads the log, and never appends.
 
 use std::collections::BTreeMap;
 

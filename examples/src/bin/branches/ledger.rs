@@ -1,4 +1,4 @@
-//! The database: what each account has, what became of each transfer, and what each branch has received.
+//! The branches' database: account balances, the state of each transfer, and what each branch has received.
 
 use waltz_client::{CallbackError, Json, NotYetKnown, Origin, PartitionId, Transaction};
 use waltz_sql::sqlx::{self, Sqlite, SqliteConnection, SqlitePool};

@@ -1,8 +1,9 @@
-//! A bank with two branches, each with a partition of its own. Money goes from one to the other by two
-//! transactions: the first takes it, and a carrier has the second give it. What can't be given comes back.
+//! A bank with two branches, each in its own partition. A transfer takes two transactions: the first debits the sender,
+//! and a carrier (outbox relay) appends the second, which credits the recipient. Money that can't be credited is
+//! refunded.
 //!
-//! Needs a node: `cargo run --release -p waltz-server -- serve`. It may be killed at any time and begun
-//! again, or run several times at once on the same database.
+//! Needs a node: `cargo run --release -p waltz-server -- serve`. The example may be killed and restarted at any time,
+//! or run several times at once on the same database.
 #![expect(clippy::print_stdout, reason = "it shows what it did")]
 
 mod ledger;

@@ -1,4 +1,4 @@
-//! Takes money in one branch, and gives it in the other.
+//! Transfers between branches: debits an account in one partition and credits an account in the other.
 
 use waltz_client::{
     CallbackError, Delivery, Json, Origin, PartitionId, PartitionLocalLock, Recipient, Transaction,

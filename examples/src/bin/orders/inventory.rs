@@ -1,7 +1,7 @@
-//! The second service: it reads the orders in the log, and ships what is in stock.
+//! The inventory service: reads orders from the log, and ships those that are in stock.
 //!
-//! It never appends while it applies. Applying only writes down which orders wait; what is to be done
-//! about them is read from the database later, by whichever instance comes first.
+//! It never appends while it applies a transaction. Applying only records an order as pending. Any instance can later
+//! read the pending orders from the database and process them.
 
 use anyhow::bail;
 use waltz_client::{

@@ -1,4 +1,4 @@
-//! What orders and inventory write into the log, and where.
+//! The transaction format and partitioning that the order and inventory services share.
 
 use serde::{Deserialize, Serialize};
 use waltz_client::{PartitionId, PartitionLocalLock, partition_of};

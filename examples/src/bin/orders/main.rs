@@ -1,7 +1,6 @@
-//! Orders and inventory: the second service lives on what the first one writes into the log, and
-//! answers there. Each has a SQLite database of its own; neither calls the other.
+//! An order service and an inventory service that communicate only through the log. Each has its own SQLite database.
 //!
-//! Needs a node: `cargo run --release -p waltz-server -- serve`. Run again it finds all orders placed.
+//! Needs a node: `cargo run --release -p waltz-server -- serve`. A second run finds all orders already placed.
 #![expect(clippy::print_stdout, reason = "it shows what it did")]
 
 mod inventory;

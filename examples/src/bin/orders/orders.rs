@@ -1,4 +1,4 @@
-//! The first service: it takes orders, and knows what became of each.
+//! The order service: accepts orders and tracks their status.
 
 use waltz_client::{
     CallbackError, Json, NotYetKnown, PartitionId, Transaction, TransactionBuilder,

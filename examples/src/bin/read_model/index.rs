@@ -1,7 +1,7 @@
-//! A search index in memory, with a snapshot in a file.
+//! An in-memory search index with a snapshot file.
 //!
-//! The index and the marks are changed together and written together, so a snapshot may be old but
-//! never disagrees with itself: what is missing in it comes again from the log.
+//! The index and the marks are updated and saved together, so a snapshot may be stale but is always consistent. Later
+//! transactions are replayed from the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};

@@ -1,9 +1,9 @@
-//! A read model in a store that is not SQL: a search index in memory, whose snapshot holds the
-//! index and the high-water marks together.
+//! A read model without SQL: an in-memory search index, whose snapshot contains both the index and the high-water
+//! marks.
 //!
-//! It appends articles, takes a snapshot, appends more, and stops without another snapshot, as a
-//! crash would. Begun again it reads only what the snapshot lacks, and has the same index as one that
-//! was built from the beginning of the log. Needs a node: `cargo run --release -p waltz-server -- serve`.
+//! The example appends articles, takes a snapshot, appends more, and stops without another snapshot, as in a crash.
+//! After the restart it replays only the transactions after the snapshot, and gets the same index as a full replay.
+//! Needs a node: `cargo run --release -p waltz-server -- serve`.
 #![expect(clippy::print_stdout, reason = "it shows what it did")]
 
 mod index;

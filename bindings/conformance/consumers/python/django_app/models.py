@@ -1,4 +1,4 @@
-"""The harness creates the table, so there is no migration."""
+"""The Django model of the conformance consumer. The harness creates its table, so there is no migration."""
 
 from django.db import models
 

@@ -3,7 +3,7 @@ package shop;
 import jakarta.persistence.Entity;
 import jakarta.persistence.Id;
 
-/** How many pieces of a product can be ordered, and the last transaction that changed this. */
+/** How many units of a product can be ordered, and the last transaction that changed this number. */
 @Entity
 class Stock {
     @Id
