@@ -4,9 +4,9 @@
 #
 #   deploy/day-of-operations.sh [WALTZ]
 #
-# WALTZ is the program (target/release/waltz). It takes etcd, openssl, and about two minutes.
+# WALTZ is the program (target/release/waltz). It needs etcd, openssl, and about two minutes.
 # The step with a full disk needs root, to mount a small one.
-# Everything it starts it ends, and what it writes is in one directory, which stays if it fails.
+# It stops every process that it starts, and writes to one directory, which is kept on failure.
 set -euo pipefail
 waltz=$(realpath "${1:-target/release/waltz}")
 for program in etcd openssl; do
@@ -75,7 +75,7 @@ make_certificates() {
 rotate_certificates() {
   authority second
   cat "$day/first.pem" "$day/second.pem" > "$day/ca.new" && mv "$day/ca.new" "$day/ca.pem"
-  sleep 6 # Files are looked at every few seconds.
+  sleep 6 # Nodes check the files every few seconds.
   for name in node operator service; do certificate second "$name"; done
   sleep 6
   cp "$day/second.pem" "$day/ca.new" && mv "$day/ca.new" "$day/ca.pem"
@@ -134,7 +134,7 @@ eventually() { # COMMAND...
   return 1
 }
 
-# The operator waits until everything is well before the next node.
+# The operator waits until the cluster is healthy before the next node.
 until_well() { eventually admin cluster verify; }
 
 start_load() {
@@ -184,7 +184,7 @@ move() {
 drain() {
   admin server drain 2
   admin storage drain 2 --parallel 2
-  restart 2 # The maintenance that it was for.
+  restart 2 # Stands in for maintenance.
   admin storage drain 2 --undo
   admin server drain 2 --undo
   admin storage add 2 --rebalance
@@ -218,7 +218,7 @@ lose_coordinator() {
   wait "${process[etcd]}" || true
   rm -rf "$day/etcd"
   start_coordinator
-  eventually admin cluster restore --yes # Nodes have to find it, and to register.
+  eventually admin cluster restore --yes # Nodes must first register with the new etcd.
   until_well
 }
 
@@ -235,7 +235,7 @@ has_full_disk() { [[ $("$waltz" status) = *'disk full'* ]]; }
 
 has_room() { ! has_full_disk; }
 
-# A log fills the disk of node 5, and is deleted. The other replicas go on meanwhile.
+# A log fills the disk of node 5, and is deleted. The other replicas keep working.
 fill_disk() {
   if [ -z "$small_disk" ]; then echo 'SKIPPED: only root can mount a small disk' && return; fi
   mount -o "remount,size=$(($(du -sm "$small_disk" | cut -f1) + 200))m" "$small_disk"
@@ -243,8 +243,8 @@ fill_disk() {
   admin partition assign --log bulk --partition 0 --set 5
   for _ in $(seq 32); do printf '%0250000d\n' 0; done > "$day/bulk"
   while ! has_full_disk; do
-    # Records that are on their way when the disk fills up wait for room. A full disk may get some by itself, from
-    # what was trimmed before, and fills up again then.
+    # Records in flight when the disk fills up wait for space. Earlier trims may still free some,
+    # and the disk then fills up again.
     timeout 10 "$waltz" append --log bulk --partition 0 - < "$day/bulk" > /dev/null 2> "$day/bulk.log" ||
       has_full_disk || grep -q 'are full' "$day/bulk.log" || { cat "$day/bulk.log" >&2 && false; }
   done
@@ -253,7 +253,7 @@ fill_disk() {
   until_well
 }
 
-# A log is deleted by mistake, and made anew from its backup.
+# A log is deleted by mistake, and restored from its backup.
 restore_backup() {
   admin log create orders --partitions 1
   seq 1000 | "$waltz" append --log orders --partition 0 - > /dev/null

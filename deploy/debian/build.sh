@@ -6,7 +6,7 @@ root=$(cd "$(dirname "$0")/../.." && pwd)
 program=$(realpath "${1:-$root/target/dist/waltz}")
 target=$(realpath "${2:-$root/target}")
 version=$("$program" --version | cut -d' ' -f2)
-# Packages of later commits are newer ones to apt.
+# apt must see a later commit as a newer version.
 committed=$(git -C "$root" log -1 --format=%cd --date=format:%Y%m%d.%H%M%S 2>/dev/null || true)
 version+=${committed:++$committed}
 architecture=$(dpkg --print-architecture)

@@ -1,7 +1,7 @@
-# Three nodes on a network that only they are on:
+# Three nodes on a private network:
 #   docker compose --file deploy/docker/compose.yaml up --build --wait
 #   docker compose --file deploy/docker/compose.yaml exec node-1 waltz status
-# Nothing is secured here but by that network: hence --insecure. See deploy/README.md for TLS.
+# Only that network protects them: hence --insecure. See deploy/README.md for TLS.
 name: waltz
 
 x-node: &node
@@ -15,7 +15,7 @@ x-node: &node
   stop_grace_period: 30s
 
 services:
-  # It makes the cluster, which the others join.
+  # This node creates the cluster, which the others join.
   node-1:
     <<: *node
     command: ["serve", "--node", "1", "--listen", "0.0.0.0:7400", "--advertise", "node-1:7400",

@@ -1,6 +1,6 @@
 # Three nodes, one in each zone where there are three.
 #
-# Before it: a secret `waltz-tls` with tls.crt, tls.key and ca.crt (cert-manager makes one; DNS names
+# First create a secret `waltz-tls` with tls.crt, tls.key and ca.crt (cert-manager makes one; DNS names
 # *.waltz.default.svc.cluster.local and waltz, usages server auth and client auth).
 # Then: kubectl apply --filename deploy/kubernetes/waltz.yaml
 apiVersion: v1
@@ -11,7 +11,7 @@ data:
   waltz.toml: |
     [node]
     listen = "0.0.0.0:7400"
-    advertise = "waltz:7400" # Each pod says its own name instead, below.
+    advertise = "waltz:7400" # Each pod overrides this with its own name, below.
     data = "/var/lib/waltz"
 
     [cluster]
@@ -35,7 +35,7 @@ data:
     [log]
     format = "json"
 ---
-# Gives each node a name of its own; also before it is ready, since others must reach it to get there.
+# Gives each node a DNS name even before it is ready: it becomes ready only once the others reach it.
 apiVersion: v1
 kind: Service
 metadata:
@@ -66,7 +66,7 @@ metadata:
 spec:
   serviceName: waltz
   replicas: 3
-  # They have to be reached by each other before any of them is ready.
+  # The pods must reach each other before any of them is ready.
   podManagementPolicy: Parallel
   selector: { matchLabels: { app: waltz } }
   template:
@@ -100,11 +100,11 @@ spec:
             - |
               number=${HOSTNAME##*-}
               domain=waltz.$NAMESPACE.svc.cluster.local
-              # The first pod makes the cluster, which the others join.
+              # The first pod creates the cluster, which the others join.
               if [ "$number" != 0 ]; then
                 set -- --coordinator "waltz-0.$domain:7400,waltz-1.$domain:7400,waltz-2.$domain:7400"
               fi
-              # A node's number is its pod's, from 1 on, and stays with its disk.
+              # A node's number is its pod's ordinal, counted from 1, and stays with its disk.
               exec waltz serve --config /etc/waltz/waltz.toml --node $((number + 1)) \
                 --advertise "$HOSTNAME.$domain:7400" "$@"
           env:
@@ -113,7 +113,7 @@ spec:
           ports:
             - { name: waltz, containerPort: 7400 }
             - { name: health, containerPort: 7490 }
-          # Each waits for longer than the node gives its loop to answer (health.patience, 2 s).
+          # Probe timeouts exceed the node's timeout for its event loop (health.patience, 2 s).
           livenessProbe:
             httpGet: { path: /livez, port: health }
             timeoutSeconds: 5

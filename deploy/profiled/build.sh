@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the fastest program: a first build counts which code the work of `workload.sh` runs, and the compiler
-# optimizes a second one by these counts. It prints where the program is.
+# Builds with profile-guided optimization: an instrumented build runs `workload.sh`, and the compiler
+# optimizes a second build with that profile. Prints the binary's path.
 #
 #   deploy/profiled/build.sh
 #
@@ -25,7 +25,7 @@ build() { # FLAG
 }
 
 build "-Cprofile-generate=$counts"
-# Build scripts have counted, too.
+# Build scripts have written profiles, too.
 rm -rf "$counts"
 deploy/profiled/workload.sh "$target/dist/waltz" >&2
 "$profdata" merge --output "$target/waltz.profdata" "$counts"

@@ -3,13 +3,13 @@
 #
 #   deploy/profiled/workload.sh WALTZ
 #
-# It takes about a minute and 2 GiB of the temporary directory. Everything it starts it ends.
+# It takes about a minute and 2 GiB of the temporary directory. It stops every process that it starts.
 set -euo pipefail
 waltz=$(realpath "$1")
 work=$(mktemp -d "${TMPDIR:-/tmp}/waltz-workload.XXXXXX")
 node=''
 finish() {
-  # A node writes its counts when it ends in order.
+  # A node writes its profile on a clean shutdown.
   if [ -n "$node" ]; then kill "$node" && wait "$node"; fi
   rm -rf "$work"
 }
@@ -44,7 +44,7 @@ transactions=http://$(value http)/v1/partitions/0/transactions
 ask() { curl --silent --show-error --fail --fail-early --noproxy '*' "$@" > /dev/null; }
 seq --format '{"event":"Transferred","from":"account-%.0f","to":"account-7","cents":100,"currency":"EUR"}' 100000 |
   "$waltz" append --server "$(value listen)" --partition 0 - > /dev/null
-# curl asks once for each number in brackets.
+# curl sends one request for each number in brackets.
 ask --header 'Content-Type: application/octet-stream' --data-binary deposit "$transactions?append=account:[1-2000]"
 ask --header 'Content-Type: application/json' --data '{"data": "deposit"}' "$transactions#[1-2000]"
 ask "$transactions?after=[0-99000:200]&limit=1000"

@@ -1,4 +1,4 @@
-# What the alerts make of nodes that are there, and of those that are not: promtool test rules FILE
+# Tests the alerts with running and missing nodes: promtool test rules FILE
 rule_files: [alerts.yml]
 evaluation_interval: 15s
 tests:

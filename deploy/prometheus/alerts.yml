@@ -1,15 +1,14 @@
-# Alerts on Waltz, for Prometheus. Each says what is wrong, and what to do. One cause makes one alert: where
-# partitions take no appends, what follows from that or leads to it is not told beside it. The times are for nodes
-# that are scraped every 15 seconds. Any number of clusters may be scraped, and nodes of any number of shards: each
-# names its cluster in waltz_node_info. What a node that is down exported is gone, so series that may be missing are
-# counted as none.
+# Prometheus alerts for Waltz. Each says what is wrong and what to do. One cause fires one alert: while partitions
+# accept no appends, related alerts are suppressed. Durations assume a scrape interval of 15 seconds. The rules
+# support any number of clusters and shards: each node names its cluster in waltz_node_info. The series of a node
+# that is down disappear, so missing series count as zero.
 groups:
   - name: waltz
     rules:
       # Nodes that can be scraped.
       - record: waltz:nodes
         expr: count by (cluster) (waltz_node_info)
-      # Nodes that can't be any more, but could within a day, with the numbers that they have in the cluster.
+      # Nodes that are down but were scraped within the last day, with their node ids.
       - record: waltz:nodes_down
         expr: last_over_time(waltz_node_info[1d]) and on (job, instance) up == 0
       # Partitions that take no appends: no node serves them, or most of their replicas are missing.
@@ -30,8 +29,8 @@ groups:
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "Prometheus has scraped no node of Waltz for a day, or never"
-          action: "Does it know the nodes, and do they run with health.listen?"
+          summary: "Prometheus has not scraped any Waltz node in the last day"
+          action: "Check that the nodes are scrape targets and have health.listen set."
       - alert: WaltzPartitionNotServed
         expr: waltz:partitions_closed > 0
         for: 1m
@@ -45,7 +44,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} nodes of cluster {{ $labels.cluster }} have lost their coordinator"
-          action: "Appends go on, and other nodes take over from lost ones. Nothing else can be changed until the coordinator is back: most of the nodes that keep the cluster's record, or etcd or ZooKeeper."
+          action: "Appends and failovers still work. Nothing else can be changed until the coordinator is back: a majority of the metadata voters, or etcd or ZooKeeper."
       - alert: WaltzNodeDown
         expr: max by (job, instance, cluster) (waltz:nodes_down and on (cluster) waltz:nodes) unless on (cluster) waltz:partitions_closed > 0
         for: 1m
@@ -58,28 +57,28 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} has started {{ $value }} times within an hour"
-          action: "The last lines of its log before each start say why it ended."
+          action: "The last lines of its log before each start say why it stopped."
       - alert: WaltzNodeHangs
         expr: waltz_loop_answered == 0
         for: 30s
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} runs, and its loop does not answer"
-          action: "Look at its log, its processor and its disk. Started again, it loses nothing."
+          summary: "{{ $labels.instance }} is running, but its event loop does not respond"
+          action: "Look at its log, its processor and its disk. A restart loses no data."
       - alert: WaltzNodeNotReady
         expr: max by (job, instance, cluster) ((waltz_ready == 0) + on (job, instance, shard) group_left (cluster) waltz_node_info) unless on (cluster) waltz:partitions_closed > 0 unless on (cluster) waltz:nodes_without_coordinator
         for: 2m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} has not been ready for two minutes"
-          action: "GET /readyz of it says what is missing."
+          action: "GET /readyz on the node says what is missing."
       - alert: WaltzTwoInControl
         expr: sum by (cluster) (waltz_controls * on (job, instance, shard) group_left (cluster) waltz_node_info) > 1
         for: 1m
         labels: { severity: ticket }
         annotations:
           summary: "More than one node of cluster {{ $labels.cluster }} believes that it assigns partitions"
-          action: "It does no harm: one of them is refused. See whether it can reach the coordinator."
+          action: "Data is safe: one node's writes are refused. Check that both can reach the coordinator."
       - alert: WaltzReplicaStranded
         expr: max by (cluster) (waltz_cluster_replicas_missing{state="stranded"} * on (job, instance, shard) group_left (cluster) waltz_node_info) > 0 unless on (cluster) waltz:nodes_down
         for: 10m
@@ -92,15 +91,15 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} replicas on node {{ $labels.node }} of cluster {{ $labels.cluster }} do not count"
-          action: "Look at the log of that node. Or give the replicas to another one."
+          summary: "{{ $value }} replicas on node {{ $labels.node }} of cluster {{ $labels.cluster }} are not in sync"
+          action: "Check that node's log, or move the replicas to another node."
       - alert: WaltzReplicaBehind
         expr: count by (cluster, node) (label_replace((waltz_replica_lag_records > 100000) * on (job, instance, shard) group_left (cluster) waltz_node_info, "node", "$1", "replica", "(.*)")) unless on (cluster, node) waltz:nodes_down
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} replicas on node {{ $labels.node }} of cluster {{ $labels.cluster }} fall behind"
-          action: "Compare the sync times of the nodes: its disk or its network is slower."
+          action: "Compare the sync times of the nodes: this node's disk or network is slower."
       - alert: WaltzConsumerBehind
         expr: max by (cluster, consumer) (waltz_consumer_lag_seconds * on (job, instance, shard) group_left (cluster) waltz_node_info) > 3600
         for: 5m
@@ -121,13 +120,13 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} can't read {{ $value }} records"
-          action: "They are repaired from other replicas by themselves. If this stays, replace the disk."
+          action: "They are repaired from other replicas automatically. If this persists, replace the disk."
       - alert: WaltzJournalSuspect
         expr: max by (job, instance) (waltz_journal_suspect) == 1
         labels: { severity: page }
         annotations:
           summary: "The journal of {{ $labels.instance }} lost entries"
-          action: "Its replicas don't count any more. Once `waltz admin cluster verify` finds that quorums have joined, start the node with an empty data directory: the cluster makes them anew there."
+          action: "Its replicas no longer count towards a quorum. Once `waltz admin cluster verify` finds that quorums have joined, start the node with an empty data directory: the cluster rebuilds the replicas there."
       - alert: WaltzDiskFull
         expr: max by (job, instance) (waltz_storage_full) == 1
         labels: { severity: page }
@@ -139,39 +138,39 @@ groups:
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "The disk of {{ $labels.instance }} is nine tenths full"
-          action: "A node whose disk is full takes no records. Trim, or give it more room."
+          summary: "The disk of {{ $labels.instance }} is over 90% full"
+          action: "A node whose disk is full takes no records. Trim, or give it more space."
       - alert: WaltzCertificateEnds
         expr: waltz_certificate_expiry_timestamp_seconds - time() < 0.1 * (waltz_certificate_expiry_timestamp_seconds - waltz_certificate_issued_timestamp_seconds)
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          action: "Renew the file: the node takes it up without a restart. Nobody accepts a certificate that has ended."
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          action: "Renew the file: the node reloads it without a restart. Peers refuse an expired certificate."
       - alert: WaltzSlowSync
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(waltz_journal_sync_seconds_bucket[5m]))) > 0.5
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "One of a hundred batches of {{ $labels.instance }} takes over half a second to be durable"
+          summary: "The p99 journal sync time of {{ $labels.instance }} is over 0.5 s"
           action: "Look at the disk, and at who else uses it."
       - alert: WaltzSlowCommits
         expr: count by (cluster) (histogram_quantile(0.99, sum by (cluster, partition, le) (rate(waltz_commit_latency_seconds_bucket[5m]) * on (job, instance, shard) group_left (cluster) waltz_node_info)) > 1)
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "One of a hundred records of {{ $value }} partitions of cluster {{ $labels.cluster }} takes over a second to be committed"
+          summary: "The p99 commit latency of {{ $value }} partitions of cluster {{ $labels.cluster }} is over 1 s"
           action: "Compare sync times and lags of their replicas."
       - alert: WaltzSessionsEnd
         expr: count by (cluster) (sum by (cluster, partition) (increase(waltz_sessions_ended_total[10m]) * on (job, instance, shard) group_left (cluster) waltz_node_info) > 5)
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} partitions of cluster {{ $labels.cluster }} have lost their session again and again"
-          action: "The log of their server says why each of them ended."
+          summary: "{{ $value }} partitions of cluster {{ $labels.cluster }} have lost their session repeatedly"
+          action: "The log of their server says why each session ended."
       - alert: WaltzBusy
         expr: count by (cluster) (sum by (cluster, partition) (rate(waltz_appends_refused_total{reason="busy"}[5m]) * on (job, instance, shard) group_left (cluster) waltz_node_info) > 1)
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} partitions of cluster {{ $labels.cluster }} get more than they can replicate"
+          summary: "{{ $value }} partitions of cluster {{ $labels.cluster }} get more appends than they can replicate"
           action: "Find the slow replica, or spread the load over more partitions."
