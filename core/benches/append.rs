@@ -1,6 +1,5 @@
-//! Measures a whole append through the machines alone: from a client to three nodes, a quorum, and
-//! back on the feed. Network and disks are perfect and take no time, so the result is the cost of
-//! deciding, on all four sides together.
+//! Benchmarks an append through the state machines only: from a client to three nodes, and back on the feed once it is
+//! committed. Network and disks take no time, so the result is the combined CPU cost of all four machines.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -79,7 +79,7 @@ fn verify_runs(criterion: &mut Criterion) {
         let Run { session, first, count, bytes, .. } = run(data_bytes);
         group.bench_function(name, |bencher| {
             bencher
-                .iter(|| Run::verify(session, first, count, bytes.clone()).expect("it is sound"));
+                .iter(|| Run::verify(session, first, count, bytes.clone()).expect("it is valid"));
         });
     }
     group.finish();

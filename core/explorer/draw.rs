@@ -1,4 +1,4 @@
-//! What simulations draw from their seeds.
+//! Seeded random choices for the simulations.
 
 use crate::time::Random;
 

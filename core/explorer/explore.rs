@@ -1,4 +1,4 @@
-//! What all smaller simulations have in common: a run, and what it broke.
+//! The interface that all component simulations share: a seeded run, and the property violation that it finds.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,9 +1,9 @@
-//! Smaller simulations than whole clusters: some machines alone, moved by hand from a seed,
-//! thousands of runs a second. They reach the narrow windows that a whole cluster rarely meets. Near a
-//! [start](Start), sessions are seen in every order of events, too.
+//! Component simulations: each steps a few state machines directly, driven by a seed, at thousands of runs per second.
+//! They reach narrow race windows that whole-cluster simulations rarely hit. The replication protocol is also
+//! model-checked, by trying every order of events from an [initial state](Start) up to a bound.
 //!
-//! They are part of what is built with `planted-bugs`, so that a program can say of each broken rule
-//! how many runs notice it; `core/tests/simulations.rs` runs them with every rule unbroken.
+//! The `planted-bugs` feature includes this module, so that a tool can count how many runs detect each planted bug.
+//! `core/tests/simulations.rs` runs the simulations without planted bugs.
 
 mod clients;
 mod draw;

@@ -1,4 +1,4 @@
-//! The types of all ids and marks, each a newtype.
+//! Identifier types, positions in a log (marks), and replica sets.
 //!
 //! A [`Mark`] is inclusive ("everything up to this id"), a `next_*` id is exclusive. "Nothing yet"
 //! is [`Mark::NONE`], never a magic id.
@@ -28,33 +28,33 @@ macro_rules! names {
 }
 
 names! {
-    /// Numbers the cluster's named logs in the order in which they were made. 0 is the log `default`.
+    /// Identifies a named log. Ids are assigned in order of creation, and 0 is the log `default`.
     LogId(u32), "l{}";
-    /// A process of the cluster: a server, a storage node, or both.
+    /// Identifies a node: a server, a storage node, or both. Each shard of a process has its own id.
     NodeId(u32), "node {}";
-    /// One client process' life; drawn at random when it starts.
+    /// Identifies a client instance. Chosen at random when the client starts.
     ClientId(u64), "c{:016x}";
-    /// The place of a transaction in its partition: dense, increasing, first is 0.
+    /// A transaction's offset in its partition, counted from 0 without gaps.
     TransactionId(u64), "{}";
-    /// Names a partition's creation; a replica answers for this one only. Random.
+    /// A random id that a partition gets when it is created. A replica only answers requests with its own creation id.
     CreationId(u64), "{:016x}";
-    /// Names one formatted journal. A wiped disk comes back with another one. Random.
+    /// A random id that a journal gets when it is formatted. A wiped disk therefore has a new id.
     StorageId(u64), "{:016x}";
-    /// Names an archive: the marks of one say nothing of another. Random.
+    /// The random id of an archive. Marks that were recorded for one archive do not apply to another.
     ArchiveId(u64), "{:016x}";
-    /// Names a cluster: nothing of another cluster is ever read or answered.
+    /// Identifies a cluster. Nodes refuse data and requests that carry another cluster's key.
     ClusterKey(u64), "{:016x}";
     /// The version of a partition's assignment to a server.
     Generation(u64), "g{}";
-    /// The ever-growing number in a [`SessionId`].
+    /// The increasing number in a [`SessionId`], comparable to a Raft term.
     Epoch(u64), "e{}";
     /// Numbers one client's mounts of one partition: only its newest counts.
     MountId(u64), "m{}";
-    /// One life of a journal; each opening starts the next.
+    /// Counts how often a journal was opened.
     Incarnation(u64), "i{}";
     /// Counts the checkpoints of a journal.
     CheckpointNumber(u64), "{}";
-    /// Names what a partition's log went on as after a recovery by force; 0 is the log as it was created.
+    /// Identifies a branch of a partition's log after a recovery by force. 0 is the original log.
     Fork(u64), "{:x}";
 }
 
@@ -65,11 +65,11 @@ impl ClusterKey {
     }
 }
 
-/// The numbers of a process' shards are so far apart, and that of the first one is lower than this.
+/// The distance between the node ids of a process's shards. The first shard's id is lower than this.
 pub const SHARD_NUMBERS: u32 = 1000;
 
 impl NodeId {
-    /// The node that is this shard of a process, counted from 0; this node is the first one.
+    /// Returns the node id of `shard`, counted from 0, in the process whose first shard is this node.
     ///
     /// ```
     /// use waltz_core::id::NodeId;
@@ -81,7 +81,7 @@ impl NodeId {
         Self(self.0 + shard * SHARD_NUMBERS)
     }
 
-    /// The node in few letters, as in sessions and transcripts: `n3`.
+    /// Returns the short form that session ids and transcripts use, such as `n3`.
     pub fn short(self) -> String {
         format!("n{}", self.0)
     }
@@ -89,29 +89,29 @@ impl NodeId {
 
 /// One partition of one of the cluster's logs; transactions and locks are scoped to it.
 ///
-/// Its lowest 14 bits number it within its log, the others are the log's. So those of the log
-/// `default` are 0, 1, 2 and so on. A client uses one log, and knows its partitions by their numbers
-/// alone.
+/// The lowest 14 bits are the partition's number within its log, and the other bits are the [`LogId`]. So the
+/// partitions of the log `default` are 0, 1, 2 and so on. A client uses one log, and refers to partitions only by their
+/// numbers within it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PartitionId(pub u32);
 
 impl PartitionId {
-    /// The log in which the cluster's record is kept: no partition of its applications.
+    /// The internal partition that stores the cluster metadata. Applications can't use it.
     pub const RECORD: Self = Self(u32::MAX);
     /// How many partitions a log can number.
     const NUMBERS: u32 = 1 << 14;
 
-    /// A log's partition of this number. Of a number that no log has, it is one that never is.
+    /// Returns the id of partition `number` of `log`. An out-of-range number gives an id that no partition has.
     pub fn of(log: LogId, number: u32) -> Self {
         Self(log.0 * Self::NUMBERS + number.min(Self::NUMBERS - 1))
     }
 
-    /// The log that it is of.
+    /// Returns the log that this partition belongs to.
     pub fn log(self) -> LogId {
         LogId(self.0 / Self::NUMBERS)
     }
 
-    /// What its log's clients call it.
+    /// Returns the partition's number within its log, which is the id that clients use.
     #[must_use]
     pub fn within_log(self) -> Self {
         Self(self.0 % Self::NUMBERS)
@@ -128,9 +128,9 @@ impl fmt::Display for PartitionId {
     }
 }
 
-/// A text is no partition's name.
+/// The error for text that can't be parsed as a partition id.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{0:?} is no partition; write p0, or l2/p0 for one of a named log")]
+#[error("{0:?} is not a partition; write p0, or l2/p0 for a partition of a named log")]
 pub struct NotAPartition(String);
 
 impl FromStr for PartitionId {
@@ -160,7 +160,7 @@ impl Default for LogId {
 impl LogId {
     /// The log that every cluster has.
     pub const DEFAULT: Self = Self(0);
-    /// The last one that there can be.
+    /// The highest possible log id.
     pub const LAST: Self = Self((1 << 18) - 2);
 }
 
@@ -193,7 +193,7 @@ impl TransactionId {
 pub struct Mark(u64);
 
 impl Mark {
-    /// Nothing yet.
+    /// The mark that includes no transaction.
     pub const NONE: Self = Self(0);
 
     /// Everything up to and including `id`.
@@ -236,14 +236,15 @@ impl fmt::Display for Mark {
     }
 }
 
-/// One server's tenure over one partition, compared field by field in this order.
+/// Identifies a session: the period in which one server leads a partition, like a term in Raft. Ids are ordered by
+/// `epoch`, then `server`, then `nonce`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId {
-    /// Above those of all earlier sessions that the server knew of.
+    /// Higher than the epoch of every earlier session that the server knew of.
     pub epoch: Epoch,
-    /// The server whose tenure it is.
+    /// The node that leads the partition in this session.
     pub server: NodeId,
-    /// Drawn at random for this opening: a restarted server never resumes a former life's session.
+    /// Random for each session, so that a restarted server never resumes a session from before the restart.
     pub nonce: u64,
 }
 
@@ -253,18 +254,17 @@ impl fmt::Display for SessionId {
     }
 }
 
-/// Names one append attempt for ever.
+/// Uniquely identifies one attempt to append, like a producer id and sequence number in Kafka.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ReqId {
-    /// Who asked.
+    /// The client that sent the attempt.
     pub client: ClientId,
-    /// The assignment under which it was asked.
+    /// The version of the partition's server assignment under which the attempt was sent.
     pub generation: Generation,
-    /// Where to append.
+    /// The partition to append to.
     pub partition: PartitionId,
-    /// The attempt. The upper half is random, drawn anew for each mount that is ready, so that
-    /// clients that have one id by accident don't have ReqIds in common; the lower half counts the
-    /// client's attempts on this partition.
+    /// The lower 32 bits count the client's attempts on this partition. The upper 32 bits are chosen at random whenever
+    /// a mount becomes ready, so that clients that accidentally share a client id still have different ReqIds.
     pub sequence: u64,
 }
 
@@ -274,19 +274,19 @@ impl fmt::Display for ReqId {
     }
 }
 
-/// One replica of a partition: a node, and the very disk it had when it was added.
+/// A member of a replica set: a node, and the disk that the node had when it was added.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Member {
     /// The storage node.
     pub node: NodeId,
-    /// Its journal. A node that comes back with another one is not this replica.
+    /// The id of the node's journal. A node that restarts with another journal is a different member.
     pub storage: StorageId,
 }
 
 /// The most replicas of a partition, one that is being replaced beside its successor included.
 pub const MAX_MEMBERS: usize = 8;
 
-/// The replicas of a partition; every majority is counted against one of these.
+/// The replicas of a partition. A quorum is a majority of this set.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ReplicaSet(pub Vec<Member>);
 
@@ -301,18 +301,18 @@ impl ReplicaSet {
         self.0.contains(&member)
     }
 
-    /// Whether there are members, not too many, and none twice.
+    /// Whether the set is valid: not empty, not too large, and without duplicates.
     pub fn is_sound(&self) -> bool {
         let distinct: BTreeSet<_> = self.0.iter().collect();
         (1..=MAX_MEMBERS).contains(&self.0.len()) && distinct.len() == self.0.len()
     }
 
-    /// This set with one more member.
+    /// Returns a copy of this set with `member` added.
     pub fn with(&self, member: Member) -> Self {
         Self(self.0.iter().copied().chain([member]).collect())
     }
 
-    /// This set with one member less.
+    /// Returns a copy of this set without `member`.
     pub fn without(&self, member: Member) -> Self {
         Self(self.0.iter().copied().filter(|other| *other != member).collect())
     }
@@ -323,9 +323,9 @@ impl ReplicaSet {
     }
 }
 
-/// A point in a log: after a record, and after a change of the replica set.
+/// A position in a log, given by the last record and the last membership change before it.
 ///
-/// Of one log's points the later one is greater in both.
+/// Within one log, neither field decreases from one position to a later one.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -336,11 +336,11 @@ pub struct Position {
     pub version: SetVersion,
 }
 
-/// Numbers the changes of a partition's replica set: the set of its creation is 0.
+/// The version of a partition's replica set. It starts at 0 and increases with each membership change.
 ///
-/// The lower 24 bits count, and the upper 40 name the log's [`Fork`]. A recovery by force goes on with a
-/// greater fork and counts from 0 again. So whatever names a set names the log that it is of, and the later
-/// set is always the greater one.
+/// The lower 24 bits count changes, and the upper 40 bits are the log's [`Fork`]. A recovery by force picks a greater
+/// fork and restarts the count at 0. So a version also identifies the branch of the log, and a later set always has a
+/// greater version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SetVersion(pub u64);
 
@@ -362,25 +362,24 @@ impl SetVersion {
         Self(self.0 + 1)
     }
 
-    /// The version of a set that the log forks with, if it can fork once more. Two forks of one log differ by
-    /// what is drawn at random.
+    /// Returns the first version of a new fork, or `None` if the fork numbers are exhausted. `random` distinguishes
+    /// independent forks of the same log.
     pub fn forked(self, random: u32) -> Option<Self> {
         let fork = self.fork().0 + 1 + u64::from(random);
         (fork < 1 << Self::FORK_BITS).then_some(Self(fork << Self::COUNT_BITS))
     }
 
-    /// The fork of the log that the set is of.
+    /// Returns the fork that this version belongs to.
     pub fn fork(self) -> Fork {
         Fork(self.0 >> Self::COUNT_BITS)
     }
 
-    /// Whether a set of this version can come right after one of `before`: it is the next one, or the log
-    /// forks with it.
+    /// Whether this version can directly follow `before`: it is the next version, or the first of a new fork.
     pub fn follows(self, before: Self) -> bool {
         self.forks(before) || before.0.checked_add(1) == Some(self.0)
     }
 
-    /// Whether the log forks between a set of `before` and one of this version that comes right after it.
+    /// Whether this version starts a new fork when it directly follows `before`.
     pub fn forks(self, before: Self) -> bool {
         self.fork() > before.fork() && self.count() == 0
     }
@@ -411,8 +410,8 @@ impl Fork {
 }
 
 impl CreationId {
-    /// Names what a partition of this creation goes on as after a fork. Whoever follows the log, and whatever
-    /// keeps a part of it elsewhere, knows it by this name; the partition's replicas answer for the creation.
+    /// Returns the identity of the partition's log after `fork`. Clients, consumers and archives use this identity,
+    /// while replicas continue to use the original creation id.
     #[must_use]
     pub fn forked(self, fork: Fork) -> Self {
         match fork {

@@ -1,27 +1,26 @@
-//! The bounds on memory and sizes. Every length that comes from outside is checked against them
-//! before anything is allocated for it.
+//! Size limits. Every length in external input is checked against them before memory is allocated.
 
 use serde::{Deserialize, Serialize};
 
 /// Most shards of one process.
 pub const MAX_SHARDS: u32 = 32;
 
-/// Limits of one node or client, in bytes unless said otherwise.
+/// The size limits of a node or client, in bytes unless stated otherwise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Limits {
-    /// Longest head of a frame.
+    /// The maximum size of a network frame's head.
     pub frame_head: u32,
-    /// Longest payload of a frame; also bounds a run of records.
+    /// The maximum size of a frame's payload, and therefore of a batch of records.
     pub frame_payload: u32,
-    /// Largest record, its own header and locks included.
+    /// The maximum size of a record, including its header and locks.
     pub record: u32,
-    /// Most locks of one record, the three kinds together.
+    /// The maximum number of locks in a record, counting all three kinds.
     pub locks: u32,
 }
 
 impl Limits {
-    /// For who sends records and leaves it to the server what is too large: whatever fits a frame, with
-    /// the time that the server adds.
+    /// The largest limits, for a sender that leaves size checks to the server. They allow any record that still fits in
+    /// a frame after the server has added its timestamp.
     pub const WIDEST: Self = Self {
         frame_head: 1 << 20,
         frame_payload: 8 << 20,

@@ -2,11 +2,11 @@
 //! feature, which nothing but the simulation turns on; without it [`Planted::has`] is `false` at
 //! compile time.
 //!
-//! A check that no broken rule can fail proves little. So rules are broken at several levels:
+//! As in mutation testing, the bugs show that the checks can fail. They are enabled at several levels:
 //!
 //! - in one replica: `storage/tests/planted.rs`;
-//! - in a few machines alone, at random, against a model: `core/explorer/`;
-//! - in the shortest story that shows it: `core/explorer/sessions/exhaustive.rs`;
+//! - in randomized component simulations: `core/explorer/`;
+//! - in the model checker, which finds the shortest counterexample: `core/explorer/sessions/exhaustive.rs`;
 //! - in whole clusters: `sim-tests/tests/seeds.rs`.
 
 use serde::{Deserialize, Serialize};
@@ -50,8 +50,8 @@ pub enum PlantedBug {
     CopyAsOwn,
     /// A suspect replica promises, votes and joins like any other.
     SuspectVotes,
-    /// A replica takes repaired records of whatever session. (A sound server gives none: it shows
-    /// where one is made to lie.)
+    /// A replica takes repaired records of whatever session. (A correct server gives none: it shows where one is made
+    /// to lie.)
     RepairUnchecked,
     /// A server replaces a replica in one change of the set.
     ReplaceInOneStep,
@@ -61,8 +61,8 @@ pub enum PlantedBug {
     DropDonor,
     /// A server counts replicas that the set does not name.
     CountLearner,
-    /// A replica trims beyond what it knows to be committed. (A sound server never asks for it: it
-    /// shows where one is made to lie.)
+    /// A replica trims beyond what it knows to be committed. (A correct server never asks for it: it shows where one is
+    /// made to lie.)
     TrimUncommitted,
     /// A server lets go by age or size what a registered consumer has not applied.
     TrimUnconsumed,
@@ -86,7 +86,7 @@ pub enum PlantedBug {
     ReadyWithoutDrain,
     /// A mount is ready without a quorum round.
     ReadyWithoutRound,
-    /// Appends of a former mount are taken.
+    /// Appends of an earlier mount are taken.
     AcceptStaleMount,
     /// A client sends an undecided append again under its old ReqId.
     DuplicateRequest,
@@ -95,7 +95,7 @@ pub enum PlantedBug {
     ResolveUndecided,
     /// A client tells of what was sent and is withdrawn that it never will be in the log.
     WithdrawSent,
-    /// Recovery takes batches of a former life of the journal for its own.
+    /// Recovery takes batches of an earlier incarnation of the journal for its own.
     OldBytesRevive,
     /// A storage node gives up the segments before its checkpoints, whatever records they hold.
     GiveUpHeld,
@@ -103,9 +103,9 @@ pub enum PlantedBug {
     LeaseForEver,
     /// A server gives up a session that always waits for some answer, although answers come.
     GiveUpBusy,
-    /// A node that took a partition over goes on to serve it when the record names another one.
+    /// A node that took over a partition continues to serve it when the cluster metadata names another node.
     KeepTakeover,
-    /// A server that was overtaken waits for the record, however long that says nothing new.
+    /// A fenced server waits indefinitely for the cluster metadata to change.
     GiveWayForEver,
     /// The coordinator says that a change is made before a quorum has it.
     AnswerUnrecorded,
@@ -115,7 +115,7 @@ pub enum PlantedBug {
     NeverHeal,
     /// A disk that was set back to an older state is taken for one that has forgotten nothing.
     TrustSetBack,
-    /// A node follows whichever record it finds, another cluster's included.
+    /// A node follows any cluster metadata that it finds, even another cluster's.
     JoinStrangers,
     /// A node that was taken for lost comes back although it reaches the coordinator alone.
     ReturnAlone,
@@ -143,7 +143,7 @@ pub enum PlantedBug {
     SearchWithoutRound,
     /// An archiver whose last turn failed goes on at the log's end, and leaves a gap.
     ResumeAtLogEnd,
-    /// An archiver leaves the pieces that another one contains.
+    /// An archiver does not delete objects that another object contains.
     KeepDoubles,
     /// An archiver lets records be trimmed before it has written them.
     TrimUnarchived,
@@ -285,7 +285,7 @@ impl PlantedBug {
     ];
 }
 
-/// Which rule is broken; none outside simulations.
+/// Selects a deliberate bug that Waltz's own simulations must detect. Applications use [`Planted::NONE`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Planted {
     #[cfg(feature = "planted-bugs")]
@@ -293,19 +293,19 @@ pub struct Planted {
 }
 
 impl Planted {
-    /// Every rule holds.
+    /// No bug is enabled.
     pub const NONE: Self = Self {
         #[cfg(feature = "planted-bugs")]
         bug: None,
     };
 
-    /// Breaks one rule.
+    /// Enables one bug.
     #[cfg(feature = "planted-bugs")]
     pub fn bug(bug: PlantedBug) -> Self {
         Self { bug: Some(bug) }
     }
 
-    /// Whether this rule is broken.
+    /// Whether `bug` is enabled. Always false without the `planted-bugs` feature.
     #[cfg_attr(not(feature = "planted-bugs"), expect(unused_variables))]
     pub fn has(self, bug: PlantedBug) -> bool {
         #[cfg(feature = "planted-bugs")]

@@ -1,12 +1,12 @@
-//! Time as an input: a node's own clock, which only goes on, and the clock of the world, which
-//! people set.
+//! Monotonic time, wall-clock time and seeded random numbers. The state machines receive times and seeds as inputs, and
+//! never read a clock.
 
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// A moment of one node's monotonic clock, in nanoseconds since an arbitrary origin.
+/// A reading of one node's monotonic clock, in nanoseconds since an arbitrary origin.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -38,8 +38,8 @@ impl Sub for Time {
     }
 }
 
-/// A moment of the world's clocks, in microseconds since 1970 (UTC). Unlike [`Time`] it means the same
-/// on every machine, as far as their clocks agree.
+/// A wall-clock time, in microseconds since 1970 (UTC). Unlike [`Time`] it means the same on every machine, as far as
+/// their clocks agree.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -72,8 +72,7 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// Makes all that follows depend on a moment, too: generators that are alike go apart here unless
-    /// they come by at the same nanosecond.
+    /// Mixes `now` into the state, so that identical generators diverge unless they do this at the same nanosecond.
     pub fn stir(&mut self, now: Time) {
         self.0 ^= Self(now.0).bits();
     }

@@ -1,12 +1,11 @@
-//! The whole protocol of a client against a [small cluster](server), at random: connections break,
-//! servers change and lose what was not committed, requests are refused and conflict, answers get
-//! lost, applying fails, calls are withdrawn.
+//! Randomized simulation of the client's state machine against a [mock cluster](server). Connections break, servers
+//! fail over and lose uncommitted records, requests are refused or conflict, responses are lost, applying fails, and
+//! calls are cancelled.
 //!
-//! It promises: the application is given every transaction once and in order, again only after it
-//! failed there; a call is computed at what was applied; each call ends once. When faults end,
-//! every call has ended, as committed if and only if the log has it, in doubt only if it was
-//! withdrawn, and no ReqId is in the log twice. What is asked about attempts in doubt is answered as
-//! the log says.
+//! Checked properties: the application receives each transaction once and in order, and again only after it failed to
+//! apply it; a call is computed at the applied mark; each call completes once. After the faults stop, every call has
+//! completed: as committed if and only if it is in the log, and as in doubt only if it was cancelled. No ReqId is in
+//! the log twice. Resolving an attempt in doubt gives a result that agrees with the log.
 
 mod server;
 mod world;

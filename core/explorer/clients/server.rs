@@ -1,5 +1,5 @@
-//! A small cluster as a client sees it: two nodes that serve one partition in turn, and lose what
-//! was not committed now and then.
+//! A mock cluster for the client simulation: two nodes take turns serving one partition, and sometimes lose uncommitted
+//! records.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,4 +1,4 @@
-//! A client, its application, and what becomes of them in a cluster that fails.
+//! State and steps of the client simulation: one client and its application, connected to a faulty mock cluster.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,4 +1,4 @@
-//! The file of one segment: what is on the disk, and what was written since.
+//! A simulated segment file, which separates durable bytes from writes that are not synced yet.
 
 use bytes::Bytes;
 

@@ -1,11 +1,10 @@
-//! A journal in one life after another: batches, syncs, segments that follow each other and are
-//! released, processes that die and power that is lost in the midst of a write or of a recovery.
+//! Randomized crash-recovery simulation of the journal. It writes and syncs batches, rotates and releases segments, and
+//! injects process crashes and power loss during writes and during recovery.
 //!
-//! It promises: a recovery finds what was written, in order and as it was, all of it that was
-//! durable and nothing that was released, cut, or written in another life; and it finds no damage
-//! where there is none. In some runs new segments are made of the files of released ones as they
-//! are, which no sound runtime does: then a write that was cut short may look like damage, but old
-//! bytes still count for nothing.
+//! Checked properties: recovery returns entries unchanged and in order. It returns every durable entry, and none that
+//! was released, truncated or left over from another incarnation. It reports no damage where there is none. Some runs
+//! reuse released segment files without zeroing them, which a correct runtime never does. A torn write may then look
+//! like damage, but the stale bytes must still be ignored.
 
 mod file;
 mod model;

@@ -1,4 +1,4 @@
-//! What was written to a journal, and what a recovery may find of it.
+//! Reference model for the journal simulation: the entries that were written, and which of them recovery may return.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! A journal over its files: written, released, lost and recovered.
+//! State and steps of the journal simulation: writing, releasing, crashing and recovering over simulated files.
 
 use std::collections::BTreeMap;
 
@@ -123,7 +123,7 @@ impl World {
         let (found, previous, rewrite) = self.recover()?;
         let expected = match (self.recycles, self.is_torn) {
             (true, true) => Expected::Damage,
-            // What a former life left beyond the end is taken for a beginning.
+            // Stale bytes of an earlier incarnation after the end look like the start of a batch.
             (true, false) | (false, true) => Expected::Torn,
             (false, false) => Expected::Whole,
         };

@@ -1,4 +1,4 @@
-//! A client as its server sees it: what it was fed, and what it asks for.
+//! A mock client for the lock simulation. It tracks the feed that it has received and the appends that it requests.
 
 use bytes::Bytes;
 

@@ -1,12 +1,11 @@
-//! A served partition and its locks: appends that race each other, servers that die and leave their
-//! successors to rebuild the lock table from the log, clients that compute on old marks. What the
-//! server says to each append is compared with a [scan](scan) of the whole log.
+//! Randomized simulation of a partition server's conflict detection. Appends race each other, clients compute on stale
+//! marks, and servers crash so that their successors rebuild the lock table from the log. The result of each append is
+//! compared with a [scan](scan) of the whole log.
 //!
-//! It promises: no record in the log checks a lock that was changed after the mark it was computed
-//! at; what is refused is refused for the newest reason, exactly inside the window and, below it,
-//! as a precaution that is told as one; every server gives the answers of the one before it; a
-//! conflict is told once its cause is committed; a feed has no gap and only what is committed. When
-//! faults end, every append is decided, and told.
+//! Checked properties: no record in the log checks a lock that changed after the mark it was computed at; a refusal
+//! names the newest conflict, which is exact inside the lock window and flagged as a possible false positive below it;
+//! a new server decides as its predecessor would; a conflict is reported only once its cause is committed; a feed has
+//! no gaps and only committed records. After the faults stop, every append is decided and its client notified.
 
 mod client;
 mod oracle;

@@ -1,4 +1,4 @@
-//! What the server should have said by now, and what the disk says that it did.
+//! Test oracle of the lock simulation: compares the server's responses and the stored log with the expected results.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ pub(super) struct Oracle {
     entries: usize,
     /// What the session still has to refuse.
     refusals: BTreeMap<Name, LockConflict>,
-    /// How many refusals were told: exact ones, and precautions.
+    /// The number of reported conflicts: exact ones, and possible false positives.
     told: (u64, u64),
 }
 
@@ -67,7 +67,7 @@ impl Oracle {
         Mark::before(TransactionId(self.records.len() as u64))
     }
 
-    /// How many refusals were told: exact ones, and precautions.
+    /// The number of reported conflicts: exact ones, and possible false positives.
     #[cfg_attr(not(test), expect(dead_code, reason = "a test asks whether runs get this far"))]
     pub(super) fn refused_so_far(&self) -> (u64, u64) {
         self.told

@@ -1,4 +1,4 @@
-//! Locks by their definition: what may follow a log, found by reading all of it.
+//! Reference implementation of conflict detection, which scans the whole log instead of using a lock table.
 
 use crate::id::TransactionId;
 use crate::locks::testing::Locks;

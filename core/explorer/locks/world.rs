@@ -1,4 +1,4 @@
-//! One partition's server after another, the one disk that they share, and clients.
+//! State and steps of the lock simulation: successive servers of one partition, their single replica, and clients.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -149,7 +149,7 @@ impl World {
         self.with_server(PartitionServer::flush)
     }
 
-    /// All that is under way comes to its end.
+    /// Completes all work in flight.
     pub(super) fn drain(&mut self) -> Result<(), Broken> {
         self.end_turn()?;
         while self.deliver_request()

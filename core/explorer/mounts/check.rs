@@ -1,4 +1,4 @@
-//! What the mounts may say, and what the model learns from it.
+//! Checks each output of the mounts state machine against the simulation's model, and updates the model.
 
 use bytes::Bytes;
 
@@ -37,7 +37,7 @@ impl World {
                 ensure(!self.start.includes(first), "a read of what was trimmed")?;
                 let before = self.reads.insert(request, (first, to));
                 ensure(before.is_none(), "two reads have one number")?;
-                ensure(self.reads.len() <= READS, "more reads than may be under way")
+                ensure(self.reads.len() <= READS, "more reads than may be in flight")
             }
             MountsOutput::ReadArchive { request, first, to, max_bytes } => {
                 let is_sound = to.includes(first) && to <= self.start && max_bytes > 0;
@@ -45,7 +45,7 @@ impl World {
                 let before = self.archive_reads.insert(request, (first, to));
                 ensure(before.is_none(), "two reads have one number")?;
                 let count = self.archive_reads.len();
-                ensure(count <= ARCHIVE_READS, "more reads than may be under way")
+                ensure(count <= ARCHIVE_READS, "more reads than may be in flight")
             }
         }
     }

@@ -1,12 +1,13 @@
-//! Random mounts, credits, commits, reads and rounds against a [model](world) that knows what each
-//! client may be told at any moment, and what everyone must have been told in the end.
+//! Randomized simulation of mounts (client attachments to a partition), with random credits, commits, reads and quorum
+//! rounds. A [model](world) knows which messages each client may receive at any time, and must have received by the
+//! end.
 //!
-//! It promises: a feed has no gap and no repetition, is sent on credit and never passes what is
-//! committed; a mount is ready once, after a quorum round that began after it was made, and when
-//! all that its client had numbered is decided and fed; only a client's newest mount that is ready
-//! may append; a conflict is told once, when its cause is committed; what may be under way at a
-//! time is bounded; what was trimmed comes from the archive, if there is one and it has it, and ends a
-//! mount otherwise. When faults end, every client has been fed everything and told everything.
+//! Checked properties: a feed has no gaps or duplicates, respects flow-control credit and contains only committed
+//! records; a mount becomes ready once, after a quorum round that started after the mount request, and after its
+//! client's earlier appends are decided and delivered; only a client's newest mount may append, once it is ready; a
+//! conflict is reported once, when its cause is committed; work in flight is bounded; trimmed records come from the
+//! archive if it contains them, and otherwise the mount is closed. After the faults stop, every client has received all
+//! of its records and responses.
 
 mod check;
 mod step;

@@ -1,4 +1,4 @@
-//! What can happen in a run, how often it does, and where.
+//! The steps of the mounts simulation, their probabilities, and the random choice of their targets.
 
 use super::world::{CLIENTS, RECORDS};
 use crate::explorer::draw::Draw;
@@ -55,7 +55,7 @@ pub(super) enum Step {
     },
     /// Feeds whose reads failed are read for once more.
     Retry,
-    /// The quorum round under way succeeds.
+    /// The quorum round in flight succeeds.
     Confirm,
     /// A client's append conflicts with a record.
     Conflict {

@@ -1,4 +1,5 @@
-//! The mounts of one session, what is around them, and what each client was told so far.
+//! State of the mounts simulation: the mounts of one session, their mocked environment, and the messages that each
+//! client has received.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +60,7 @@ pub(super) struct World {
     /// Whether the archive has just said of something that it lacks it.
     pub(super) lacked: bool,
     pub(super) told: BTreeMap<ClientId, Told>,
-    /// Reads under way, and what they are still to be answered with.
+    /// Reads in flight, and what they are still to be answered with.
     pub(super) reads: BTreeMap<u64, (TransactionId, Mark)>,
     /// Those of the archive, which are answered once each.
     pub(super) archive_reads: BTreeMap<u64, (TransactionId, Mark)>,
@@ -194,7 +195,7 @@ impl World {
         self.lacked = false;
         match self.replaced.iter().find(|name| self.mounts.admits(**name, SESSION)) {
             None => Ok(()),
-            Some(name) => Err(format!("a former mount may append: {name:?}")),
+            Some(name) => Err(format!("an earlier mount may append: {name:?}")),
         }
     }
 

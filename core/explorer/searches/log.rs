@@ -1,4 +1,4 @@
-//! The log as it should be, and searches by their definition: found by reading all of it.
+//! Reference model for the search simulation: the expected log, which is searched by a full scan.
 
 use bytes::{Bytes, BytesMut};
 
@@ -141,7 +141,7 @@ impl Log {
 }
 
 fn view(plain: &[u8]) -> RecordView<'_> {
-    RecordView::parse(plain).expect("it is sound").0
+    RecordView::parse(plain).expect("it is valid").0
 }
 
 /// Records of one session, in bundles.

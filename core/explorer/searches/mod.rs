@@ -1,9 +1,9 @@
-//! Searches in one replica, while its log grows, is cut, trimmed, moved, damaged, repaired and begun anew, and
-//! while its index is built, is lost with the process, and gives up parts for their memory. Histories are
-//! asked for again, so that kept ones answer.
+//! Randomized simulation of searches in one replica. Meanwhile the log grows and is truncated, trimmed, moved,
+//! corrupted, repaired and reset, and the index is built, lost in restarts and partly evicted. Queries repeat, to
+//! exercise the result cache.
 //!
-//! It promises: each page has exactly the records that a scan of the log finds in the part that it covers; a search
-//! fails only where the log was damaged or trimmed, or has another session; once all is repaired, none fails.
+//! Checked properties: each page contains exactly the records that a scan of its range finds; a search fails only if
+//! the log is corrupt, was trimmed or belongs to another session; no search fails once everything is repaired.
 
 mod log;
 
@@ -70,7 +70,7 @@ pub(super) fn run(seed: u64, planted: Planted) -> Result<(), Violation> {
     explore(seed, &mut Run::new(seed, planted))
 }
 
-/// A search under way.
+/// A search in flight.
 struct Asked {
     epoch: u64,
     search: Search,

@@ -1,4 +1,4 @@
-//! What can happen in a run, how often it does, and the choice of where.
+//! The actions of the replication simulation, their probabilities, and the random choice of their targets.
 
 use std::time::Duration;
 
@@ -56,15 +56,15 @@ pub(super) enum Action {
     Aim,
     /// What is old is wanted no more.
     Trim,
-    /// A node looks for rot.
+    /// A node looks for corruption.
     Wake,
     /// A bit of a stored record flips.
     Rot,
     /// A node crashes and finds that its journal lost entries.
     Smear,
-    /// A request offers records that no sound server offers.
+    /// A request offers records that no correct server offers.
     Forge,
-    /// A request trims what no sound server trims.
+    /// A request trims what no correct server trims.
     ForgeTrim,
 }
 

@@ -1,5 +1,5 @@
-//! For a while one session goes on with a few nodes, and nothing else happens: sessions that take
-//! turns get further than those whose every message is drawn from all.
+//! Biases the replication simulation so that only one session and a few nodes run for a while. Competing sessions make
+//! more progress this way than if each message were picked at random from all pending messages.
 
 use super::actions::Action;
 use super::cluster::{Cluster, Connection};

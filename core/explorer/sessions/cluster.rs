@@ -1,4 +1,4 @@
-//! Sessions, storage nodes and the connections between them, moved by hand.
+//! A manually stepped test cluster: sessions, storage nodes and the connections between them.
 //!
 //! Nothing happens by itself: a message waits until it is delivered, an entry until it is synced.
 //! A connection delivers in order. When it is lost, its answers are lost with it, while its
@@ -197,7 +197,7 @@ impl Cluster {
         self.at(node, Rig::finish_read);
     }
 
-    /// A node looks for rot, as far as one reading goes.
+    /// A node performs one read of its scrub.
     pub(crate) fn wake(&mut self, node: NodeId) {
         self.at(node, Rig::wake);
     }

@@ -1,4 +1,4 @@
-//! What happens in a cluster that is moved by hand, in words for people.
+//! The events of the manually stepped test cluster, and their human-readable form.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,10 @@
-//! Every order of events, nearest first: what breaks a promise is found by its shortest story, which
-//! is told as a transcript.
+//! A bounded model checker for the replication protocol. It explores all orders of events breadth-first, and prints the
+//! shortest counterexample as a transcript.
 //!
-//! A state is all machines, all disks, every message on its way and whatever was promised; what can
-//! happen next is a list of [commands](super::script). Records, quorum rounds and faults happen as
-//! often as the start allows: within that nothing is left out. Where two commands commute, only one
-//! order is tried, as the other leads to the same state: these are sleep sets (Godefroid 1996).
+//! A state consists of all state machines, disks and in-flight messages, and the oracle. Its transitions are
+//! [commands](super::script). The initial state bounds the number of records, quorum rounds and faults; within these
+//! bounds the search is complete. Of two commands that commute only one order is tried, using sleep sets (Godefroid
+//! 1996).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;

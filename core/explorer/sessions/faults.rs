@@ -1,8 +1,7 @@
-//! Faults beyond lost messages and crashes: disks that rot or lose entries, requests that no sound
-//! server sends.
+//! Injects faults other than lost messages and crashes: disks that corrupt or lose entries, and requests that a correct
+//! server never sends.
 //!
-//! One disk at most is hit by what no crash does to it, and it never holds the last good copy of a
-//! committed record.
+//! Such faults affect at most one disk, and that disk never holds the last valid copy of a committed record.
 
 use bytes::Bytes;
 
@@ -63,7 +62,7 @@ impl Trouble {
 }
 
 impl Run {
-    /// A bit flips on the one disk that rots, where others hold the record.
+    /// Flips a bit on the one faulty disk, in a record that other disks also hold.
     pub(super) fn rot(&mut self) -> Option<()> {
         let node = self.troubled;
         let last = self.oracle.committed().min(self.cluster.nodes[&node].replica()?.last()).id()?;

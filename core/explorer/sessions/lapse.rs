@@ -1,5 +1,5 @@
-//! Nodes that lose power right after they answered, when those who know of the answer go on, or
-//! those who don't.
+//! Injects a power loss between a replica's response and its next sync, to detect responses that are sent before they
+//! are durable. The run continues with either the nodes that saw the response or the nodes that did not.
 
 use super::attention::{Turn, Whose};
 use super::faults::Trouble;

@@ -1,8 +1,7 @@
-//! Sessions over replicas: one [cluster] that is moved by hand, one [oracle] of all that was promised,
-//! and two ways through. [Random runs](mod@run) go far: whatever order messages and syncs come in,
-//! whichever connections, nodes and servers are lost, the oracle finds nothing; and once all is well
-//! again, the newest session goes on. The [exhaustive](exhaustive) exploration leaves nothing out near
-//! where it begins.
+//! Simulation of the replication protocol: a manually stepped [cluster], an [oracle] that checks safety, and two ways
+//! to drive them. [Random runs](mod@run) are long. They reorder messages and syncs, lose connections, nodes and
+//! servers, and check that the newest session makes progress after the faults stop. The [exhaustive](exhaustive) search
+//! tries every order of events near an initial state.
 
 mod actions;
 mod attention;

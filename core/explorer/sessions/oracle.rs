@@ -1,11 +1,10 @@
-//! What was ever promised, and whether it still holds.
+//! The test oracle that checks the safety properties of the replication protocol.
 //!
-//! The oracle knows each disk's log from its durable entries alone, and every record that any
-//! session said to be committed. After each step: a committed id names the same record for ever; a
-//! quorum of the replica set's disks holds it, or has trimmed it; no session commits what a higher
-//! one, once open, lacks; a low-water mark covers committed records only; replica sets change one
-//! at a time, each after the last one was committed; what claims to be current is; and nobody is
-//! alarmed without a fault that excuses it.
+//! The oracle derives each disk's log from its durable entries, and remembers every record that a session reported as
+//! committed. After each step it checks that: a committed id always names the same record; a quorum of the replica
+//! set's disks stores that record or has trimmed it; no session commits a record that a higher open session lacks; a
+//! low-water mark covers only committed records; each membership change waits until the previous one is committed; a
+//! mark reported as current is not stale; and no alarm is raised without an injected fault that explains it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
@@ -57,7 +56,7 @@ impl Disk {
                     assert_eq!(first.0 as usize, self.log.len());
                     let body = body.clone();
                     let run = Run::verify(*session, *first, *count, body);
-                    self.log.extend(records(&run.expect("sound records are written")));
+                    self.log.extend(records(&run.expect("valid records are written")));
                     self.low_water = *low_water;
                 }
                 EntryHead::Cut { keep, .. } => {
@@ -70,7 +69,7 @@ impl Disk {
                 EntryHead::Repair { session, first, count, .. } => {
                     let body = body.clone();
                     let run = Run::verify(*session, *first, *count, body);
-                    let run = run.expect("sound records are written");
+                    let run = run.expect("valid records are written");
                     for (id, record) in (first.0 as usize..).zip(records(&run)) {
                         if let Some(held) = self.log.get_mut(id) {
                             *held = record;

@@ -1,4 +1,4 @@
-//! Injects faults into a cluster: lost connections, power cuts, and disks that rot, fail or are full.
+//! Injects faults into the test cluster: lost connections, power cuts, and corrupt, failing or full disks.
 
 use super::cluster::{Cluster, Connection};
 use crate::id::{Member, NodeId, StorageId, TransactionId};
@@ -92,7 +92,7 @@ impl Cluster {
         self.at(node, |rig| rig.fail_read("input/output error"));
     }
 
-    /// A node's disk has no room for records, or has again.
+    /// A node's disk has no space for records, or has again.
     pub(crate) fn fill(&mut self, node: NodeId, is_full: bool) {
         self.at(node, |rig| rig.fill(is_full));
     }

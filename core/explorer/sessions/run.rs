@@ -1,4 +1,4 @@
-//! One run from beginning to end.
+//! Drives one randomized run of the replication simulation, from setup to the final checks.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The language of transcripts: lines that start with `>` are commands, the indented ones below are
-//! their effects, `#` tells the story.
+//! The command language of replication test transcripts. Lines that start with `>` are commands, the indented lines
+//! below them are their effects, and `#` starts a comment.
 //!
 //! ```text
 //! > open s1                 a server begins a session and reaches every node, or those named

@@ -1,5 +1,5 @@
-//! Parts of a state that many states share: what a step does not touch is neither copied nor hashed
-//! again.
+//! Copy-on-write sharing between the model checker's states, so that parts that a step does not modify are neither
+//! copied nor hashed again.
 
 use std::cell::OnceCell;
 use std::hash::{DefaultHasher, Hash, Hasher};

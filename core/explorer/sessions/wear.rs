@@ -1,5 +1,5 @@
-//! The end of a run: all replicas but one lose the same record to rot, say so, and the one that still
-//! has it is to leave the set. It has to stay until the others have the record again.
+//! A final scenario of a random run: the same record is corrupted on all replicas but one, they report it, and the
+//! removal of the intact replica is requested. That replica must stay in the set until the others are repaired.
 
 use super::actions::Action;
 use super::cluster::Connection;
@@ -39,7 +39,7 @@ impl Run {
         self.check_whole(&others)
     }
 
-    /// Who is to go, of a sound set of three or more that can do with one less.
+    /// Picks the replica to remove, from a healthy set of three or more that can spare one.
     fn donor(&mut self) -> Option<Member> {
         let set = self.cluster.sessions.get(&self.epoch)?.set().replicas.clone();
         let is_sound = !set.0.iter().any(|member| self.oracle.is_lost(*member));

@@ -1,6 +1,6 @@
-//! Values as bytes, as messages, files and fingerprints have them.
+//! Serializes values for messages, files and fingerprints.
 //!
-//! Each type's encoder is compiled once, for [`Sink`], whatever becomes of the bytes.
+//! Each type's encoder is compiled only once, for [`Sink`], whether the bytes are stored or just checksummed.
 
 use postcard::ser_flavors::Flavor;
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! A hash that never changes: it names locks and assigns keys to partitions, for ever.
+//! The stable hash that derives lock ids and maps keys to partitions. Its output must never change.
 
 /// 64 bits of FNV-1a (Fowler, Noll and Vo) over the bytes, through the finalizer of SplitMix64 (Steele,
 /// Lea and Flood). The same on all machines and in all versions. Not for input that an adversary picks:

@@ -1,4 +1,4 @@
-//! Numbers in as many bytes as they need: seven bits in each, the lowest first. The high bit says that more
+//! Variable-length integers (LEB128): seven bits per byte, least significant first. The high bit is set if more bytes
 //! follow.
 
 use bytes::BufMut;

@@ -1,6 +1,5 @@
-//! The protocol in words, for readers of transcripts: entries, requests, answers and news of
-//! sessions, a line each. Sessions are named by their epochs. The words are for people: no program
-//! reads them.
+//! Formats the replication protocol for transcripts: one line for each journal entry, request, response or session
+//! event. Sessions are shown by their epochs. The text is not meant to be parsed.
 
 use crate::id::{IdRange, Position, SessionId, SetVersion, TransactionId};
 use crate::journal::EntryHead;

@@ -1,4 +1,4 @@
-//! Where nodes listen.
+//! The network address of a node.
 
 use std::fmt;
 
@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::MAX_SHARDS;
 
-/// The address that a node listens on: `host:port` on real networks, any unique name in a simulated
-/// one. A further shard of a process has the process' address and its own number: `host:port/1`.
+/// The address that a node listens on: `host:port` on real networks, any unique name in a simulated one. Each shard
+/// after the first appends its number to the address of its process: `host:port/1`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Address(pub String);
 
 impl Address {
-    /// Where a shard of the process is that listens here.
+    /// Returns the address of `shard` in the process that listens on this address.
     ///
     /// ```
     /// use waltz_core::io::address::Address;
@@ -32,7 +32,7 @@ impl Address {
         }
     }
 
-    /// Where the process listens, and which of its shards this is, counted from 0.
+    /// Splits the address into the process's address and the shard number, counted from 0.
     pub fn process_and_shard(&self) -> (&str, u32) {
         let numbered = self.0.rsplit_once('/').and_then(|(process, shard)| {
             let is_written_so = shard.starts_with(|first: char| matches!(first, '1'..='9'));

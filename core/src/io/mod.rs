@@ -1,8 +1,10 @@
-//! The inputs and effects that pass between a node's machine and its world.
+//! The interface between a node's state machine and the runtime that performs its I/O.
 //!
-//! A machine takes one [`Input`] at a time and pushes [`Effect`]s; nothing is returned in any
-//! other way and nothing blocks. Order among effects matters only for sends on one connection and
-//! for entries of one journal.
+//! The state machine takes one [`Input`] at a time and pushes [`Effect`]s. It has no other output and never blocks. The
+//! order of effects matters only among sends on one connection and among entries of one journal.
+//!
+//! Submodules: [`address`] defines node addresses, [`tls`] the paths of TLS files, and [`outputs`] the buffer in which
+//! the state machines inside a node return messages and events.
 
 pub mod address;
 pub mod outputs;
@@ -20,8 +22,8 @@ use crate::journal::{Entry, Place};
 use crate::time::{Random, Time, WallTime};
 use crate::wire::{Frame, FromCoordinator, ToCoordinator};
 
-/// One connection of one process' life. Dialled ones are numbered by the machine, accepted ones
-/// by the runtime; the two never collide.
+/// Identifies a connection until the process restarts. The state machine numbers outgoing connections and the runtime
+/// numbers accepted ones, without collisions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ConnectionId(u64);
 
@@ -133,8 +135,7 @@ pub enum Input {
         /// Records from the first one wanted on, end to end. They were not verified.
         result: Result<Bytes, ArchiveFailure>,
     },
-    /// Whether the journal's disk has room for its next segment, whenever that changes. At first it
-    /// has.
+    /// The journal's disk ran out of space for the next segment, or has space again. Initially it has space.
     Space {
         /// It has none.
         is_full: bool,
@@ -161,7 +162,7 @@ pub enum Input {
     },
 }
 
-/// Names a read of the archive: whose it is. No other session is asked to take what comes of it.
+/// Identifies an archive read and the session that requested it. Only that session receives the result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ArchiveTicket {
     /// The partition.
@@ -179,13 +180,13 @@ pub struct ArchiveRead {
     pub creation: CreationId,
     /// The first record.
     pub first: TransactionId,
-    /// The last one, were there room for so many.
+    /// The last record to read, if the size limit allows.
     pub to: Mark,
     /// How many bytes at most; at least one record is wanted.
     pub max_bytes: u32,
 }
 
-/// Why the archive gave nothing.
+/// Why an archive read returned no records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ArchiveFailure {
     /// It does not have the first record.
@@ -197,7 +198,7 @@ pub enum ArchiveFailure {
     },
 }
 
-/// An event of a coordinator that is no node of the cluster.
+/// An event from an external coordinator, such as etcd or ZooKeeper.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CoordinatorEvent {
     /// It can be asked. What was asked before and not answered is not answered any more.
@@ -211,7 +212,7 @@ pub enum CoordinatorEvent {
     },
 }
 
-/// Something a node wants done.
+/// An action that a node asks its runtime to perform.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Effect {
     /// Dial; answered by `Opened`, `Refused` or `Closed`.
@@ -311,7 +312,7 @@ pub enum Level {
     Error,
 }
 
-/// The things that every part of a node has at hand during one step.
+/// The context that all components of a node share during one step.
 #[derive(Debug)]
 pub struct Context<'a> {
     /// The node's clock.
@@ -349,7 +350,7 @@ impl Context<'_> {
     }
 }
 
-/// The last tickets handed out.
+/// Counters for tickets, which match I/O completions to their requests.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Tickets {
     /// The last entry's.

@@ -1,7 +1,7 @@
-//! The outputs of a machine's step: letters for others, and news for its owner.
+//! The output buffer of a state machine inside a node: outbound messages, and events for the component that owns it.
 //!
-//! A session, the mounts of a partition and a partition's server each write their own letters.
-//! Whoever owns the machine passes them on unopened, and the node posts them.
+//! A session, a partition's mounts and a partition's server each produce their own messages. The owner forwards them
+//! without inspecting them, and the node sends them.
 
 use bytes::Bytes;
 
@@ -43,7 +43,7 @@ impl OutboundMessage {
     }
 }
 
-/// What comes of a machine's step, both parts in order.
+/// The outbound messages and the events of one step, each in the order in which they were produced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outputs<Event> {
     pub letters: Vec<OutboundMessage>,
@@ -57,7 +57,7 @@ impl<Event> Outputs<Event> {
         Self { letters: Vec::new(), news: Vec::new() }
     }
 
-    /// Writes a letter.
+    /// Queues an outbound message.
     pub fn send(&mut self, letter: OutboundMessage) {
         self.letters.push(letter);
     }
@@ -67,7 +67,7 @@ impl<Event> Outputs<Event> {
         self.news.push(news);
     }
 
-    /// Passes on the letters of a machine that this one owns. What is left is for this one.
+    /// Forwards the outbound messages of a nested state machine, and returns its events.
     #[inline]
     pub fn pass_on<Other>(&mut self, mut outputs: Outputs<Other>) -> Vec<Other> {
         match self.letters.is_empty() {

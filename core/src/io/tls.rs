@@ -1,10 +1,9 @@
-//! The names of the files that a runtime takes keys and certificates from. The core only names
-//! them; the runtime reads them.
+//! The paths of TLS keys and certificates. The core only stores the paths; the runtime reads the files.
 
 use std::path::PathBuf;
 
-/// What one end of a TLS connection proves itself by, and checks the other end against. All files
-/// are in the PEM format.
+/// The TLS files of one endpoint: the certificate authorities that it trusts, and optionally its own certificate. All
+/// files are in the PEM format.
 ///
 /// ```
 /// use waltz_core::io::tls::TlsFiles;
@@ -15,18 +14,18 @@ use std::path::PathBuf;
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The certificates of the authorities that peers' certificates are signed by.
+    /// The CA certificates against which peers' certificates are verified.
     pub authorities: PathBuf,
-    /// This end's own certificate. Only who accepts connections has to have one.
+    /// This endpoint's own certificate. It is required for accepting connections, and optional otherwise.
     pub certificate: Option<CertificateFiles>,
 }
 
 /// A certificate and its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateFiles {
-    /// The certificate, followed by those between it and an authority.
+    /// The certificate, followed by any intermediate certificates.
     pub chain: PathBuf,
-    /// Its private key.
+    /// The certificate's private key.
     pub key: PathBuf,
 }
 
@@ -36,7 +35,7 @@ impl TlsFiles {
         Self { authorities: authorities.into(), certificate: None }
     }
 
-    /// Presents a certificate, too.
+    /// Sets the certificate chain that is presented to peers, and its private key.
     #[must_use]
     pub fn certificate(self, chain: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         let certificate = CertificateFiles { chain: chain.into(), key: key.into() };

@@ -1,4 +1,4 @@
-//! A batch: entries that become durable together, under one sync.
+//! The on-disk format of a batch: journal entries that become durable together, with one sync (group commit).
 //!
 //! ```text
 //!  0  magic       "WBAT"                            little-endian throughout
@@ -37,8 +37,8 @@ const MAGIC: u32 = u32::from_le_bytes(*b"WBAT");
 const CHECKED_BYTES: usize = 60;
 static PADDING: [u8; BLOCK_BYTES as usize] = [0; BLOCK_BYTES as usize];
 
-/// Entries on their way to a segment. Heads are encoded as they are added; bodies stay where they
-/// are and are written from there.
+/// A batch of entries that is being assembled. Heads are encoded as they are added; bodies are written from their own
+/// buffers without a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
     /// Room for the header, then the table.
@@ -197,7 +197,7 @@ impl BatchHeader {
         out.put_slice(&header);
     }
 
-    /// The header at the start of `bytes`, if a sound one of this segment is there.
+    /// The header at the start of `bytes`, if a valid one of this segment is there.
     pub(super) fn decode(bytes: &[u8], identity: Identity) -> Option<Self> {
         let input = bytes.get(..BATCH_HEADER_BYTES)?;
         let mut owner = &input[4..16];

@@ -1,4 +1,4 @@
-//! The damage that a scan finds in a segment.
+//! Types that describe the torn writes and corruption that recovery finds in a journal segment.
 
 use std::fmt;
 
@@ -19,13 +19,13 @@ pub struct Torn {
 impl fmt::Display for Torn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let file = segment_name(self.segment);
-        write!(f, "batch {} at byte {} of {file} was never whole", self.number, self.offset)
+        write!(f, "batch {} at byte {} of {file} was only partly written", self.number, self.offset)
     }
 }
 
-/// Something durable was damaged.
+/// Corruption of data that had been durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("{} is damaged at byte {offset}: {fault}. It was durable, for {evidence}. {lost}", segment_name(*segment))]
+#[error("{} is damaged at byte {offset}: {fault}. It was durable, because {evidence}. {lost}", segment_name(*segment))]
 pub struct Damage {
     pub segment: u32,
     /// Where the damaged batch or header is, or should be.
@@ -55,10 +55,10 @@ pub enum Fault {
 /// What is wrong with a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum BatchFault {
-    /// No sound header of this segment is there.
+    /// No valid header of this segment is there.
     #[error("no batch is there, or its header is damaged")]
     Header,
-    /// The header is sound and says what can't be.
+    /// The header's checksum is valid, but its fields are inconsistent.
     #[error("its header does not follow the batch before it")]
     Order,
     /// The lengths in the table contradict one another.
@@ -74,7 +74,7 @@ pub enum BatchFault {
         /// As computed.
         computed: u32,
     },
-    /// An entry is sound and says nothing that this program understands.
+    /// An entry has a valid checksum, but its kind is unknown to this version.
     #[error("entry {index} is of a kind this program does not know; run the one that wrote it")]
     Unknown {
         /// Which entry of the batch.
@@ -82,11 +82,11 @@ pub enum BatchFault {
     },
 }
 
-/// Why what is bad was durable once.
+/// The evidence that unreadable data had been durable, and so is not a torn write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Evidence {
     /// Its seal was written, and what is wrong is not that sectors were never written.
-    #[error("its seal is there, and what differs is no write that was cut short")]
+    #[error("its seal exists and rules out a torn write")]
     Seal,
     /// Something that was only written after it is there.
     #[error("batch {number} was written after it")]
@@ -95,14 +95,14 @@ pub enum Evidence {
         number: u64,
     },
     /// The next segment counts on it.
-    #[error("the segment after it counts on it")]
+    #[error("the next segment's header refers to it")]
     LaterSegment,
     /// A file has a segment's name only once its header is durable.
-    #[error("its file has a segment's name")]
+    #[error("a segment file is named only after its header is synced")]
     Name,
 }
 
-/// What is gone of something damaged.
+/// The data that was lost to corruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lost {
     /// Nobody can tell what it held. The journal is suspect.

@@ -1,4 +1,5 @@
-//! Reads one batch back: from itself, when all of it is sound, or else from its seal.
+//! Decodes and verifies one journal batch. A corrupt batch is decoded from its seal, the separately stored copy of its
+//! entry table.
 
 use bytes::{Buf, Bytes};
 
@@ -54,7 +55,7 @@ impl<'a> Contents<'a> {
         Self { layout: header.layout, identity, bytes, planted }
     }
 
-    /// The batch that starts at `start` and ends at `limit` or before, if all of it is sound.
+    /// The batch that starts at `start` and ends at `limit` or before, if all of it is valid.
     pub(super) fn batch(self, start: SegmentEnd, limit: u32) -> Result<Decoded<'a>, BatchFault> {
         let header = self.header(start, limit)?;
         self.entries(header.previous, self.extent(&header)?)
@@ -72,7 +73,7 @@ impl<'a> Contents<'a> {
         self.entries(start.chain, extent)
     }
 
-    /// Where the seal of a sound batch at `start` goes, and the seal as it was written.
+    /// Where the seal of a valid batch at `start` goes, and the seal as it was written.
     pub(super) fn seal_again(
         self,
         start: SegmentEnd,
@@ -86,7 +87,7 @@ impl<'a> Contents<'a> {
         Ok((header.seal_offset, seal))
     }
 
-    /// The sound header of the batch at `start`.
+    /// The valid header of the batch at `start`.
     fn header(self, start: SegmentEnd, limit: u32) -> Result<BatchHeader, BatchFault> {
         let room = &self.bytes[start.offset as usize..limit as usize];
         if self.planted.has(PlantedBug::OldBytesRevive)

@@ -1,8 +1,7 @@
 //! The entries of a journal.
 //!
-//! A new kind comes at the end of [`EntryHead`]. A program that does not know a kind opens no journal with it, and
-//! says that another program has to read it. So a new kind needs a new version of the format only if nodes write
-//! it without being asked for.
+//! Add new kinds at the end of [`EntryHead`]. A version that finds an unknown kind refuses to open the journal, and its
+//! error names the cause. So a new kind needs a new format version only if nodes write it without a user opting in.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -13,7 +12,7 @@ use crate::id::{
 };
 use crate::log::{LogSummary, SetChange};
 
-/// One durable fact: a small head, and for records a body that is written as it came.
+/// A journal entry: a small head and, for records, a body that is written unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Entry {
     /// What happened.
@@ -22,7 +21,7 @@ pub struct Entry {
     pub body: Bytes,
 }
 
-/// What an entry says. Those without a body are *control entries*.
+/// The kind and fields of a journal entry. Entries without a body are *control entries*.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum EntryHead {
     /// This replica of a partition came to be.
@@ -93,7 +92,7 @@ pub enum EntryHead {
         /// The low-water mark.
         mark: Mark,
     },
-    /// A note of this node changed, or the cluster's record where the first release kept it.
+    /// A change of this node's local notes. Version 0.1.0 (01b2313) also stored the cluster metadata in these entries.
     Coordinator(Change),
     /// A part of the state that all entries before have led to; the entry's body.
     Checkpoint {

@@ -1,4 +1,5 @@
-//! The evidence in a segment about a batch that can't be read: the batch was durable, or cut short.
+//! Searches a segment for evidence that an unreadable batch had been durable, to distinguish corruption from a torn
+//! write.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The entries and batches that recovery finds, and the fold that takes them in.
+//! The entries and batches that journal recovery returns, and the `Fold` trait through which they are replayed.
 
 use super::damage::Damage;
 use super::{EntryHead, Place};
@@ -31,11 +31,11 @@ pub struct FoundBatch<'a> {
     pub damage: Option<Damage>,
 }
 
-/// Takes in a journal, from its first entry to its last. An error ends the recovery, and leaves the
-/// journal as it was.
+/// Receives a journal's entries in order during recovery. An error aborts the recovery and leaves the journal
+/// unchanged.
 ///
-/// Recovery first shows the journal from the checkpoint on that its newest header names. When that
-/// does not suffice, it begins once more, with the oldest entry: the first time is to leave no trace.
+/// Recovery first replays from the checkpoint that the newest segment header points to. If that is not enough, it
+/// restarts from the oldest entry, and the implementation must discard the state of the first pass.
 pub trait Fold {
     /// Before the first entry, each time that recovery begins; what came before is to be forgotten.
     /// When a `checkpoint` is needed, what comes is the end of a longer history, whose beginning was
@@ -54,9 +54,9 @@ pub trait Fold {
     /// In words, when the entry can't follow those before it.
     fn entry(&mut self, entry: FoundEntry<'_>) -> Result<(), String>;
 
-    /// Whether a complete and sound checkpoint came since recovery began, so that no entry before it
-    /// is missed. Asked before the end, when entries were passed over. A fold that knows of no
-    /// checkpoints is always shown the whole journal.
+    /// Whether a complete and valid checkpoint came since recovery began, so that no entry before it is missed. Asked
+    /// before the end, when entries were passed over. A fold that knows of no checkpoints is always shown the whole
+    /// journal.
     fn has_checkpoint(&self) -> bool {
         false
     }
@@ -68,8 +68,8 @@ pub trait Fold {
     /// In words, when what came is not enough.
     fn end(&mut self, suspect: Option<&Damage>) -> Result<(), String>;
 
-    /// After the end: the segment with whose first entry a later recovery may begin, as a checkpoint
-    /// begins in it that was found complete and sound; `None` if only the oldest one will do.
+    /// After the end: the segment with whose first entry a later recovery may begin, as a checkpoint begins in it that
+    /// was found complete and valid; `None` if only the oldest one will do.
     fn replay_from(&self) -> Option<u32> {
         None
     }

@@ -1,4 +1,4 @@
-//! The reasons for which a file is refused as a segment.
+//! Errors from validating the header of a journal segment.
 
 use thiserror::Error;
 
@@ -13,7 +13,7 @@ pub enum HeaderError {
         "its format version is {0} and this program reads versions 3 to 6; run the program that wrote it"
     )]
     Version(u32),
-    /// Rot.
+    /// The header is corrupt.
     #[error("its header is damaged (checksum {found:08x}, computed {computed:08x})")]
     Checksum {
         /// As written.
@@ -22,12 +22,12 @@ pub enum HeaderError {
         computed: u32,
     },
     /// Its size can't be one.
-    #[error("its header gives it {0} bytes, which no segment has")]
+    #[error("its header declares an invalid segment size of {0} bytes")]
     Layout(u32),
     /// It belongs to something else.
     #[error(
-        "it is of {what} {found} where {expected} belongs; check that the configuration and the \
-         data directory go together"
+        "its header has {what} {found}, expected {expected}; check that the configuration and the \
+         data directory match"
     )]
     Foreign {
         /// What differs.

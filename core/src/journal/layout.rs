@@ -7,8 +7,8 @@
 //! ```
 //!
 //! `journal-00000001.wal` is the first segment. A segment begins as a spare, `spare-7.wal`: its header is written and
-//! synced under that name, then the file is renamed. So an unreadable header of a segment is damage. When batches or
-//! a lane have no room left, the journal goes on in the next segment.
+//! synced under that name, then the file is renamed. So an unreadable header of a segment is damage. When batches or a
+//! lane run out of space, the journal continues in the next segment.
 
 use std::ops::Range;
 
@@ -30,7 +30,7 @@ const MAX_SEGMENT_BYTES: u32 = 1 << 30;
 /// A batch of several entries stays below this, so that one sync never takes long.
 const MAX_BATCH_BYTES: u32 = 4 << 20;
 
-/// The division of one segment.
+/// The offsets of the regions within a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Layout {
     segment_bytes: u32,
@@ -47,8 +47,8 @@ impl Layout {
         sound.then_some(Self { segment_bytes, lane_bytes })
     }
 
-    /// The smallest segment in which every entry within these limits has room: its head no longer
-    /// than a frame's head, its body no longer than a frame's payload.
+    /// The smallest segment in which every entry within these limits fits: its head no longer than a frame's head, its
+    /// body no longer than a frame's payload.
     pub fn smallest_segment_bytes(limits: &Limits) -> u64 {
         let block = u64::from(BLOCK_BYTES);
         let (head, body) = (u64::from(limits.frame_head), u64::from(limits.frame_payload));

@@ -1,8 +1,8 @@
-//! The journal's format. A node's durable state is a fold over the journal's entries.
+//! The on-disk format of the journal, the write-ahead log that all replicas of a node share. A node rebuilds its
+//! durable state by replaying (folding) the journal's entries.
 //!
-//! This module owns the format and every judgement about it: where a batch goes, when it counts as
-//! it is read back, and how damage differs from a write that was cut short. It opens no file;
-//! `waltz_runtime::journal` moves the bytes.
+//! This module decides where a batch is written, whether it is valid when read back, and whether a bad batch is corrupt
+//! or a torn write. It does no I/O; `waltz_runtime::journal` does.
 //!
 //! | module | defines |
 //! |---|---|
@@ -11,11 +11,12 @@
 //! | `entry` | what an entry says |
 //! | `scan` | which batches count, and which are torn or damaged |
 //!
-//! - A batch and its seal are written and synced together, and only after the batch before them is durable.
-//! - Every checksum rests on the header of its segment, which no other segment shares.
-//! - Nothing of a batch counts before all of it was verified, by itself or by its seal.
-//! - A journal that lost entries is *suspect*: what comes before the damage is folded and read, and nothing is
-//!   written any more, so every later opening finds the same.
+//! - A batch and its seal (a separate copy of its entry table) are written and synced together, and only after the
+//!   previous batch is durable.
+//! - Every checksum is seeded from the segment's header, which is unique.
+//! - No entry of a batch is used until the whole batch has been verified, directly or through its seal.
+//! - A journal that lost entries is *suspect*. The entries before the damage are replayed and can be read, but nothing
+//!   more is written, so every later recovery finds the same state.
 
 mod batch;
 mod damage;

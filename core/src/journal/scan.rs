@@ -1,20 +1,16 @@
-//! The recovery scan of one segment: it finds the batches that count and the damage in them, and
-//! tells whether a write cut short ended them.
+//! The recovery scan of one segment. It finds the valid batches, and distinguishes corruption from a torn final write.
 //!
-//! A batch is written only after the one before it is durable. So only a segment's last batch, in a
-//! journal's last segment, can have been cut short; the end of any other segment is written in the
-//! one that follows. A batch that is not whole was durable
+//! A batch is written only after the previous one is durable. So only the last batch of the last segment can be torn;
+//! the end of every other segment is recorded in the next segment's header. An invalid batch had been durable
 //!
-//! - if anything that is written later is there: a batch or a seal of a higher number, a segment;
-//! - if its seal is there and some sector of it holds neither what the seal says nor the zeros
-//!   that were there before.
+//! - if a later write exists: a batch or seal with a higher number, or another segment; or
+//! - if its seal exists, and a sector of the batch neither matches the seal nor still contains its initial zeros.
 //!
-//! Otherwise it is *torn*, and is cut. The second rule allows for a seal that reached the disk
-//! before its batch.
+//! Otherwise it is *torn*, and is truncated. The second rule allows for a seal that reached the disk before its batch.
 //!
-//! The seal of a durable batch names every entry and the place of its body, so the scan goes on
-//! after the batch. Without a seal the batch's contents are unknown, and so is everything that
-//! follows: the segment is *suspect* from there on.
+//! The seal of a durable batch names every entry and the place of its body, so the scan continues after the batch.
+//! Without a seal the batch's contents are unknown, and so is everything that follows: the segment is *suspect* from
+//! there on.
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -53,7 +49,7 @@ struct Last {
     is_damaged: bool,
 }
 
-/// The last batch and its seal: to be written again, as what was read may never have been durable.
+/// The last batch and its seal. Recovery writes them again, because they may have been read without ever being synced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rewrite {
     /// Where in the segment the batch goes.
@@ -65,7 +61,7 @@ pub struct Rewrite {
     pub seal: Bytes,
 }
 
-/// A sound entry that this program does not understand.
+/// A valid entry that this program does not understand.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error(
     "entry {index} of the batch at byte {offset} of {} is of a kind this program does not know; \
@@ -186,7 +182,7 @@ enum Judgement<'a> {
     Suspect(Damage),
     /// No batch, but perhaps the beginnings of one.
     Torn(Option<Torn>),
-    /// Sound.
+    /// The checksum is valid, but the entry's kind is unknown.
     Unknown(UnknownEntry),
 }
 

@@ -1,4 +1,5 @@
-//! A seal: a description of a batch, kept away from it and durable with the same sync.
+//! The on-disk format of a seal: a batch's entry table and sector checksums, stored apart from the batch and made
+//! durable by the same sync.
 //!
 //! ```text
 //!  0  magic       "WSEA"                            little-endian throughout
@@ -15,11 +16,10 @@
 //!  …  table, as in the batch
 //! ```
 //!
-//! The seal of batch *k* is in lane *k* mod 2, so the page that it shares with others is never
-//! being written while batch *k* + 1 is. The checksums of sectors tell a sector that never
-//! reached the disk, and so still holds zeros, from one that changed after it did. The table says
-//! everything about a batch but its bodies, and proves each of them by its entry's checksum: a
-//! batch that is damaged is folded from its seal.
+//! The seal of batch *k* is in lane *k* mod 2, so writing batch *k* + 1 never rewrites the page that contains it. The
+//! sector checksums distinguish a sector that never reached the disk, and still contains zeros, from one that was
+//! corrupted later. The table contains everything in a batch except the bodies, which its checksums verify. So a
+//! corrupt batch can be replayed from its seal.
 
 use bytes::{Buf, BufMut, Bytes};
 
@@ -34,7 +34,7 @@ const MAGIC: u32 = u32::from_le_bytes(*b"WSEA");
 const FIELDS_BYTES: usize = 40;
 const CHECKED_BYTES: usize = 60;
 
-/// A seal that was read back, sound.
+/// A seal that was read back and verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Seal<'a> {
     /// The batch's number.
@@ -53,7 +53,7 @@ pub(super) struct Seal<'a> {
 }
 
 impl<'a> Seal<'a> {
-    /// The seal at the start of `bytes`, if a sound one of this segment is there.
+    /// The seal at the start of `bytes`, if a valid one of this segment is there.
     pub(super) fn decode(bytes: &'a [u8], identity: Identity) -> Option<Self> {
         let mut input = bytes.get(..SEAL_HEADER_BYTES)?;
         if input.get_u32_le() != MAGIC

@@ -1,5 +1,5 @@
-//! The first block of a segment, its header: whose the segment is, and where the one before it
-//! ends. The last block is a copy of it.
+//! The on-disk format of a segment header, which identifies the segment's owner and records where the previous segment
+//! ends. The header is the segment's first block, and the last block is a copy.
 //!
 //! ```text
 //!  0  magic        "WALTZSEG"                  little-endian throughout
@@ -19,21 +19,21 @@
 //! 92  checksum     u32  CRC32C of everything before
 //! ```
 //!
-//! Versions 3 to 5 are the same, with fewer records: none in bundles, before version 5 none with labels, and
-//! before version 4 none with times.
+//! Versions 3 to 5 have the same layout but allow fewer record formats: no bundles, no labels before version 5, and no
+//! timestamps before version 4.
 //!
-//! The checksum starts every other checksum of the segment, so nothing that another segment,
-//! incarnation or storage left on the disk can pass for part of this one. A header that can't be read is
-//! taken from its copy. If that can't be read either, the journal is suspect from there on.
+//! The header's checksum seeds all other checksums in the segment, so stale bytes from another segment, incarnation or
+//! journal are never accepted. If the header is unreadable, the copy is used. If both are unreadable, the journal is
+//! suspect (known to have lost entries) from there on.
 //!
-//! `previous` says for good where the segment before ends: whatever is beyond was cut, and everything before has to
-//! be there. Segments before `first_segment` were released: they may be gone, and nobody misses them. The history
-//! begins in the middle then, and the fold is told so first.
+//! `previous` fixes the end of the previous segment: later bytes were truncated, and all earlier ones must exist.
+//! Segments before `first_segment` were released and may be missing. In that case the replay is first notified that it
+//! does not start at the journal's first entry.
 //!
-//! `replay_from` names the segment in which the older of the two newest checkpoints begins that were complete
-//! and read back when the header was written. It is a hint: an opening that finds no sound checkpoint from there
-//! on begins at the oldest segment. A batch before it that is lost with its seal makes no journal suspect, as the
-//! checkpoint says what it said.
+//! `replay_from` is the segment in which the second newest checkpoint starts, counting only checkpoints that were
+//! complete and verified when the header was written. It is a hint: if recovery finds no valid checkpoint from there
+//! on, it starts at the oldest segment. Losing an earlier batch with its seal does not make the journal suspect,
+//! because the checkpoint covers that batch.
 //!
 //! A program writes the newest version that the agreed protocol allows, and refuses newer ones than it knows.
 
@@ -50,11 +50,11 @@ const MAGIC: [u8; 8] = *b"WALTZSEG";
 const CHECKED_BYTES: usize = 92;
 const CHECKSUM_BYTES: usize = 4;
 
-/// How a header is encoded. Its checksum starts every other one of the segment, so that a segment
-/// keeps the version it was begun with.
+/// The format version of a segment header. The header's checksum seeds all others in the segment, so a segment's
+/// version never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum HeaderVersion {
-    /// Records have no times: written while a former release may still have to read it.
+    /// Records have no timestamps. Written while an older version may still have to read the segment.
     Three,
     /// Records have no labels: written for the same reason.
     Four,
@@ -99,7 +99,7 @@ impl HeaderVersion {
     }
 }
 
-/// A segment's header: whose it is, and how it follows the one before.
+/// A segment's header, which identifies its owner and links it to the previous segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentHeader {
     /// How it is encoded.
@@ -128,7 +128,7 @@ pub struct SegmentHeader {
     pub replay_from: Option<u32>,
 }
 
-/// The segment before, and how much of it counts.
+/// The previous segment, and the end of its valid data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Previous {
     /// Which one.

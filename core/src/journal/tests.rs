@@ -1,5 +1,4 @@
-//! Tests the format: it is pinned byte by byte, and read back from bytes that nobody meant to
-//! write.
+//! Tests the journal format against golden files, and tests the decoding of corrupt and malformed bytes.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -229,7 +228,7 @@ fn a_segment_that_ends_elsewhere_than_the_next_one_says_is_suspect() {
     }
 }
 
-/// A segment written over one of a former life, which had more batches.
+/// A segment written over a segment of an earlier incarnation, which had more batches.
 fn recycled() -> Bytes {
     let batches = |count| (0..count).map(|n| batch([records(n, b"some")])).collect();
     let former = SegmentHeader { segment: 1, incarnation: Incarnation(4), ..header() };
@@ -289,7 +288,7 @@ proptest! {
         prop_assert!(damaged.len() <= 3);
     }
 
-    /// Lengths that lie are refused, sound checksums or not.
+    /// Wrong lengths are refused, even with valid checksums.
     #[test]
     fn lying_lengths_are_refused(
         length in any::<u32>(),

@@ -4,8 +4,8 @@ use super::batch::{Batch, EncodedBatch};
 use super::layout::{BLOCK_BYTES, Layout, SEAL_STEP, align};
 use super::segment::{Identity, SegmentEnd, SegmentHeader};
 
-/// The writing end of one segment. Batches go after one another, seals into their lanes; when
-/// either has no room left, the segment is full.
+/// The writing end of one segment. Batches go after one another, seals into their lanes; when either has no space left,
+/// the segment is full.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SegmentWriter {
     layout: Layout,
@@ -29,7 +29,7 @@ impl SegmentWriter {
     /// Encodes a batch to go after the ones before. It may be written once those are durable.
     ///
     /// # Errors
-    /// Gives the batch back when the segment has no room for it.
+    /// Gives the batch back when the segment has no space for it.
     pub fn place(&mut self, batch: Batch) -> Result<EncodedBatch, Batch> {
         assert!(!batch.is_empty(), "a batch has entries");
         let number = self.end.next_batch;

@@ -1,4 +1,4 @@
-//! The changes of locks within a window, by lock and in the log's order.
+//! Stores the lock changes within the lock table's window, indexed both by lock and in log order.
 
 use std::collections::VecDeque;
 

@@ -1,9 +1,9 @@
-//! The locks that refuse most: what a developer looks at when transactions conflict.
+//! Tracks the locks that cause the most conflicts, to help developers find contention.
 //!
-//! A partition may have any number of locks, so only some are counted, by the algorithm "space saving"
-//! (Metwally, Agrawal, El Abbadi: Efficient Computation of Frequent and Top-k Elements in Data Streams,
-//! 2005): a lock that has no place takes that of the one with the fewest conflicts, and its count with it.
-//! So a lock with more than one in [`PLACES`] of all conflicts always has a place.
+//! A partition may have any number of locks, so the counts are approximated with the Space-Saving algorithm (Metwally,
+//! Agrawal, El Abbadi: Efficient Computation of Frequent and Top-k Elements in Data Streams, 2005). An untracked lock
+//! replaces the lock with the fewest conflicts and inherits its count. So a lock that causes more than one in
+//! [`PLACES`] of all conflicts is always tracked.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,25 +14,25 @@ use crate::locks::LockId;
 /// How many locks of a partition are counted.
 const PLACES: usize = 32;
 
-/// A lock that refused transactions.
+/// A contended lock, with an estimate of the number of conflicts that it caused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HotLock {
     /// The lock.
     pub lock: LockId,
-    /// How many it refused, at most.
+    /// An upper bound on the number of transactions that were refused because of this lock.
     pub conflicts: u64,
-    /// How many of them may have been refused by other locks, which had its place before.
+    /// The maximum overestimate in `conflicts`: the count inherited from the lock that this one replaced in the table.
     pub over: u64,
-    /// The transaction that the last one was refused for.
+    /// The transaction that caused the most recent conflict.
     pub id: TransactionId,
 }
 
-/// The locks of one partition that refused most transactions, since it was assigned to its server.
+/// The locks that caused the most conflicts in a partition since it was assigned to its server.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct HotLocks(Vec<HotLock>);
 
 impl HotLocks {
-    /// Counts a transaction that a lock refused. What was refused as a precaution says nothing of its lock.
+    /// Counts a conflict. Possible false positives are ignored, because they do not show that the lock is contended.
     pub fn note(&mut self, conflict: &LockConflict) {
         let LockConflict { id, lock, exact } = *conflict;
         if !exact {

@@ -1,4 +1,5 @@
-//! The ids and kinds of locks, by which a transaction names what it depends on and what it changes.
+//! Lock ids and lock kinds. A lock is a key for optimistic conflict detection, by which a transaction declares what it
+//! depends on and what it changes.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +9,8 @@ use thiserror::Error;
 
 use crate::codec::hash::{StableHasher, stable_hash};
 
-/// A lock within a partition: a name and a number, hashed to 64 bits.
+/// Identifies a lock, a key for optimistic conflict detection within a partition. It is a 64-bit hash of a name and a
+/// number or key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LockId(pub u64);
 
@@ -37,7 +39,7 @@ impl LockId {
         Self(stable_hash(name.bytes().chain([1]).chain(key.iter().copied())))
     }
 
-    /// What stands for an event where locks do: the [`stable_hash`] of a byte that is 2, and its name.
+    /// The id that represents an event name in conflicts and indexes: the [`stable_hash`] of the byte 2 and the name.
     pub fn of_event(name: &str) -> Self {
         Self::of_event_bytes(name.as_bytes())
     }
@@ -47,15 +49,14 @@ impl LockId {
     }
 }
 
-/// A text names no lock.
+/// The error for text that can't be parsed as a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error(
-    "{0:?} is no lock; write a lock as NAME:NUMBER or NAME=KEY, such as account:17 or user=ada"
+    "{0:?} is not a lock; write a lock as NAME:NUMBER or NAME=KEY, such as account:17 or user=ada"
 )]
 pub struct NotALock(String);
 
-/// A lock as people write it, wherever they do: `NAME:NUMBER` or `NAME=KEY`. What follows the first `=` is the
-/// key, whatever it is.
+/// Parses `NAME:NUMBER` or `NAME=KEY`. Everything after the first `=` is the key.
 ///
 /// ```
 /// use waltz_core::locks::LockId;
@@ -86,16 +87,17 @@ impl fmt::Display for LockId {
 /// What a transaction does with a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LockKind {
-    /// Checked, and changed: conflicts with readers and writers.
+    /// The transaction is refused if the lock changed since it was computed. It also changes the lock.
     Write,
-    /// Checked only.
+    /// The transaction is refused if the lock changed since it was computed. It does not change the lock.
     Read,
-    /// Changed only: appenders do not conflict with each other, but do with readers and writers.
+    /// The transaction changes the lock without checking it. This lock never refuses the transaction itself, but can
+    /// refuse later transactions that read or write the lock.
     Append,
 }
 
 impl LockKind {
-    /// Every kind, in the order in which a record has their locks.
+    /// All kinds, in the order in which a record stores its locks.
     pub const ALL: [Self; 3] = [Self::Write, Self::Read, Self::Append];
 
     /// Whether the lock must not have changed since the transaction was computed.

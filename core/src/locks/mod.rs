@@ -1,19 +1,18 @@
-//! The table of optimistic locks: it knows which locks the recent records of a partition changed and
-//! which events they have, and decides whether a new record computed at some mark may follow them.
+//! The lock table, for optimistic concurrency control. It tracks the changed locks and event names of a partition's
+//! recent records, and detects whether a new record conflicts with any record after the mark that it was computed at.
 //!
 //! ```text
 //!              floor                          last
 //!   … unknown ───│── every change is known ────│
 //!                 ▲ computed at or after here: the answer is exact
-//!    ▲ computed before: refused as a precaution, unless it checks nothing
+//!    ▲ computed before: refused (possibly a false positive), unless it checks nothing
 //! ```
 //!
-//! The window is the longest end of the log that has at most so many records and so many lock
-//! changes. It is thus a function of the log alone: a table rebuilt from the log's end gives the
-//! answers of the one that was lost, and a new session causes no false conflict.
+//! The window is the longest suffix of the log within the limits on records and lock changes. It depends only on the
+//! log, so a table that is rebuilt after a failover gives the same results and adds no false-positive conflicts.
 //!
-//! Nothing here waits, and nothing is taken back: a change that was noted and then not committed
-//! ends with its session, and so does the table.
+//! Nothing blocks and nothing is rolled back. If a tracked record fails to commit, its session is over and the whole
+//! table is discarded.
 
 mod changes;
 mod hot;
@@ -34,7 +33,7 @@ use crate::planted::{Planted, PlantedBug};
 use crate::query::{Condition, HashedAlternative};
 use crate::record::RecordView;
 
-/// How much of a partition's log the lock table knows.
+/// Limits the suffix of a partition's log that the lock table covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockWindow {
     /// The most records; one with an event takes as much memory as a change.
@@ -49,15 +48,15 @@ impl Default for LockWindow {
     }
 }
 
-/// Why a record may not follow the log.
+/// The conflict for which a record is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockConflict {
     /// The newest record that stands in the way: with it applied, none of the present ones does.
     pub id: TransactionId,
     /// The lock. Where a condition names none: the hash of the event, or 0.
     pub lock: LockId,
-    /// Whether `id` changed `lock` for certain. If not, the record was computed below the window,
-    /// and the refusal is a precaution.
+    /// Whether `id` changed `lock` for certain. If not, the record was computed below the window, and the conflict may
+    /// be a false positive.
     pub exact: bool,
 }
 

@@ -1,6 +1,6 @@
-//! A map from each lock to its newest change. It uses open addressing with linear probing, and
-//! deletions move later entries back instead of leaving marks (Knuth, The Art of Computer
-//! Programming, volume 3, section 6.4, algorithm R).
+//! A map from each lock to its newest change. It uses open addressing with linear probing, and deletions move later
+//! entries back instead of leaving tombstones (Knuth, The Art of Computer Programming, volume 3, section 6.4, algorithm
+//! R).
 
 use std::collections::BTreeMap;
 
@@ -78,7 +78,7 @@ impl Newest {
         }
     }
 
-    /// Asserts that it has exactly these locks, each with its newest change, and room.
+    /// Asserts that it has exactly these locks, each with its newest change, and enough free slots.
     pub(super) fn assert_sound(&self, expected: &BTreeMap<LockId, Mark>) {
         assert!(self.taken * 3 <= self.slots.len() * 2, "a third of the slots is free");
         assert_eq!(self.taken, expected.len(), "it has the locks of the window alone");

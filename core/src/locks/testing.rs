@@ -1,4 +1,4 @@
-//! Helpers for tests and smaller simulations of locks: records that are nothing but locks.
+//! Helpers for lock tests and simulations: records that contain only locks.
 
 use bytes::{Bytes, BytesMut};
 

@@ -1,18 +1,18 @@
-//! The rules by which servers keep an archive: where they go on, which pieces they join, and which they remove.
+//! Plans the archiving of a partition: where to resume, which archive objects to compact, and which to delete.
 //!
-//! An archive has *pieces*, each with the records of consecutive ids. Nothing fences its writers: a server that was
-//! replaced may still write, and a store may carry out a request long after it has failed. So pieces may overlap, and
-//! each writer acts on a list that may be old.
+//! Each archive object contains records with consecutive ids. Writers are not fenced: a replaced server may still
+//! write, and an object store may execute a request long after reporting it as failed. So objects may overlap, and each
+//! writer acts on a listing that may be stale.
 //!
 //! ```text
 //!  100 ───── 150 │ 151 ─────── 200         one server wrote these,
 //!  100 ────────── 170                      and its predecessor this one
-//!  100 ─────────────────────── 200         joined; now each of the three lies within another piece, and goes
+//!  100 ─────────────────────── 200         merged; it contains the other three, so they are deleted
 //! ```
 //!
-//! Invariant: a piece is removed only if it lies within one longer piece. The longest piece around a record is thus
-//! never removed, whoever removes at the same time. Removing what two other pieces cover would not be safe: another
-//! writer may remove one of those for the sake of this one.
+//! Invariant: an object is deleted only if a single longer object contains it. So the longest object around a record
+//! survives concurrent deletions. Deleting an object that two others cover together would be unsafe, because another
+//! writer may delete one of those two while relying on this one.
 
 use std::cmp::Reverse;
 
@@ -25,16 +25,16 @@ pub const ARCHIVE_HOLD: &str = "__waltz.archive";
 /// The name that [`ARCHIVE_HOLD`] had up to protocol 13. Listings still use it, unless an application does.
 pub const ARCHIVE_CONSUMER: &str = "archive";
 
-/// The size of pieces.
+/// The size thresholds for writing and compacting archive objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ObjectSizes {
-    /// A piece ends once its records have so many bytes, and small ones are joined up to that.
+    /// An object is closed once its records reach this size. Compaction merges small objects up to this size.
     pub bytes: u64,
-    /// Fewer small pieces than these are not joined.
+    /// The minimum number of small objects that compaction merges.
     pub joined: usize,
 }
 
-/// The pieces of one log as the store has listed them.
+/// The archive objects of one log, as listed by the object store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listing {
     /// Those that lie within no other one, ascending by both ends.
@@ -45,7 +45,7 @@ pub struct Listing {
 }
 
 impl Listing {
-    /// Sorts these pieces.
+    /// Classifies the listed objects as needed or redundant.
     pub fn new(pieces: impl IntoIterator<Item = IdRange>, planted: Planted) -> Self {
         let mut pieces: Vec<_> = pieces.into_iter().collect();
         pieces.sort_unstable_by_key(|piece| (piece.first, Reverse(piece.last)));
@@ -60,12 +60,12 @@ impl Listing {
         Self { needed, spare, planted }
     }
 
-    /// The pieces that lie within no other one, ascending.
+    /// The objects that no other object contains, in ascending order.
     pub fn needed(&self) -> &[IdRange] {
         &self.needed
     }
 
-    /// The pieces that may be removed, each once the piece beside it was found sound.
+    /// The redundant objects, each paired with an object that contains it and must be verified before the deletion.
     pub fn spare(&self) -> &[(IdRange, IdRange)] {
         match self.planted.has(PlantedBug::KeepDoubles) {
             true => &[],
@@ -73,23 +73,23 @@ impl Listing {
         }
     }
 
-    /// The piece with which the archive goes on after a mark, if somebody has written it.
+    /// The object that continues the archive after a mark, if it exists.
     pub fn after(&self, archived: Mark) -> Option<IdRange> {
         let next = archived.next();
         let begun = &self.needed[..self.needed.partition_point(|piece| piece.first <= next)];
         begun.last().copied().filter(|piece| piece.last >= next)
     }
 
-    /// The neighbours that are to become one piece now. `newest` are the bytes of the last needed pieces, the last
-    /// one first; older ones stay as they are.
+    /// Returns the adjacent objects to merge now. `newest` lists the sizes of the last needed objects, newest first;
+    /// older objects are left alone.
     ///
-    /// Two that overlap come first. Small ones are joined where the first has at most half of all their bytes, so a
-    /// record is written again only when its piece doubles.
+    /// An overlapping pair has priority. Small objects are merged if the first has at most half of their total size, so
+    /// a record is rewritten only when its object doubles.
     pub fn to_join(&self, newest: &[u64], sizes: ObjectSizes) -> &[IdRange] {
         let known = &self.needed[self.needed.len() - newest.len()..];
         let pairs = known.windows(2).rev().zip(newest.windows(2));
         let mut overlapping = pairs.filter(|(pair, _)| pair[1].first <= pair[0].last);
-        // A full piece may be longer than its size by a record.
+        // A full object may exceed the size limit by one record.
         if let Some((pair, _)) = overlapping.find(|(_, two)| two[0] + two[1] <= 3 * sizes.bytes) {
             return pair;
         }

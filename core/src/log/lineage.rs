@@ -1,4 +1,5 @@
-//! The names that a partition's log has had, and up to where what they name is the same.
+//! The fork history of a partition's log, like a timeline history in PostgreSQL: each identity that the log has had,
+//! and the prefix that it shares with the current log.
 //!
 //! ```text
 //!  ────────────┬──────── x    the log as it was created; what only lost replicas had is given up
@@ -6,8 +7,8 @@
 //!                        └───────────▶    after another one
 //! ```
 //!
-//! A mark of a former log is one of today's log as long as it is not beyond a fork between the two. Marks
-//! beyond that can't be compared. A log that was copied from an archive forks from the original where the copy ends.
+//! A mark from an ancestor is valid in the current log if it is not past any fork between the two. Later marks can't be
+//! compared. A log that is restored from an archive forks from the original where the copy ends.
 
 use serde::{Deserialize, Serialize};
 
@@ -24,8 +25,8 @@ pub struct ForkPoint {
     pub at: Mark,
 }
 
-/// The known forks of a partition's log, in the order in which they were made. One of them may be of no concern
-/// any more: a later recovery can go on with a replica that never had it.
+/// The known forks of a partition's log, oldest first. Some may not be ancestors of the current log, because a later
+/// recovery can continue from a replica that never saw them.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Forks(Vec<ForkPoint>);
 
@@ -91,7 +92,8 @@ impl Descent {
     }
 }
 
-/// The names that a partition's log has had, as far as they are known.
+/// The known fork history of a partition's log. A log gets a new identity when it is recovered by force or restored.
+/// The lineage lists the earlier identities (ancestors), and the prefix that each shares with the current log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
     log: CreationId,
@@ -100,39 +102,43 @@ pub struct Lineage {
 }
 
 impl Lineage {
-    /// A log that never forked.
+    /// Creates the lineage of a log that has never forked.
     pub fn unforked(log: CreationId) -> Self {
         Self { log, former: Vec::new() }
     }
 
-    /// A log with these former names, the newest one first, and up to where each of them is the same.
+    /// Creates a lineage. `former` lists the ancestors, newest first, each with the end of the prefix that it shares
+    /// with `log`.
     pub fn new(log: CreationId, former: Vec<(CreationId, Mark)>) -> Self {
         Self { log, former }
     }
 
-    /// All names, the newest one first. The former ones tell up to where they are today's log.
+    /// Returns all identities, newest first. Each ancestor comes with the end of the prefix that it shares with the
+    /// current log, and the current log with `None`.
     pub fn names(&self) -> impl Iterator<Item = (CreationId, Option<Mark>)> + '_ {
         let former = self.former.iter().map(|(log, shared)| (*log, Some(*shared)));
         [(self.log, None)].into_iter().chain(former)
     }
 
-    /// Whether a transaction of the log of this name is one of today's log.
+    /// Whether transaction `id` of `log` is also part of the current log. Always true if `log` is the current log.
     pub fn has(&self, log: CreationId, id: TransactionId) -> bool {
         self.translated(log, id.mark()).includes(id)
     }
 
-    /// The log's name today.
+    /// Returns the current identity of the log.
     pub fn log(&self) -> CreationId {
         self.log
     }
 
-    /// Up to where a former log of this name is the same as today's; `None` if it is not known as one.
+    /// Returns the end of the prefix that `former` shares with the current log, or `None` if it is not a known
+    /// ancestor.
     pub fn forked_after(&self, former: CreationId) -> Option<Mark> {
         let known = self.former.iter().find(|(name, _)| *name == former);
         known.map(|(_, shared)| *shared)
     }
 
-    /// What a mark of the log of this name says of today's: as much of it as both are known to share.
+    /// Converts a mark of `log` into a mark of the current log, by capping it at their shared prefix. An unknown `log`
+    /// gives [`Mark::NONE`].
     pub fn translated(&self, log: CreationId, mark: Mark) -> Mark {
         match log == self.log {
             true => mark,
@@ -140,12 +146,12 @@ impl Lineage {
         }
     }
 
-    /// The first of the logs that have a transaction of today's log, and up to where it is the same.
+    /// Returns the oldest identity that contains transaction `id` of the current log, in the form of [`Self::names`].
     pub fn first_with(&self, id: TransactionId) -> (CreationId, Option<Mark>) {
         self.all_with(id).next().expect("today's log has it")
     }
 
-    /// The next one after the log of this name.
+    /// Like [`Self::first_with`], but returns the next newer identity after `log` that contains the transaction.
     pub fn next_with(
         &self,
         log: CreationId,

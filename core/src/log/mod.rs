@@ -1,5 +1,5 @@
-//! A log without its records: where it starts and ends, which session wrote which part, and how its
-//! replica set changed. This is all that is needed to compare, choose and cut logs.
+//! The summary of a partition's log: its start and end, which session wrote each range, and its membership changes. A
+//! failover compares, chooses and truncates logs by their summaries, without reading records.
 //!
 //! ```text
 //!  start           sessions' first ids                       last
@@ -8,9 +8,11 @@
 //!    (trimmed)    ▲ set 3             ▲ set 4
 //! ```
 //!
-//! A session writes records and changes of the replica set in one order, after the log it has
-//! chosen. So two logs that name the same session at the same id, or the same change, are equal up
-//! to there.
+//! A session appends records and membership changes in a single order to the log that it has chosen. So two logs with
+//! the same session at the same id, or with the same change, are equal up to there (Raft's Log Matching property).
+//!
+//! Submodules: [`lineage`] tracks a log's forks, [`archiving`] plans the compaction of its archive objects, and
+//! [`time_search`] finds a position by timestamp.
 
 pub mod archiving;
 pub mod lineage;
@@ -20,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{IdRange, Mark, Position, ReplicaSet, SessionId, SetVersion, TransactionId};
 
-/// A replica set, and where in the log it came to be.
+/// A membership change: the new replica set, and its position in the log.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SetChange {
     /// Its number.
@@ -45,7 +47,7 @@ impl SetChange {
     }
 }
 
-/// A log without its records.
+/// A log's bounds, sessions and membership changes, without its records.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LogSummary {
     /// Everything up to here was trimmed.

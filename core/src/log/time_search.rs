@@ -1,14 +1,13 @@
-//! Finds a moment in a log by looking at few of its records.
+//! Binary search of a log by timestamp.
 //!
-//! Times never go back within a log, and records from before there were times come first. So each
-//! record that is looked at rules out half of the rest.
+//! Timestamps never decrease within a log, and records without a timestamp come first.
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Mark, TransactionId};
 use crate::time::WallTime;
 
-/// Finds the last record that was numbered before a moment.
+/// Finds the last record with a timestamp before a given time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeSearch {
     before: WallTime,
@@ -57,7 +56,7 @@ impl TimeSearch {
         }
     }
 
-    /// What was found: everything up to here was numbered before the moment.
+    /// The result: all records up to this mark are older than the given time.
     pub fn found(&self) -> Mark {
         self.earlier
     }

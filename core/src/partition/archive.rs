@@ -1,6 +1,5 @@
-//! Reads of trimmed records from the archive, for a partition while it is served. The records are
-//! checked like those of a peer: the archive is somebody else's. Replicas and clients know nothing
-//! of it.
+//! Handles a partition server's reads of trimmed records from the archive. The archive is external storage, so its
+//! records are verified like those from a peer. These reads are transparent to replicas and clients.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -63,7 +62,7 @@ impl Archive {
 }
 
 impl PartitionServer {
-    /// A read of the archive ended. One of a former session is nobody's.
+    /// Handles a completed archive read. Results for earlier sessions are dropped.
     pub fn on_archived(
         &mut self,
         cx: &mut Context<'_>,
@@ -141,8 +140,8 @@ impl PartitionServer {
     }
 }
 
-/// Whether bytes are what was wanted: sound records of the partition, of the ids from the first one
-/// on and no later ones, no more than were asked for. Which session wrote them nobody is told.
+/// Whether bytes are what was wanted: valid records of the partition, of the ids from the first one on and no later
+/// ones, no more than were asked for. Which session wrote them nobody is told.
 fn check(
     partition: PartitionId,
     session: SessionId,
@@ -154,17 +153,17 @@ fn check(
         let record = record.map_err(|error| error.to_string())?;
         let (id, of) = (record.id(), record.req_id().partition);
         if (id, of) != (next, partition.within_log()) {
-            return Err(format!("it gave {id} of partition {of} where {next} belongs"));
+            return Err(format!("it returned {id} of partition {of} instead of {next}"));
         }
         if !read.to.includes(id) {
-            return Err(format!("it gave {id}, and was asked for no more than {}", read.to));
+            return Err(format!("it returned {id}, past the requested end {}", read.to));
         }
         (next, count) = (TransactionId(id.0 + 1), count + 1);
     }
     match count {
-        0 => Err("it gave no records".to_owned()),
+        0 => Err("it returned no records".to_owned()),
         2.. if bytes.len() > read.max_bytes as usize => {
-            Err(format!("it gave {} bytes, and was asked for {}", bytes.len(), read.max_bytes))
+            Err(format!("it returned {} bytes, over the limit of {}", bytes.len(), read.max_bytes))
         }
         _ => Ok(Run::of_verified(session, read.first, bytes)),
     }
@@ -200,13 +199,13 @@ mod tests {
     fn what_was_not_asked_for_is_refused() {
         let run = run_of(3..7, |_| 20);
         let refused = |read: ArchiveRead, bytes: &[u8]| checked(&read, bytes).unwrap_err();
-        assert!(refused(read(2, 9, 1000), &run.bytes).contains("where 2 belongs"));
-        assert!(refused(read(4, 9, 1000), &run.bytes).contains("where 4 belongs"));
-        assert!(refused(read(3, 5, 1000), &run.bytes).contains("no more than 5"));
-        assert!(refused(read(3, 9, 100), &run.bytes).contains("asked for 100"));
+        assert!(refused(read(2, 9, 1000), &run.bytes).contains("instead of 2"));
+        assert!(refused(read(4, 9, 1000), &run.bytes).contains("instead of 4"));
+        assert!(refused(read(3, 5, 1000), &run.bytes).contains("past the requested end 5"));
+        assert!(refused(read(3, 9, 100), &run.bytes).contains("over the limit of 100"));
         assert!(refused(read(3, 9, 1000), b"").contains("no records"));
         let gap = [&run_of(3..4, |_| 20).bytes[..], &run_of(5..6, |_| 20).bytes[..]].concat();
-        assert!(refused(read(3, 9, 1000), &gap).contains("where 4 belongs"));
+        assert!(refused(read(3, 9, 1000), &gap).contains("instead of 4"));
         let other = check(PartitionId(1), SESSION, &read(3, 9, 1000), run.bytes);
         assert!(other.unwrap_err().contains("of partition"));
     }

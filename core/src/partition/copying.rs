@@ -1,7 +1,7 @@
-//! Adds the records of another cluster's log to a partition, with their ids, times and attempts.
+//! The server side of a restore: appends records copied from another log, preserving their ids, timestamps and ReqIds.
 //!
-//! Invariant: copied records follow only the very record that they follow in the original. Two logs that have the
-//! same attempt under one id agree on all that precedes it, so a copy never mixes two histories.
+//! Invariant: copied records are accepted only after the same record that precedes them in the original. Two logs with
+//! the same ReqId at the same id agree on all earlier records, so a copy never mixes two histories.
 
 use std::collections::VecDeque;
 
@@ -114,7 +114,7 @@ impl Serving {
         } else if last.is_some() && last != previous && !is_blind {
             Err(OperatorRefusal::CopyDiffers { end })
         } else if !self.sequencer.speaks(Version::QUERIES) {
-            refused("a replica's node is of a former release; upgrade it first")
+            refused("a replica's node runs an older version; upgrade it first")
         } else if self.sequencer.is_full() {
             refused("too few of the partition's disks have room")
         } else {

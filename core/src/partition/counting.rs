@@ -1,4 +1,4 @@
-//! Notes when records were admitted, to know their latency once they are committed.
+//! Tracks when records were admitted, to measure their commit latency.
 
 use std::collections::VecDeque;
 

@@ -1,8 +1,8 @@
-//! The retention of the part of a log that is older than the session which serves it.
+//! Retention for the records that a session inherits from earlier sessions.
 //!
-//! A session knows the age and the size of the records that it has committed. For older ones, the
-//! records themselves tell when they were numbered, and a replica tells how many bytes they have.
-//! One question is asked at a time, and none while nothing can have become due.
+//! A session knows the age and size of the records that it committed itself. For older records, it reads their
+//! timestamps from the log and asks a replica for their size. At most one such request is in flight, and none is sent
+//! while no record can have expired.
 
 use std::time::Duration;
 

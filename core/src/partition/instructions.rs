@@ -1,5 +1,5 @@
-//! The instructions that a partition's server gets beside the requests of clients: the replicas that an
-//! operator wants, the marks of consumers, and trims.
+//! Handles the control-plane input of a partition's server: the target replica set and consumer marks from the cluster
+//! metadata, and trim requests.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use crate::planted::PlantedBug;
 use crate::sequencer::{Driver, Sequencer};
 use crate::wire::{OperatorRefusal, OperatorRequest, PartitionStatus, ServerReply};
 
-/// What the cluster's record says of a partition beside who serves it.
+/// A partition's desired state in the cluster metadata, apart from its server assignment.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Instructions {
     /// The fork of the log that all of this is about.
@@ -49,8 +49,8 @@ impl Instructions {
 }
 
 impl PartitionServer {
-    /// Takes in what the cluster's record says now. A newer replica set than the one known is asked by a
-    /// session that is not open yet, and first by the next one.
+    /// Takes in what the cluster metadata says now. A newer replica set than the one known is asked by a session that
+    /// is not open yet, and first by the next one.
     pub fn on_instructions(
         &mut self,
         cx: &mut Context<'_>,
@@ -137,14 +137,14 @@ impl PartitionServer {
             OperatorRequest::Trim { start, .. } if *start > committed => {
                 Err(OperatorRefusal::BeyondLog { committed })
             }
-            // Replicas rest for a moment after they had no room for records; the client asks again.
+            // Replicas are in a short backoff after their disks were full. The client retries.
             OperatorRequest::Trim { .. }
                 if !self.can_trim() && self.sequencer().is_some_and(Sequencer::is_full) =>
             {
                 Err(OperatorRefusal::NotOwner)
             }
             OperatorRequest::Trim { .. } if !self.can_trim() => {
-                let reason = "too many of the partition's replicas are away";
+                let reason = "too many of the partition's replicas are unavailable";
                 Err(OperatorRefusal::Refused { reason: reason.to_owned() })
             }
             OperatorRequest::Trim { start, .. } => {

@@ -1,4 +1,4 @@
-//! The measurements that a partition's server reports of itself.
+//! Collects the metrics of a partition's server.
 
 use std::time::Duration;
 

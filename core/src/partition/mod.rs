@@ -1,9 +1,8 @@
-//! A partition as its server serves it to clients while its session is open.
+//! The server (leader) of a partition: it admits appends and serves feeds and reads to clients.
 //!
-//! Pure pieces, each of which knows only its own part: [`tail`] keeps the newest committed records
-//! in memory, [`mounts`] decides what each client is told and fed, and when, and [`retention`] how
-//! much of the log is kept. Trimmed records come from an archive, if there is one. [`server`]
-//! composes them with a session and a lock table.
+//! The components are independent and do no I/O. [`tail`] caches the newest committed records, [`mounts`] manages
+//! attached clients and their feeds, and [`retention`] decides what to trim. Trimmed records are read from the archive,
+//! if there is one. [`server`] combines the components with a replication session and a lock table.
 
 mod archive;
 mod copying;

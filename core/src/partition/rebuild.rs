@@ -1,4 +1,4 @@
-//! Rebuilds the lock table from the log's end, between the opening of a session and its service.
+//! Rebuilds the lock table from the newest records of the log, after a session opens and before it serves clients.
 
 use std::sync::Arc;
 

@@ -1,8 +1,7 @@
-//! The patience of a session with replicas that are connected and don't answer.
+//! Times out a session whose replicas are connected but do not respond.
 //!
-//! The node's links close a silent connection, and a session that has lost its quorum notices by
-//! itself. That leaves the node that answers while its disk does not: the session waits for it as
-//! long as something moves, and then a while more.
+//! The node closes silent connections, and a session detects by itself that it has lost its quorum. This module covers
+//! the remaining case, a responsive node with a hung disk: the session is abandoned after a timeout without progress.
 
 use std::time::Duration;
 

@@ -1,10 +1,9 @@
-//! The retention of a log: the oldest records go by age, by size, or once every registered consumer
-//! has applied them.
+//! Retention: decides when to trim a partition's oldest records, by age, by size, or once every registered consumer has
+//! applied them.
 //!
-//! The age and size of records that this server's session commits are sampled as they come. Those
-//! of older records are asked for (the module `former`). Until the answer comes, older records
-//! count as committed when the session opened, and as no bytes. So more may be kept than asked for,
-//! never less.
+//! The age and size of records are sampled as this session commits them. For older records they are looked up
+//! (`inherited.rs`). Until that lookup completes, older records count as zero bytes committed when the session opened.
+//! So the log may retain more than configured, but never less.
 //!
 //! ```text
 //!   start          sample      sample      sample    committed

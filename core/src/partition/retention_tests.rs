@@ -1,5 +1,4 @@
-//! Tests retention at random: whatever is configured and happens, no record is due that a
-//! registered consumer has not applied.
+//! Randomized test that retention never trims a record that a registered consumer has not applied.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
-//! The searches of clients in a partition that is served. A replica finds each page.
+//! Handles clients' search requests on a partition's server, which delegates each page of results to a replica.
 //!
-//! A search up to the log's end covers all that was committed when it came. Its page leaves only after a quorum
-//! has confirmed the session since, so a server that was replaced never tells an old end. The round and the
-//! search run side by side.
+//! A search up to the log's end covers everything that was committed when the request arrived. Its page is returned
+//! only after a quorum round has confirmed the session (like Raft's ReadIndex), so a replaced server never reports a
+//! stale end. The round and the search run concurrently.
 
 use std::collections::VecDeque;
 
@@ -19,7 +19,7 @@ use crate::query::{Order, Page, Search};
 use crate::sequencer::SequencerOutputs;
 use crate::wire::{FetchRefusal, ServerReply};
 
-/// How many searches are under way, or have their pages and wait for a round.
+/// How many searches are in flight, or have their pages and wait for a round.
 const UNDER_WAY: usize = 64;
 /// How many more wait for their turn.
 const WAITING: usize = 4096;

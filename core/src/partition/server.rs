@@ -1,4 +1,5 @@
-//! One partition as its server serves it: an epoch, a session, a lock table, mounts.
+//! The lifecycle of a partition's server (leader): it obtains an epoch, opens a session, rebuilds the lock table, and
+//! then serves clients.
 //!
 //! ```text
 //!  Resting ─▶ Seeking ─▶ Opening ─▶ Rebuilding ─▶ Serving
@@ -8,8 +9,8 @@
 //!     └──────────────────── the session is over ─────┘
 //! ```
 //!
-//! Records are numbered only while serving. From that moment the lock table counts a record as
-//! written. A session that ends takes the table and the mounts with it.
+//! Transaction ids are assigned only in `Serving`. The lock table counts a record as written as soon as it has an id.
+//! When the session ends, the lock table and the mounts are discarded.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +65,7 @@ pub struct PartitionConfig {
     pub planted: Planted,
 }
 
-/// What a partition's server wants of its node, beside its letters.
+/// An event from a partition's server for its node. Outbound messages are separate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PartitionOutput {
     /// Connect to a replica's node and say so, or that it is connected.
@@ -126,7 +127,7 @@ pub struct PartitionServer {
     /// The newest replica set heard of.
     pub(super) hint: SetChange,
     pub(super) instructions: Instructions,
-    /// Where the log forked in a session of this server. The record may not say so yet.
+    /// Where the log forked in a session of this server. The cluster metadata may not say so yet.
     fork: Option<ForkPoint>,
     highest: Option<Epoch>,
     pub(super) state: State,

@@ -1,4 +1,5 @@
-//! A partition while it is being served: appends are numbered or refused, mounts are fed.
+//! The `Serving` state of a partition's server: it validates appends, assigns their ids or refuses them, and passes
+//! committed records to the clients' feeds.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -239,17 +240,18 @@ impl Serving {
             held += 1;
             let req_id = record.req_id();
             if req_id.client != client || req_id.partition != self.partition.within_log() {
-                return outputs.push(violation(format!("{req_id} is not the sender's")));
+                return outputs
+                    .push(violation(format!("{req_id} has the wrong client or partition")));
             }
             if admitted && !self.mounts.is_new(client, req_id.sequence) {
-                return outputs.push(violation(format!("{req_id} comes out of turn")));
+                return outputs.push(violation(format!("{req_id} is out of sequence")));
             }
             let refusal = if !admitted || req_id.generation != generation {
                 Some(AppendRefusal::Stale)
             } else if let Some(reason) = self.copying.refusal() {
                 Some(AppendRefusal::Limit(reason.to_owned()))
             } else if record.is_labelled() && !self.sequencer.speaks(Version::LABELS) {
-                let reason = "a replica's node keeps no labels yet; upgrade it first";
+                let reason = "a replica's node does not support labels; upgrade it first";
                 Some(AppendRefusal::Limit(reason.to_owned()))
             } else if !knows_history && record.plain_bytes() > Limits::default().record as usize {
                 // Some replica may not take it before its node is upgraded.

@@ -1,4 +1,4 @@
-//! The newest committed records of a partition, in memory, as the runs they were committed in.
+//! An in-memory cache of a partition's newest committed records, stored as the runs (batches) they were committed in.
 //!
 //! Runs are contiguous and share their buffers with whoever else holds them. The newest run is
 //! always kept, so that a client that was at the head before it can be served without the storage;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{Mark, TransactionId};
 use crate::record::Run;
 
-/// The newest committed runs, up to so many bytes.
+/// A cache of the newest committed runs, bounded in bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tail {
     runs: VecDeque<Run>,

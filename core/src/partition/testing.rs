@@ -1,4 +1,4 @@
-//! Helpers for tests and smaller simulations of partitions: runs of records.
+//! Builds runs of records for partition tests and simulations.
 
 use std::ops::Range;
 

@@ -1,8 +1,7 @@
-//! The times that a partition's records carry: each says when it was numbered. Time never goes back
-//! within the kept part of a log, whatever the clocks of its servers show.
+//! Assigns each record a timestamp when it gets its id. Timestamps never decrease within the retained log, even if the
+//! servers' clocks do.
 //!
-//! A log gets times once all replicas that have answered know records with times. From then on all
-//! of its records have one.
+//! A log starts to use timestamps once all replicas that have responded support them. Every later record has one.
 
 use serde::{Deserialize, Serialize};
 

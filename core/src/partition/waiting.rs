@@ -1,8 +1,7 @@
-//! Measures how long records have waited for registered consumers, by the time of the first record
-//! that each consumer has not applied.
+//! Measures consumer lag in time: the age of the first record that each registered consumer has not applied.
 //!
-//! For a consumer at the log's end, the next committed record tells that time. For the others that
-//! one record is read, one at a time, and again only when a consumer or the log's start has moved.
+//! For a consumer that is caught up, the next committed record supplies the timestamp. For other consumers the record
+//! is read from the log, one read at a time, and again only after the consumer or the log's start has moved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

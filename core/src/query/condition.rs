@@ -1,7 +1,7 @@
-//! Conditions: queries as records carry them, with hashes for the names of events.
+//! Append conditions: the form in which a record stores a query, with event names replaced by hashes.
 //!
-//! A record keeps its condition as a label, so the log alone shows that it held. The text is a row of parts:
-//! `|` begins an alternative, `e` and 16 hexadecimal digits are an event, `l` and 16 digits are a lock.
+//! The condition is stored as a label, so it can be verified from the log alone. In the label's text, `|` starts an
+//! alternative, `e` and 16 hexadecimal digits are an event, and `l` and 16 digits are a lock.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use crate::locks::LockId;
 /// How many digits a hash has.
 const DIGITS: usize = 16;
 
-/// What must not have been committed since a record was computed.
+/// An append condition: a query that must match no transaction after the mark that the record was computed at.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Condition(pub Vec<HashedAlternative>);
 

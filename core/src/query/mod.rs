@@ -1,4 +1,4 @@
-//! Queries, which name transactions by their events and by the locks that they changed.
+//! Queries, which select transactions by event name and by the locks that they changed.
 //!
 //! A query is used in two ways. A [`Search`] reads the transactions that match it. A [`Condition`] refuses an
 //! append if one that matches was committed after the mark that the append was computed at.
@@ -22,8 +22,8 @@ const PARTS: usize = 128;
 /// How long the names of its events are at most, all together.
 const NAME_BYTES: usize = 2048;
 
-/// Transactions, named by their events and by the locks that they changed. A transaction matches if it
-/// matches one of the alternatives.
+/// Selects transactions by event name and by the locks that they changed. A transaction matches the query if it matches
+/// any of the query's alternatives.
 ///
 /// ```
 /// use waltz_core::locks::LockId;
@@ -37,23 +37,23 @@ const NAME_BYTES: usize = 2048;
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Query(Vec<Alternative>);
 
-/// One way to match a [`Query`].
+/// One branch of a [`Query`]. A transaction must satisfy both `events` and `locks` to match it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Alternative {
-    /// The transaction has one of these events. If there are none, its event does not matter.
+    /// The transaction must have one of these event names. An empty list matches every transaction.
     pub events: Vec<String>,
-    /// It changed all of these locks.
+    /// The transaction must have changed all of these locks.
     pub locks: Vec<LockId>,
 }
 
 /// A query is over a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum QueryError {
-    /// It has too many parts.
+    /// The total number of alternatives, events and locks exceeds [`Query::MAX_PARTS`].
     #[error("a query has {0} alternatives, events and locks; the limit is {PARTS}: ask for less")]
     Parts(usize),
-    /// Its names are too long.
-    #[error("the events of a query have names of {0} bytes; the limit is {NAME_BYTES}")]
+    /// The total length of the event names exceeds 2048 bytes.
+    #[error("the event names of a query total {0} bytes; the limit is {NAME_BYTES}")]
     Names(usize),
 }
 
@@ -61,7 +61,7 @@ impl Query {
     /// The most alternatives, events and locks that a query may have, all together.
     pub const MAX_PARTS: usize = PARTS;
 
-    /// All transactions. Events and locks narrow that down.
+    /// Creates a query that matches all transactions. Narrow it with [`Self::event`] and [`Self::lock`].
     pub fn new() -> Self {
         Self(vec![Alternative::default()])
     }
@@ -84,7 +84,7 @@ impl Query {
         })
     }
 
-    /// Those with this event, or with another one that is named like this.
+    /// Adds an accepted event name to every alternative. With several names, a transaction needs only one of them.
     #[must_use]
     pub fn event(mut self, name: impl Into<String>) -> Self {
         let name = name.into();
@@ -92,7 +92,7 @@ impl Query {
         self
     }
 
-    /// Those that changed this lock, and every other one that is named like this.
+    /// Adds a required lock to every alternative. With several locks, a transaction must have changed all of them.
     #[must_use]
     pub fn lock(mut self, lock: impl Into<LockId>) -> Self {
         let lock = lock.into();
@@ -100,22 +100,22 @@ impl Query {
         self
     }
 
-    /// These, and those of another query.
+    /// Returns the union of this query and `other`.
     #[must_use]
     pub fn or(mut self, other: Self) -> Self {
         self.0.extend(other.0);
         self
     }
 
-    /// The ways to match it.
+    /// Returns the query's alternatives.
     pub fn alternatives(&self) -> &[Alternative] {
         &self.0
     }
 
-    /// Makes sure that nodes take it.
+    /// Checks the query against the size limits that nodes enforce.
     ///
     /// # Errors
-    /// The limit that it is over.
+    /// Returns the limit that the query exceeds.
     pub fn check(&self) -> Result<(), QueryError> {
         check_size(self.parts(), self.name_bytes())
     }
@@ -130,13 +130,13 @@ impl Query {
         self.0.iter().flat_map(|one| &one.events).map(String::len).sum()
     }
 
-    /// Whether a record matches. `with_readers`: a lock counts as well if the record only read it.
+    /// Whether `record` matches. If `with_readers` is set, read locks count as well as changed locks.
     pub fn matches(&self, record: &RecordView<'_>, with_readers: bool) -> bool {
         self.0.iter().any(|alternative| alternative.matches(record, with_readers))
     }
 
-    /// If a record matches: what a conflict with it is named by, as in a
-    /// [`LockConflict`](crate::locks::LockConflict).
+    /// If `record` matches, returns the id that a [`LockConflict`](crate::locks::LockConflict) with it reports: the
+    /// matching alternative's first lock, or else the id of the matched event, or else 0.
     pub fn lock_of(&self, record: &RecordView<'_>) -> Option<LockId> {
         let matched = self.0.iter().find(|alternative| alternative.matches(record, false))?;
         let event = record.labels().event_id().filter(|_| !matched.events.is_empty());

@@ -1,4 +1,4 @@
-//! Searches: a query over a stretch of a log, answered page by page.
+//! Searches: a query over a range of a log, with paginated results.
 //!
 //! ```text
 //!   after                  reached                upto
@@ -6,8 +6,8 @@
 //!  ───│── the rest ───────────────│── newest first ─│
 //! ```
 //!
-//! A page has all matches of its part of the stretch. A page may be empty and still leave a rest, as one answer
-//! reads only so much.
+//! A page contains all matches in the part of the range that it covers. The work per page is bounded, so a page may be
+//! empty although the search is not finished.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use super::Query;
 use crate::id::{Mark, PartitionId, TransactionId};
 use crate::record::parse;
 
-/// The end at which a search begins.
+/// The direction of a search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum Order {
     /// In the log's order.
@@ -26,7 +26,7 @@ pub enum Order {
     NewestFirst,
 }
 
-/// What is to be found, and where.
+/// A query, and the range of the log to search.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Search {
     pub query: Query,
@@ -41,7 +41,7 @@ pub struct Search {
     pub limit: u64,
 }
 
-/// One answer to a search.
+/// One page of search results.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Page {
     /// Where the part that it covers ends, and the rest begins.
@@ -80,7 +80,7 @@ impl Search {
         }
     }
 
-    /// Makes sure that a peer's page is an answer to this: sound records of the partition that match, in order.
+    /// Makes sure that a peer's page is an answer to this: valid records of the partition that match, in order.
     ///
     /// # Errors
     /// What is wrong with it, for people.
@@ -102,7 +102,7 @@ impl Search {
             let is_next = !after.includes(id) && upto.includes(id) && count <= self.limit;
             let is_ours = record.req_id().partition == partition.within_log();
             if !is_next || !is_ours || !self.query.matches(&record, self.with_readers) {
-                return Err(format!("a search found {id}, which it did not ask for there"));
+                return Err(format!("a search returned the unexpected record {id}"));
             }
             match self.order {
                 Order::OldestFirst => after = id.mark(),

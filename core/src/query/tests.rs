@@ -1,4 +1,4 @@
-//! Tests conditions: their text, and the lock table's answers beside a scan of the log.
+//! Tests the text encoding of conditions, and compares the lock table's results for them with a scan of the log.
 
 use bytes::{Bytes, BytesMut};
 use proptest::collection::vec;

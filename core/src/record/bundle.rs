@@ -1,5 +1,5 @@
-//! Bundles: records of consecutive ids under one checksum, each encoded as its difference from the one
-//! before it.
+//! The bundle format: small records with consecutive ids share one checksum, and each record's header fields are
+//! delta-encoded against the previous record.
 //!
 //! ```text
 //!  0  length    u32  whole bundle, this field included; the highest bit is set      little-endian
@@ -9,7 +9,7 @@
 //! 18  version   u16  (5)
 //! 20  records
 //!
-//! record:  what it tells  u8, a bit each; what it does not tell is as in the record before
+//! record:  flags u8, one bit per group of fields; omitted fields are as in the previous record
 //!          1  client u64, generation, partition, sequence u64; without it the sequence is one more
 //!          2  header u32
 //!          4  computed: difference from the one before
@@ -19,13 +19,13 @@
 //!          length of the body; the body: locks, labels and data, as in a record by itself
 //! ```
 //!
-//! Numbers without a length take as many bytes as they need, seven bits in each. Before the first record all
-//! numbers are 0, and there is no time. A difference is written as twice its amount, less one if it is negative.
+//! Numbers without a stated width are varints. Before the first record all numbers are 0, and there is no timestamp.
+//! Differences are zigzag-encoded: twice the absolute value, minus one if negative.
 //!
-//! Records with up to 4 KiB of locks, labels and data go into bundles, and a bundle of 16 KiB or more takes no
-//! further ones; from 2 KiB on it takes none with locks. So at most that much is copied when a client is fed a part
-//! of one, and lost on a disk when a byte of it rots, until the replica is repaired. A record of 100 bytes takes 102
-//! to 103 in a bundle, and 172 when plain.
+//! Records with up to 4 KiB of locks, labels and data are bundled. A bundle accepts no more records once it reaches 16
+//! KiB, and no more records with locks from 2 KiB on. That bounds how much is copied to send part of a bundle to a
+//! client, and how much one corrupt byte makes unreadable until the replica is repaired. A record of 100 bytes takes
+//! 102 to 103 bytes in a bundle, and 172 in the plain format.
 
 use bytes::{BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -42,8 +42,7 @@ const IS_BUNDLE: u32 = 1 << 31;
 const HEAD_BYTES: usize = 20;
 /// The version that a bundle's records have.
 const VERSION: u16 = 5;
-/// A bundle that is as long takes no more records. What is cut out of one is copied, and what rots in one
-/// loses all of it.
+/// A bundle of this size accepts no more records. Slicing a bundle copies it, and corruption loses all of it.
 const FULL_BYTES: usize = 16 << 10;
 /// One that is as long takes no record with locks: a search reads and verifies a whole bundle for each match.
 const FULL_FOR_LOCKS: usize = 2 << 10;

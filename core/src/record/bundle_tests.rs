@@ -1,4 +1,4 @@
-//! Tests runs with records in bundles: nothing is lost in them, cut out of them, or taken from damaged ones.
+//! Tests runs of bundled records: encoding and slicing lose nothing, and corrupt bundles are refused.
 
 use bytes::Bytes;
 

@@ -1,5 +1,5 @@
-//! Labels: texts by name beside a record's data. They travel with its header, so that a reader can pass
-//! over what it does not know without loading the data.
+//! Labels: key-value strings attached to a record. They are sent with the record's header, so a reader can filter
+//! records without loading their data.
 //!
 //! ```text
 //! length u32 of all that follows; then for each label, ascending by name:
@@ -52,7 +52,7 @@ impl ReservedLabel {
     }
 }
 
-/// The labels that a record gets.
+/// The labels of a record that is being built.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Labels(BTreeMap<String, String>);
 
@@ -78,7 +78,7 @@ impl Labels {
         self.0.contains_key(CONDITION)
     }
 
-    /// Sets a label, in place of a former one of this name.
+    /// Sets a label, replacing any label of the same name.
     ///
     /// # Errors
     /// When the name is reserved. Nothing changes then.
@@ -122,7 +122,7 @@ impl Labels {
 pub struct LabelsView<'a>(&'a [u8]);
 
 impl<'a> LabelsView<'a> {
-    /// The labels at the start of these bytes, if they are sound.
+    /// The labels at the start of these bytes, if they are valid.
     pub(crate) fn parse(bytes: &'a [u8]) -> Option<Self> {
         let (length, rest) = bytes.split_first_chunk::<LENGTH_BYTES>()?;
         let labels = Self(rest.get(..u32::from_le_bytes(*length) as usize)?);

@@ -1,19 +1,19 @@
-//! A transaction as bytes: encoded once, then journalled, replicated and served as it is.
+//! Records, the binary form of transactions. The server encodes a record once, and then journals, replicates and serves
+//! the same bytes.
 //!
-//! There are two encodings. A record by itself is *plain*: clients send it, and large ones are stored like
-//! that. Small records of consecutive ids share the head of a *bundle*. A *run* is both, end to end, with ids
-//! one after another: the server writes it, and the same bytes are journalled, sent and fed.
+//! There are two encodings. A *plain* record is self-contained: clients send this form, and large records are stored in
+//! it. Small records with consecutive ids share the header of a *bundle*. A *run* is a buffer of plain records and
+//! bundles with consecutive ids, like a record batch in Kafka.
 //!
-//! Peers and disks are not trusted: a [`RecordView`] exists only of bytes whose lengths and checksum were
-//! verified. The bytes at hand bound the records that are read; [`Limits`](crate::limits::Limits) bound only new
-//! ones. Limits, windows and credit count a record as long as it is when plain, so that they mean the same to
-//! every peer, however its records are encoded.
+//! Peers and disks are not trusted: a [`RecordView`] is created only after lengths and checksum are verified. Existing
+//! records are bounded only by their buffer; [`Limits`](crate::limits::Limits) apply to new records. Limits, windows
+//! and flow-control credit use a record's plain size, so they mean the same to every peer whatever the encoding.
 //!
-//! Peers of older versions are sent records without what they don't know: bundles (before version 10), labels (9)
-//! and times (6). While such a replica answers a server, all that it writes is plain, and it refuses records with
-//! labels; before version 6 it also gives no times and takes no records of more than 1 MiB.
+//! Records for older peers omit the features that they do not support: bundles (before protocol version 10), labels (9)
+//! and timestamps (6). While such a replica responds to a server, the server writes only plain records, and refuses
+//! labels if the replica lacks them. Before version 6 it also assigns no timestamps and refuses records over 1 MiB.
 //!
-//! Within a log, time never goes back, and records without a time come first.
+//! Within a log, timestamps never decrease, and records without a timestamp come first.
 
 mod bundle;
 mod labels;
@@ -35,13 +35,13 @@ use crate::locks::{LockId, LockKind};
 use crate::time::WallTime;
 use crate::version::Version;
 
-/// Why bytes are not a record.
+/// Why a record, the encoded form of a transaction, is invalid or can't be accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum RecordError {
-    /// Fewer bytes than the record says it has, or than any record has.
+    /// The buffer is shorter than the record's declared length, or than the smallest possible record.
     #[error("record cut short: {have} bytes of {need}")]
     Short {
-        /// Bytes at hand.
+        /// Bytes available.
         have: usize,
         /// Bytes needed.
         need: usize,
@@ -51,7 +51,7 @@ pub enum RecordError {
         "record of {length} bytes is over the limit of {limit}; raise the record limit or send less"
     )]
     TooLong {
-        /// What it says of its length.
+        /// The record's declared length, in bytes.
         length: usize,
         /// The limit.
         limit: u32,
@@ -59,31 +59,31 @@ pub enum RecordError {
     /// More locks than the configured limit.
     #[error("record names {locks} locks; the limit is {limit}")]
     Locks {
-        /// What it says of its locks.
+        /// The record's declared number of locks.
         locks: usize,
         /// The limit.
         limit: u32,
     },
-    /// More locks than its length has room for.
-    #[error("record of {length} bytes names {locks} locks; it has no room for them")]
+    /// The declared number of locks does not fit in the record's length.
+    #[error("record of {length} bytes is too short for the {locks} locks that it declares")]
     NoRoom {
-        /// What it says of its locks.
+        /// The record's declared number of locks.
         locks: usize,
-        /// Its length.
+        /// The record's length, in bytes.
         length: usize,
     },
     /// Its labels are malformed or longer than the record, or an application has given one a reserved name.
     #[error("the labels of a record of {length} bytes are malformed, or one has a reserved name")]
     Labels {
-        /// Its length.
+        /// The record's length, in bytes.
         length: usize,
     },
-    /// It has labels, and whoever serves the partition does not know them.
+    /// The record has labels or an event name, which the version of the partition's server does not support.
     #[error(
-        "the node that serves the partition keeps no labels and names of events yet; upgrade it first"
+        "the node that serves the partition does not support labels and event names; upgrade it first"
     )]
     LabelsUnknown,
-    /// The checksum does not match: rot, or a broken peer.
+    /// The checksum does not match, because of corruption or a faulty peer.
     #[error("record checksum is {found:08x}, computed {computed:08x}")]
     Checksum {
         /// As written in the record.
@@ -91,23 +91,23 @@ pub enum RecordError {
         /// As computed from its bytes.
         computed: u32,
     },
-    /// Written by a version this one does not know.
+    /// The record has an unknown format version.
     #[error("record format version {0} is not known; this program reads versions 1 to 5")]
     Version(u16),
-    /// A run's records are not numbered one after another from where it says.
-    #[error("run holds record {found} where {expected} belongs")]
+    /// The ids in a run (a batch of records) are not consecutive from its declared first id.
+    #[error("run contains record {found} where {expected} was expected")]
     Order {
         /// The id that was found.
         found: TransactionId,
-        /// The id that belongs there.
+        /// The id that was expected.
         expected: TransactionId,
     },
-    /// A run holds another number of records than it says.
+    /// A run (a batch of records) does not contain the declared number of records.
     #[error("run says {said} records and holds {held}")]
     Count {
-        /// What its head says.
+        /// The declared number of records.
         said: u32,
-        /// What its bytes hold.
+        /// The actual number of records.
         held: u32,
     },
 }
@@ -128,7 +128,7 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(word)
 }
 
-/// What a record says beside its locks, labels and data.
+/// A record's fields other than its locks, labels and data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RecordHead {
     id: TransactionId,

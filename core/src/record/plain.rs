@@ -1,4 +1,4 @@
-//! Plain records: each by itself, with a checksum of its own.
+//! The plain record format: one self-contained record with its own checksum.
 //!
 //! ```text
 //!  0  length    u32  whole record, this field included        little-endian throughout
@@ -220,7 +220,7 @@ pub(super) fn write_known_to(peer: Version, record: &RecordView<'_>, out: &mut B
 
 /// Appends what comes before the body, without length and checksum.
 fn write_fixed(head: &RecordHead, out: &mut BytesMut) {
-    // Whole at once: each `put` looks for room anew.
+    // Written in one call, because each `put` checks the capacity again.
     let mut fixed = [0; HEADER_BYTES + TIME_BYTES];
     fixed[8..16].copy_from_slice(&head.id.0.to_le_bytes());
     fixed[16..24].copy_from_slice(&head.req_id.client.0.to_le_bytes());

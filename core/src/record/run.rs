@@ -1,4 +1,5 @@
-//! Runs: records of consecutive ids, end to end in one buffer.
+//! Runs: batches of records with consecutive ids in one buffer. A run is the unit that is journalled, replicated and
+//! sent to clients.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -26,7 +27,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// Verifies that `bytes` are exactly `count` sound records from `first` on.
+    /// Verifies that `bytes` are exactly `count` valid records from `first` on.
     ///
     /// # Errors
     /// What is wrong with the first bad record, or that there are more or fewer than said.
@@ -137,7 +138,7 @@ impl Run {
         self.part(self.first, self.last(), max_bytes).expect("a run has a record")
     }
 
-    /// The same records with empty data: sound in themselves, with their own lengths and checksums.
+    /// The same records with empty data: valid in themselves, with their own lengths and checksums.
     pub fn without_data(&self) -> Self {
         if self.records().all(|record| record.data().is_empty()) {
             return self.clone();
@@ -181,7 +182,7 @@ pub(crate) fn said_count(mut bytes: &[u8]) -> usize {
     records
 }
 
-/// Verifies records as it goes over them; nothing comes after one that is not sound.
+/// Verifies records as it goes over them; nothing comes after one that is not valid.
 pub fn parse(bytes: &[u8]) -> impl Iterator<Item = Result<RecordView<'_>, RecordError>> {
     Parsed { rest: bytes, bundled: Bundled::NONE }
 }

@@ -1,4 +1,4 @@
-//! Writes runs.
+//! Encodes records with consecutive ids into one buffer (a run), in the plain or bundled format.
 
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -62,7 +62,7 @@ impl RunWriter {
         self.bytes.len()
     }
 
-    /// Makes room for so many bytes, so that a run that grows is not copied.
+    /// Reserves capacity, so that a growing run is not copied.
     pub fn reserve(&mut self, bytes: usize) {
         self.bytes.reserve(bytes);
     }

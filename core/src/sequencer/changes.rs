@@ -1,13 +1,13 @@
-//! Changes of a session's replica set: one replica at a time, towards a target.
+//! Single-server membership changes: a session adds or removes one replica at a time until it reaches the target set.
 //!
 //! ```text
 //!  target names a new replica ─▶ it learns (copies, joins, does not count) ─▶ caught up ─▶ add
 //!  target lacks a replica, nothing is to be added ─▶ remove
 //! ```
 //!
-//! A change is an entry of the log, between two records. From the moment it is made every majority
-//! is counted against the new set; entries before it need a majority of the old set, too. The next
-//! one is made when this one is committed: when a quorum of the new set durably has it.
+//! A change is a log entry between two records. As soon as it is appended, majorities are counted in the new set;
+//! earlier entries also need a majority of the old set. The next change waits until this one is committed, that is,
+//! durable on a quorum of the new set.
 
 use std::collections::BTreeSet;
 
@@ -64,7 +64,7 @@ impl Sequencer {
             return;
         }
         let next = match ready {
-            // Where there is no room for one more, one goes first.
+            // If the set has its maximum size, a member is removed first.
             Some(member) => {
                 self.added(&set, *member, &surplus).or_else(|| self.removed(&set, &surplus))
             }

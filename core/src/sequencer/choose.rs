@@ -1,5 +1,5 @@
-//! The choice of the log that a new session continues: the one rule that keeps committed
-//! transactions.
+//! Chooses the log that a new session continues, as in a view change of Viewstamped Replication. This rule ensures that
+//! committed transactions survive a failover; `docs/protocol.md` gives the argument.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -206,7 +206,7 @@ fn first_unreadable(
 }
 
 /// Chooses as [`choose`] does, but a log that a quorum can join although the `full` replicas take no records: only an
-/// open session can trim, and so give them room.
+/// open session can trim, and so free their disk space.
 ///
 /// The answers of any majority hold every committed transaction. So the greatest log may be passed over, as if its
 /// answer had come late, and another answer may be worth waiting for.

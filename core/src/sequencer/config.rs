@@ -1,5 +1,4 @@
-//! The configuration of a session: windows, bounds and patience of its replication, and the names
-//! of its opening.
+//! Replication settings (windows, size limits and timeouts), and the creation of session ids.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Drives sessions, for partitions and for the cluster's record alike.
+//! Shared code for driving a replication session, used by both partition servers and the metadata quorum.
 
 use bytes::Bytes;
 
@@ -25,7 +25,7 @@ pub(crate) trait Driver {
         out: &mut Outputs<Self::Event>,
     );
 
-    /// Passes the session's letters on, and returns its other outputs.
+    /// Forwards the session's outbound messages, and returns its events.
     fn pass_on(
         &mut self,
         said: SequencerOutputs,
@@ -80,7 +80,7 @@ pub(crate) trait Driver {
         });
     }
 
-    /// A replica answered. Answers to former sessions are dropped.
+    /// A replica answered. Answers to earlier sessions are dropped.
     fn on_answer(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,5 +1,6 @@
-//! One session of one partition, as its server sees it: promise, choose, cut, copy, join; then
-//! number records, replicate them, and say what a quorum holds.
+//! The leader's side of the replication protocol, for one session (term) of one partition. The sequencer first performs
+//! a view change: it fences older sessions, chooses a log and brings the replicas in line with it. Then it assigns ids
+//! to records, replicates them and advances the committed mark. See `docs/protocol.md`.
 //!
 //! ```text
 //!            Open to all           Adopt, Copy, Join to all        Append to the joined
@@ -9,20 +10,17 @@
 //!          has answered                                           the joined
 //! ```
 //!
-//! Invariants: the choice is made once; ids are given out only while open; the committed mark never
-//! goes back; a replica counts only if it has joined and the newest replica set names it with its
-//! present disk. A session that can't go on is [over](SequencerOutput::Over): its owner opens a
-//! higher one, if it still should. A replica is only asked for what its version of the protocol
-//! has; the rest waits until it comes back with a newer one.
+//! Invariants: the log is chosen once; ids are assigned only while the session is open; the committed mark never
+//! decreases; a replica counts towards a quorum only if it has joined and the newest replica set contains it with its
+//! current disk. A session that can't continue is [over](SequencerOutput::Over), and its owner may open a higher one.
+//! Requests that a replica's protocol version does not support wait until it reconnects with a newer version.
 //!
-//! It does not know clients, locks or the coordinator, and it keeps nothing on disk.
+//! The sequencer does not depend on clients, locks or the coordinator, and has no durable state.
 //!
-//! This file has its state, what its owner calls, and where each answer goes. The others follow a
-//! session's life: `opening` collects promises until the rule in `choose` names a log;
-//! `replication` brings each replica to it, as far as its `progress` tells, and on with what the
-//! `pipeline` holds; `quorums` says who counts; `changes` moves the replica set; `reads` and
-//! `sources` fetch records, and `searches` find them;
-//! `repair`, `trimming` and `timers` do the upkeep; `status` tells people.
+//! This file contains the state, the owner's interface and the dispatch of responses. `opening` collects promises until
+//! `choose` picks a log. `replication` catches each replica up, tracks it in `progress`, and sends it new records from
+//! the `pipeline`. `quorums` counts majorities, and `changes` changes membership. `reads`, `sources` and `searches`
+//! read from replicas. `repair`, `trimming` and `timers` do maintenance, and `status` reports progress.
 
 mod changes;
 mod choose;
@@ -80,7 +78,7 @@ enum Phase {
     Over,
 }
 
-/// One session of one partition.
+/// The leader's replication state machine for one session of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Sequencer {
     config: Arc<SequencerConfig>,

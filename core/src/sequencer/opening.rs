@@ -1,8 +1,8 @@
-//! The opening of a session, from the promises to the choice: votes come in, and the log to
-//! continue is settled, once.
+//! The first phase of a view change: a new session collects the replicas' promises and log summaries, and chooses the
+//! log to continue.
 //!
-//! The rule itself is in [`choose`](super::choose); here it is asked again with every answer, until
-//! it names a log. Then every replica that has answered is asked to adopt that one.
+//! The rule in [`choose`](super::choose) is evaluated after each response until it picks a log. Every replica that has
+//! responded is then asked to adopt that log.
 
 use std::collections::btree_map::Entry;
 
@@ -108,7 +108,7 @@ impl Sequencer {
                 let until = now + self.config.rest;
                 if self.waits_until.replace(until).is_none() {
                     outputs.push(SequencerOutput::Notice(format!(
-                        "record {id} may be committed and no replica at hand can read it: waiting \
+                        "record {id} may be committed and no reachable replica can read it: waiting \
                          for one that can"
                     )));
                 }
@@ -117,7 +117,7 @@ impl Sequencer {
             Choice::Contradiction { witness, greatest } => {
                 let reason = format!(
                     "{witness} knows records to be committed that the log of {greatest} lacks; \
-                     nothing is cut: compare the two disks before going on"
+                     nothing is cut: compare the two disks before continuing"
                 );
                 self.end(None, reason, outputs);
             }
@@ -174,8 +174,8 @@ impl Sequencer {
         self.choose(source, log, outputs);
     }
 
-    /// The fork of a log that is chosen by force, and the first set after it. `None`: a survivor is of a
-    /// release that knows no forks, or there were as many as there can be.
+    /// The fork of a log that is chosen by force, and the first set after it. `None`: a survivor runs a version without
+    /// forks, or the fork numbers are exhausted.
     fn fork_after(&self, votes: &Votes, log: &LogSummary) -> Option<(SetVersion, ForkPoint)> {
         // Greater than all that is known to have been, even if no survivor has it.
         let (before, newest) = (log.set().version, log.set().version.max(self.hint.version));

@@ -1,4 +1,4 @@
-//! The news of a session for its owner.
+//! The events that a replication session reports to its owner, a partition's server or the metadata quorum.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ use crate::query::Page;
 use crate::record::Run;
 use crate::wire::FetchRefusal;
 
-/// What a session says to its owner, beside its letters to replicas.
+/// An event from a session for its owner. Messages to replicas are separate.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum SequencerOutput {
     /// A quorum has joined: everything up to here is committed, and appends may come.

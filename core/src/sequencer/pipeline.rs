@@ -1,4 +1,4 @@
-//! The pipeline: runs on their way to the replicas.
+//! The leader's buffer of runs (batches of records) that are being built, are in flight, or were recently committed.
 //!
 //! ```text
 //!   first ………… committed ………… sealed ………… next
@@ -7,8 +7,8 @@
 //!   │             │ quorum         │
 //! ```
 //!
-//! All runs in flight are kept, and of the committed ones the newest `keep_bytes`. Bytes are those that records
-//! have when plain.
+//! The buffer retains all runs in flight, and the newest `keep_bytes` of committed runs. Sizes are measured in the
+//! plain record encoding.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! The progress of one replica in a session.
+//! The leader's view of one replica: its stage in the session, and what it was sent and has acknowledged (like Raft's
+//! `nextIndex` and `matchIndex`).
 
 use std::collections::VecDeque;
 
@@ -39,7 +40,7 @@ pub(super) enum Stage {
     Resting(Time),
     /// It is no replica of this partition: not with the disk it has on this connection.
     Foreign,
-    /// It can't tell what it had promised; it gives records up to here, if they are sound.
+    /// It can't tell what it had promised; it gives records up to here, if they are valid.
     Suspect(Mark),
 }
 
@@ -108,13 +109,13 @@ pub(super) struct Progress {
     pub(super) told: Mark,
     /// The start mark it was last told.
     pub(super) trimmed: Mark,
-    /// A read for its catching up is under way.
+    /// A read for its catching up is in flight.
     pub(super) reading: bool,
     /// What it can't read, as it said last.
     pub(super) damaged: Vec<IdRange>,
-    /// A repair is under way.
+    /// A repair is in flight.
     pub(super) repairing: bool,
-    /// It has no room for records; as it said last on this connection.
+    /// The replica's disk is full, according to its last report on this connection.
     pub(super) is_full: bool,
     /// It has as much of the log as it may; as it said last on this connection.
     pub(super) is_over_quota: bool,
@@ -214,12 +215,12 @@ impl Progress {
             && !self.repairing
     }
 
-    /// Whether it can't join before its disk has room for the records that it lacks.
+    /// Whether it can't join before its disk has space for the records that it lacks.
     pub(super) fn waits_for_room(&self) -> bool {
         self.is_full && self.stage == Stage::Copying
     }
 
-    /// What is under way for it is void.
+    /// What is in flight for it is void.
     pub(super) fn forget_reads(&mut self) {
         self.reading = false;
         self.repairing = false;

@@ -1,8 +1,7 @@
-//! Quorums: which replicas count, how many are needed, and the rounds that show a session to be
-//! current.
+//! Counts quorums, and runs the quorum rounds that confirm that a session is still the leader (like Raft's ReadIndex).
 //!
-//! A round is confirmed by the answers to questions that were asked after it began: each joined
-//! replica says that it has promised nothing higher.
+//! A round counts only responses to requests that were sent after it started. In each response, a joined replica
+//! confirms that it has not promised a higher session.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +15,7 @@ use crate::planted::PlantedBug;
 use crate::time::Time;
 use crate::wire::ReplicaRequest;
 
-/// A quorum round under way.
+/// A quorum round in flight.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Round {
     number: u64,
@@ -24,8 +23,8 @@ pub(super) struct Round {
 }
 
 impl Sequencer {
-    /// Begins a quorum round; [`SequencerOutput::Confirmed`] follows unless the session ends.
-    /// A round that is under way is replaced.
+    /// Begins a quorum round; [`SequencerOutput::Confirmed`] follows unless the session ends. A round that is in flight
+    /// is replaced.
     pub fn confirm(&mut self, number: u64, outputs: &mut SequencerOutputs) {
         assert!(self.is_open(), "only an open session claims to be current");
         self.round = Some(Round { number, confirmed: BTreeSet::new() });
@@ -34,7 +33,7 @@ impl Sequencer {
         }
     }
 
-    /// Asks a joined replica for its part in the round that is under way, if one is.
+    /// Asks a joined replica for its part in the round that is in flight, if one is.
     pub(super) fn ask_to_confirm(&self, node: NodeId, outputs: &mut SequencerOutputs) {
         if let Some(round) = &self.round {
             let request = ReplicaRequest::Confirm { round: round.number };

@@ -1,7 +1,7 @@
-//! The reads of the log that a session has under way: for feeds, and for replicas that catch up.
+//! Tracks a session's in-flight reads from replicas, which supply client feeds and replicas that are catching up.
 //!
-//! A read is asked of one joined replica (before there are any, of the chosen log's own) and moves
-//! to another when that one is lost or can't.
+//! A read goes to one joined replica or, before any has joined, to the replica whose log was chosen. If that replica
+//! disconnects or fails the read, another one is tried.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,12 +72,12 @@ impl ReplicaReads {
         request
     }
 
-    /// The read of this number, if it is under way and `node` was asked.
+    /// The read of this number, if it is in flight and `node` was asked.
     pub(super) fn asked_of(&mut self, request: u64, node: NodeId) -> Option<&mut Read> {
         self.under_way.get_mut(&request).filter(|read| read.source == Some(node))
     }
 
-    /// The read of this number, if it is under way.
+    /// The read of this number, if it is in flight.
     pub(super) fn find(&mut self, request: u64) -> Option<&mut Read> {
         self.under_way.get_mut(&request)
     }

@@ -1,9 +1,9 @@
-//! Repairs damaged and suspect replicas: records that one of them can't read come from a replica
-//! that can.
+//! Repairs a replica's corrupt records by copying them from another replica. Also handles suspect replicas, whose
+//! journals have lost entries.
 //!
-//! A damaged replica does not join before it is whole: joining commits the log, and a damaged
-//! replica is no copy of it. One that finds damage later still counts for new records, and is
-//! repaired beside the work, one run at a time.
+//! A damaged replica can't join until it is repaired, because joining commits the log and requires a complete copy. A
+//! replica that finds damage after joining still counts for new records, and is repaired in the background, one run at
+//! a time.
 
 use super::{Phase, ReadPurpose, Sequencer, SequencerOutput, SequencerOutputs, Stage};
 use crate::id::{IdRange, Mark, NodeId};
@@ -63,7 +63,7 @@ impl Sequencer {
         }
     }
 
-    /// Repairs what a replica can't read, if nothing is under way for that.
+    /// Repairs what a replica can't read, if nothing is in flight for that.
     pub(super) fn repair(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
         let max_bytes = self.config.run_bytes as u32;
         let committed = self.committed();

@@ -1,4 +1,5 @@
-//! A session's dealings with one replica: from its promise to its acknowledgements.
+//! Replication from the leader to one replica: adopting the chosen log, catching up, joining the session, and then
+//! appends and acknowledgements.
 
 use bytes::Bytes;
 

@@ -1,5 +1,5 @@
-//! Searches of a session's log. Each goes to a joined replica that has all of its stretch, this node's own if it
-//! can, and to another one if that fails. The others keep an index too, so a failover does not wait for one.
+//! Routes each search to a joined replica that stores the whole range, preferring the local replica and trying another
+//! on failure. The other replicas also maintain a search index, so that a failover does not have to wait for one.
 
 use bytes::Bytes;
 

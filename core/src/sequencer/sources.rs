@@ -1,8 +1,8 @@
-//! Chooses the replicas that the log is read from, and handles the records that come.
+//! Selects the replica that serves each read of the log, and verifies the records that it returns.
 //!
-//! A read goes to a replica that says that it has the records: one that has joined, one whose log
-//! was found to be the chosen one so far, and, when there is no other, a suspect. The answer is
-//! checked: records, ids, and the session that wrote them.
+//! The replica must have reported that it stores the records. It can be a joined replica, a replica whose log matches
+//! the chosen log that far or, as a last resort, a suspect replica (one whose journal lost entries). The records, their
+//! ids and the session that wrote them are all checked.
 
 use std::cmp::Reverse;
 

@@ -1,9 +1,9 @@
-//! Handles replicas whose disks are full: they are sent no records until they have room again. The
-//! others go on, as long as they are a quorum. Afterwards a full one gets the missing records like
-//! any laggard. It hears of trims even if it can't join, as they give it that room.
+//! The leader's handling of full disks and quotas. A replica with a full disk is sent no records, and the others
+//! continue as long as they form a quorum. Once it has space, it catches up like any lagging replica. It receives trims
+//! even if it can't join, because they free space.
 //!
-//! A replica at its quota still gets every record, so that a quota never makes it fall behind.
-//! Instead, no new records are numbered while too few others may have more.
+//! A replica at its quota still gets every record, so a quota never makes it fall behind. Instead, the leader accepts
+//! no new records while too few replicas are below their quotas.
 
 use super::progress::Progress;
 use super::{Sequencer, SequencerOutputs, Stage};
@@ -11,8 +11,8 @@ use crate::id::NodeId;
 use crate::time::Time;
 
 impl Sequencer {
-    /// Whether too few replicas have room for what might be appended now, or may have it. It would
-    /// be committed once they have.
+    /// Whether too few replicas have disk space and quota for new records. A record that is appended now would be
+    /// committed once they do.
     pub fn is_full(&self) -> bool {
         let is_full = |progress: &Progress| progress.is_full || progress.is_over_quota;
         let is_any_full = self.replicas.values().any(|progress| is_full(progress));
@@ -20,7 +20,7 @@ impl Sequencer {
         is_any_full && self.joined().iter().filter(|node| has_room(node)).count() < self.quorum()
     }
 
-    /// A replica has no room for records, or has again.
+    /// A replica has no space for records, or has again.
     pub(super) fn on_space(
         &mut self,
         now: Time,

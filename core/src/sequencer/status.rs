@@ -1,4 +1,4 @@
-//! The status of a session's replicas, for people and for code that watches sessions.
+//! Reports the status of a session's replicas, for operators and for code that monitors the session's progress.
 
 use super::{Phase, Progress, Sequencer, Stage};
 use crate::diagnostics::measure::ReplicaProgress;

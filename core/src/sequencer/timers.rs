@@ -1,5 +1,5 @@
-//! The timers of a session: it asks rested replicas again, retries failed repairs, tells replicas
-//! the committed mark while nothing else is said, and gives up when it was alone for too long.
+//! A session's timers. They retry replicas after a backoff, retry failed repairs, send the committed mark while the
+//! session is idle, and stop the session after too long without a quorum.
 
 use bytes::Bytes;
 
@@ -27,7 +27,7 @@ impl Sequencer {
             return;
         }
         if self.alone_since.is_some_and(|since| since + self.config.patience <= now) {
-            let reason = "too few replicas can be reached to go on".to_owned();
+            let reason = "too few replicas can be reached to continue".to_owned();
             return self.end(None, reason, outputs);
         }
         if self.waits_until.is_some_and(|until| until <= now) {
@@ -53,8 +53,8 @@ impl Sequencer {
         }
     }
 
-    /// Joined replicas that are to hear the committed mark: they were not told, or records wait. Without
-    /// that a session whose records wait for room on a disk would not learn that it was overtaken.
+    /// Joined replicas that are to hear the committed mark: they were not told, or records wait. Without that a session
+    /// whose records wait for space on a disk would not learn that it was overtaken.
     fn untold(&self) -> impl Iterator<Item = NodeId> + '_ {
         let committed = self.committed();
         let (open, waits) = (self.is_open(), self.pipeline.sealed() > committed);

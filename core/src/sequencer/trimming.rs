@@ -1,7 +1,7 @@
-//! Moves the start of a session's log.
+//! Trims a prefix of the log, and propagates the new start to the replicas.
 //!
-//! The start moves here first; replicas are told. It moves only while a quorum of them can be told,
-//! so that it is not forgotten with the session.
+//! The leader advances its own start first. It does so only while it can notify a quorum, so that the trim is not lost
+//! with the session.
 
 use bytes::Bytes;
 
@@ -47,9 +47,9 @@ impl Sequencer {
         }
     }
 
-    /// Has a replica begin anew at the log's start, once it has nothing under way, if what it was sent
-    /// ends before that. Whether it does: no records may be sent to it then, as those it lacks are
-    /// trimmed, and so may be a change of the replica set between them.
+    /// Has a replica begin anew at the log's start, once it has nothing in flight, if what it was sent ends before
+    /// that. Whether it does: no records may be sent to it then, as those it lacks are trimmed, and so may be a change
+    /// of the replica set between them.
     pub(super) fn start_over(&mut self, node: NodeId, outputs: &mut SequencerOutputs) -> bool {
         let start = self.start();
         let progress = self.progress(node);
@@ -70,9 +70,9 @@ impl Sequencer {
         }
     }
 
-    /// Tells a joined replica how far the log is trimmed, and before that, if it does not know, that so
-    /// much is committed: it trims no more than it knows to be. One that can't be told now, or lacks
-    /// some of it, is when it comes back or has it. One that waits for room trims by what it knows.
+    /// Tells a joined replica how far the log is trimmed, and before that, if it does not know, that so much is
+    /// committed: it trims no more than it knows to be. One that can't be told now, or lacks some of it, is when it
+    /// comes back or has it. One that waits for space trims by what it knows.
     pub(super) fn tell_start(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
         let (start, committed) = (self.start(), self.committed());
         let progress = self.progress(node);

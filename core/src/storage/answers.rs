@@ -1,7 +1,7 @@
-//! Answers that wait for the disk: one queue, in ticket order.
+//! Holds back a replica's responses until the journal writes that they depend on are durable.
 //!
-//! An answer waits behind the newest ticket of its time, so that everything it speaks of is durable
-//! when it leaves. If its session was overtaken meanwhile, it leaves as `Fenced`.
+//! Responses wait in one FIFO queue, each for the newest write (ticket) that was issued before it. If a higher session
+//! is promised in the meantime, the response is replaced by `Fenced`.
 
 use std::collections::VecDeque;
 

@@ -9,7 +9,7 @@ use crate::journal::DEFAULT_SEGMENT_BYTES;
 /// A storage node's settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StorageConfig {
-    /// The search for rot.
+    /// The background scan for corruption.
     pub scrub: ScrubConfig,
     /// What bounds a restart, and gives space back.
     pub checkpoints: CheckpointConfig,
@@ -78,7 +78,7 @@ impl Default for CheckpointConfig {
     }
 }
 
-/// How stored records are read in the background, to find out which can't be any more.
+/// Settings of the scrub, which reads stored records in the background to detect corruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ScrubConfig {
     /// At most so many bytes a second; 0: none.

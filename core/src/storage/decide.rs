@@ -1,8 +1,8 @@
-//! The replica's side of the session protocol: decides what a replica does about a request.
-//! [`choice`] turns a replica's log into the chosen one, and [`growth`] extends it from there.
+//! The replica's side of the replication protocol: decides how to handle each request from a partition's server.
+//! [`choice`] brings the replica's log in line with a new session's chosen log, and [`growth`] extends it from there.
 //!
-//! Deciding changes nothing durable by itself: it yields at most one entry, which is then
-//! journalled and folded in, and the answer.
+//! A decision changes no durable state itself. It yields the response and at most one entry, which the caller journals
+//! and applies.
 
 mod choice;
 mod growth;
@@ -22,12 +22,12 @@ use crate::planted::{Planted, PlantedBug};
 use crate::record::Run;
 use crate::wire::{ReplicaAnswer, ReplicaRequest};
 
-/// The terms of every decision, beside the replica itself.
+/// The inputs of every decision, apart from the replica itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct DecisionContext {
     /// This disk.
     pub(super) storage: StorageId,
-    /// There is no room for records.
+    /// There is no space for records.
     pub(super) is_full: bool,
     /// The rule that is broken, if one is.
     pub(super) planted: Planted,

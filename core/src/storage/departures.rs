@@ -1,14 +1,14 @@
-//! Gives up replicas that nothing needs any more.
+//! Garbage-collects local replicas whose log was deleted or that were moved to another disk.
 //!
-//! | a replica | goes | keeps |
+//! | replica | is removed | what remains |
 //! |---|---|---|
-//! | of a deleted log | as a whole, as soon as nothing under way concerns it | nothing: no log gets its number again |
-//! | that went to another disk | once the record names the newer set, and nobody has asked for a while | the newer set and what it has promised, so that whoever still believes in the older set gets no vote for it |
+//! | of a deleted log | once no operation on it is in flight | nothing, because log ids are never reused |
+//! | moved to another disk | once the cluster metadata has the newer set, and no request has come for a while | the newer set and the promise, so that a server with the outdated set gets no vote for it |
 //!
-//! No entry says that a replica is gone: the next checkpoint leaves it out. A replay from before that
-//! checkpoint brings it back without records, and it goes again.
+//! No journal entry records that a replica is gone; the next checkpoint just omits it. A replay from before that
+//! checkpoint recreates the replica without records, and it is removed again.
 //!
-//! A replica that a recovery by force has given up keeps its records: perhaps nobody else has them.
+//! A replica that was excluded by a recovery by force retains its records, because they may be the only copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,8 +23,8 @@ use crate::journal::{Entry, EntryHead};
 use crate::log::{LogSummary, SetChange};
 use crate::time::Time;
 
-/// How long nobody has asked a replica for anything before it is emptied. What the record says of the
-/// partition may be as old as a lease: whoever wants the replica back meanwhile has asked it by then.
+/// How long a replica must receive no requests before it is emptied. The local view of the cluster metadata may be
+/// stale by up to one lease, and a server that wants the replica back will have contacted it within that time.
 const QUIET: Duration = Duration::from_secs(10);
 
 /// The replicas that are about to go.
@@ -69,8 +69,8 @@ impl Storage {
         self.forget_deleted();
     }
 
-    /// Forgets replicas of deleted logs, but for those that something under way concerns. A checkpoint
-    /// that is being written has to tell of all that it has begun with.
+    /// Forgets replicas of deleted logs, but for those that something in flight concerns. A checkpoint that is being
+    /// written has to tell of all that it has begun with.
     pub(super) fn forget_deleted(&mut self) {
         if self.departures.deleted.is_empty() || self.checkpoints.is_writing() {
             return;
@@ -89,7 +89,7 @@ impl Storage {
         }
     }
 
-    /// Hears the newest set of each partition that the record has elsewhere: `None` where it names this
+    /// Hears the newest set of each partition that the cluster metadata places elsewhere: `None` where it names this
     /// disk, or wants a replica on it.
     pub fn compare_sets(
         &mut self,
@@ -112,7 +112,7 @@ impl Storage {
         }
     }
 
-    /// Empties replicas that went to other disks, if what the record says of them `is_current`.
+    /// Empties replicas that went to other disks, if what the cluster metadata says of them `is_current`.
     pub fn empty_departed(
         &mut self,
         cx: &mut Context<'_>,

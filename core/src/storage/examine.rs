@@ -1,5 +1,5 @@
-//! Handles finished reads: records go to those who asked, and damage is remembered, reported, and
-//! told to the server that can repair it.
+//! Handles completed journal reads. Records are returned to the requester. Corruption is recorded, logged, and reported
+//! to the partition's server, which can repair it.
 
 use bytes::Bytes;
 
@@ -13,7 +13,7 @@ use crate::time::Time;
 use crate::wire::ReplicaAnswer;
 
 impl Storage {
-    /// Begins after the replay: says what is wrong with what was found, and starts to look for rot.
+    /// Begins after the replay: says what is wrong with what was found, and starts to look for corruption.
     pub fn start(&mut self, cx: &mut Context<'_>) {
         if self.suspect {
             let text = "the journal lost entries, and nobody can tell which: the replicas of this \
@@ -38,7 +38,7 @@ impl Storage {
         deadlines.into_iter().flatten().chain(self.searches.deadline()).min()
     }
 
-    /// Goes on looking for rot, moving records, and searching.
+    /// Goes on looking for corruption, moving records, and searching.
     pub fn on_timer(&mut self, cx: &mut Context<'_>, replies: &mut Vec<StorageReply>) {
         self.resume_searches(cx, replies);
         self.go_on_moving(cx);
@@ -121,7 +121,7 @@ impl Storage {
         contents: &Contents,
         replies: &mut Vec<StorageReply>,
     ) {
-        let hosted = self.hosted.get_mut(&partition).expect("what is under way keeps it");
+        let hosted = self.hosted.get_mut(&partition).expect("a replica outlives its reads");
         let run = wanted.piece.run;
         let Some(lost) = hosted.replica.examined(run, &contents.lost) else { return };
         let which = format!(

@@ -1,4 +1,4 @@
-//! The fold: it applies an entry to the state, in replay and live.
+//! Applies a journal entry to the in-memory storage state. Replay and live requests share this code.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The ways in which a journal can contradict itself.
+//! Errors for journal entries that contradict earlier entries during replay.
 
 use thiserror::Error;
 
@@ -54,13 +54,13 @@ pub enum Inconsistency {
         low_water: Mark,
     },
     /// Started over from what is no start.
-    #[error("it starts over at {start}, which is no start of a log")]
+    #[error("it starts over at {start}, which is not a valid start of a log")]
     Reset {
         /// The new start.
         start: Mark,
     },
     /// No records where some were written again.
-    #[error("{count} records from {first} are repaired")]
+    #[error("a repair of {count} records from {first} is invalid")]
     Repair {
         /// The first record.
         first: TransactionId,
@@ -68,7 +68,7 @@ pub enum Inconsistency {
         count: u32,
     },
     /// A checkpoint that does not agree with itself or what came after it.
-    #[error("what its checkpoint says of it is no log")]
+    #[error("its checkpoint does not describe a valid log")]
     Checkpoint,
     /// Records that do not start right after the last id, or none at all.
     #[error("{count} records from {first} follow {last}")]

@@ -1,5 +1,5 @@
-//! The index of one replica's log: it knows where the records are. It has an entry for each run, in
-//! id order, and entries for records that were written again because the first copy can't be read.
+//! The index from a replica's transaction ids to locations in the journal. It has one entry per run (batch of records)
+//! in id order, and extra entries for records that were rewritten because the first copy is unreadable.
 //!
 //! ```text
 //!            stored (places known: durable)    awaited (on the way to the disk)
@@ -7,9 +7,8 @@
 //! repaired         ▔▔▔▔▔▔▔
 //! ```
 //!
-//! A run reaches up to the next one's first id, the last one up to the log's last id. A cut inside
-//! a run therefore needs no trace: the body keeps its count, and the cut records are past the run's
-//! end.
+//! A run extends to the first id of the next run, and the last run to the log's last id. So a truncation inside a run
+//! needs no marker: the stored body is unchanged, and the truncated records lie past the run's end.
 
 mod packed;
 
@@ -223,7 +222,7 @@ impl RunIndex {
                 (end.min(repaired), run)
             }
         };
-        let last = end.id().expect("a piece has an id").min(wanted.last);
+        let last = end.id().expect("an extent has an id").min(wanted.last);
         Extent { ids: IdRange { first: wanted.first, last }, run }
     }
 
@@ -338,7 +337,7 @@ mod tests {
         index
     }
 
-    /// First id, last id and offset of every piece from `first` on.
+    /// First id, last id and offset of every extent from `first` on.
     fn pieces(index: &RunIndex, first: u64, last: Mark) -> Vec<(u64, u64, u32)> {
         let pieces = index.pieces(TransactionId(first), last, last);
         pieces.map(|p| (p.ids.first.0, p.ids.last.0, p.run.place.offset)).collect()

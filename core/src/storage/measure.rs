@@ -1,4 +1,4 @@
-//! The measurements that a storage node reports of itself.
+//! Collects the metrics of a storage node.
 
 use super::Storage;
 use super::decide::Hosted;

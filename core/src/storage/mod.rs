@@ -1,10 +1,9 @@
-//! The storage node's machine: it keeps the promises, joins, cuts, records and reads of every
-//! partition on this node.
+//! The storage node's state machine. It manages all replicas on this node, and is the follower's side of the
+//! replication protocol (`docs/protocol.md`).
 //!
-//! The state of a replica is a fold over journal entries ([`Replica`]); replay and live requests
-//! fold through the same code. Memory runs ahead of the disk: an entry is folded in when it is
-//! given to the journal, which is first in, first out, and an answer leaves only in the step whose
-//! [`Storage::on_durable`] covers every entry it speaks of.
+//! A replica's state ([`Replica`]) is a fold over journal entries; replay and live requests apply entries with the same
+//! code. Memory runs ahead of the disk: an entry is applied when it is submitted to the journal, which writes in FIFO
+//! order. A response is sent only once [`Storage::on_durable`] covers every entry that it depends on.
 //!
 //! ```text
 //! request ─▶ decide ─▶ entry ─▶ journal ······ durable ─▶ answer
@@ -12,12 +11,12 @@
 //!              └──────────────▶ answer waits behind the newest ticket
 //! ```
 //!
-//! Invariants: low-water mark <= last id; normal session <= promise; the sessions of a log ascend;
-//! the index covers the log without a gap; once a session is promised in memory, nothing of a lower
-//! one is acknowledged, whatever completes.
+//! Invariants: low-water mark <= last id; normal (last joined) session <= promised session; the sessions of a log
+//! ascend; the index covers the log without gaps; once a session is promised in memory, no write of a lower session is
+//! acknowledged, even if it completes.
 //!
-//! It does not know who serves a partition, nor how entries reach the disk. Of commits it knows
-//! only what servers tell it.
+//! This module does not know which node serves a partition or how entries reach the disk. It learns of commits only
+//! from servers.
 
 mod answers;
 mod checkpoint;
@@ -70,7 +69,7 @@ use crate::log::SetChange;
 use crate::planted::{Planted, PlantedBug};
 use crate::wire::{FromReplica, ReplicaAnswer, ReplicaRequest, ToReplica};
 
-/// An answer on its way to whoever asked.
+/// A replica's response, with its recipient.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StorageReply {
     /// Who asked.
@@ -134,8 +133,8 @@ pub struct Storage {
     has_kept: bool,
     /// The journal says that it belongs to a cluster.
     enrolled: bool,
-    /// The disk has no room for the journal's next segment: what is left of it is kept for entries
-    /// that trims, sessions and checkpoints need.
+    /// The disk has no space for the journal's next segment: what is left of it is kept for entries that trims,
+    /// sessions and checkpoints need.
     is_full: bool,
     /// Bodies that recovery could not read; until the replay is over.
     damaged_places: BTreeSet<Place>,
@@ -168,14 +167,14 @@ impl Storage {
         }
     }
 
-    /// The journal lost entries, nobody can tell which: from now on these replicas give sound
-    /// records and nothing else, and write nothing.
+    /// The journal lost entries, nobody can tell which: from now on these replicas give valid records and nothing else,
+    /// and write nothing.
     pub fn mark_suspect(&mut self) {
         self.suspect = true;
     }
 
-    /// The disk was set back to an older state: from now on replicas of partitions give sound records and
-    /// nothing else. That of the cluster's record goes on: without it nobody could tell of such disks.
+    /// The disk was rolled back to an older state, so replicas now only serve reads of valid records. The replica of
+    /// the cluster metadata continues to work, because such disks are reported through it.
     pub fn mark_set_back(&mut self) {
         self.is_set_back = true;
     }
@@ -341,7 +340,7 @@ impl Storage {
     /// Whether the disk belongs to a cluster, or may: it keeps replicas, says so, or lost what it
     /// said.
     pub fn is_used(&self) -> bool {
-        // The record's replica comes before the cluster does.
+        // The metadata replica exists before the cluster does.
         let has_partitions = self.hosted.keys().any(|one| *one != PartitionId::RECORD);
         self.enrolled || self.suspect || has_partitions
     }
@@ -446,7 +445,7 @@ impl Storage {
         match owner {
             Owner::Replica(partition) => {
                 let hosted = self.hosted.get_mut(&partition);
-                hosted.expect("what is under way keeps it").replica.placed(ticket, place);
+                hosted.expect("a replica outlives its writes").replica.placed(ticket, place);
                 Some(partition)
             }
             Owner::Checkpoint => {
@@ -498,7 +497,8 @@ fn refuse_unknown(asker: Asker, request: &ReplicaRequest) -> Option<StorageReply
     match request {
         ReplicaRequest::Index => None,
         ReplicaRequest::Read { request, .. } | ReplicaRequest::Search { request, .. } => {
-            let reason = "this node is no replica of that creation of the partition".to_owned();
+            let reason =
+                "this node has no replica of the partition with that creation id".to_owned();
             Some(asker.reply(ReplicaAnswer::ReadFailed { request: *request, reason }))
         }
         _ => Some(asker.reply(ReplicaAnswer::Unknown)),

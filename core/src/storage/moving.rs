@@ -1,16 +1,16 @@
-//! Moves records of old segments to the journal's end, so that the segments can be given up.
+//! Journal compaction: copies live records from old segments to the journal's end, so that the segments can be
+//! released.
 //!
-//! All partitions share one journal, and a record that nobody trims would pin every segment after
-//! its own. So whenever a checkpoint counts, the span from the oldest needed segment to the newest
-//! is compared with the size of the records in it. Where it is too long, the records of the oldest
-//! segments are read, verified and appended again, at a bounded rate, as [`EntryHead::Repair`]:
-//! from then on the newest copy stands for the record. No segment is given up for that before the
-//! next checkpoint counts. Each record is written again about once while others write as many bytes
-//! as all records and the slack take.
+//! All partitions share one journal, so a record that is never trimmed would pin every later segment. After each
+//! completed checkpoint, the span from the oldest needed segment to the newest is compared with the size of the live
+//! records. If the span is too long, a round of compaction reads and verifies the records of the oldest segments, and
+//! appends them again as [`EntryHead::Repair`] at a bounded rate. The newest copy replaces the old one, whose segment
+//! is not released before the next checkpoint completes. Each record is rewritten about once while new writes add up to
+//! the size of all live records plus the slack.
 //!
-//! A checkpoint that is due because of a round begins no other round, so an idle node comes to
-//! rest. Nor does a checkpoint that was begun during a round, as it names old places of records. A
-//! record that can't be read stays where it is, reported as damage, until it is repaired.
+//! A checkpoint that a round triggered does not start another round, so an idle node stops writing. Nor does a
+//! checkpoint that began during a round, because it refers to old locations. An unreadable record stays in place and is
+//! reported as damage until it is repaired.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,7 @@ use crate::time::Time;
 
 /// How many bytes are moved at once, unless a single run is longer.
 const READ_BYTES: u64 = 256 << 10;
-/// How many pieces of logs are looked at in one step.
+/// How many extents of logs are looked at in one step.
 const LOOKS: usize = 4096;
 
 /// The records that are being moved.
@@ -101,7 +101,7 @@ impl Moves {
         self.bytes
     }
 
-    /// The disk is full, or has room again. A round that was begun before may need more than the reserve.
+    /// The disk is full, or has space again. A round that was begun before may need more than the reserve.
     pub(super) fn on_space(&mut self, is_full: bool) {
         self.reserve = is_full.then_some(u64::from(self.config.segment_bytes) / 4 * 3);
         self.round = self.round.take().filter(|_| !is_full);
@@ -257,7 +257,7 @@ impl Storage {
         true
     }
 
-    /// Appends what is sound of a piece once more, if the log still has it, and has it there.
+    /// Appends what is valid of an extent once more, if the log still has it, and has it there.
     fn write_again(
         &mut self,
         cx: &mut Context<'_>,
@@ -281,8 +281,8 @@ impl Storage {
     }
 }
 
-/// The first pieces from an id on that lie below a segment, as many as are moved at once, and where
-/// to go on. So many pieces are looked at, at most.
+/// The first extents from an id on that lie below a segment, as many as are moved at once, and where to go on. So many
+/// extents are looked at, at most.
 fn old_pieces(
     replica: &Replica,
     first: TransactionId,
@@ -308,7 +308,7 @@ fn old_pieces(
     (old, next)
 }
 
-/// What of a run that was read from a piece the log still has there, of the same session.
+/// What of a run that was read from an extent the log still has there, of the same session.
 fn still_there(replica: &Replica, wanted: Wanted, run: &Run) -> Option<Run> {
     let Wanted { session, piece } = wanted;
     let first = piece.ids.first.max(run.first).max(replica.summary().start.next());

@@ -1,5 +1,5 @@
-//! Reads records back for those who ask: finds their places, and verifies what came from the disk.
-//! Only durable records are read, and a corrupt one is never served.
+//! Serves read requests on a replica: looks up the records' locations in the journal, and verifies the bytes that are
+//! read. Only durable records are read, and a corrupt record is never served.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::journal::Place;
 use crate::record::Run;
 use crate::wire::ReplicaAnswer;
 
-/// How many reads one caller may have under way.
+/// How many reads one caller may have in flight.
 const READS_PER_CALLER: usize = 64;
 /// How many runs one read asks the journal for at most.
 const RUNS_PER_READ: usize = 1024;
@@ -49,7 +49,7 @@ impl Query {
     }
 }
 
-/// A piece to read, and the session that sequenced it.
+/// An extent to read, and the session that sequenced it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Wanted {
     pub(super) session: SessionId,
@@ -127,7 +127,7 @@ impl JournalReads {
         let caller = query.asker.to;
         let busy = self.under_way.values().filter(|read| read.query.asker.to == caller).count();
         if busy >= READS_PER_CALLER {
-            return Err(format!("busy: {busy} reads are under way"));
+            return Err(format!("busy: {busy} reads are in flight"));
         }
         let Query { first, to, max_bytes, .. } = query;
         let start = replica.summary().start;
@@ -169,8 +169,8 @@ impl JournalReads {
 }
 
 impl Read {
-    /// Answers with the sound records up to the first fault, or with the fault if it comes first.
-    /// Returns the pieces whose bodies are not what was written.
+    /// Answers with the valid records up to the first fault, or with the fault if it comes first. Returns the extents
+    /// whose bodies are not what was written.
     pub(super) fn finish(
         &self,
         replica: &Replica,
@@ -221,7 +221,7 @@ impl Read {
         rotten
     }
 
-    /// Answers with what is sound and wanted of one piece. Whether that was all of it.
+    /// Answers with what is valid and wanted of one extent. Whether that was all of it.
     fn serve_piece(
         &self,
         piece: Extent,

@@ -1,7 +1,7 @@
 //! The reasons for which a replica refuses a request.
 //!
-//! Unless its session was overtaken, the server then asks where the replica stands and goes on from
-//! there. There is no other recovery from messages that are lost, repeated or late.
+//! Unless its session was fenced, the server then asks for the replica's current position and resumes from there. This
+//! is the only mechanism for recovering from lost, duplicated or delayed messages.
 
 use thiserror::Error;
 
@@ -27,7 +27,7 @@ pub(super) enum Refusal {
     NotAdopted,
     #[error("records from {first} do not follow the log, which ends at {last}")]
     Gap { first: TransactionId, last: Mark },
-    #[error("the payload is no run of records: {0}")]
+    #[error("the payload is not a valid run of records: {0}")]
     Payload(#[from] RecordError),
     #[error("record {first} is here already, of another session")]
     OtherSession { first: TransactionId },
@@ -45,7 +45,7 @@ pub(super) enum Refusal {
     NotChosen { first: TransactionId },
     #[error("records beyond {at} need the replica set {version} first")]
     ChangeFirst { version: SetVersion, at: Mark },
-    #[error("the replica set {version} is another here")]
+    #[error("the replica set {version} differs from the one stored here")]
     OtherChange { version: SetVersion },
     #[error("the replica set {version} is neither the chosen log's nor the joined session's")]
     NotChosenChange { version: SetVersion },

@@ -1,4 +1,4 @@
-//! One replica's durable state as a fold over its journal entries.
+//! The durable state of one replica, built by applying its journal entries in order.
 
 use serde::{Deserialize, Serialize};
 
@@ -196,8 +196,8 @@ impl Replica {
         left
     }
 
-    /// A body was read: `lost` is what can't be, of all that was written there. If that is news,
-    /// what of it the log needs: records that were cut or repaired meanwhile don't matter.
+    /// A body was read: `lost` is what can't be, of all that was written there. If that was not known, what of it the
+    /// log needs: records that were cut or repaired meanwhile don't matter.
     pub(super) fn examined(&mut self, run: StoredRun, lost: &[IdRange]) -> Option<Vec<IdRange>> {
         if lost.is_empty() && self.damage.is_empty() {
             // The scrub comes here with every run, and finding one in the index takes longer than checking it.

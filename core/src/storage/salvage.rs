@@ -1,8 +1,8 @@
-//! Salvages the sound records of a damaged body.
+//! Salvages the valid records from the corrupt body of a journal entry.
 //!
-//! Records of a rotten body are trusted only if its lengths still lead from record to record up to
-//! its very end. Otherwise nothing after the first bad record is trusted: an application may store
-//! bytes that look like a record, and they must not be taken for one. A bundle is lost as a whole.
+//! Records after the first corrupt one are trusted only if the length fields still form a chain up to the exact end of
+//! the body. Otherwise application data that looks like a record could be mistaken for one. A corrupt bundle is lost as
+//! a whole.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -42,7 +42,7 @@ impl Contents {
         }
     }
 
-    /// Sound records that include all of these.
+    /// Valid records that include all of these.
     pub(super) fn holding(&self, ids: IdRange) -> Option<&Run> {
         self.sound.iter().find(|run| run.first <= ids.first && run.last().includes(ids.last))
     }
@@ -66,7 +66,7 @@ impl Contents {
     }
 }
 
-/// Sound records side by side: bytes `start..end` of the body.
+/// Valid records side by side: bytes `start..end` of the body.
 struct Stretch {
     first: TransactionId,
     count: u32,

@@ -1,8 +1,8 @@
-//! The scrub, which reads all durable records at a bounded rate to find rot, and probes, which look
-//! closer at damaged pieces.
+//! Background scrubbing, which reads all durable records at a bounded rate to detect corruption, and probes, which
+//! re-read a damaged extent to find out which records are lost.
 //!
-//! At most one such read is under way, and probes come first. The timer drives both: while no round
-//! is under way nothing is done.
+//! At most one such read is in flight, and probes have priority. A timer drives both, and no work is done between
+//! rounds.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -68,7 +68,7 @@ impl Scrub {
         self.due = (self.config.bytes_per_second > 0).then_some(now);
     }
 
-    /// A piece is to be looked at closer.
+    /// An extent is to be looked at closer.
     pub(super) fn probe(&mut self, partition: PartitionId, wanted: Wanted) {
         let same = |(of, probe): &(PartitionId, Wanted)| {
             (*of, probe.piece.run) == (partition, wanted.piece.run)
@@ -89,7 +89,7 @@ impl Scrub {
         self.due.filter(|_| self.under_way.is_none())
     }
 
-    /// Reads what is next, if nothing is under way and it is time.
+    /// Reads what is next, if nothing is in flight and it is time.
     pub(super) fn advance(
         &mut self,
         cx: &mut Context<'_>,

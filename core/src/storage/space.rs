@@ -1,12 +1,12 @@
-//! Handles a full disk: the replicas take no more records until there is room again.
+//! Handles a full disk on a storage node: the replicas refuse records until space is available again.
 //!
-//! The journal says so while there is still a reserve, so that sessions, trims and all that gives space
-//! back go on: two checkpoints, a segment's worth of records that are moved, and the cluster's record, by
-//! which logs are deleted and replicas go elsewhere. Servers are told at once. Records that they had sent
-//! by then are refused as out of place, and come again when there is room.
+//! The journal reports a full disk while it still has a reserve, so that sessions can open and space can be reclaimed.
+//! The reserve covers two checkpoints, one segment of compacted records, and writes to the cluster metadata, which are
+//! needed to delete logs and move replicas. Servers are notified immediately. Records that they have already sent are
+//! refused with `OutOfPlace`, and sent again once there is space.
 //!
-//! A partition may also have a quota. Servers keep to it, and replicas refuse nothing for it: a
-//! replica that refused records which others have could fall behind for good.
+//! A partition may also have a quota. Servers enforce it and replicas do not, because a replica that refused records
+//! that others have stored could fall behind permanently.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::io::{Context, Level};
 use crate::wire::ReplicaAnswer;
 
 impl Storage {
-    /// The disk has no room for the journal's next segment, or has again.
+    /// The disk has no space for the journal's next segment, or has again.
     pub fn on_space(
         &mut self,
         cx: &mut Context<'_>,
@@ -45,12 +45,12 @@ impl Storage {
         replies.extend(told.map(|asker| asker.reply(ReplicaAnswer::Space { is_full })));
     }
 
-    /// Whether the disk has no room for a partition's records.
+    /// Whether the disk has no space for a partition's records.
     pub(super) fn is_full_for(&self, partition: PartitionId) -> bool {
         self.is_full && partition != PartitionId::RECORD
     }
 
-    /// Tells a session that begins to ask that there is no room, if there is none.
+    /// Tells a session that begins to ask that there is no space, if there is none.
     pub(super) fn tell_space(&self, asker: Asker, replies: &mut Vec<StorageReply>) {
         let hosted = self.hosted.get(&asker.partition);
         let promised = hosted.filter(|hosted| hosted.replica.promise() == Some(asker.session));

@@ -1,10 +1,8 @@
-//! Reads how long something takes, as people write it wherever Waltz is configured: on the command line, in
-//! files, in variables and in URLs.
+//! Parses durations such as `500ms` or `1h30m`, for flags, configuration files, environment variables and URLs.
 
 use std::time::Duration;
 
-/// The longest time that is told apart from a longer one, a thousand years. Clocks still have a moment
-/// that is so far away, and times of this length can be doubled and added.
+/// Durations are capped at a thousand years, which can still be doubled or added to a clock without overflow.
 const LONGEST: Duration = Duration::from_secs(1000 * 365 * 24 * 3600);
 
 /// The names of each unit, and its seconds.
@@ -41,14 +39,14 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         let number = number.trim_end().parse().ok().filter(|number: &f64| *number >= 0.0);
         let number = number.ok_or_else(|| {
             format!(
-                "{text:?} is no time; write numbers with a unit of time, such as 500ms or 1h30m"
+                "{text:?} is not a duration; write numbers with a unit of time, such as 500ms or 1h30m"
             )
         })?;
         let of_unit = UNITS.iter().find(|(names, _)| names.contains(&unit)).map(|(_, each)| *each);
         // A number alone, and not one that follows others.
         let alone = (unit.is_empty() && rest.len() == text.trim().len()).then_some(1.0);
         let each = of_unit.or(alone).ok_or_else(|| {
-            format!("{unit:?} is no unit of time; use ms, s, m, h or d, as in 500ms or 1h30m")
+            format!("{unit:?} is not a unit of time; use ms, s, m, h or d, as in 500ms or 1h30m")
         })?;
         seconds += number * each;
         rest = after.trim_start();

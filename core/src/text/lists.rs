@@ -1,4 +1,4 @@
-//! Writes lists, and partitions as people name them.
+//! Formats lists and partition names, such as `orders/3`, for messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -22,7 +22,7 @@ pub fn listed(things: impl IntoIterator<Item = impl Display>) -> String {
     }
 }
 
-/// What logs are called, by which people tell the partitions of different logs apart. Clones share the names.
+/// Maps log ids to names, for displaying partitions. Clones share the map.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LogNames(Arc<BTreeMap<LogId, String>>);
 

@@ -1,10 +1,12 @@
-//! Decodes text files as editors, shells and spreadsheets save them: the bytes of a file in, a
-//! string out.
+//! Text utilities. This file decodes text files as editors, shells and spreadsheets save them.
 //!
-//! UTF-8 and UTF-16 are read, with a byte order mark or without one, and every line ends with `\n`.
-//! The bytes of a file don't tell its old code page, so letters beyond ASCII in such a page are
-//! never guessed. [`decode`] refuses them with their line. [`decode_around`] is for formats in
-//! which such letters can only stand where they don't count, as in a comment.
+//! It accepts UTF-8 and UTF-16, with or without a byte order mark, and normalizes line endings to `\n`. A legacy code
+//! page can't be detected from the bytes, so its non-ASCII characters are never guessed. [`decode`] refuses them and
+//! reports the line. [`decode_around`] is for formats in which they can only occur where they are ignored, as in
+//! comments.
+//!
+//! Submodules: [`duration`] parses durations, [`escape`] escapes untrusted text, [`lists`] formats lists and partition
+//! names, [`repeats`] suppresses repeated log lines, and [`secret`] redacts credentials.
 
 pub mod duration;
 pub mod escape;
@@ -17,7 +19,7 @@ use thiserror::Error;
 /// Stands for what [`decode_around`] could not read.
 pub const UNREAD: char = char::REPLACEMENT_CHARACTER;
 
-/// Why bytes are no text.
+/// Why bytes can't be decoded as text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum TextError {
     /// Neither UTF-8 nor UTF-16.
@@ -33,7 +35,7 @@ pub enum TextError {
         line: usize,
     },
     /// It has bytes that no text has.
-    #[error("it is no text: line {line} has a NUL byte")]
+    #[error("it is not a text file: line {line} has a NUL byte")]
     Binary {
         /// The line, from 1.
         line: usize,
@@ -109,7 +111,7 @@ fn finish(text: String) -> Result<String, TextError> {
     }
 }
 
-/// UTF-16, by the order of its bytes.
+/// The byte order of UTF-16 text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Utf16 {
     /// The low byte first, as Windows writes it.

@@ -1,11 +1,10 @@
-//! Reports a repeated event once, and then how often it has happened.
+//! Suppresses repeated log lines: an event is reported once, and after that only as a periodic count.
 //!
-//! An event that happens again and again would fill a log and hide everything else in it. So it is
-//! reported when it happens first. After a minute follows how often it has happened since, after
-//! two more minutes again, and so on, at last every hour. An event that has not happened again in
-//! such a time is forgotten, and the next one is reported anew.
+//! The first count follows after one minute, the next after two more, and so on up to an interval of one hour. An event
+//! that does not recur within an interval is forgotten, so its next occurrence is reported as new.
 //!
-//! Of very many different events only a hash is kept. Those are held back for an hour and not counted.
+//! If there are too many distinct events, only hashes of the excess events are stored. Those events are suppressed for
+//! an hour and not counted.
 //!
 //! ```
 //! use std::time::Duration;
@@ -38,7 +37,7 @@ const MOST: usize = 1000;
 /// held back.
 const MOST_OTHERS: usize = 100_000;
 
-/// What has happened lately.
+/// Tracks recent events, to suppress and count their repetitions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound(deserialize = "T: Ord + Deserialize<'de>"))]
 pub struct Repeats<T> {
@@ -57,7 +56,7 @@ struct Thing {
     within: Duration,
 }
 
-/// A thing that has happened again.
+/// An event, and how often it recurred within an interval.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Repeated<T> {
     /// The thing.

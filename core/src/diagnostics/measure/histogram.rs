@@ -1,4 +1,4 @@
-//! A histogram: counts of values by size.
+//! A histogram with power-of-two buckets, for metrics.
 
 use serde::{Deserialize, Serialize};
 

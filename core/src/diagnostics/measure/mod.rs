@@ -1,9 +1,8 @@
-//! The measurements of a node: plain numbers that it reports when it is asked, between two turns of
-//! its loop.
+//! A snapshot of a node's metrics, taken on request between two turns of its event loop.
 //!
-//! Machines count as they go, in fields of their own; measuring reads those fields and changes
-//! nothing. Counts only grow while a partition is served here by the same assignment, and begin
-//! again with the next one. Nothing here knows who asks, or in which format it is told.
+//! The state machines count in their own fields, and a snapshot only reads those fields. A partition's counters are
+//! monotonic during one assignment to this node, and restart with the next assignment. Export formats are defined
+//! elsewhere.
 
 mod histogram;
 mod readiness;
@@ -21,7 +20,7 @@ use crate::locks::HotLocks;
 use crate::text::lists::LogNames;
 use crate::wire::ConsumerLag;
 
-/// Everything a node says of itself at one moment.
+/// A snapshot of all metrics of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Measurements {
     /// Whether the node is registered with its coordinator, by this life of it.
@@ -68,7 +67,7 @@ pub struct Connections {
     pub strangers: u64,
 }
 
-/// How far a partition is in being served.
+/// The lifecycle state of a partition's server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServingState {
     /// A session has ended, and the next one waits a moment.
@@ -96,7 +95,7 @@ impl ServingState {
     }
 }
 
-/// One partition that a node is assigned to serve.
+/// The metrics of one partition that a node is assigned to serve.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionMeasurements {
     /// Which.
@@ -142,7 +141,7 @@ pub struct PartitionCounts {
     pub refused: Refusals,
     /// Records refused because a lock had changed for certain.
     pub conflicts: u64,
-    /// Records refused as a precaution: they were computed before the lock table's window.
+    /// Records refused with a possibly false conflict, because they were computed before the lock table's window.
     pub cautious_conflicts: u64,
     /// The locks behind most conflicts.
     pub hot_locks: HotLocks,
@@ -174,7 +173,7 @@ impl Default for PartitionCounts {
     }
 }
 
-/// Records that were refused, whatever their locks say.
+/// Counts of records that were refused for reasons other than lock conflicts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Refusals {
     /// No session was open.
@@ -236,7 +235,7 @@ pub struct StoredReplica {
     pub is_over_quota: bool,
 }
 
-/// What a node does for its replicas.
+/// The metrics of a node's storage role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct StorageMeasurements {
     /// The number of the last checkpoint that was begun.
@@ -251,6 +250,6 @@ pub struct StorageMeasurements {
     pub index_bytes: u64,
     /// The memory that histories take which were read lately.
     pub history_bytes: u64,
-    /// The disk has no room for records.
+    /// The disk has no space for records.
     pub is_full: bool,
 }

@@ -1,4 +1,4 @@
-//! The readiness of a node: it can do its work, or names what is missing for that.
+//! A node's readiness check, which lists the reasons why the node is not ready.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use super::{Measurements, ServingState};
 use crate::id::PartitionId;
 use crate::text::lists::LogNames;
 
-/// Something that a node lacks for being ready.
+/// A reason why a node is not ready.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Missing {
     /// The node has stopped.

@@ -1,4 +1,4 @@
-//! The trend of a node: what the partitions that it serves did in each step of the last hour.
+//! A time series of the last hour's activity in the partitions that a node serves, in 10-second intervals.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -9,28 +9,28 @@ use super::PartitionCounts;
 use crate::id::PartitionId;
 use crate::time::WallTime;
 
-/// What a node's partitions did in one step.
+/// The activity of the partitions that a node serves, during one interval of [`TrendStep::LENGTH`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct TrendStep {
-    /// When it ended: at a multiple of [`TrendStep::LENGTH`], so that the steps of all nodes coincide.
+    /// The end of the interval. It is a multiple of [`TrendStep::LENGTH`], so the intervals of all nodes line up.
     pub end: WallTime,
-    /// Records that were committed.
+    /// The number of committed records.
     pub committed: u64,
-    /// Microseconds from their admission to their commit, of all together.
+    /// The sum of those records' latencies from admission to commit, in microseconds.
     pub waited: u64,
-    /// Records that a lock or a condition refused.
+    /// The number of records refused because of a lock or a condition.
     pub conflicts: u64,
-    /// How many transactions the slowest consumer had not applied at its end.
+    /// The lag of the slowest consumer at the end of the interval, in transactions.
     pub lag: u64,
 }
 
 impl TrendStep {
-    /// How long each one is.
+    /// The length of an interval.
     pub const LENGTH: Duration = Duration::from_secs(10);
-    /// How many a node remembers.
+    /// The number of intervals that a node retains.
     pub const KEPT: usize = 360;
 
-    /// Adds what another node did in the same step.
+    /// Merges in another node's values for the same interval.
     pub fn join(&mut self, other: &Self) {
         self.committed = self.committed.saturating_add(other.committed);
         self.waited = self.waited.saturating_add(other.waited);

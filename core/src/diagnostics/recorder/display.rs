@@ -1,4 +1,4 @@
-//! Inputs and effects of a node in words, a line each. No program reads them.
+//! Formats a node's inputs and effects as one human-readable line each. The text is not meant to be parsed.
 
 use bytes::Bytes;
 
@@ -33,7 +33,9 @@ pub fn input_text(input: &Input) -> String {
         Input::Timer => "the alarm".to_owned(),
         Input::EndOfTurn => "the end of the turn".to_owned(),
         Input::Shutdown => "asked to stop".to_owned(),
-        Input::Coordinator(CoordinatorEvent::Connected) => "the coordinator is at hand".to_owned(),
+        Input::Coordinator(CoordinatorEvent::Connected) => {
+            "the coordinator is connected".to_owned()
+        }
         Input::Coordinator(CoordinatorEvent::Message(message)) => {
             format!("the coordinator says {message:?}")
         }

@@ -1,12 +1,12 @@
-//! The reasons for which this program can't replay a recording.
+//! Errors from reading a flight recording.
 
 use thiserror::Error;
 
-/// Why bytes are no recording that this program can replay.
+/// Why a flight recording can't be read.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RecordingError {
     /// It is something else.
-    #[error("this is no recording of a node")]
+    #[error("this is not a flight recording of a node")]
     NotARecording,
     /// A later format.
     #[error("the recording has format {found}, and this program reads format {known}")]
@@ -37,7 +37,7 @@ pub enum RecordingError {
         offset: usize,
     },
     /// A part that is whole does not hold what it should.
-    #[error("the part at byte {offset} of the recording makes no sense: {reason}")]
+    #[error("the part at byte {offset} of the recording is invalid: {reason}")]
     Nonsense {
         /// Where the part begins.
         offset: usize,

@@ -1,4 +1,4 @@
-//! The file format of a recording: a preamble, and parts that each have a length and a checksum.
+//! The file format of a flight recording: a preamble, and parts that each have a length and a checksum.
 //!
 //! ```text
 //! file = "WALTZREC" | format u8 = 2 | part…                                little-endian throughout
@@ -11,12 +11,12 @@
 //! 3     end: the fingerprint of the last state or none, encoded
 //! ```
 //!
-//! A build comes first, then a base and its inputs, perhaps another base and its inputs, and the end. "Encoded" is
-//! postcard, and a fingerprint the CRC32C of an encoding. The machine panicked at an input without one, which is the
-//! last. A file without its end was not written to the end.
+//! The order is: build, a base and its inputs, optionally a second base and its inputs, end. "Encoded" means postcard,
+//! and a fingerprint is the CRC32C of an encoding. An input without a fingerprint made the state machine panic, and is
+//! the last input. A file without an end part is truncated.
 //!
-//! Lengths are checked against the bytes at hand before they are used, and a part before it is decoded. Still, a
-//! forged recording can lead to a state that no node would come to: its replay may panic, and says so.
+//! Lengths are checked against the available bytes before use, and each part is verified before it is decoded. A forged
+//! recording can still describe an unreachable state. Its replay may then panic, and reports the panic.
 
 use std::borrow::Cow;
 
@@ -170,7 +170,7 @@ fn is_this_build(offset: usize, found: &[u8]) -> Result<(), RecordingError> {
         return Ok(());
     }
     let found = String::from_utf8(found.to_vec())
-        .map_err(|_| nonsense(offset, "the program's name is no text"))?;
+        .map_err(|_| nonsense(offset, "the program's name is not UTF-8"))?;
     Err(RecordingError::OtherBuild { found, here: here.into_owned() })
 }
 

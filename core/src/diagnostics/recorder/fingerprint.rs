@@ -1,4 +1,4 @@
-//! A fingerprint: a short number that tells two values apart.
+//! Checksums of effects and states, used to detect that a replay diverges from its recording.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! A generation of a recording: a state of a node, and all inputs that followed it.
+//! One generation of the flight recorder: a snapshot of a node's state, and all inputs since the snapshot.
 
 use super::Fingerprint;
 use crate::codec::encoding::append;
@@ -27,7 +27,7 @@ pub(super) struct Taken {
 }
 
 impl Generation {
-    /// Forgets everything, keeps the room for it, and begins with the node as it is.
+    /// Clears the generation, reusing its memory, and takes a new snapshot of the node.
     pub(super) fn restart(mut self, first: u64, node: &Node) -> Self {
         self.first = first;
         self.base.clear();

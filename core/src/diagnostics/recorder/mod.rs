@@ -1,13 +1,11 @@
-//! The flight recorder: the last inputs of a node, kept in memory, from which a pure machine can be
-//! taken through the same steps again.
+//! The flight recorder: buffers a node's most recent inputs in memory, so that its deterministic state machine can be
+//! replayed for debugging.
 //!
-//! It keeps two generations. Each begins with the node's whole state, its *base*, and goes on with
-//! inputs, each with the time it was taken at and a fingerprint of its effects. When the newer
-//! generation is full, the older one is forgotten; so at least one generation's worth of inputs is
-//! at hand after the first.
+//! The recorder stores two generations. Each has a snapshot of the node's state, its *base*, followed by inputs with
+//! their times and a fingerprint of their effects. When the newer generation is full, the older one is dropped. So once
+//! the first has filled up, at least one full generation is available.
 //!
-//! Everything in a node's state is encoded for that. Where a field is left out, the effects of a
-//! replay differ from the recorded ones.
+//! The snapshot must serialize every field of the node's state. Otherwise a replay diverges from the recording.
 //!
 //! A recording has no tokens. The recorder replaces each one with its hash before the node sees it, so the
 //! node and a later replay get the same input. Inputs are whole frames, however the bytes arrived.
@@ -36,7 +34,7 @@ use crate::time::Time;
 /// How many bytes of inputs a generation takes unless told otherwise.
 pub const DEFAULT_GENERATION_BYTES: usize = 8 << 20;
 
-/// One input as it was taken.
+/// One recorded input.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recorded {
     /// When.

@@ -15,7 +15,7 @@ pub(super) enum Part {
     Base(Box<Node>),
 }
 
-/// Takes a node through what was recorded of it, one step at a time.
+/// Replays a recording one step at a time.
 #[derive(Debug)]
 pub struct Replay {
     node: Node,
@@ -25,7 +25,7 @@ pub struct Replay {
     end: Option<Fingerprint>,
 }
 
-/// What came of a part of the recording.
+/// The result of replaying one part of a recording.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Played {
     /// An input was taken.

@@ -1,5 +1,5 @@
-//! Reads trimmed records from the archive, if there is one. Feeds and calls then go on below the
-//! log's start as if the records were still there, as far back as the archive has them.
+//! Serves feeds and fetches of trimmed records from the archive, if there is one. Clients can then read before the
+//! log's start, as far back as the archive reaches.
 
 use super::reads::{Keeper, MountReadPurpose};
 use super::{Mounts, MountsOutputs};

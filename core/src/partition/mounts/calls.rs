@@ -1,4 +1,4 @@
-//! Answers clients' calls for the current mark and for single records.
+//! Handles client requests for a partition's current high-water mark and for single records.
 
 use super::reads::{Fetch, Keeper, MountReadPurpose};
 use super::rounds::CurrentCall;

@@ -1,5 +1,5 @@
-//! Conflicts that are held back until their causes are committed: a record that is cut must not
-//! leave a client waiting for it.
+//! Delays each conflict response until the conflicting record is committed. Otherwise a client could wait for a record
+//! that a failover truncates.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
-//! Feeds clients. A client at the log's head gets every run as it is committed. One that is behind
-//! is served from memory or, one read at a time, from the storage, as far as its credit goes.
+//! Streams committed records to mounted clients. A client that is caught up gets each run (batch of records) as it
+//! commits. A lagging client is served from memory or, one read at a time, from storage, within its flow-control
+//! credit.
 
 use super::mount::{Mount, Source};
 use super::reads::{Keeper, MountReadPurpose};
@@ -154,7 +155,7 @@ impl Mounts {
         }
     }
 
-    /// Begins as many of the waiting reads as may be under way.
+    /// Begins as many of the waiting reads as may be in flight.
     pub(super) fn begin_reads(&mut self, out: &mut MountsOutputs) {
         while let Some((request, purpose)) = self.reads.begin() {
             let read = match purpose {

@@ -1,5 +1,5 @@
-//! All mounts of one partition in one open session: they decide what each client is told and fed,
-//! and when.
+//! Manages the mounts of one partition during one session. A mount is a client's attachment to the partition: it
+//! carries the client's feed of committed records and, once it is ready, lets the client append.
 //!
 //! ```text
 //!   mount ──▶ Mounted ──▶ Feed … Feed ──▶ Ready ──▶ Feed …
@@ -9,18 +9,17 @@
 //!     credit ──────────────┘
 //! ```
 //!
-//! Invariants: a client has at most one mount, its newest; a feed has no gaps and no repetitions
-//! and never passes the committed mark; a client that follows another log is not fed; a feed is
-//! sent on credit, so that a slow client holds nothing but its place; at most one quorum round is
-//! under way; [`MountsConfig`] bounds everything that is under way or held.
+//! Invariants: a client has at most one mount, its newest; a feed has no gaps or duplicates and never passes the
+//! committed mark; a client whose mark belongs to another log gets no feed; feeds use credit-based flow control, so a
+//! slow client costs only its position; at most one quorum round (leadership check) is in flight; [`MountsConfig`]
+//! bounds everything that is in flight or buffered.
 //!
-//! This module remembers only the last id that was numbered for a client's ended mounts
-//! (`unsettled.rs`), until that id is committed. That is enough: an append names a mount that was
-//! ready, so an append that names an ended one is refused, and a late mount request only feeds a
-//! connection that the client has given up.
+//! Of a client's closed mounts, only the last assigned transaction id is remembered (`unsettled.rs`), until it is
+//! committed. That is enough: an append must name a ready mount, so appends of a closed mount are refused, and a late
+//! mount request only feeds a connection that the client has abandoned.
 //!
-//! This module knows no sequencer, no lock table and no clock. Its owner, which numbers and
-//! replicates the records, tells it what was committed and confirmed, and answers its reads.
+//! This module does not depend on the sequencer, the lock table or a clock. Its owner sequences and replicates records,
+//! reports commits and completed quorum rounds, and performs the reads.
 
 mod archived;
 #[cfg(test)]
@@ -97,7 +96,7 @@ impl Default for MountsConfig {
     }
 }
 
-/// Names a mount, and who says so over which connection.
+/// Identifies a mount, together with its client and connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MountName {
     pub conn: ConnectionId,
@@ -107,7 +106,7 @@ pub struct MountName {
     pub mount: MountId,
 }
 
-/// A client's wish to mount.
+/// A client's request to mount a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MountRequest {
     pub name: MountName,
@@ -123,10 +122,10 @@ pub struct MountRequest {
     pub log: NamedLog,
 }
 
-/// Which log a client says its mark is of.
+/// The log identity that a client sends with its mark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NamedLog {
-    /// It is of a release that knows of none, and is not told.
+    /// The client's version predates log identities, so none is sent to it.
     Never,
     /// It does not know yet, and is told.
     Unknown,
@@ -134,7 +133,7 @@ pub enum NamedLog {
     Known(CreationId),
 }
 
-/// An output of the mounts for their owner, beside letters to clients.
+/// An event from the mounts for their owner. Messages to clients are separate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MountsOutput {
     /// Read committed records; answered by [`Mounts::records`] or [`Mounts::read_failed`].
@@ -354,8 +353,8 @@ impl Mounts {
             }
             None => {}
         }
-        // However far either is: marks of two logs can't be compared. Whether one of a former log is one of
-        // this log as well, the client finds out: it has to take in the new name first.
+        // Marks of different logs can't be compared. The client must first learn the new identity, and then decides
+        // whether its mark from an ancestor is valid in this log.
         let own = self.lineage.log();
         if let NamedLog::Known(client) = log
             && client != own
@@ -507,7 +506,7 @@ impl Mounts {
         round
     }
 
-    /// Whether a quorum round is under way.
+    /// Whether a quorum round is in flight.
     pub fn awaits_round(&self) -> bool {
         self.rounds.is_under_way()
     }

@@ -1,4 +1,4 @@
-//! One client's mount.
+//! The server-side state of one client's mount: its readiness, feed position and flow-control credit.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,7 @@ pub(super) enum Source {
     Any,
     /// From the storage, when it is this feed's turn.
     Waiting,
-    /// From a read under way that was to begin at `from`.
+    /// From a read in flight that was to begin at `from`.
     Reading { request: u64, from: TransactionId },
     /// From nowhere: a read failed.
     Stuck,

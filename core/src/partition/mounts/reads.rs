@@ -1,6 +1,5 @@
-//! The reads that mounts have under way. Only so many go to the storage at a time, and so many
-//! others to the archive, so that an archive that does not answer holds up nobody else. Feeds and
-//! calls take turns, each first come, first served.
+//! Schedules the reads for feeds and single-record fetches. Storage and the archive have separate limits on reads in
+//! flight, so an unresponsive archive does not block other reads. Feeds and fetches alternate, each in FIFO order.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -92,7 +91,7 @@ impl Lane {
     }
 }
 
-/// The reads that are under way and those that wait for their turn.
+/// The reads that are in flight and those that wait for their turn.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct MountReads {
     storage: Lane,
@@ -131,7 +130,7 @@ impl MountReads {
         Some((request, purpose))
     }
 
-    /// For whom a read under way is.
+    /// For whom a read in flight is.
     pub(super) fn purpose(&mut self, request: u64) -> Option<&mut MountReadPurpose> {
         self.under_way.get_mut(&request)
     }
@@ -196,8 +195,8 @@ impl MountReads {
         for lane in [&self.storage, &self.archive] {
             let keepers = self.under_way.keys().map(|request| Keeper::asked(*request));
             let under_way = keepers.filter(|keeper| *keeper == lane.keeper).count();
-            assert_eq!(lane.under_way, under_way, "reads under way");
-            assert!(lane.under_way <= lane.most, "reads under way are bounded");
+            assert_eq!(lane.under_way, under_way, "reads in flight");
+            assert!(lane.under_way <= lane.most, "reads in flight are bounded");
         }
     }
 

@@ -1,4 +1,4 @@
-//! The newest committed records, in the form that each kind of feed wants.
+//! Caches the newest committed records for feeds, both complete and without their data for header-only feeds.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,5 @@
-//! Quorum rounds: one at a time, each for all mounts and calls that asked before it began.
+//! Batches mounts and client calls into quorum rounds, which confirm leadership like Raft's ReadIndex. One round is in
+//! flight at a time, and it serves all requests that arrived before it started.
 
 use std::collections::BTreeSet;
 
@@ -65,12 +66,12 @@ impl Rounds {
         self.calls.retain(|(_, call)| call.conn != conn);
     }
 
-    /// Whether a round is under way.
+    /// Whether a round is in flight.
     pub(super) fn is_under_way(&self) -> bool {
         self.under_way
     }
 
-    /// Begins a round if none is under way and someone waits.
+    /// Begins a round if none is in flight and someone waits.
     pub(super) fn begin(&mut self) -> Option<u64> {
         let is_wanted =
             self.wanted > self.begun || !self.mounts.is_empty() || !self.calls.is_empty();
@@ -82,7 +83,7 @@ impl Rounds {
         Some(self.begun)
     }
 
-    /// Ends a round; the answer is who waited for it, unless it is not the one under way.
+    /// Ends a round; the answer is who waited for it, unless it is not the one in flight.
     pub(super) fn succeeded(&mut self, round: u64) -> Option<(Vec<ClientId>, Vec<CurrentCall>)> {
         if !self.under_way || round != self.begun {
             return None;

@@ -56,7 +56,7 @@ fn brief(output: &MountsOutput) -> String {
     }
 }
 
-/// A letter in a few characters.
+/// A short text form of an outbound message.
 fn letter_text(letter: &OutboundMessage) -> String {
     let OutboundMessage::Reply { conn, reply, .. } = letter else {
         panic!("mounts write to clients alone: {letter:?}");
@@ -99,7 +99,7 @@ impl Rig {
         Self { mounts, last_outputs: MountsOutputs::new() }
     }
 
-    /// Makes a call and compares what comes of it: first the letters, then what the owner is to do.
+    /// Makes a call and compares what comes of it: first the outbound messages, then what the owner is to do.
     #[track_caller]
     pub(super) fn expect<const N: usize>(
         &mut self,

@@ -1,4 +1,4 @@
-//! Tests what mounts and calls are told when the log's start moves.
+//! Tests the responses to mounts and fetches when the log is trimmed.
 
 use super::tests::{PLENTY, conn, mark, name, request, run};
 use super::*;

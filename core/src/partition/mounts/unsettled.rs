@@ -1,7 +1,7 @@
-//! Remembers the last id that was numbered for each client whose mount has ended, until that id is
-//! committed. A client's next mount is ready once its own is decided; it waits for nobody else's.
+//! Remembers the last transaction id assigned to each client whose mount has closed, until that id is committed. The
+//! client's next mount waits for that id before it becomes ready, but not for other clients' appends.
 //!
-//! The number of records on their way bounds this list: each entry names a record of its own.
+//! Each entry refers to a different uncommitted record, so the number of records in flight bounds this list.
 
 use std::collections::BTreeMap;
 

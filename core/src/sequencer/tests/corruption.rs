@@ -1,5 +1,5 @@
-//! Tests rot: every stored record rots in turn, on one replica of three. Reads stay right, and the
-//! damage is repaired.
+//! Corrupts each stored record in turn on one of three replicas, and tests that reads stay correct and the damage is
+//! repaired.
 
 use bytes::Bytes;
 
@@ -14,7 +14,7 @@ const EPOCH: u64 = 1;
 /// The session's own replica, which it reads from if it can.
 const ROTTEN: NodeId = NodeId(2);
 
-/// A session of three joined replicas, on the node that will rot.
+/// A session of three joined replicas, on the node whose records will be corrupted.
 fn cluster() -> (Cluster, Vec<NodeId>) {
     let mut cluster = Cluster::new(3, Planted::NONE);
     let nodes: Vec<_> = cluster.nodes.keys().copied().collect();

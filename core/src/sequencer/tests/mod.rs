@@ -1,5 +1,5 @@
-//! Tests sessions against real replicas: scenarios as transcripts, and rot in every record. Random
-//! runs and explorations of the same cluster are in [`crate::explorer`].
+//! Tests sessions against real replicas: scenarios as transcripts, and corruption in every record. Random runs and
+//! explorations of the same cluster are in [`crate::explorer`].
 
 mod corruption;
 mod scenarios;

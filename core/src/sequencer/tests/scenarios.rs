@@ -1,4 +1,4 @@
-//! Tests the protocol by transcripts: each tells a story, with commands and all their effects.
+//! Golden tests of the replication protocol. Each transcript lists the commands of a scenario and all of their effects.
 //!
 //! After a change of the protocol, `cargo test -p waltz-core-unit rewrite -- --ignored` writes
 //! down the present effects of the commands; the diff shows what has changed.

@@ -1,5 +1,5 @@
-//! Plays transcripts. Their language is in `core/explorer/sessions/script.rs`, but for one command:
-//! `> show` says where everybody stands.
+//! Runs test transcripts. The commands are defined in `core/explorer/sessions/script.rs`, except for `> show`, which
+//! prints the current state.
 
 use std::fmt::Write;
 

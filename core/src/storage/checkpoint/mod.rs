@@ -1,20 +1,18 @@
-//! Checkpoints: the state that the journal's entries have led to, written down in the journal
-//! itself, so that its oldest segments can be given up and a restart need not begin at the first
-//! entry.
+//! Checkpoints: snapshots of the storage state, written into the journal itself. They allow old segments to be
+//! released, and a restart to skip old entries.
 //!
 //! ```text
 //!  … entries │ part 0 │ … │ part 1 │ … │ part 2 │ … │ end │ … entries
 //!              begin        replica      its runs
 //! ```
 //!
-//! Entries go on being written between the parts: each part describes the state at its own place in
-//! the journal, and later entries are folded in as always. So a replica's part is never taken while
-//! a record that it would name is on its way to a place not yet known. Parts are bounded, and so
-//! are those on their way together: a checkpoint costs the journal's other users little, and one of
-//! very many small replicas takes few syncs.
+//! Checkpoints are fuzzy: other entries are written between the parts. Each part describes the state at its own
+//! position in the journal, and later entries are replayed as usual. So a replica's part is not created while it would
+//! refer to a record whose location is still unknown. The size of each part and of all parts in flight is bounded, so a
+//! checkpoint barely delays other writes, and many small replicas need only a few syncs.
 //!
-//! A checkpoint counts when its end is durable and every part was read back. When two count, the
-//! segments before the older one are released, as far as no log has records there.
+//! A checkpoint is valid once its end is durable and every part has been read back. When there are two valid
+//! checkpoints, the segments before the older one are released, unless a log still has records there.
 
 mod parts;
 mod replay;

@@ -15,7 +15,7 @@ use crate::storage::inconsistency::Inconsistency;
 use crate::storage::index::Body;
 use crate::storage::{ReplayError, Replica, Storage};
 
-/// What an entry means beyond the storage itself.
+/// What a replayed entry means for the node's other components.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Replayed {
     /// Nothing.
@@ -31,7 +31,7 @@ pub enum Replayed {
 /// A journal whose beginning was released has to have a checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error(
-    "the journal's oldest segments were released, and no complete and sound checkpoint is in \
+    "the journal's oldest segments were released, and no complete and valid checkpoint is in \
      those that are left; bring the node back as a new replica with an empty journal"
 )]
 pub struct NoCheckpoint;
@@ -88,8 +88,8 @@ impl Storage {
         self.replay.mode = if checkpoint { Mode::Waiting } else { Mode::Whole };
     }
 
-    /// Whether what was replayed so far rests on nothing that did not come: it began with the
-    /// journal's first entry, or a checkpoint has come since, complete and sound.
+    /// Whether what was replayed so far rests on nothing that did not come: it began with the journal's first entry, or
+    /// a checkpoint has come since, complete and valid.
     pub fn is_replay_founded(&self) -> bool {
         self.replay.mode == Mode::Whole
     }

@@ -1,4 +1,4 @@
-//! Writes checkpoints, reads them back, and gives up the segments that they make superfluous.
+//! Writes checkpoints, verifies them by reading them back, and releases the journal segments that they make obsolete.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -71,7 +71,7 @@ struct Reading {
     /// Its end; nothing is read before that is durable.
     end: Ticket,
     next: usize,
-    /// The read that is under way, and of how many parts from the next one on.
+    /// The read that is in flight, and of how many parts from the next one on.
     under_way: Option<(Ticket, usize)>,
 }
 
@@ -358,7 +358,7 @@ impl Storage {
         if let Some((part, fault)) = reading.fault(count, result) {
             let text = format!(
                 "part {part} of checkpoint {} can't be read back: {fault}; no space is given \
-                 back before a later checkpoint is sound",
+                 back before a later checkpoint is verified",
                 reading.number
             );
             cx.report(Level::Error, None, text);

@@ -1,5 +1,5 @@
-//! Turns a replica's log into the one that its session has chosen: the replica adopts the choice,
-//! copies the missing records, and joins when its log equals the choice.
+//! The replica's side of a view change: it adopts the log that the new session has chosen, truncates what differs,
+//! copies the missing records, and joins the session once the logs are equal.
 
 use super::{Decision, Hosted, Refusal};
 use crate::id::{Mark, Position, SessionId};

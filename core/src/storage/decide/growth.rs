@@ -1,5 +1,5 @@
-//! Extends the log of a replica that has joined its session: records, changes of the replica set,
-//! trims, repairs.
+//! The replica's side of normal operation, after it has joined a session: appends, membership changes, trims and
+//! repairs.
 
 use super::{Decision, Hosted, Refusal};
 use crate::id::{IdRange, Mark, SessionId, TransactionId};

@@ -1,13 +1,11 @@
-//! Packed runs: a few bytes for each, as there is a run for every entry of a log that is kept.
+//! Compressed in-memory storage for the run index, which has an entry for every retained run (batch of records).
 //!
-//! Runs are in blocks, and each is encoded as its difference from the one before it. Most often it
-//! begins where that one ends, has as many records and as many bytes, and lies somewhat later in
-//! the same segment. Then only its distance from that one is stored. A block is found by a binary
-//! search, and a run in it by going over the block. A run of one record takes 3 to 7 bytes this
-//! way, and 24 without it.
+//! Entries are grouped in blocks and delta-encoded. Usually a run starts at the id after the previous run, has the same
+//! record count and size, and lies a little later in the same segment. Then only the distance is stored. A lookup finds
+//! the block by binary search and scans it. The entry for a run of one record takes 3 to 7 bytes instead of 24.
 //!
-//! Invariants: first ids ascend; no block is empty; `last` is the last block's last run. Two that
-//! hold the same runs are equal, whatever their blocks are.
+//! Invariants: first ids ascend; no block is empty; `last` is the last block's last run. Equality compares the runs and
+//! ignores block boundaries.
 
 mod coding;
 

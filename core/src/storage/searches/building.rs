@@ -1,8 +1,8 @@
-//! Builds the indexes of replicas, and bounds the memory that all of them take.
+//! Builds the search indexes of a node's replicas, and bounds their total memory.
 //!
-//! One read is under way at a time, and the indexes that lack durable records take turns. An index stops at a
-//! record that can't be read, and goes on once that is repaired. Over the node's bound the largest indexes give up
-//! their oldest parts, so searches read those records one by one.
+//! One read is in flight at a time, and the indexes that are behind take turns. An index stops at an unreadable record
+//! and continues once it is repaired. Above the memory limit, the largest indexes evict their oldest parts, and
+//! searches have to scan those records.
 //!
 //! While other logs have foreground work (`scheduler.rs`), the result of a read is held for a while before it is
 //! indexed. That paces index building like searches.
@@ -289,7 +289,7 @@ impl Storage {
         }
         if !std::mem::replace(&mut self.searches.building.has_warned, true) {
             let text = format!(
-                "the indexes of locks and events have come to their {bound} bytes of memory: searches \
+                "the indexes of locks and events have reached their {bound} bytes of memory: searches \
                  now read the oldest transactions one by one; raise `storage.index_memory`, or trim"
             );
             cx.report(Level::Warning, None, text);

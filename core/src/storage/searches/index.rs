@@ -1,4 +1,4 @@
-//! The search index of one replica. It follows the replica's journal.
+//! The search index of one replica, which is updated as the replica's records become durable.
 
 use std::collections::VecDeque;
 

@@ -1,8 +1,8 @@
-//! Histories that were read lately, kept in memory. The next search for one reads only what was added since.
+//! An in-memory cache of recent query results (histories). A repeated search reads only the records added since.
 //!
-//! A history is kept if one page had all of it, from the log's start on. It belongs to the session that asked.
-//! Servers search only committed records, and those never change within a session, so nothing here has to be
-//! taken back. Over the bound, the histories go that nobody has asked for during one round over all of them.
+//! A result is cached if one page contained all of it from the log's start. It is valid only for the session that
+//! requested it. Servers search only committed records, which never change within a session, so no other invalidation
+//! is needed. Above the memory limit, entries are evicted by the second-chance (clock) algorithm.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,5 +1,5 @@
-//! The places of bundles and plain records within long bodies, so that a search reads one of them and not its
-//! whole run. A body without a layout is read whole.
+//! The offsets of bundles and plain records within large journal entries, so that a search can read one of them instead
+//! of the whole run. An entry without such a layout is read in full.
 
 use std::collections::VecDeque;
 
@@ -40,7 +40,7 @@ impl Layouts {
         self.bytes
     }
 
-    /// Notes the layout of a verified body, in place of that of a former copy.
+    /// Notes the layout of a verified body, in place of that of an earlier copy.
     pub(super) fn add(&mut self, run: StoredRun, body: &[u8]) {
         if run.place.length <= SHORT_BYTES || run.count == 1 {
             return;

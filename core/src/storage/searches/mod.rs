@@ -1,13 +1,13 @@
-//! Searches in the logs of this node's replicas.
+//! Executes searches by lock and event name on this node's replicas.
 //!
-//! A replica gets an index when a server first asks for one, so a log that nobody searches costs nothing. The
-//! index is in memory only and is a function of the log: it reads what is there (`building.rs`), and then follows
-//! what becomes durable (`index.rs`). It names candidates (`postings.rs`), which a page reads and compares
-//! (`page.rs`). Whole histories stay in memory for a while (`kept.rs`). Logs share the node's time for
-//! searches fairly, and appends go first (`scheduler.rs`).
+//! A replica builds its index when a server first requests it, so a log that is never searched costs nothing. The index
+//! exists only in memory: it is built from the stored log (`building.rs`), and updated as records become durable
+//! (`index.rs`). It yields candidates (`postings.rs`), which are read and matched against the query (`page.rs`).
+//! Complete results are cached (`kept.rs`). Logs share the node's search time fairly, and appends have priority
+//! (`scheduler.rs`).
 //!
-//! Invariant: a search is answered only by a replica that has joined the asking session, and has promised no
-//! other since. So what the replica lacks, the session's log lacks as well.
+//! Invariant: a replica serves a search only if it has joined the requesting session and promised no other since. So a
+//! record that the replica does not find is not in the session's log either.
 
 mod building;
 mod cost;

@@ -1,4 +1,4 @@
-//! One page of a search: which parts of the journal to read for it, and what matches in them.
+//! Computes one page of search results: plans the journal reads, and matches the records against the query.
 
 use std::time::Duration;
 
@@ -207,7 +207,7 @@ impl Stretch {
     fn matches(&self, search: &Search, bytes: &Bytes, found: &mut Matches) -> Result<(), String> {
         let before = found.len();
         self.compare(search, self.part.first, bytes, found).or_else(|fault| {
-            // Other records of these bytes may have rotted, and have been written again elsewhere.
+            // Other records of these bytes may be corrupt, and have been written again elsewhere.
             found.truncate(before);
             let contents = Contents::of(self.body.session, self.part, bytes);
             let run = contents.holding(self.ids).ok_or(fault)?;
@@ -226,7 +226,7 @@ impl Stretch {
         for record in parse(bytes) {
             let record = record.map_err(|error| error.to_string())?;
             if record.id() != next {
-                return Err(format!("{} stands where {next} belongs", record.id()));
+                return Err(format!("found record {} instead of {next}", record.id()));
             }
             if next >= self.ids.first && search.query.matches(&record, search.with_readers) {
                 let (head, body) = record.parts();

@@ -1,8 +1,8 @@
-//! The index of a replica's records by their locks and events.
+//! An inverted index from locks and event names (terms) to a replica's records.
 //!
 //! A *posting* is eight bytes: 32 bits of a term's hash, and a record's id within its part. A *part* has the sorted
-//! postings of consecutive records. Each run begins a part, and neighbours of like size are merged, up to a size
-//! that holds the node up for a millisecond. Many records share an event, so an event has one posting for each
+//! postings of consecutive records. Each run begins a part, and neighbours of similar size are merged, up to a size at
+//! which a merge blocks the node for a millisecond. Many records share an event, so an event has one posting for each
 //! *grain* of 64 ids: it says that the rest of the grain may have the event, too.
 //!
 //! ```text
@@ -10,8 +10,8 @@
 //!   ─ unknown ─│── part ──│─ part ─│─ part ─│─ unknown ─
 //! ```
 //!
-//! The index only names *candidates*, which are then read and compared. Every unknown record is a candidate. So
-//! a posting too many, or a part that was given up for its memory, costs time and changes no answer.
+//! The index only yields *candidates*, which are then read and matched against the query. Every record outside the
+//! indexed range is a candidate. So a spurious posting or an evicted part costs time but never changes a result.
 
 use std::collections::VecDeque;
 
@@ -103,7 +103,7 @@ impl Part {
         let (shift, mut own) = (next.first - self.first, self.postings.len());
         self.postings.reserve_exact(next.postings.len());
         self.postings.resize(own + next.postings.len(), 0);
-        // From the end, into the new room. Which side comes next can't be guessed, so nothing branches on it.
+        // From the end, into the new space. Which side comes next can't be guessed, so nothing branches on it.
         let (postings, mut other) = (&mut self.postings[..], next.postings.len());
         while own > 0 && other > 0 {
             let (ours, theirs) = (postings[own - 1], next.postings[other - 1] + shift);

@@ -1,4 +1,4 @@
-//! Helpers for tests and smaller simulations of replicas: a storage node over a journal in memory.
+//! Helpers for replica tests and simulations: a storage node with an in-memory journal.
 
 mod names;
 mod rig;

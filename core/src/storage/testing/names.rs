@@ -1,4 +1,4 @@
-//! Short names for the one partition of these tests: its replicas, sessions, records and requests.
+//! Shorthand constructors for the replicas, sessions, records and requests of the test partition.
 
 use bytes::{Bytes, BytesMut};
 

@@ -1,4 +1,4 @@
-//! The rig of these tests: a storage node, its journal in memory, and methods that move both.
+//! The storage test harness: a storage node, its in-memory journal, and methods that step both.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -171,7 +171,7 @@ impl Rig {
 
     /// Ends the oldest read with what the journal holds.
     pub(crate) fn finish_read(&mut self) -> Vec<StorageReply> {
-        let (ticket, places) = self.reads.pop_front().expect("a read is under way");
+        let (ticket, places) = self.reads.pop_front().expect("a read is in flight");
         let body = |place: &Place| {
             assert!(place.segment >= self.released, "nothing is read that was given up");
             let written = &self.journal[(place.offset / self.spacing) as usize];
@@ -201,7 +201,7 @@ impl Rig {
     }
 
     pub(crate) fn fail_read(&mut self, error: &str) -> Vec<StorageReply> {
-        let (ticket, _) = self.reads.pop_front().expect("a read is under way");
+        let (ticket, _) = self.reads.pop_front().expect("a read is in flight");
         let result = Err(error.to_owned());
         self.step(|storage, cx, replies| storage.on_read(cx, ticket, &result, replies))
     }
@@ -211,7 +211,7 @@ impl Rig {
         self.step(|storage, cx, _| storage.enroll(cx));
     }
 
-    /// The disk has no room for records, or has again.
+    /// The disk has no space for records, or has again.
     pub(crate) fn fill(&mut self, is_full: bool) -> Vec<StorageReply> {
         self.step(|storage, cx, replies| storage.on_space(cx, is_full, replies))
     }
@@ -258,7 +258,7 @@ impl Rig {
         self.step(|storage, cx, _| storage.discard(cx, is_gone));
     }
 
-    /// The record has these partitions elsewhere.
+    /// The cluster metadata places these partitions on other disks.
     pub(crate) fn compare_sets(
         &mut self,
         elsewhere: impl Fn(PartitionId) -> Option<(CreationId, SetChange)>,

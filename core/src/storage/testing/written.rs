@@ -1,4 +1,4 @@
-//! An entry that a node has written to its journal, and how it rots there.
+//! An entry of the in-memory test journal, with support for corrupting it.
 
 use bytes::{Bytes, BytesMut};
 
@@ -51,7 +51,7 @@ impl Written {
         let (_, TransactionId(mut first), _) = self.run().expect("a run of records");
         let mut offset = 0;
         let length = loop {
-            let (length, count) = said_extent(&self.sound[offset..]).expect("it is sound");
+            let (length, count) = said_extent(&self.sound[offset..]).expect("it is valid");
             if first + u64::from(count) > id {
                 break length;
             }

@@ -1,5 +1,5 @@
-//! Tests damage: it is found, told and repaired, and never served or voted with as if it were not
-//! there.
+//! Tests that corruption is detected, reported and repaired, and that a replica never serves corrupt records or hides
+//! them in its vote.
 
 use super::script::check;
 

@@ -1,4 +1,4 @@
-//! Tests replicas that nothing needs any more: those of deleted logs, and those that went elsewhere.
+//! Tests the removal of replicas whose log was deleted or that were moved to another disk.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Tests a full disk: it takes no records, and gives back whatever nothing needs.
+//! Tests that a node with a full disk refuses records and reclaims unused space.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Tests that records of old segments are written again where the journal takes too much space.
+//! Tests journal compaction: records of old segments are rewritten when the journal takes too much space.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Tests the effect of each broken rule on one replica.
+//! Tests the effect of each planted bug on one replica.
 
 use super::script::check_planted;
 use crate::planted::{Planted, PlantedBug};

@@ -1,4 +1,4 @@
-//! Tests random requests, syncs, rot and crashes against a naive model.
+//! Tests random requests, syncs, corruption and crashes against a naive model.
 //!
 //! After every step memory equals the model's fold of the whole journal; every answer is true of
 //! the model's fold of the durable part alone; no read ever gives a byte that was not written; and
@@ -379,7 +379,7 @@ impl Play {
         }
     }
 
-    /// Every record reads back as what its session wrote, once what is rotten is repaired.
+    /// Every record reads back as what its session wrote, once what is corrupt is repaired.
     fn check_reads(&mut self) {
         self.rig.restart();
         let chosen = ReplicaRequest::Adopt { chosen: self.log() };

@@ -1,4 +1,4 @@
-//! Tests that replay refuses journals that no storage node writes, whatever their checksums say.
+//! Tests that replay refuses inconsistent journals, even if their checksums are valid.
 
 use crate::coordinator::{Change, Revision};
 use crate::id::{Mark, Position, SessionId, SetVersion, TransactionId};

@@ -1,4 +1,5 @@
-//! Tests single requests: strangers, bad payloads, absurd ids, closed connections, and their cost.
+//! Tests single requests to a storage node: unknown replicas, bad payloads, out-of-range ids, closed connections, and
+//! the cost of a request.
 
 use bytes::Bytes;
 
@@ -48,7 +49,7 @@ fn bad_payloads_are_refused_and_reported() {
         (append(4, 2, Mark::NONE), rotten, "checksum"),
         (append(4, 3, Mark::NONE), run(1, 4, 2), "says 3 records and holds 2"),
         (append(4, 0, Mark::NONE), Bytes::new(), "says 0 records and holds 0"),
-        (append(4, 2, Mark::NONE), run(1, 5, 2), "holds record 5 where 4 belongs"),
+        (append(4, 2, Mark::NONE), run(1, 5, 2), "contains record 5 where 4 was expected"),
         (append(4, 2, Mark::NONE), run(1, 4, 2).slice(..100), "cut short"),
         (append(4, 1, Mark::NONE), Bytes::from_static(&[0xff; 80]), "cut short"),
     ];

@@ -1,4 +1,4 @@
-//! Tests the search for rot.
+//! Tests the scrub, the background scan for corruption.
 
 use std::time::Duration;
 

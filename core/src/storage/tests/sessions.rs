@@ -1,4 +1,4 @@
-//! Tests sessions by transcripts.
+//! Tests the replica's side of the replication protocol, using transcripts.
 
 use super::script::check;
 

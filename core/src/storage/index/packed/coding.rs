@@ -1,7 +1,7 @@
-//! Encodes a run as its difference from the one before it.
+//! Delta-encodes an entry of the run index against the previous entry.
 //!
-//! A byte names the values that are not as expected. Then come those values and the offset, each in
-//! as many bytes as it needs. These bytes never leave memory.
+//! A flag byte marks the fields that differ from their predicted values. Those fields and the offset follow as varints.
+//! The encoding is used only in memory.
 
 use super::StoredRun;
 use crate::codec::varint;
