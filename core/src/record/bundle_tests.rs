@@ -224,7 +224,7 @@ fn what_a_bundle_cannot_hold_is_refused_by_its_reason() {
         (1, 5, &[0, 0, 0], "says 1 records and holds 2"),
         (2, 5, &[0, 0], "cut short"),
         (1, 5, &[0, 9, 0], "cut short: 1 bytes of 9"),
-        (1, 5, &[16, 1, 1, 1, 8, 0, 0, 0, 0, 0, 0, 0, 0], "names 3 locks"),
+        (1, 5, &[16, 1, 1, 1, 8, 0, 0, 0, 0, 0, 0, 0, 0], "too short for the 3 locks"),
         (1, 5, &[32, 2, 0, 0], "labels"),
         (1, 5, &[4, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0], "cut short"),
     ];
