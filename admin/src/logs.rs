@@ -1,10 +1,10 @@
-//! The logs of a cluster with their settings.
+//! Lists a cluster's logs with their settings.
 
 use serde::Serialize;
 use waltz_client::{Client, Log, LogId, LogSettings};
 use waltz_core::cluster::{Cluster, DEFAULT_LOG};
 
-/// A log, for programs.
+/// A log and its settings, as JSON.
 #[derive(Debug, Serialize)]
 pub struct LogLine<'a> {
     log: &'a str,

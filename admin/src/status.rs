@@ -1,4 +1,4 @@
-//! The state of a cluster in plain values, put together from what its nodes say.
+//! The serializable cluster status that `waltz status` and the HTTP interface report, built from a survey of the nodes.
 
 use serde::Serialize;
 use waltz_client::tools::survey::{Survey, consumer_lags};
@@ -35,7 +35,7 @@ pub struct NodeLine {
     pub protocol: Option<u16>,
     /// The version of its program; `None` when it did not answer, or is of a release that does not tell.
     pub release: Option<String>,
-    /// What it does for the cluster's record: `keeps`, `joins`, `leaves` or `no`; `None` when no node tells.
+    /// The node's part in the metadata quorum: `keeps` (a voter), `joins`, `leaves` or `no`; `None` if unknown.
     pub record: Option<&'static str>,
 }
 
@@ -74,7 +74,7 @@ pub struct PartitionLine {
     pub consumers: Vec<ConsumerLine>,
 }
 
-/// A replica by its name.
+/// A member of a replica set, identified by node and disk.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct MemberLine {
     /// Its node.

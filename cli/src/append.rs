@@ -1,8 +1,7 @@
-//! `waltz append`
+//! `waltz append`: appends one transaction, or one per line of standard input.
 //!
-//! Each record gets its answer on standard output, in order. When that is closed, appending goes
-//! on: the exit status tells whether everything is committed, and standard error names the records
-//! that are not.
+//! Results are printed to standard output in input order. Appending continues if standard output is closed: the exit
+//! status shows whether everything was committed, and standard error lists the lines that were not.
 
 mod lines;
 mod tally;
@@ -38,7 +37,7 @@ use waltz_client::{
 use waltz_core::limits::Limits;
 use waltz_core::record::{HEADER_BYTES, RecordError};
 
-/// Lines of standard input that are under way at once.
+/// Lines of standard input that are in flight at once.
 const PIPELINE: usize = 1024;
 
 /// Silence after which it is said that the cluster is waited for.
@@ -46,13 +45,12 @@ const QUIET: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("input").required(true).multiple(false))]
-#[command(after_help = "\
-Examples:
+#[command(after_help = "Examples:
   waltz append --partition 0 --data 'order 17'
   waltz append --partition 0 --write-lock account:7 --at 0 --data 'deposit 100'
   waltz append --partition 0 - < lines.txt
 
-Exits with 3 if a lock refuses the transaction.")]
+Exits with 3 on a lock conflict.")]
 pub struct AppendArgs {
     #[command(flatten)]
     server: ServerArgs,
@@ -69,7 +67,7 @@ pub struct AppendArgs {
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     event: String,
 
-    /// A text beside the data, such as `traceparent=00-…`
+    /// A label to attach to the transaction, such as `traceparent=00-…`
     #[arg(long, value_name = "NAME=TEXT", value_parser = parse_label)]
     label: Vec<(String, String)>,
 
@@ -82,12 +80,12 @@ pub struct AppendArgs {
     #[arg(long, value_name = "LOCK")]
     read_lock: Vec<LockName>,
 
-    /// Change this lock, whether it was changed after --at or not
+    /// Change this lock without checking it for conflicts
     #[arg(long, value_name = "LOCK")]
     append_lock: Vec<LockName>,
 
-    /// The last transaction that was known when this one was computed: an id, `none`, or with the id of
-    /// its log as in 17@00000000000000c5 [default: the newest]
+    /// The last transaction seen when this one was computed: an id, `none`, or ID@LOG_ID as in 17@00000000000000c5
+    /// [default: the newest]
     #[arg(long, value_name = "HWM")]
     at: Option<LogMark>,
 
@@ -106,16 +104,16 @@ pub struct AppendArgs {
     /// A byte order mark at the start of the input is not data. Input in UTF-16 needs one, and is
     /// appended as UTF-8.
     ///
-    /// Many lines are under way at once, and their answers come in order. A refused line does not
+    /// Many lines are in flight at once, and results are printed in order. A refused line does not
     /// hold up the next ones. If the cluster does not answer within --timeout, no more lines are
     /// read.
     ///
     /// The exit status is 0 only if every line is committed. Otherwise standard error names the
-    /// first line that is not, and says what became of the others.
+    /// first line that is not, and summarizes the others.
     #[arg(value_name = "-", value_parser = ["-"], group = "input", verbatim_doc_comment)]
     lines: Option<String>,
 
-    /// The largest record to send, in bytes with its header and locks
+    /// Maximum record size in bytes, including header and locks
     #[arg(long, value_name = "BYTES", default_value_t = Limits::WIDEST.record)]
     max_record: u32,
 }
@@ -214,7 +212,7 @@ struct Appender {
     unanswered: Option<String>,
 }
 
-/// An append under way, or one that is too long to be sent.
+/// An append in flight, or one that is too long to be sent.
 enum Sent {
     Append(Append),
     Refused(AppendError),
@@ -308,7 +306,7 @@ impl Appender {
         ));
     }
 
-    /// Ends what is under way: what was not sent never will be, the rest is in doubt.
+    /// Ends what is in flight: what was not sent never will be, the rest is in doubt.
     async fn give_up(&mut self) {
         self.note_silence().await;
         self.client.clone().close().await;
@@ -418,7 +416,7 @@ impl Appender {
     fn write(&mut self, write: impl FnOnce(&mut Output, bool) -> std::io::Result<()>) {
         let Some(output) = &mut self.output else { return };
         if let Err(error) = write(output, self.args.server.json) {
-            complain(format_args!("answers can't be written any more, appending goes on: {error}"));
+            complain(format_args!("could not print results; appending continues: {error}"));
             self.output = None;
             self.exit = Exit::Failure;
         }

@@ -1,4 +1,4 @@
-//! `waltz consumer`
+//! `waltz consumer`: lists, sets and removes registered consumers, whose positions hold back retention.
 
 use std::collections::BTreeSet;
 
@@ -75,8 +75,7 @@ pub struct SetArgs {
     #[command(flatten)]
     name: NameArgs,
 
-    /// The last transaction that it has applied: an id, `none`, or with the id of its log as in
-    /// 17@00000000000000c5
+    /// The last transaction that the consumer has applied: an id, `none`, or ID@LOG_ID as in 17@00000000000000c5
     #[arg(long, value_name = "HWM")]
     applied: LogMark,
 
@@ -86,12 +85,13 @@ pub struct SetArgs {
 }
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-An archive that `waltz archive follow` has registered is given up by its name, `archive` unless it has
-another one. Stop that command first.
+#[command(
+    after_help = "To unregister an archive of `waltz archive follow`, stop that command and \
+remove its consumer, which is named `archive` by default.
 
 Example:
-  waltz consumer remove --partition all --name archive")]
+  waltz consumer remove --partition all --name archive"
+)]
 pub struct RemoveArgs {
     #[command(flatten)]
     server: ServerArgs,
@@ -204,7 +204,7 @@ async fn set(client: &Client, args: &SetArgs) -> anyhow::Result<()> {
         Ok(()) if was == Some(*mark) => (*mark, None),
         Err(OperateError::Refused(OperatorRefusal::ConsumerAt { applied, log })) => (applied, log),
         Err(OperateError::TooOld { .. }) if !back && of.is_none() => {
-            // A server of a former release takes any mark, and never goes back.
+            // Older servers accept any mark, and never move a consumer back.
             return Ok(client.advance_consumer(PartitionId(*partition), name, *mark).await?);
         }
         result => return Ok(result?),

@@ -1,4 +1,4 @@
-//! `waltz feed`
+//! `waltz feed`: prints the committed transactions of one or all partitions, and optionally follows new ones.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -34,26 +34,25 @@ pub struct FeedArgs {
     #[arg(long, value_name = "P", required_unless_present = "all")]
     partition: Option<u32>,
 
-    /// Read all partitions, which take turns. The last line has the marks to go on from
+    /// Read all partitions, interleaved. The last line contains the marks to resume from
     #[arg(long, conflicts_with_all = ["partition", "last"])]
     all: bool,
 
-    /// Go on from the marks that another `--all` has ended with
+    /// Resume from the marks that an earlier `--all` printed
     #[arg(long, value_name = "JSON", value_parser = parse_marks, requires = "all",
         conflicts_with_all = ["after", "since"])]
     marks: Option<Marks>,
 
-    /// Begin after this transaction: an id, `none` for the beginning, or `end` for what is committed from
-    /// now on. With the id of its log, as in 17@00000000000000c5, no other log is read
+    /// Start after this transaction: an id, `none` for the beginning, or `end` for new transactions only. With
+    /// ID@LOG_ID, as in 17@00000000000000c5, fail if the mark belongs to another log
     #[arg(long, value_name = "HWM", value_parser = parse_start, default_value = "none")]
     after: FeedStart,
 
-    /// Begin with transactions committed since then: `2026-12-31T23:59:59Z`, or how long ago, such
-    /// as `90min` or `7days`
+    /// Start at this commit time: `2026-12-31T23:59:59Z`, or a time ago such as `90min` or `7days`
     #[arg(long, value_name = "TIME", value_parser = parse_moment, conflicts_with = "after")]
     since: Option<SystemTime>,
 
-    /// Begin with the last N transactions
+    /// Start with the last N transactions
     #[arg(long, value_name = "N", conflicts_with_all = ["after", "since", "count"])]
     last: Option<usize>,
 
@@ -73,7 +72,7 @@ pub struct FeedArgs {
     #[arg(long)]
     data: bool,
 
-    /// Wait for further transactions, until stopped
+    /// Keep waiting for new transactions until stopped
     #[arg(long)]
     follow: bool,
 
@@ -107,7 +106,7 @@ fn parse_marks(text: &str) -> Result<Marks, String> {
         None => line,
     });
     marks.and_then(serde_json::from_value).map_err(|error| {
-        format!("{error}; write what `waltz feed --all` has ended with, between single quotes")
+        format!("{error}; pass the marks that `waltz feed --all` printed last, in single quotes")
     })
 }
 
@@ -197,7 +196,9 @@ async fn all(client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
             Marks::default()
         }
         (None, None, Start::After(_)) => {
-            bail!("an id says nothing of all partitions; say --marks, --since, or --after end")
+            bail!(
+                "a transaction id applies to one partition only; with --all use --marks, --since, or --after end"
+            )
         }
     };
     let mut feed = Reader::All(Box::new(client.feed_all(marks, printer.args.options())));
@@ -287,7 +288,7 @@ impl FeedArgs {
     ) -> Result<Vec<Transaction>, FeedError> {
         if let Some(query) = self.query().filter(|_| self.header.is_empty()) {
             let last = HistoryOptions::new().with_readers().upto(end).newest_first();
-            // It fails where the log was trimmed, and on nodes of a former release.
+            // It fails where the log was trimmed, and on nodes of an older version.
             if let Ok(last) = client.history_with(partition, &query, last.limit(count as u64)).await
             {
                 return Ok(last.transactions.into_iter().rev().collect());

@@ -1,4 +1,4 @@
-//! Reads one partition's log, from some place to what is committed now.
+//! Reads one partition from a mark to its current committed end, for backups.
 
 use std::time::Duration;
 

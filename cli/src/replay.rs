@@ -1,4 +1,4 @@
-//! `waltz replay`
+//! `waltz replay`: replays a flight recording, and compares the node's effects and state with the recorded ones.
 
 mod page;
 
@@ -21,15 +21,14 @@ use waltz_trace_viewer::read_recording;
 use self::page::Picture;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Exits with 0 if everything went as recorded, even a panic; with 4 if not; and with 1 if the file
-can't be replayed.")]
+#[command(after_help = "Exits with 0 if the replay matches the recording, even if both end in a \
+panic; with 4 if it differs; and with 1 if the file can't be replayed.")]
 pub struct ReplayArgs {
     /// A file that `waltz serve --flight-recorder` wrote
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Print from this input on
+    /// Start printing at this input
     #[arg(long, value_name = "N", default_value_t = 0)]
     from: u64,
 
@@ -37,11 +36,11 @@ pub struct ReplayArgs {
     #[arg(long, value_name = "N", default_value_t = u64::MAX, hide_default_value = true)]
     to: u64,
 
-    /// Print JSON, one value a line
+    /// Print JSON, one value per line
     #[arg(long)]
     json: bool,
 
-    /// Write a page for browsers to this file instead of printing
+    /// Write an HTML trace viewer to this file instead of printing
     #[arg(long, value_name = "OUT", conflicts_with = "json")]
     html: Option<PathBuf>,
 }
@@ -171,7 +170,7 @@ pub fn run(args: ReplayArgs) -> anyhow::Result<Exit> {
     }
     if let (Some(picture), Some(path)) = (picture, &args.html) {
         picture.write(path, &args.file)?;
-        output.line(format_args!("the run is in {}: open it in a browser", path.display()))?;
+        output.line(format_args!("wrote the trace to {}: open it in a browser", path.display()))?;
     }
     match args.json {
         true => output.json(&tally.line())?,
@@ -259,7 +258,7 @@ fn draw(args: &ReplayArgs, outcome: &Outcome, replay: &Replay, picture: &mut Pic
 fn panic_text(reason: &(dyn Any + Send)) -> String {
     let text = reason.downcast_ref::<&str>().copied();
     text.or_else(|| reason.downcast_ref::<String>().map(String::as_str))
-        .unwrap_or("a panic without words")
+        .unwrap_or("a panic without a message")
         .to_owned()
 }
 

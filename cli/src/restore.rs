@@ -1,4 +1,5 @@
-//! `waltz restore`: copies an archive into a new cluster, once or all the time.
+//! `waltz restore`: point-in-time restore of a cluster or one log from an archive. It also runs a standby cluster
+//! (`--follow`) and promotes it (`--take-over`).
 
 use std::io::IsTerminal;
 use std::time::{Duration, SystemTime};
@@ -24,43 +25,41 @@ use waltz_core::text::duration::parse_duration;
 use crate::progress::{bar_of, shown_in};
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Start the new cluster's nodes first, empty and with --partitions 1. The cluster takes no appends \
-until the command has ended. Run it again if it was interrupted.
+#[command(after_help = "Start the new cluster's nodes first, empty and with --partitions 1. The \
+cluster refuses appends until the command finishes. Run it again if it was interrupted.
 
-With --log NAME, only that log is restored, into a cluster that runs. A deleted log comes back with \
+With --log NAME, only that log is restored, into a running cluster. A deleted log comes back with \
 all of its transactions.")]
 pub struct RestoreArgs {
     #[command(flatten)]
     server: ServerArgs,
 
-    /// An archive that nodes have written, or the folder of a backup: a directory, or
-    /// s3://BUCKET/FOLDER with its settings in the variables AWS_*
+    /// An archive that nodes have written, or the folder of a backup: a directory, or s3://BUCKET/FOLDER (configured by
+    /// the AWS_* variables)
     #[arg(value_name = "URL", required_unless_present = "without_archive")]
     url: Option<String>,
 
-    /// The moment: in UTC, with an offset, or as a time ago [default: the newest one that the archive has whole]
+    /// The point in time to restore: in UTC, with an offset, or as a time ago [default: the newest restore point]
     #[arg(long, value_name = "TIME", value_parser = parse_moment, group = "how")]
     at: Option<SystemTime>,
 
-    /// Take each partition as far as the archive has it, although they are not of one moment then
+    /// Restore all archived transactions, even if partitions then end at different times
     #[arg(long, group = "how")]
     everything: bool,
 
-    /// Go on copying what the archive gets; the cluster can be read, and takes no appends
+    /// Run as a read-only standby that continuously copies from the archive
     #[arg(long, group = "how", conflicts_with = "log")]
     pub follow: bool,
 
-    /// How often --follow looks for a newer moment
+    /// How often --follow checks for a new restore point
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration, requires = "follow")]
     every: Duration,
 
-    /// Copy the newest moment, tell the original cluster by the archive that it is replaced, and take
-    /// appends
+    /// Copy the newest restore point, mark the original cluster as replaced in the archive, and start accepting appends
     #[arg(long, group = "how", conflicts_with = "log")]
     take_over: bool,
 
-    /// Take over with what is copied by now, as the archive can't be reached. Nobody tells the original
+    /// Take over with the data copied so far, if the archive is unreachable. The original cluster is not notified
     #[arg(long, requires = "take_over")]
     without_archive: bool,
 
@@ -72,13 +71,13 @@ pub struct RestoreArgs {
     /// How long --stop-original waits for the archive
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration, requires = "stop_original")]
     archive_timeout: Duration,
-    /// Don't ask for confirmation, as --take-over does at a terminal
+    /// Don't ask for confirmation of --take-over
     #[arg(long)]
     yes: bool,
-    /// Give the log that --log restores this name
+    /// Restore the log selected by --log under this name
     #[arg(long = "as", value_name = "NAME", requires = "log")]
     new_name: Option<String>,
-    /// Go on where the archive lacks transactions: a partition then begins behind them, or ends before
+    /// Continue if the archive has gaps: a partition then starts after a gap or ends before it
     #[arg(long)]
     accept_gap: bool,
 }
@@ -107,11 +106,11 @@ pub fn confirm(args: &RestoreArgs) -> anyhow::Result<()> {
     }
     ask_at_terminal(match (args.without_archive, args.stop_original.is_empty()) {
         (true, _) => {
-            "This cluster stops following and takes appends. The original is not told. Take over?"
+            "This cluster stops following and accepts appends. The original is not notified. Take over?"
         }
         (false, true) => {
-            "This stops the original's archiving. If it still runs, it goes on taking appends that this \
-             cluster never gets. For a drill, leave --take-over out. Take over?"
+            "This stops the original's archiving. If it still runs, it continues to accept appends \
+             that this cluster never gets. For a drill, leave --take-over out. Take over?"
         }
         (false, false) => "The original refuses all appends from now on. Take over?",
     })
@@ -173,7 +172,7 @@ async fn follow(
             round => round.map(drop),
         };
         if let Err(error) = told {
-            tracing::error!("{}; it is tried again", explain(&error));
+            tracing::error!("{}; retrying", explain(&error));
         }
         sleep(args.every).await;
     }

@@ -1,4 +1,4 @@
-//! Rows of transactions, as text and as JSON.
+//! Formats a transaction as a text row or as JSON, for `waltz feed` and `waltz disk records`.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Ends commands cleanly on SIGINT and SIGTERM.
+//! Stops commands cleanly on SIGINT and SIGTERM.
 
 use anyhow::Context;
 use tokio::signal::unix::{SignalKind, signal};

@@ -1,4 +1,4 @@
-//! `waltz status`
+//! `waltz status`: prints the cluster's nodes, partitions, replicas and consumers.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ pub async fn run(args: StatusArgs) -> anyhow::Result<Exit> {
     let mut status = ClusterStatus::of(&survey);
     date_consumers(&client, &survey.view, &mut status.partitions).await?;
     status.cluster = client.cluster_key().map(|key| key.to_string());
-    // Former releases don't tell, and are no copies.
+    // Older versions don't report this, and can't be copies.
     if let Some(archive) = client.lineages(Some(PartitionId(0))).await.unwrap_or_default().source {
         tracing::warn!("the cluster is a copy of archive {archive}, and takes no appends yet");
     }
@@ -49,7 +49,7 @@ fn warn_of_silence(status: &ClusterStatus, names: &LogNames) {
     let silent: BTreeSet<_> = silent.map(|line| PartitionId(line.partition)).collect();
     if !silent.is_empty() {
         tracing::warn!(
-            "no server answers for partitions {}: how far they are is not known",
+            "no server answers for partitions {}: their state is unknown",
             names.ranges(&silent)
         );
     }
@@ -60,7 +60,7 @@ fn print_tables(status: &ClusterStatus, output: &mut Output) -> std::io::Result<
         output.line(format_args!("cluster {cluster}"))?;
         output.line("")?;
     }
-    let mut nodes = Table::new("node, address, live, coordinator, protocol, release, record");
+    let mut nodes = Table::new("node, address, live, coordinator, protocol, release, metadata");
     for node in &status.nodes {
         let coordinator = match node.coordinator {
             Some(true) => "reached",

@@ -1,4 +1,4 @@
-//! `waltz token`: makes a token.
+//! `waltz token`: generates an access token, and the line with its hash for the nodes' token file.
 
 use clap::Args;
 use serde::Serialize;
@@ -13,7 +13,7 @@ pub struct TokenArgs {
     #[arg(value_name = "ROLE", value_parser = client_role)]
     role: Role,
 
-    /// Limit the token to these logs: a name, or how several names begin, such as payments.*
+    /// Limit the token to these logs: a name, or a prefix such as payments.*
     #[arg(long = "log", value_name = "LOGS")]
     logs: Option<LogPattern>,
 
@@ -33,7 +33,9 @@ pub fn run(args: &TokenArgs) -> anyhow::Result<Exit> {
     let hash = TokenHash::of(&token);
     let line = match &args.logs {
         Some(logs) if args.role == Role::Admin => {
-            anyhow::bail!("an admin is one of the whole cluster, not only of {logs}")
+            anyhow::bail!(
+                "the admin role applies to the whole cluster and can't be limited to {logs}"
+            )
         }
         Some(logs) => format!("{} {logs} {hash}", args.role),
         None => format!("{} {hash}", args.role),
@@ -43,7 +45,7 @@ pub fn run(args: &TokenArgs) -> anyhow::Result<Exit> {
         output.json(&Printed { token, line })?;
     } else {
         output.line(format_args!("for the client's --token-file: {token}"))?;
-        output.line(format_args!("for the nodes' file of tokens: {line}"))?;
+        output.line(format_args!("for the nodes' token file: {line}"))?;
     }
     output.flush()?;
     Ok(Exit::Success)
@@ -51,7 +53,7 @@ pub fn run(args: &TokenArgs) -> anyhow::Result<Exit> {
 
 fn client_role(text: &str) -> Result<Role, String> {
     match text.parse()? {
-        Role::Node => Err("nodes are known by their certificates, not by tokens".to_owned()),
+        Role::Node => Err("nodes authenticate with certificates, not with tokens".to_owned()),
         role => Ok(role),
     }
 }

@@ -1,13 +1,12 @@
-//! Measures how many appends a node takes from a load that costs the client next to nothing: messages that
-//! were made beforehand, over bare sockets, one for each partition. Answers are counted and thrown away.
+//! Measures a node's append throughput with minimal client overhead: it sends pre-encoded messages over one raw socket
+//! per partition, and only counts the responses.
 //!
 //! ```text
 //! waltz serve --partitions 16 --shards 2
 //! cargo run --release -p waltz-server --example append_rate -- 127.0.0.1:7400
 //! ```
 //!
-//! More words say how many records each partition gets, of how many bytes, and how many locks each of them
-//! checks and changes.
+//! Optional arguments set the records per partition, their size in bytes, and the write locks per record.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};

@@ -1,4 +1,4 @@
-//! Accepts HTTP connections: so many at once, with TLS or without.
+//! Accepts HTTP connections up to a limit, with optional TLS.
 
 use std::io;
 use std::net::SocketAddr;
@@ -76,7 +76,7 @@ async fn welcome(
         let (tls, let_in) = (tls.clone(), let_in.clone());
         tokio::spawn(async move {
             if let Some(stream) = greet(stream, tls, from).await {
-                // A door that is gone lets nobody in.
+                // Sending fails only if the listener was dropped.
                 let _ = let_in.send((Placed::new(stream, place, silence), from)).await;
             }
         });
@@ -89,7 +89,7 @@ async fn greet(stream: TcpStream, tls: Option<Tls>, from: SocketAddr) -> Option<
         Some(tls) => match timeout(HANDSHAKE, tls.accept(stream)).await {
             Ok(Ok(secured)) => Box::new(secured),
             Ok(Err(reason)) => {
-                tracing::debug!("{from} can't be answered over HTTP: {reason}");
+                tracing::debug!("TLS handshake with HTTP client {from} failed: {reason}");
                 return None;
             }
             Err(_) => return None,
@@ -123,7 +123,7 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_secs(60);
 
-    /// A door with one place.
+    /// A listener with one connection permit.
     async fn door() -> HttpListener {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         HttpListener::open(listener, 1, Duration::from_secs(2), None).unwrap()

@@ -1,4 +1,4 @@
-//! The `waltz` program's entry.
+//! The entry point of the `waltz` program.
 
 use std::process::ExitCode;
 

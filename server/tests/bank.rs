@@ -1,4 +1,4 @@
-//! Tests the program's main job once. `e2e-tests/` has all other tests of the program.
+//! Smoke test: runs the bank demo while it kills nodes. The program's other tests are in `e2e-tests/`.
 
 use std::process::Command;
 

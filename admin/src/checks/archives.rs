@@ -1,4 +1,4 @@
-//! Checks that the archives which logs are kept for get their transactions.
+//! Checks that archiving keeps up, and that an archive belongs to this cluster.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! Checks that a cluster is as it must be, on a survey of it.
+//! Health and consistency checks over a survey of the nodes, for `waltz admin cluster verify` and the console.
 //!
-//! A check fails when something is wrong, and warns of states that may be intended: a move that is
-//! under way, a node that is down and keeps nothing. A survey is no snapshot: a change while nodes
-//! are asked can show as a difference that the next survey does not find.
+//! A check fails when something is wrong, and warns about states that may be intended, such as a replica move in
+//! progress or a stopped node without replicas. A survey is not an atomic snapshot, so a concurrent change can show up
+//! as a temporary inconsistency.
 
 mod archives;
 mod nodes;
@@ -15,7 +15,7 @@ pub use records::Inspections;
 use serde::Serialize;
 use waltz_client::tools::survey::Survey;
 
-/// How a check ended; the worse the greater.
+/// The result of a check, ordered by severity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
@@ -37,7 +37,7 @@ impl std::fmt::Display for Outcome {
     }
 }
 
-/// One thing that was checked.
+/// A named check with its result and findings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Check {
     /// What holds when it passes.

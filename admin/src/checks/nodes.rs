@@ -1,4 +1,4 @@
-//! Checks nodes: they answer, reach the coordinator, and know the same cluster.
+//! Checks that all nodes respond, reach the coordinator, and agree on the cluster metadata.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ pub(super) fn answer(survey: &Survey) -> Check {
             (false, _) if keeping.contains(&node.node) => {
                 let rest = match has_stand_in(survey, node.node) {
                     true => "",
-                    false => ", and no other storage node is up that could take their place",
+                    false => ", and no other storage node is up that could replace them",
                 };
                 check.fail(format!("node {number} is down and has replicas{rest}"));
             }
@@ -59,7 +59,7 @@ pub(super) fn agreement(survey: &Survey) -> Check {
         let (node, seen) = (status.node.0, &status.cluster);
         if seen.partitions.len() != view.partitions.len() {
             check.fail(format!(
-                "node {node} knows {} partitions, the node that was reached {}",
+                "node {node} knows {} partitions, but the node contacted first knows {}",
                 seen.partitions.len(),
                 view.partitions.len()
             ));
@@ -68,8 +68,8 @@ pub(super) fn agreement(survey: &Survey) -> Check {
         let pairs = seen.partitions.iter().zip(&view.partitions);
         for (one, other) in pairs.filter(|(one, other)| one != other) {
             check.fail(format!(
-                "partition {}: node {node} knows generation {} and set {}, the node that was reached {} \
-                 and {}",
+                "partition {}: node {node} knows generation {} and set {}, but the node contacted \
+                 first knows {} and {}",
                 survey.names.partition(other.partition),
                 one.generation.0,
                 one.version,
@@ -79,7 +79,7 @@ pub(super) fn agreement(survey: &Survey) -> Check {
         }
         if seen.nodes != view.nodes {
             check.fail(format!(
-                "node {node} knows other nodes, disks or leases than the node that was reached"
+                "node {node} and the node contacted first disagree about nodes, disks or leases"
             ));
         }
     }

@@ -1,4 +1,4 @@
-//! Checks partitions: they have owners, are open, and have the replica sets that are recorded.
+//! Checks that each partition has a server, is open, and uses the replica set in the cluster metadata.
 
 use waltz_client::tools::survey::Survey;
 
@@ -8,7 +8,9 @@ use super::Check;
 pub(super) fn made(survey: &Survey) -> Check {
     let mut check = Check::new("cluster is made");
     if survey.view.partitions.is_empty() {
-        check.fail("there are no partitions; the cluster waits for its storage nodes".to_owned());
+        check.fail(
+            "there are no partitions; the cluster is waiting for its storage nodes".to_owned(),
+        );
     }
     check
 }
@@ -68,11 +70,13 @@ pub(super) fn sets(survey: &Survey) -> Check {
             && status.members.0.iter().all(|member| view.replicas.contains(*member));
         if known > recorded {
             check.warn(format!(
-                "partition {partition}: its server has replica set {known}, and {recorded} is recorded"
+                "partition {partition}: its server has replica set {known}, but the cluster \
+                 metadata still has {recorded}"
             ));
         } else if known < recorded || !is_same {
             check.fail(format!(
-                "partition {partition}: its server has replica set {known}, which is not the recorded {recorded}"
+                "partition {partition}: its server has replica set {known}, which differs from \
+                 {recorded} in the cluster metadata"
             ));
         }
     }

@@ -1,4 +1,5 @@
-//! Checks what nodes report of their disks and of the cluster's record, beside what servers say.
+//! Checks each node's own report of its disk and of the cluster metadata: partition counts, journal integrity, stored
+//! replicas, their placement and the replication factor.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +38,7 @@ pub(super) fn figures(view: &ClusterView, inspections: &Inspections) -> Check {
     for inspection in answered(inspections) {
         let node = inspection.node.0;
         match inspection.cluster {
-            None => check.fail(format!("node {node} knows no cluster")),
+            None => check.fail(format!("node {node} has no cluster metadata")),
             Some(cluster) if cluster.partitions as usize != partitions => {
                 check.fail(format!(
                     "node {node} knows of {} partitions, and there are {}",
@@ -82,7 +83,7 @@ pub(super) fn replicas(survey: &Survey, inspections: &Inspections) -> Check {
             }
         }
         if creations.len() > 1 {
-            check.fail(format!("partition {partition}: its replicas are not of one log"));
+            check.fail(format!("partition {partition}: its replicas belong to different logs"));
         }
     }
     check
@@ -137,8 +138,9 @@ pub(super) fn enough(survey: &Survey, inspections: &Inspections) -> Check {
     let usual = USUAL_REPLICAS as usize;
     for (replicas, partitions) in few.range(..usual).filter(|_| nodes >= usual) {
         check.warn(format!(
-            "partitions {}: of {replicas} replicas, none may be lost, and there are {nodes} nodes for more; \
-             `waltz admin partition assign` makes them with --auto --replicas {usual}",
+            "partitions {}: {replicas} replicas tolerate no failure, and {nodes} nodes are \
+             available; add replicas with `waltz admin partition assign` and --auto --replicas \
+             {usual}",
             survey.names.ranges(partitions)
         ));
     }

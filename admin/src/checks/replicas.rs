@@ -1,5 +1,4 @@
-//! Checks replicas: a quorum and then all of them have joined, on the disks they were on, whole and
-//! near.
+//! Checks replicas as their servers see them: quorum, membership, replaced disks, corruption, lag and protocol version.
 
 use waltz_client::tools::survey::Survey;
 use waltz_client::{PartitionStatus, ReplicaStatus};
@@ -55,13 +54,13 @@ pub(super) fn disks(survey: &Survey) -> Check {
         let (partition, node) = (survey.names.partition(status.partition), replica.node.0);
         if replica.wiped {
             check.fail(format!(
-                "partition {partition}: node {node} has come back with another disk, and its replica is \
-                 not made anew yet"
+                "partition {partition}: node {node} has come back with another disk, and its \
+                 replica is not rebuilt yet"
             ));
         }
         if replica.state.starts_with("suspect") {
             check.fail(format!(
-                "partition {partition}: node {node} may have lost what it acknowledged; replace it"
+                "partition {partition}: node {node} may have lost acknowledged writes; replace it"
             ));
         }
     }

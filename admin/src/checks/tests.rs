@@ -1,5 +1,4 @@
-//! Tests the checks on a cluster of three nodes: first everything is right, then one thing after
-//! the other is wrong.
+//! Tests the checks on a healthy three-node cluster, and then with one fault at a time.
 
 use std::collections::BTreeSet;
 
@@ -228,7 +227,7 @@ fn a_node_that_is_down_matters_by_what_it_keeps() {
         check(&survey, &inspections(), 50).remove(0).found.remove(0)
     };
     assert_eq!(said(&[3]), "node 3 is down and has replicas");
-    assert!(said(&[3, 4]).ends_with("no other storage node is up that could take their place"));
+    assert!(said(&[3, 4]).ends_with("no other storage node is up that could replace them"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Connects commands, the demo and the benchmarks to a cluster, as the command line asks for it.
+//! The connection and credential flags of commands, demos and benchmarks, and the client built from them.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -56,16 +56,16 @@ pub struct ServerArgs {
     #[arg(long, value_name = "NAME")]
     pub log: Option<String>,
 
-    /// What to show to nodes.
+    /// TLS files and token.
     #[command(flatten)]
     pub credentials: CredentialArgs,
 
-    /// How long to wait for an answer. Unless this is set, commands that show or operate a cluster
-    /// give up after 3s if no node is reached, or after 9s where they look a name up
+    /// How long to wait for a response. By default, status and admin commands give up after 3s if they reach no node,
+    /// or after 9s if they have to resolve a host name
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
     pub timeout: Duration,
 
-    /// Print JSON, one value a line
+    /// Print JSON, one value per line
     #[arg(long)]
     pub json: bool,
 }
@@ -140,10 +140,10 @@ impl ServerArgs {
     }
 }
 
-/// What a client shows to nodes, and wants to be shown.
+/// The flags for TLS and token authentication.
 #[derive(Debug, Clone, Args)]
 pub struct CredentialArgs {
-    /// Use TLS, and check nodes against the certificates of these authorities
+    /// Use TLS, and verify nodes against these CA certificates
     #[arg(long, value_name = "FILE", env = "WALTZ_TLS_CA")]
     tls_ca: Option<PathBuf>,
 
@@ -189,9 +189,9 @@ fn read_token(path: &str) -> Result<Secret, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
     let text = text::decode(&bytes).map_err(|error| error.to_string())?;
     match text.trim() {
-        "" => Err("the file is empty; `waltz token` makes a token".to_owned()),
+        "" => Err("the file is empty; `waltz token` creates a token".to_owned()),
         token if token.contains('\n') => {
-            Err("the file has more than one line; it is to have the token alone".to_owned())
+            Err("the file has more than one line; it must contain only the token".to_owned())
         }
         token => Ok(token.into()),
     }
@@ -220,7 +220,7 @@ pub async fn require_partition(client: &Client, partition: PartitionId) -> anyho
         return Ok(());
     }
     match view.partitions.len() {
-        0 => bail!("the cluster has no partitions yet; it waits for its storage nodes"),
+        0 => bail!("the cluster has no partitions yet; it is waiting for its storage nodes"),
         1 => bail!("the cluster has no partition {}; its only one is 0", partition.0),
         count => bail!("the cluster has no partition {}; it has 0 to {}", partition.0, count - 1),
     }

@@ -1,4 +1,4 @@
-//! The exit status of the program.
+//! The program's exit codes, and how errors are mapped to them and printed.
 
 use std::process::ExitCode;
 
@@ -10,7 +10,7 @@ use waltz_client::{
 use crate::command::output::{ReaderGone, complain, complain_in_lines};
 use crate::node::config_problem::Problems;
 
-/// What a command that ran to its end has to say to the shell.
+/// The exit status of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
     /// Done as asked.

@@ -1,4 +1,4 @@
-//! The operator's log, on standard error.
+//! Sets up diagnostic logging to standard error, as text or JSON, with a filter that can be reloaded.
 
 mod escaping;
 mod once;

@@ -1,5 +1,4 @@
-//! Writes what commands say: lines for programs, tables for people. It goes to standard output, or is kept for
-//! who has asked otherwise.
+//! Writes command output as text, tables or JSON lines, to standard output or to a buffer for an HTTP response.
 //!
 //! Everything that is written here is [escaped](waltz_core::text::escape), so commands pass names and data as they are.
 
@@ -14,7 +13,7 @@ use tokio::io::Interest;
 use tokio::net::unix::pipe;
 use waltz_core::text::escape::{Escaped, escape_json};
 
-/// What a command says.
+/// The destination of a command's output.
 #[derive(Debug)]
 pub struct Output {
     writer: Writer,
@@ -41,10 +40,9 @@ impl<T: Display> Printable for T {
     }
 }
 
-/// Whoever read standard output has gone, as `waltz feed | head` does. For a command that only
-/// prints this is the end, and no failure.
+/// Standard output was closed, as in `waltz feed | head`. A command that only prints then exits successfully.
 #[derive(Debug, Error)]
-#[error("nobody reads standard output any more")]
+#[error("standard output is closed")]
 pub struct ReaderGone;
 
 impl Output {
@@ -200,7 +198,7 @@ pub fn complain_in_lines(text: &str) {
     let _ = writeln!(io::stderr(), "waltz: {}", lines.join("\n"));
 }
 
-/// One thing that must hold, and what speaks against it.
+/// An invariant and its violations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Check {
     /// What must hold.

@@ -1,12 +1,11 @@
-//! A window of calls under way, which are answered in the order they were made.
+//! A queue of in-flight calls that yields their results in submission order.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::task::Poll;
 
-/// A queue of calls, each with something to remember it by. One partition decides its appends in
-/// their order, so looking at the oldest alone finds all that have ended.
+/// In-flight calls, each with a tag. A partition completes its appends in order, so only the oldest call is polled.
 #[derive(Debug)]
 pub struct Window<T, C> {
     pending: VecDeque<(T, C)>,
@@ -23,7 +22,7 @@ impl<T, C: Future + Unpin> Window<T, C> {
         self.pending.push_back((note, call));
     }
 
-    /// How many are under way.
+    /// How many are in flight.
     pub fn len(&self) -> usize {
         self.pending.len()
     }

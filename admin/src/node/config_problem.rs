@@ -1,10 +1,10 @@
-//! The problems of a configuration.
+//! Errors in a node's configuration, each with its location and an optional suggestion.
 
 use std::fmt;
 
 use waltz_core::text::escape::Escaped;
 
-/// One thing that is wrong: where, what, and what to do.
+/// One configuration error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     place: String,

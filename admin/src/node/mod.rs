@@ -17,7 +17,7 @@ pub fn cluster_key(name: &str) -> ClusterKey {
     ClusterKey::named(name)
 }
 
-/// The line with which a node says that it listens.
+/// The JSON line that a node prints once it is listening.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ready {
     /// Always true.

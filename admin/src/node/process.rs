@@ -1,4 +1,4 @@
-//! Figures that the operating system has about a process, where there is a `/proc`.
+//! Reads a process's CPU time, memory use and open files from `/proc`.
 
 use std::time::Duration;
 

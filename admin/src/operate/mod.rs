@@ -1,9 +1,8 @@
-//! The daily operations on a cluster, for `waltz admin` and the HTTP interface.
+//! Routine cluster operations, shared by `waltz admin` and the HTTP interface.
 //!
-//! An operation looks at the cluster, plans requests and has them granted. Plans are pure functions of what the
-//! nodes say (`plan`) and leave out everything that is done already. So one that was interrupted goes on when it
-//! is begun again. Nothing here decides about the log: a plan may be out of date, and the cluster refuses
-//! requests that can't be granted.
+//! An operation surveys the cluster, plans admin requests and sends them. Plans (`plan`) are pure functions of the
+//! survey and skip finished work, so running an interrupted operation again resumes it. Safety does not depend on this
+//! code: a plan may be stale, and the cluster validates every request.
 
 pub mod operation;
 pub mod operator;

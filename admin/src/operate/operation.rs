@@ -1,5 +1,5 @@
-//! The daily operations on a cluster, as values: the HTTP interface asks for them, too. Each is a command of
-//! `waltz admin`, and does what that does, by the same functions and with the same rights.
+//! The admin operations that the HTTP interface accepts as JSON. Each corresponds to a `waltz admin` command, and uses
+//! the same functions and permissions.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::command::exit::Exit;
 use crate::command::output::Output;
 use crate::values::ranges::PartitionRanges;
 
-/// Something to be done.
+/// An admin operation requested over HTTP.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(tag = "operation", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Operation {
@@ -74,7 +74,7 @@ fn transaction_id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::
     }
 }
 
-/// What came of an operation.
+/// The result of an operation.
 #[derive(Debug)]
 pub struct Outcome {
     /// Whether all of it was granted, or would be asked for.

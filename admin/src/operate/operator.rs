@@ -1,4 +1,4 @@
-//! An operator at a cluster: it knows what may be changed, asks before changes, and prints the
+//! Sends admin requests for a command: handles dry runs and confirmation, retries temporary refusals, and prints the
 //! results.
 
 use std::io::{IsTerminal, Write};
@@ -19,7 +19,7 @@ use crate::command::output::Output;
 /// How long after one the next try comes, where something comes true by itself.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// A connected operator.
+/// A connected client, with the output and options of an admin command.
 #[derive(Debug)]
 pub struct Operator {
     pub client: Client,
@@ -59,8 +59,8 @@ impl Operator {
         }
         if !std::io::stdin().is_terminal() {
             bail!(
-                "nothing was changed: this needs a confirmation, and standard input is no terminal \
-                 to ask at; add --yes to confirm"
+                "nothing was changed: this needs a confirmation, and standard input is not a \
+                 terminal; add --yes to confirm"
             );
         }
         ask_at_terminal(question)
@@ -91,7 +91,7 @@ impl Operator {
                 if matches!(error, OperateError::Denied(_)) {
                     return Err(error.into());
                 }
-                tracing::error!("{}: {reason}", request.told(&self.names));
+                tracing::error!("could not {}: {reason}", request.told(&self.names));
                 return Ok(false);
             }
         }
@@ -115,7 +115,7 @@ impl Operator {
         }
     }
 
-    /// Whether the node that is asked reaches a coordinator, and knows the record.
+    /// Whether the node that is asked reaches a coordinator, and has read the cluster metadata.
     ///
     /// # Errors
     /// When it does not answer.
@@ -131,14 +131,14 @@ impl Operator {
         let begun = Instant::now();
         while !self.is_coordinated().await? {
             if begun.elapsed() >= self.timeout {
-                bail!("nobody coordinates the cluster yet; run the command again");
+                bail!("the cluster has no coordinator yet; run the command again");
             }
             tokio::time::sleep(PAUSE).await;
         }
         Ok(())
     }
 
-    /// Waits until the cluster's record is on the nodes that are to keep it: only then may the next node stop.
+    /// Waits until the metadata quorum has finished changing its voters. Only then is it safe to stop the next node.
     ///
     /// # Errors
     /// When it does not get there in time.
@@ -149,8 +149,8 @@ impl Operator {
         {
             if begun.elapsed() >= self.timeout {
                 bail!(
-                    "the cluster's record is still on its way to nodes {}; stop no node while `waltz status` \
-                     shows one that joins or leaves it",
+                    "the cluster metadata is still moving to nodes {}; don't stop any node while \
+                     `waltz status` shows a voter that joins or leaves",
                     listed(next.iter().map(|node| node.0))
                 );
             }
@@ -159,8 +159,8 @@ impl Operator {
         Ok(())
     }
 
-    /// Makes a request, again and again while only time stands in its way: a name that a log gave up is kept back,
-    /// the lease of a node lives on after the node, and a node that has just started has not read the record.
+    /// Sends a request, and retries temporary refusals: a log's old name is still reserved, a stopped node's lease has
+    /// not expired, or a node that just started has not read the cluster metadata.
     async fn operate(&self, request: &OperatorRequest) -> Result<(), OperateError> {
         let begun = Instant::now();
         loop {
@@ -215,8 +215,11 @@ impl Operator {
                     && let Some(error) = error
                 {
                     self.output
-                        .line(format_args!("refused: {}: {error}", request.told(&self.names)))?;
+                        .line(format_args!("could not {}: {error}", request.told(&self.names)))?;
                 }
+            }
+            (false, "granted") => {
+                self.output.line(format_args!("accepted: {}", request.told(&self.names)))?
             }
             (false, _) => {
                 self.output.line(format_args!("{outcome}: {}", request.told(&self.names)))?

@@ -1,4 +1,4 @@
-//! Brings replicas from some nodes to others: plans the moves, and asks for them.
+//! Plans and requests the replica moves that drain a node, replace it, or move its replicas to another node.
 
 use std::collections::BTreeSet;
 use std::iter::repeat;
@@ -78,7 +78,7 @@ pub async fn replace(
     };
     if !moves.is_empty() {
         let question = format!(
-            "give up the replicas that node {node} had, and make {} new ones?",
+            "give up the replicas that node {node} had, and create {} new ones?",
             moves.len()
         );
         operator.confirm(&question)?;

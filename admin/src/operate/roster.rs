@@ -1,5 +1,4 @@
-//! The roster: all nodes that a cluster has recorded, with their places and the space on their
-//! disks.
+//! All nodes in the cluster metadata, with their regions, zones and disk capacities.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +17,7 @@ impl Roster {
     /// When none does, or it is of a release that can't tell.
     pub async fn take(client: &Client) -> anyhow::Result<Self> {
         let inspection =
-            client.inspect(None).await.context("no node listed the nodes of the cluster")?;
+            client.inspect(None).await.context("could not list the cluster's nodes")?;
         Ok(Self::of(inspection.nodes))
     }
 

@@ -1,5 +1,4 @@
-//! Reads addresses as people write and paste them. For text that can't be an address, the error
-//! says what one looks like, and no name is looked up.
+//! Parses `HOST:PORT` addresses from user input, without resolving names. Errors show the expected form.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -29,7 +28,7 @@ pub fn parse_address(text: &str) -> Result<String, String> {
     }
     match is_host(host) {
         true => Ok(text.to_owned()),
-        false => wrong(&format!("has no host: {:?} can be none", redact(host))),
+        false => wrong(&format!("has an invalid host {:?}", redact(host))),
     }
 }
 
@@ -79,7 +78,7 @@ pub fn parse_listen(text: &str) -> Result<SocketAddr, String> {
             _ => Ipv4Addr::UNSPECIFIED,
         };
         Err(format!(
-            "{host:?} is no IP address; listen at one of this machine, such as {example}:{port}"
+            "{host:?} is not an IP address; use an address of this machine, such as {example}:{port}"
         ))
     })
 }
@@ -119,19 +118,19 @@ mod tests {
         for (text, why) in [
             ("", "has no port"),
             ("localhost", "has no port"),
-            ("::1", "has no host"),
+            ("::1", "has an invalid host"),
             ("http://127.0.0.1:7400", "begins with http://"),
             ("localhost:", "does not end in a port"),
             ("localhost:70000", "does not end in a port"),
             ("localhost:7400/", "does not end in a port"),
-            (":7400", "has no host"),
-            ("a b:7400", "has no host"),
+            (":7400", "has an invalid host"),
+            ("a b:7400", "has an invalid host"),
             ("user@host:7400", "has a user name or password"),
-            ("\"localhost\":7400", "has no host"),
-            ("10.0.0.300:7400", "has no host"),
-            ("[::1:7400", "has no host"),
-            ("[localhost]:7400", "has no host"),
-            ("a:1;b:2", "has no host"),
+            ("\"localhost\":7400", "has an invalid host"),
+            ("10.0.0.300:7400", "has an invalid host"),
+            ("[::1:7400", "has an invalid host"),
+            ("[localhost]:7400", "has an invalid host"),
+            ("a:1;b:2", "has an invalid host"),
         ] {
             let error = parse_address(text).unwrap_err();
             assert!(error.contains(why), "{text}: {error}");
@@ -144,7 +143,7 @@ mod tests {
         assert_eq!(parse_listen(" [::1]:7400 "), Ok("[::1]:7400".parse().unwrap()));
         assert_eq!(
             parse_listen("localhost:7400").unwrap_err(),
-            "\"localhost\" is no IP address; listen at one of this machine, such as 127.0.0.1:7400"
+            "\"localhost\" is not an IP address; use an address of this machine, such as 127.0.0.1:7400"
         );
         assert!(parse_listen("here").unwrap_err().contains("has no port"));
     }

@@ -1,4 +1,4 @@
-//! The names of locks, as people write them.
+//! Parses locks from user input: `NAME:NUMBER`, `NAME=KEY`, or a hash.
 
 use std::str::FromStr;
 

@@ -1,4 +1,4 @@
-//! Marks as people and programs write them, perhaps with the log that they are of.
+//! Parses marks with an optional log id (`17@00000000000000c5`), and checks that they belong to the current log.
 
 use std::fmt;
 use std::str::FromStr;
@@ -18,7 +18,7 @@ pub struct LogMark {
     pub log: Option<CreationId>,
 }
 
-/// A mark may be of a log that had this one's name before.
+/// The error for a mark without a log id, when an earlier log had the same name.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error(
     "another log was called {name:?} before, and {mark} may be a mark of that one: write it with the id of \
@@ -54,9 +54,9 @@ impl fmt::Display for FeedFailure {
         };
         write!(
             f,
-            "partition {partition}: log {former} forked after {shared}, when it was recovered by force or \
-             restored, and goes on as log {log}. The mark is beyond the fork, so it may include lost \
-             transactions: read the log again after {shared}@{log}"
+            "partition {partition}: log {former} forked after {shared}, when it was recovered by \
+             force or restored, and continues as log {log}. The mark is beyond the fork, so it may \
+             include lost transactions: read the log again after {shared}@{log}"
         )
     }
 }
@@ -99,7 +99,7 @@ impl FromStr for LogMark {
         let is_id = log.len() == 16 && log.bytes().all(|digit| digit.is_ascii_hexdigit());
         match u64::from_str_radix(log, 16) {
             Ok(log) if is_id => Ok(Self { mark: parse_mark(mark)?, log: Some(CreationId(log)) }),
-            _ => Err(format!("{log:?} is no log's id; it has 16 hexadecimal digits")),
+            _ => Err(format!("{log:?} is not a log id; expected 16 hexadecimal digits")),
         }
     }
 }
@@ -118,8 +118,7 @@ pub fn parse_mark(text: &str) -> Result<Mark, String> {
     }
 }
 
-/// Whether another log may have had the name before by which a client uses its log. Nodes of former releases
-/// don't know.
+/// Whether another log may have had the name before by which a client uses its log. Nodes of older versions don't know.
 ///
 /// # Errors
 /// When nobody answers.

@@ -1,4 +1,4 @@
-//! Reads values as people write them: moments, bytes, addresses, versions.
+//! Parsers for user input: times, sizes, addresses, marks, locks and protocol versions.
 
 pub mod address;
 pub mod lock_name;
@@ -64,7 +64,7 @@ pub fn parse_coordinator(text: &str) -> Result<Coordinator, String> {
     text.split(',').map(parse_node_address).collect::<Result<_, _>>().map(Coordinator::Nodes)
 }
 
-/// A moment as records have it.
+/// Converts a time to the timestamp format of records.
 pub fn wall_time(time: SystemTime) -> WallTime {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     WallTime(since.as_micros().try_into().unwrap_or(u64::MAX))
@@ -84,10 +84,10 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
         "M" => 1 << 20,
         "G" => 1 << 30,
         "T" => 1 << 40,
-        _ => return Err(format!("{unit:?} is no unit of bytes; use K, M, G or T")),
+        _ => return Err(format!("{unit:?} is not a size unit; use K, M, G or T")),
     };
-    let number: u64 = number.parse().map_err(|_| "write bytes such as 1500 or 64M".to_owned())?;
-    number.checked_mul(factor).ok_or_else(|| "that is too many bytes".to_owned())
+    let number: u64 = number.parse().map_err(|_| "write a size such as 1500 or 64M".to_owned())?;
+    number.checked_mul(factor).ok_or_else(|| "the size is too large".to_owned())
 }
 
 #[cfg(test)]

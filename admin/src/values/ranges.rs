@@ -1,4 +1,4 @@
-//! Ranges of partitions, as people name them.
+//! Parses partition selections such as `all` or `0-3,7`, and resolves them against a cluster.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -19,14 +19,14 @@ pub enum PartitionRanges {
     Some(BTreeSet<PartitionId>),
 }
 
-/// Why partitions can't be told from a text or found in a cluster.
+/// Why a partition selection is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RangesError {
     /// It is no list of ranges.
     #[error("write partitions as all, 0, 0-3 or 0-3,7, not {0:?}")]
     Malformed(String),
     /// The cluster is not formed.
-    #[error("the cluster has no partitions yet; it waits for its storage nodes")]
+    #[error("the cluster has no partitions yet; it is waiting for its storage nodes")]
     NoPartitions,
     /// The cluster has fewer.
     #[error("the cluster has no partition {partition}; {present}", partition = partition.0)]

@@ -16,9 +16,9 @@ use waltz_client::{ClusterView, NoDatabase, NodeId, NodeStatus, NodeView};
 const ROUNDS: usize = 5;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Connects to every node from this machine, and asks each whether it reaches the coordinator and the
-nodes of its partitions. Exits with 1 if a node that is up is not reached.")]
+#[command(after_help = "Connects to every node from this machine, and asks whether the node \
+reaches the coordinator and the replicas of the partitions it serves. Exits with 1 if a live node \
+is unreachable.")]
 pub struct ConnectivityArgs {
     #[command(flatten)]
     server: ServerArgs,

@@ -1,4 +1,4 @@
-//! `waltz admin log`: the cluster's named logs.
+//! `waltz admin log`: creates, lists, changes and deletes named logs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,26 +30,26 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
-    /// Make a log
+    /// Create a log
     Create(CreateArgs),
-    /// Show all logs, a row each
+    /// List all logs
     List(ListArgs),
     /// Show one log and its settings
     Describe(DescribeArgs),
     /// Rename a log, add partitions, or change its settings
     Alter(AlterArgs),
-    /// Have a restored log trimmed by its settings again
+    /// Confirm the settings of a restored log, which resumes its retention
     Confirm(ConfirmLogArgs),
-    /// Leave a log out of the archive that the nodes write, or take it in again
+    /// Exclude a log from archiving by the nodes, or include it again
     Archive(ArchiveLogArgs),
-    /// Delete a log with all its transactions, for good
+    /// Permanently delete a log and all its transactions
     Delete(DeleteArgs),
 }
 
 /// What of a log can be set.
 #[derive(Debug, Clone, Args)]
 struct SettingsArgs {
-    /// Trim transactions that were committed longer ago than this [default: the nodes' setting]
+    /// Trim transactions older than this [default: the nodes' setting]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     retain_age: Option<Duration>,
 
@@ -58,12 +58,11 @@ struct SettingsArgs {
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     retain_bytes: Option<u64>,
 
-    /// How much each partition may have on a disk; with more, it takes no appends until it is
-    /// trimmed [default: the nodes' setting]
+    /// Disk quota per partition; a partition over it refuses appends until it is trimmed [default: the nodes' setting]
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     quota: Option<u64>,
 
-    /// Serve the log's partitions in this region while a node there can
+    /// Serve the log's partitions from this region whenever possible
     #[arg(long, value_name = "NAME")]
     region: Option<String>,
 }
@@ -76,12 +75,12 @@ pub struct CreateArgs {
     /// The log's name: letters, digits, dots, hyphens and underscores
     name: String,
 
-    /// How many partitions the log gets
+    /// Number of partitions
     #[arg(long, value_name = "N", default_value_t = 4,
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
     partitions: u32,
 
-    /// How many replicas each partition gets [default: as in the log `default`]
+    /// Number of replicas per partition [default: as in the log `default`]
     #[arg(long, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_REPLICAS)))]
     replicas: Option<u32>,
@@ -117,8 +116,7 @@ pub struct AlterArgs {
     #[arg(long, value_name = "NAME")]
     rename: Option<String>,
 
-    /// How many partitions the log is to have in all; applications that spread keys over the number
-    /// of partitions find them elsewhere then
+    /// New total number of partitions; this remaps keys in applications that partition by key
     #[arg(long, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
     partitions: Option<u32>,
@@ -126,15 +124,17 @@ pub struct AlterArgs {
     #[command(flatten)]
     settings: SettingsArgs,
 
-    /// Clear the log's former settings first: retention, quota and region
+    /// Clear the log's retention, quota and region first
     #[arg(long)]
     reset: bool,
 }
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-A log of a restored cluster is held: nothing is trimmed by age, size or consumers until somebody has
-looked at its settings and consumers, which the restoration may have lost. Set them first.")]
+#[command(
+    after_help = "A restore or recovery may lose a log's settings and consumers, so nothing \
+is trimmed by age, size or consumers until you confirm them. Check and correct them before you run \
+this command."
+)]
 pub struct ConfirmLogArgs {
     #[command(flatten)]
     change: ChangeArgs,
@@ -151,11 +151,11 @@ pub struct ArchiveLogArgs {
     /// The log's name
     name: String,
 
-    /// Leave it out: what is trimmed is gone, and a restore brings it back empty
+    /// Exclude the log: trimmed transactions are lost, and a restore brings the log back empty
     #[arg(long, required_unless_present = "on", conflicts_with = "on")]
     off: bool,
 
-    /// Archive it, as all logs are at first
+    /// Include the log, which is the default for new logs
     #[arg(long)]
     on: bool,
 }
@@ -172,19 +172,19 @@ pub struct DeleteArgs {
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
     archive_timeout: Duration,
 
-    /// Don't wait for the archive: transactions that it lacks can't be restored
+    /// Don't wait for the archive; transactions that are not archived can't be restored
     #[arg(long, conflicts_with = "archive_timeout")]
     without_archive: bool,
 }
 
-/// The same, with the terms on which it is kept.
+/// A log with its retention holds, as JSON.
 #[derive(Debug, Serialize)]
 struct KeptLine<'a> {
     #[serde(flatten)]
     log: LogLine<'a>,
-    /// Whether nothing is trimmed by itself before its settings are confirmed.
+    /// Whether retention is paused until the log's settings are confirmed.
     held: bool,
-    /// The archives that it has to be in first, by the names that they are registered by.
+    /// The archives that trims wait for, by consumer name.
     archives: BTreeMap<&'a str, String>,
 }
 
@@ -215,7 +215,7 @@ async fn create(args: CreateArgs) -> anyhow::Result<Exit> {
     if granted && !operator.dry_run {
         let made = timeout(operator.timeout, until_made(&operator, &args.name)).await;
         if !made.is_ok_and(|made| made.is_ok()) {
-            tracing::warn!("the log has no partitions yet; `waltz status` shows when it has");
+            tracing::warn!("the log has no partitions yet; check with `waltz status`");
         }
     }
     operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
@@ -267,7 +267,7 @@ async fn alter(args: AlterArgs) -> anyhow::Result<Exit> {
     let settings = Some(settings.over(before)).filter(|settings| *settings != log.settings);
     let change = LogChange { name: rename, partitions, settings };
     if change == (LogChange { name: None, partitions: None, settings: None }) {
-        bail!("nothing is to be changed; `waltz help admin log alter` shows what can be");
+        bail!("nothing to change; `waltz help admin log alter` lists the options");
     }
     let granted = operator.ask(OperatorRequest::AlterLog { name, change }).await?;
     operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
@@ -333,7 +333,7 @@ async fn show(server: &ServerArgs, name: Option<&str>) -> anyhow::Result<Exit> {
     let or_default = |text: Option<String>| text.unwrap_or_else(|| "default".to_owned());
     for (id, log) in &logs {
         let LogSettings { retain_bytes, retain_age, quota_bytes, region } = &log.settings;
-        let trims = if is_held(*id) { "held: confirm its settings" } else { "as its settings say" };
+        let trims = if is_held(*id) { "held: confirm its settings" } else { "as configured" };
         table.row([
             log.name.clone(),
             id.0.to_string(),

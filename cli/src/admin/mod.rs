@@ -1,9 +1,9 @@
-//! `waltz admin`: the commands of operators, one file each.
+//! `waltz admin`: the commands for operators.
 //!
-//! A command plans requests, shows them, and has them granted; `--dry-run` ends after showing. The parts that
-//! the HTTP interface uses, too, are in [`waltz_admin::operate`].
+//! A command plans admin requests, sends them and prints the results; `--dry-run` only prints the plan. The code shared
+//! with the HTTP interface is in [`waltz_admin::operate`].
 //!
-//! Commands about nodes see the partitions of all logs, and those about partitions those of one.
+//! Node commands cover the partitions of all logs. Partition commands apply to one log.
 
 pub mod cluster;
 pub mod connectivity;
@@ -27,16 +27,16 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Subcommand)]
 pub enum AdminCommand {
-    /// Make, check, restore or delete the cluster
+    /// Create, check, restore or delete the cluster
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Add, drain, replace and remove nodes that keep replicas
+    /// Add, drain, replace and remove storage nodes
     #[command(subcommand)]
     Storage(storage::StorageCommand),
     /// Drain, balance and prefer nodes that serve partitions
     #[command(subcommand)]
     Server(server::ServerCommand),
-    /// Make, show, change and delete logs
+    /// Create, show, change and delete logs
     #[command(subcommand)]
     Log(log::LogCommand),
     /// Add, place, trim and recover partitions

@@ -1,8 +1,7 @@
-//! Carries out a plan of moves: some partitions at a time, shown until all are done.
+//! Executes planned replica moves, a limited number at a time, and shows their progress.
 //!
-//! A request only records what is wanted; the partition's server brings it about, one replica at a
-//! time, whether anyone watches or not. So a watch that ends early loses nothing: the same command
-//! again finds what is left.
+//! A request only stores the target replica set. The partition's server then changes one replica at a time, even if
+//! this command exits. Running an interrupted command again resumes the remaining moves.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Instant;
@@ -140,7 +139,7 @@ impl Active {
         match &line.target {
             Some(target) if *target == wanted => self.is_known = true,
             Some(target) if self.is_known => bail!(
-                "partition {}: somebody else asked for replicas on nodes {} since",
+                "partition {}: another request has changed the target replicas to nodes {}",
                 line.name,
                 nodes_of(target)
             ),

@@ -1,4 +1,4 @@
-//! The arguments that the commands of operators share; they connect an [`Operator`].
+//! The flags shared by admin commands that change the cluster, and the [`Operator`] built from them.
 
 use clap::Args;
 use waltz_admin::command::connect::ServerArgs;
@@ -10,11 +10,11 @@ pub(super) struct ChangeArgs {
     #[command(flatten)]
     pub(super) server: ServerArgs,
 
-    /// Show the requests that would be made, and make none
+    /// Print the planned requests without sending them
     #[arg(long)]
     pub(super) dry_run: bool,
 
-    /// Don't ask for confirmation, as commands do that take something away
+    /// Don't ask for confirmation of destructive changes
     #[arg(long)]
     yes: bool,
 }

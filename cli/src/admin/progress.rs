@@ -1,4 +1,4 @@
-//! The progress of moves of replicas, and the ways to show it.
+//! Computes the progress of replica moves, and shows it as progress bars, text lines or JSON.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -112,7 +112,7 @@ impl Board {
         Self { json, told: BTreeMap::new(), bars }
     }
 
-    /// Shows how far a partition is, if that is news.
+    /// Shows a partition's progress if it has changed noticeably.
     ///
     /// # Errors
     /// When nothing can be printed.

@@ -1,5 +1,5 @@
-//! Gives the cluster's record back what it lacks and disks know: after it was restored or recovered by
-//! force, its newest changes are lost.
+//! Adds the logs and partitions found on the nodes' disks back to the cluster metadata, which may have lost its newest
+//! changes in a restore or an unsafe recovery.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -14,11 +14,11 @@ use waltz_core::metadata_quorum::lacking;
 
 use super::LOOK_EVERY;
 
-/// The cluster as its record describes it now.
+/// Returns the cluster view according to the current metadata.
 ///
 /// A client merges the views of all nodes that it has talked to, and a node that has not yet read the recovered
-/// record still reports what the record has lost. So this asks through a new client, which has heard only one
-/// node, after that node has read the record.
+/// metadata still reports lost entries. So this uses a new client, which has talked to only one node, after that node
+/// has read the metadata.
 ///
 /// # Errors
 /// When no node answers, or the node does not reach a coordinator in time.
@@ -40,8 +40,7 @@ async fn recorded_view(server: &ServerArgs) -> anyhow::Result<ClusterView> {
     }
 }
 
-/// What the disks of live nodes remember of the record's logs. Nothing, if all nodes are of releases that
-/// remember none.
+/// Merges the on-disk metadata copies of all live nodes. The result is empty if all nodes are too old to store one.
 ///
 /// # Errors
 /// When no node can be asked.
@@ -73,7 +72,7 @@ async fn recollections(operator: &Operator) -> anyhow::Result<Vec<MetadataCopy>>
     Ok(answers.into_values().filter_map(Result::ok).collect())
 }
 
-/// Has the record know all partitions and logs that live nodes have on their disks.
+/// Adds all partitions and logs on the disks of live nodes to the cluster metadata.
 ///
 /// # Errors
 /// When no node can be asked, or nothing can be printed.
@@ -88,7 +87,7 @@ pub(super) async fn recall(operator: &mut Operator, server: &ServerArgs) -> anyh
         lacking(&inspections, &recollection, &recorded.collect(), &survey.served());
     untold.iter().for_each(|error| tracing::warn!("{error}; then run the command again"));
     let known = operator.client.logs().await?;
-    // Former releases have none.
+    // Older versions have no retention holds.
     let terms = operator.client.terms().await.unwrap_or_default();
     let is_known = partitions.is_empty() && recollection.is_in(&known, &terms);
     if is_known || !operator.ask(OperatorRequest::Recall { recollection, partitions }).await? {
@@ -109,8 +108,8 @@ async fn tell_held(operator: &mut Operator) -> anyhow::Result<()> {
     let held: Vec<_> = held.map(|(_, name)| name).collect();
     if !held.is_empty() {
         operator.output.line(format_args!(
-            "nothing is trimmed by age, size or consumers until you have looked at the settings of {} and \
-             confirmed them: waltz admin log confirm NAME",
+            "nothing is trimmed by age, size or consumers until you have checked the settings of \
+             {} and confirmed them: waltz admin log confirm NAME",
             held.join(", ")
         ))?;
     }

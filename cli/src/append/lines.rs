@@ -1,9 +1,7 @@
-//! Splits standard input into lines, each one the data of a record.
+//! Splits standard input into lines, each of which becomes the data of one record.
 //!
-//! A line ends before a line feed, or before a carriage return and a line feed; the last one may
-//! lack its end. Its bytes are taken as they are, with two exceptions at the start of the input:
-//! UTF-8's byte order mark is no part of the first line, and UTF-16's makes the whole input UTF-16,
-//! whose lines become UTF-8.
+//! Lines end with LF or CRLF, which is optional on the last line. Bytes are passed on unchanged, unless the input
+//! starts with a byte order mark: a UTF-8 mark is dropped, and a UTF-16 mark converts all lines to UTF-8.
 
 use std::io;
 
@@ -156,7 +154,7 @@ impl Partial {
 }
 
 fn utf8(order: Utf16, bytes: &[u8]) -> io::Result<Vec<u8>> {
-    let damaged = || io::Error::new(io::ErrorKind::InvalidData, "it is damaged UTF-16");
+    let damaged = || io::Error::new(io::ErrorKind::InvalidData, "invalid UTF-16");
     let (pairs, rest) = bytes.as_chunks::<2>();
     let letters = char::decode_utf16(pairs.iter().map(|pair| order.unit(*pair)));
     let text = letters.collect::<Result<String, _>>().map_err(|_| damaged())?;
@@ -210,7 +208,7 @@ mod tests {
                 assert_eq!(read(&input, piece).await.unwrap(), data(&expected));
             }
             let cut = read(&input[..input.len() - 1], 4).await.unwrap_err();
-            assert_eq!(cut.to_string(), "it is damaged UTF-16");
+            assert_eq!(cut.to_string(), "invalid UTF-16");
         }
     }
 

@@ -1,4 +1,4 @@
-//! A tally of the lines that were read: committed, refused, in doubt.
+//! Counts the committed, refused and in-doubt lines of `waltz append -`, and builds its final summary.
 
 use std::fmt;
 
@@ -106,7 +106,7 @@ impl Tally {
     pub(super) fn summary(&self, has_given_up: bool, was_told: bool) -> Option<String> {
         let first = match &self.first {
             Some((line, Fate::InDoubt(why))) => {
-                Some(format!("line {line} may be committed or not: {why}"))
+                Some(format!("line {line} may or may not be committed: {why}"))
             }
             Some((line, Fate::Refused(why))) => {
                 Some(format!("line {line} is not committed: {why}"))
@@ -136,7 +136,7 @@ impl Tally {
                 counts += &format!(", in doubt: {}", self.in_doubt);
             }
             if has_given_up || self.broken_off.is_some() {
-                counts += "; nothing behind them was appended";
+                counts += "; no later lines were appended";
             }
             text.push(counts);
         }
@@ -163,7 +163,7 @@ mod tests {
         let expected = "line 2 is not committed: too long\n\
             lines read: 4, committed: 1, not committed: 2 (2, 4), in doubt: 1 (3)";
         assert_eq!(tally.summary(false, true).as_deref(), Some(expected));
-        let more = format!("{expected}; nothing behind them was appended");
+        let more = format!("{expected}; no later lines were appended");
         assert_eq!(tally.summary(true, true), Some(more));
     }
 
@@ -194,7 +194,7 @@ mod tests {
         tally.break_off(&"no");
         let expected = format!(
             "line 4 of standard input can't be read: no\n{expected}\n\
-            lines read: 3, committed: 3; nothing behind them was appended"
+            lines read: 3, committed: 3; no later lines were appended"
         );
         assert_eq!(tally.summary(false, true), Some(expected));
 

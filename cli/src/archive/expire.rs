@@ -1,4 +1,4 @@
-//! `waltz archive expire`
+//! `waltz archive expire`: removes old restore points from an archive, and optionally old transactions.
 
 use std::time::SystemTime;
 
@@ -14,9 +14,10 @@ use waltz_runtime_tokio::TokioRuntime;
 use super::ArchiveArgs;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Logs that were deleted before that time go entirely. A log never loses transactions that the nodes \
-still keep, or that a registered consumer has not applied.")]
+#[command(
+    after_help = "Logs that were deleted before that time are removed entirely. A log never \
+loses transactions that the nodes still store, or that a registered consumer has not applied."
+)]
 pub struct ExpireArgs {
     #[command(flatten)]
     archive: ArchiveArgs,
@@ -26,10 +27,10 @@ pub struct ExpireArgs {
     /// Also remove the older transactions of this log, or of all with '*'; may be given more than once
     #[arg(long, value_name = "NAME")]
     log: Vec<String>,
-    /// Go on although older transactions are missing. Their partitions then begin after the gap
+    /// Continue even if older transactions are missing. Their partitions then begin after the gap
     #[arg(long)]
     accept_gap: bool,
-    /// Remove them; without this they are only listed
+    /// Remove the objects; without this flag the command only lists them
     #[arg(long)]
     yes: bool,
 }

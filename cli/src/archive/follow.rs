@@ -1,10 +1,9 @@
-//! `waltz archive follow`: keeps an archive up to date with the committed records.
+//! `waltz archive follow`: periodically copies committed records to an archive.
 //!
-//! It is a consumer like any other, registered under a name. Trimming by age, by size and by what
-//! consumers have applied never overtakes a registered consumer, and this one counts records as
-//! applied once they were read back from the archive. So none is trimmed that way before it is
-//! there. The terms of the log name the archive as well, so partitions that it has not come to yet wait, and no
-//! other archive takes its place.
+//! The command registers as a consumer, and advances only after it has read the records back from the archive.
+//! Retention never overtakes a registered consumer, so it trims only archived records. The log's retention holds also
+//! name the archive. That protects partitions that the command has not reached yet, and prevents a switch to another
+//! archive.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -31,10 +30,10 @@ use super::logs::{Logs, wait_until_served};
 use crate::progress::shown_in;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Nothing is trimmed by age or size before it was read back from the archive, also in partitions that
-are added later. With --log '*' the archive gets all logs, also new ones, and the command needs the
-role admin; otherwise it needs the role writer. It runs until it is stopped.
+#[command(after_help = "Nothing is trimmed by age or size until it has been archived and read \
+back, including in partitions that are added later. With --log '*' the command archives all \
+current and future logs and needs the admin role; otherwise it needs the writer role. It runs \
+until it is stopped.
 
 Example:
   waltz archive follow s3://backups/waltz --every 5m")]
@@ -42,28 +41,27 @@ pub struct FollowArgs {
     #[command(flatten)]
     server: ServerArgs,
 
-    /// A directory, or s3://BUCKET/FOLDER with its settings in the variables AWS_*
+    /// A directory, or s3://BUCKET/FOLDER (configured by the AWS_* variables)
     #[arg(value_name = "URL")]
     url: String,
 
-    /// The partitions: all, also those added later, or numbers and ranges such as 0-6,9
+    /// The partitions: all (including future ones), or numbers and ranges such as 0-6,9
     #[arg(long, value_name = "P", default_value = "all")]
     partition: PartitionRanges,
 
-    /// The name that the archive is registered by as a consumer; each archive needs its own
+    /// The consumer name to register the archive under; each archive needs its own
     #[arg(long, value_name = "NAME", default_value = "archive")]
     name: String,
 
-    /// How often to write new transactions to the archive; each time makes an object for each
-    /// partition that has some
+    /// How often to archive; each round writes an object per partition with new transactions
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     every: Duration,
 
-    /// Archive what is committed now, and end
+    /// Archive the transactions committed so far, and exit
     #[arg(long)]
     pub(super) once: bool,
 
-    /// Allow a hole in the archive where transactions were trimmed without it
+    /// Allow a gap in the archive where transactions were trimmed before they were archived
     #[arg(long)]
     accept_gap: bool,
 }
@@ -106,7 +104,7 @@ impl Follower {
         }
         loop {
             if let Err(error) = self.pass().await {
-                tracing::error!("{}; it is tried again in {:?}", explain(&error), self.args.every);
+                tracing::error!("{}; retrying in {:?}", explain(&error), self.args.every);
             }
             tokio::time::sleep(self.args.every).await;
         }
@@ -213,7 +211,11 @@ impl Follower {
         };
         bar.finish_and_clear();
         let found = archive.identity().await?;
-        ensure!(found == Some(identity), "{} has become another archive meanwhile", archive.url());
+        ensure!(
+            found == Some(identity),
+            "{} was replaced by another archive during the upload",
+            archive.url()
+        );
         client.advance_consumer_of(partition, creation, name, committed).await?;
         self.archived.insert((identity, log), committed);
         self.tell(followed, partition, to.0, &added)

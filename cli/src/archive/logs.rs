@@ -1,4 +1,4 @@
-//! Asks a cluster which logs it has, as an archive names them.
+//! Looks up the status and log identity of each partition. An archive stores a log under that identity.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ impl<'a> Logs<'a> {
         Ok(Self { client, survey, served })
     }
 
-    /// The newest format of pieces that all nodes read which have answered.
+    /// The newest archive object format that all responding nodes can read.
     pub fn format(&self) -> ObjectFormat {
         ObjectFormat::known_to(
             self.survey.versions.values().copied().min().unwrap_or(Version::OLDEST),
@@ -43,7 +43,7 @@ impl<'a> Logs<'a> {
     /// When nobody serves it, or says what log it has.
     pub async fn of(&self, partition: PartitionId) -> anyhow::Result<(LogName, &PartitionStatus)> {
         let status = self.served.get(&partition).filter(|status| status.open);
-        let status = status.context("nobody serves it now; try again")?;
+        let status = status.context("no node serves the partition; try again")?;
         let creation = self.identity(status).await?;
         // As nodes look for it: the records have the same number, and the creation tells logs apart.
         Ok((LogName { partition, creation }, status))
@@ -57,11 +57,11 @@ impl<'a> Logs<'a> {
         }
     }
 
-    /// The same, where the server is of the first release and does not say it.
+    /// Gets the identity from a replica, because a server running 0.1.0 (01b2313) does not report it.
     async fn inspected(&self, status: &PartitionStatus) -> anyhow::Result<CreationId> {
         // Inspections name partitions by their ids, which are their numbers where there is one log.
         let has_named_logs = self.client.logs().await.is_ok_and(|logs| !logs.is_empty());
-        ensure!(!has_named_logs, "its server does not say which log it is; try again");
+        ensure!(!has_named_logs, "the partition's server did not report the log's id; try again");
         let inspections = inspect_all(self.client, &self.survey.view).await?;
         let is_member = |node: &&NodeInspection| {
             let storage = node.storage;
@@ -71,12 +71,12 @@ impl<'a> Logs<'a> {
         let members = inspections.values().flatten().filter(is_member);
         let mut replicas = members.flat_map(|node| &node.replicas);
         let own = replicas.find(|replica| replica.partition == status.partition);
-        Ok(own.context("no node that keeps it says what it keeps")?.creation)
+        Ok(own.context("no replica of the partition reported the log's id")?.creation)
     }
 }
 
-/// Reads a log at its end: that a server does once it serves it, whether or not it can read the rest.
-/// Returns which log it says that it is; one of the first release says nothing.
+/// Waits until a partition is served by reading at the end of its log, which works even if older records are
+/// unreadable. Returns the log's identity, or `None` if the server runs 0.1.0 (01b2313).
 ///
 /// # Errors
 /// When nobody serves it in the client's time.

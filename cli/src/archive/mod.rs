@@ -23,7 +23,7 @@ pub enum ArchiveCommand {
     Verify(VerifyArgs),
     /// Write transactions to an archive as they are committed
     Follow(follow::FollowArgs),
-    /// Remove deleted logs from an archive that nodes write, for good
+    /// Permanently remove deleted logs from an archive that nodes write
     Prune(prune::PruneArgs),
     /// Remove old restore points from an archive, and the old transactions of chosen logs
     Expire(expire::ExpireArgs),
@@ -40,11 +40,11 @@ impl ArchiveCommand {
 
 #[derive(Debug, Args)]
 pub struct ArchiveArgs {
-    /// A directory, or s3://BUCKET/FOLDER with its settings in the variables AWS_*
+    /// A directory, or s3://BUCKET/FOLDER (configured by the AWS_* variables)
     #[arg(value_name = "URL")]
     url: String,
 
-    /// Print JSON, one value a line
+    /// Print JSON, one value per line
     #[arg(long)]
     json: bool,
 }
@@ -68,7 +68,7 @@ struct JsonLine {
     restorable_until: Option<String>,
 }
 
-/// A partition whose log is in an archive up to some transaction, for programs.
+/// The JSON output for a partition that was archived up to a transaction.
 #[derive(Debug, Serialize)]
 pub struct ArchivedLine<'a> {
     /// `archived`, or `planned` in a dry run.
@@ -135,7 +135,7 @@ fn print(inventory: &Inventory, json: bool) -> anyhow::Result<()> {
         return Ok(output.flush()?);
     }
     let mut table =
-        Table::new("log, partition, creation, first, last, objects, bytes, unsound, missing");
+        Table::new("log, partition, creation, first, last, objects, bytes, damaged, missing");
     for line in inventory.lines() {
         let ranges = line.missing.iter().map(|(first, last)| format!("{first}-{last}"));
         table.row([

@@ -1,4 +1,4 @@
-//! `waltz archive prune`
+//! `waltz archive prune`: removes deleted logs from an archive after a grace period.
 
 use std::time::{Duration, SystemTime};
 
@@ -19,11 +19,11 @@ pub struct PruneArgs {
     #[command(flatten)]
     archive: ArchiveArgs,
 
-    /// Only logs that were deleted at least so long ago
+    /// Only prune logs that were deleted at least this long ago
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = parse_duration)]
     grace: Duration,
 
-    /// Remove them; without this they are only listed
+    /// Remove the logs; without this flag the command only lists them
     #[arg(long)]
     yes: bool,
 }

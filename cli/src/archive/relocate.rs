@@ -1,4 +1,4 @@
-//! `waltz archive move`
+//! `waltz archive move`: copies an archive to a new location, and stops further writes to the old one.
 
 use clap::Args;
 use serde::Serialize;
@@ -13,14 +13,14 @@ use crate::progress::{bar_of, shown_in};
 const TARGET_PREFIX: &str = "TO_";
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Nodes stop archiving near the end of the command, and keep new transactions on their disks until you \
-restart them with the new address. Nothing is removed from the old place. If the new store has other \
-settings, give them in the variables TO_AWS_*, which override AWS_*.")]
+#[command(after_help = "Nodes stop archiving near the end of the command, and keep new \
+transactions on their disks until you restart them with the new address. Nothing is removed from \
+the old location. If the new store needs different settings, use the TO_AWS_* variables, which \
+override AWS_*.")]
 pub struct MoveArgs {
     #[command(flatten)]
     archive: ArchiveArgs,
-    /// The new place, which must be empty
+    /// The new location, which must be empty
     #[arg(long, value_name = "URL")]
     to: String,
 }

@@ -1,5 +1,5 @@
-//! The file of a backup, which holds one partition's log: a stream of records
-//! ([`waltz_archive::stream`]) with these fields. All numbers are little-endian.
+//! The file format of a single-partition backup: a stream of records ([`waltz_archive::stream`]) with these fields. All
+//! numbers are little-endian.
 //!
 //! ```text
 //!  0  magic      "WALTZBAK"
@@ -10,8 +10,8 @@
 //! 28  records
 //! ```
 //!
-//! A file gets its name when all of it is durable; until then it is called `.unfinished`. It names no cluster. Each
-//! backup is whole, and none continues another one.
+//! The file has the suffix `.unfinished` until it is durable. It contains no cluster id. There are no incremental
+//! backups.
 
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Write};
@@ -26,7 +26,7 @@ const FORMAT: Format = Format { magic: *b"WALTZBAK", version: 1 };
 const FIELD_BYTES: usize = 12;
 const UNFINISHED: &str = "unfinished";
 
-/// Why a file is not a sound backup.
+/// Why a backup file can't be read or written.
 #[derive(Debug, Error)]
 pub(super) enum BackupError {
     /// The system refuses.
@@ -40,7 +40,7 @@ pub(super) enum BackupError {
         source: io::Error,
     },
     /// It is something else, or is not what was written.
-    #[error("{} is no sound backup: {source}; use another copy", file.display())]
+    #[error("{} is not a valid backup: {source}; use another copy", file.display())]
     Unsound {
         /// The file.
         file: PathBuf,
@@ -163,7 +163,7 @@ impl BackupReader {
         self.records.offset()
     }
 
-    /// The next record; none at the end, once all of the file was found to be sound.
+    /// Returns the next record, or `None` at the end once the whole file is verified.
     ///
     /// # Errors
     /// When it is damaged or cut short, or the disk fails.

@@ -1,5 +1,5 @@
-//! `waltz backup`: writes one partition's log to a file, and appends it to a cluster again. `whole.rs` writes all
-//! logs to a folder.
+//! `waltz backup`: creates, verifies and restores backups. A single partition is backed up to a file; `whole.rs` backs
+//! up all logs to a folder.
 
 mod file;
 mod restore;
@@ -38,7 +38,7 @@ pub struct CreateArgs {
     #[command(flatten)]
     server: ServerArgs,
 
-    /// The one partition to back up [default: all logs, with their settings and consumers]
+    /// Back up only this partition [default: all logs, with their settings and consumers]
     #[arg(long, value_name = "P")]
     partition: Option<u32>,
 
@@ -148,8 +148,8 @@ fn print(holds: &Holds, json: bool) -> anyhow::Result<Exit> {
     match json {
         true => output.json(holds)?,
         false => output.line(format_args!(
-            "{records} transactions of partition {partition}, from id {first} on: {bytes} bytes, all \
-             sound"
+            "{records} transactions of partition {partition}, from id {first} on: {bytes} bytes, \
+             all valid"
         ))?,
     }
     output.flush()?;

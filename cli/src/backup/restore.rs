@@ -1,4 +1,4 @@
-//! `waltz backup restore`
+//! `waltz backup restore`: appends the transactions of a backup file to an empty partition, and verifies the result.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub struct RestoreArgs {
     #[command(flatten)]
     server: ServerArgs,
 
-    /// The partition to restore to; it has to be empty, and nobody else may append to it
+    /// The partition to restore to; it must be empty and have no other writers
     #[arg(long, value_name = "P")]
     partition: u32,
 
@@ -55,8 +55,8 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<Exit> {
     let holds = verify(&args.from)?;
     ensure!(
         holds.first == 0 || args.renumber,
-        "the backup begins with id {}, as what was before had been trimmed: its records would get \
-         ids from 0 on; say --renumber if nobody knows them by their ids",
+        "the backup begins with id {} because earlier transactions were trimmed, but restored ids \
+         start at 0; add --renumber if nothing depends on the old ids",
         holds.first
     );
     let partition = PartitionId(args.partition);
@@ -80,8 +80,8 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<Exit> {
         true => output
             .json(&serde_json::json!({ "restored": restored, "appended": restored - there }))?,
         false => output.line(format_args!(
-            "{restored} transactions are in partition {}, {} of them appended now; all are as in \
-             the backup",
+            "{restored} transactions are in partition {}, {} of them appended now; all match the \
+             backup",
             partition.0,
             restored - there
         ))?,
@@ -141,7 +141,7 @@ async fn compare(
                 && there.bytes().await? == kept.bytes().await?;
             ensure!(
                 is_same,
-                "transaction {id} of partition {} is not the backup's: choose an empty one",
+                "transaction {id} of partition {} differs from the backup: choose an empty partition",
                 partition.0
             );
             compared += 1;
@@ -211,7 +211,7 @@ async fn append_batch(
         })?;
         ensure!(
             id.0 == expected,
-            "somebody else appends to partition {}: choose an empty one that nobody uses",
+            "another client is appending to partition {}: choose an empty, unused partition",
             partition.0
         );
     }

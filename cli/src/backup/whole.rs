@@ -1,4 +1,4 @@
-//! A backup of everything: a folder that is an archive of one moment.
+//! Creates and verifies a backup of all logs. Such a backup is an archive with a single restore point.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -81,10 +81,10 @@ fn open(folder: &Path) -> anyhow::Result<Archive> {
     Ok(Archive::open(name)?)
 }
 
-/// Fails unless the folder has every transaction of its catalog.
+/// Fails unless the folder has every transaction of its manifest.
 async fn print(archive: &Archive, json: bool) -> anyhow::Result<Exit> {
     let state = State::of(archive, RestoreTime::Newest, &BTreeMap::new()).await;
-    let state = state.with_context(|| format!("{} is no sound backup", archive.url()))?;
+    let state = state.with_context(|| format!("{} is not a valid backup", archive.url()))?;
     if let Some(gap) = state.gaps().next() {
         bail!("{} {gap}; use another copy", archive.url());
     }
@@ -98,7 +98,7 @@ async fn print(archive: &Archive, json: bool) -> anyhow::Result<Exit> {
     let (mut output, Holds { moment, logs, partitions, records, omitted }) =
         (Output::aside(), &holds);
     let verdict = match omitted.iter().map(Omitted::to_string).collect::<Vec<_>>().join(", ") {
-        none if none.is_empty() => "all sound".to_owned(),
+        none if none.is_empty() => "all valid".to_owned(),
         omitted => format!(
             "valid, but not the whole history. Trimmed transactions are left out: {omitted}. If an \
              archive has them, keep it; a backup includes what the nodes read from their `archive.url`"

@@ -1,5 +1,5 @@
-//! `waltz disk dump`: a line for each entry, with its file's number, the place of its batch, its place there, its
-//! partition, and what it says.
+//! `waltz disk dump`: prints each journal entry with its segment, batch offset, index in the batch, partition and
+//! content.
 
 use clap::Args;
 use serde::Serialize;
@@ -29,8 +29,7 @@ pub struct DumpArgs {
     #[arg(long, value_name = "N")]
     segment: Option<u32>,
 
-    /// Show the records in each entry, too, without their data. In the cluster's record they are
-    /// changes of its keys
+    /// Also show the records in each entry, without their data. For the cluster metadata, show the changed keys
     #[arg(long)]
     records: bool,
 }
@@ -62,7 +61,7 @@ struct RecordLine {
     data_bytes: usize,
 }
 
-/// What the cluster's record says of a key.
+/// A change of one key in the cluster metadata.
 #[derive(Debug, Serialize)]
 struct ChangeLine {
     revision: u64,
@@ -130,7 +129,7 @@ fn records(entry: &FoundEntry<'_>) -> Vec<RecordLine> {
     views(entry).map(line).collect()
 }
 
-/// What the records of the cluster's record say, as far as this program understands them.
+/// Decodes the metadata changes in an entry, skipping records that this version can't decode.
 fn changes(entry: &FoundEntry<'_>) -> Vec<ChangeLine> {
     let changes = views(entry).filter_map(|record| changes_in(record.data()).ok()).flatten();
     let line = |change: Change| ChangeLine {
@@ -148,7 +147,7 @@ fn print(args: &DumpArgs, output: &mut Output, line: EntryLine<'_>) -> std::io::
     let EntryLine { segment, offset, index, entry, body_bytes, damaged, .. } = &line;
     let partition = match entry.partition() {
         None => "-".to_owned(),
-        Some(PartitionId::RECORD) => "record".to_owned(),
+        Some(PartitionId::RECORD) => "meta".to_owned(),
         Some(partition) => partition.to_string(),
     };
     let damaged = if *damaged { ", DAMAGED" } else { "" };

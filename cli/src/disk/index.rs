@@ -1,4 +1,4 @@
-//! `waltz disk index`: which ids of each partition are in which file, from which byte on.
+//! `waltz disk index`: prints the journal segment and byte offset of each range of transaction ids.
 
 use clap::Args;
 use serde::Serialize;
@@ -16,7 +16,7 @@ pub struct IndexArgs {
     #[command(flatten)]
     directory: DirectoryArgs,
 
-    /// Show only this partition; 4294967295 is the cluster's record, which is not shown otherwise
+    /// Show only this partition; use 4294967295 for the cluster metadata, which is hidden by default
     #[arg(long, value_name = "P", value_parser = parse_partition)]
     partition: Option<PartitionId>,
 }

@@ -16,7 +16,7 @@ use waltz_admin::command::exit::Exit;
 pub enum DiskCommand {
     /// Check every header, batch and record; exits with 1 if anything is damaged
     Verify(verify::VerifyArgs),
-    /// Show how much space is used, and how far each log goes
+    /// Show space usage, and the length of each partition's log
     Stats(stats::StatsArgs),
     /// Show every entry of the journal
     Dump(dump::DumpArgs),
@@ -33,7 +33,7 @@ struct DirectoryArgs {
     #[arg(value_name = "DIR")]
     directory: PathBuf,
 
-    /// Print JSON, one value a line
+    /// Print JSON, one value per line
     #[arg(long)]
     json: bool,
 }

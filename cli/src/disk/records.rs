@@ -1,4 +1,4 @@
-//! `waltz disk records`
+//! `waltz disk records`: prints a partition's transactions from the journal of a stopped node.
 
 use anyhow::Context;
 use clap::Args;
@@ -36,7 +36,7 @@ pub(super) fn run(args: &RecordsArgs) -> anyhow::Result<Exit> {
     let replica = replicas.find(|(partition, _)| *partition == args.partition);
     let (partition, replica) = replica.with_context(|| {
         format!(
-            "this disk has nothing of partition {}; `waltz disk stats` shows all",
+            "this disk has no replica of partition {}; `waltz disk stats` lists its partitions",
             number(args.partition)
         )
     })?;
@@ -70,8 +70,9 @@ pub(super) fn run(args: &RecordsArgs) -> anyhow::Result<Exit> {
     }
     let (committed, last) = (replica.low_water(), replica.last());
     if committed < last && !args.directory.json {
-        output
-            .line(format_args!("after {committed} this disk does not know what was committed"))?;
+        output.line(format_args!(
+            "transactions after {committed} are not known to be committed on this disk"
+        ))?;
     }
     output.flush()?;
     walked.outcome()

@@ -1,4 +1,4 @@
-//! `waltz disk stats`
+//! `waltz disk stats`: prints the space usage of a stopped node's journal, by entry kind and by partition.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ struct Statistics {
     batches: u64,
     entries: BTreeMap<&'static str, Kind>,
     partitions: Vec<PartitionLine>,
-    /// The log of the cluster's record, if it is on this disk.
+    /// The log of the cluster metadata, if it is on this disk.
     record: Option<PartitionLine>,
 }
 
@@ -144,7 +144,7 @@ fn tell(statistics: &Statistics, output: &mut Output) -> std::io::Result<()> {
         statistics;
     output.line(format_args!("segments  {segments}, {file_bytes} bytes; {spares} spare"))?;
     output.line(format_args!("written   {batches} batches, {written_bytes} bytes"))?;
-    output.line(format_args!("live      {live_bytes} bytes of records that logs still have"))?;
+    output.line(format_args!("live      {live_bytes} bytes of records still in use"))?;
     output.line("")?;
     let mut kinds = Table::new("entries, count, bytes");
     for (name, kind) in &statistics.entries {
@@ -154,7 +154,7 @@ fn tell(statistics: &Statistics, output: &mut Output) -> std::io::Result<()> {
     output.line("")?;
     let mut partitions =
         Table::new("partition, trimmed, records, committed, bytes, oldest segment, set, nodes");
-    let record = statistics.record.iter().map(|line| ("cluster's record".to_owned(), line));
+    let record = statistics.record.iter().map(|line| ("cluster metadata".to_owned(), line));
     let lines =
         statistics.partitions.iter().map(|line| (number(PartitionId(line.partition)), line));
     for (name, line) in lines.chain(record) {

@@ -1,4 +1,4 @@
-//! `waltz disk verify`
+//! `waltz disk verify`: checks the segment headers, batches and records in the journals of a stopped node.
 
 use std::path::Path;
 

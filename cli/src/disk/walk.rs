@@ -1,4 +1,4 @@
-//! Walks a journal from its first entry to its last.
+//! Scans a journal read-only for the `waltz disk` commands, and rebuilds the state of its replicas.
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -24,12 +24,12 @@ pub(super) struct Walked {
 }
 
 impl Walked {
-    /// The replicas of partitions; the cluster's record is none.
+    /// The replicas of partitions, excluding the cluster metadata.
     pub(super) fn partitions(&self) -> impl Iterator<Item = (PartitionId, &Replica)> {
         self.replicas().filter(|(partition, _)| *partition != PartitionId::RECORD)
     }
 
-    /// The replicas of partitions, and that of the cluster's record.
+    /// The replicas of partitions, and that of the cluster metadata.
     pub(super) fn replicas(&self) -> impl Iterator<Item = (PartitionId, &Replica)> {
         self.state.storage().replicas()
     }
@@ -40,9 +40,8 @@ impl Walked {
     /// When there is more, of which nobody can tell what it was.
     pub(super) fn outcome(&self) -> anyhow::Result<Exit> {
         match self.examination.recovery.suspect {
-            Some(damage) => {
-                Err(anyhow::Error::new(damage).context("the journal held more than this"))
-            }
+            Some(damage) => Err(anyhow::Error::new(damage)
+                .context("the output is incomplete because the journal has lost entries")),
             None => Ok(Exit::Success),
         }
     }

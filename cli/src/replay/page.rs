@@ -1,4 +1,4 @@
-//! A replay as a page: the node and those it spoke with as lanes, and its logs beside them.
+//! Renders a replay as an HTML timeline, with lanes for the node and its peers, and the state of its logs.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -14,8 +14,8 @@ use waltz_core::time::Time;
 use waltz_core::wire::{Frame, Message, Who};
 use waltz_trace_viewer::{Event, Kind, Lane, Notes, Told, frame, write_page};
 
-/// Whoever has not said yet who it is.
-const STRANGERS: &str = "strangers";
+/// The lane for peers that have not identified themselves yet.
+const STRANGERS: &str = "unidentified";
 
 /// Takes notes of a replay.
 pub(super) struct Picture {

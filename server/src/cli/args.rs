@@ -1,4 +1,4 @@
-//! The command line: every command.
+//! The top-level `clap` definition of the `waltz` command line.
 
 use clap::error::ContextValue;
 use clap::{Parser, Subcommand};
@@ -57,7 +57,7 @@ pub enum Command {
     Backup(backup::BackupCommand),
     /// Restore a cluster or one log from an archive or a backup, as of any time; or follow an archive
     Restore(restore::RestoreArgs),
-    /// Find out what a cluster has lost and which recovery fits, and carry that out
+    /// Diagnose a cluster that has lost nodes or metadata, and recover it
     Recover(admin::recover::RecoverArgs),
     /// Write, show and check an archive of transactions
     #[command(subcommand)]
@@ -65,7 +65,7 @@ pub enum Command {
     /// Check and show the data of a stopped node
     #[command(subcommand)]
     Disk(disk::DiskCommand),
-    /// Make a token for a client, and the line for the nodes' file of tokens
+    /// Generate a client token, and its line for the nodes' token file
     Token(token::TokenArgs),
     /// Replay a node's recording, step by step
     #[cfg(feature = "replay")]

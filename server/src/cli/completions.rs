@@ -1,4 +1,4 @@
-//! `waltz completions`: makes a shell complete the program's commands and flags.
+//! `waltz completions`: prints a shell completion script.
 
 use clap::{Args, CommandFactory};
 use clap_complete::{Shell, generate};

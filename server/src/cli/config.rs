@@ -1,4 +1,4 @@
-//! `waltz config`: works with a node's configuration, without the node.
+//! `waltz config`: prints, checks and shows a node's configuration without starting the node.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ use crate::serve;
 
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Print a complete file: every key, what it means, and its default
+    /// Print an example file with every key, its description and its default
     Example,
     /// Check a configuration file and the files that it names, as `waltz serve` does
     Check(CheckArgs),
@@ -38,7 +38,7 @@ pub struct ShowArgs {
     #[command(flatten)]
     flags: Flags,
 
-    /// Print JSON, one key a line
+    /// Print JSON, one key per line
     #[arg(long)]
     json: bool,
 }
@@ -101,7 +101,7 @@ fn show(args: &ShowArgs, output: &mut Output) -> anyhow::Result<Exit> {
         .context("the configuration can't be used")?;
     serve::fit_memory(&mut loaded);
     if loaded.has_empty_file {
-        complain("the configuration file is empty, so that it says nothing");
+        complain("the configuration file is empty");
     }
     if args.json {
         loaded.effective().iter().try_for_each(|effective| output.json(effective))?;

@@ -12,7 +12,7 @@ use super::args::Cli;
 
 #[derive(Debug, Args)]
 pub struct ManArgs {
-    /// The directory for a page of each command; without it, the main page is printed
+    /// Write a page per command to this directory, instead of printing the main page
     #[arg(value_name = "DIR")]
     directory: Option<PathBuf>,
 }

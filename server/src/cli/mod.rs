@@ -1,5 +1,5 @@
-//! The program's commands about clusters, one module each, and the code that they share. A module has a command's
-//! arguments and `run`, which ends with everything that a person needs to know of a failure.
+//! Dispatches the parsed command line, and runs each command on a suitable tokio runtime. Most commands are implemented
+//! in `waltz-cli` and `waltz-bench`.
 
 pub mod args;
 pub mod completions;

@@ -1,4 +1,4 @@
-//! What `waltz --help` shows first, and `waltz commands`, which lists everything.
+//! Builds the short command overview of `waltz --help`, and the full list of `waltz commands`.
 
 use clap::builder::Styles;
 use clap::{Args, Command, CommandFactory, Subcommand};

@@ -1,4 +1,4 @@
-//! Reports a wrong command line.
+//! Prints usage errors, escaping control characters in the arguments that they quote.
 
 use std::process::ExitCode;
 

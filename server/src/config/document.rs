@@ -1,4 +1,4 @@
-//! Writes the page about all keys, `docs/configuration.md`: its tables come from the keys.
+//! Tests that generate the key tables of `docs/configuration.md`, and check that they are current.
 
 use std::fmt::Write;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! A complete configuration file, as `waltz config example` prints it.
+//! Generates the commented configuration file that `waltz config example` prints.
 
 use super::key::{Initial, Key};
 use super::{SECTIONS, layers, memory};
@@ -7,9 +7,9 @@ use super::{SECTIONS, layers, memory};
 /// example. A node that is given this file runs as one that is given none.
 pub fn example() -> String {
     let mut text = String::from(
-        "# Waltz, a node's configuration. Every key stands here with its default; keys that have none\n\
-         # are commented out and show an example. A variable such as WALTZ_NODE__LISTEN goes over what\n\
-         # stands here, and a flag such as --listen over both. Times are numbers with units: 500ms, 10s,\n\
+        "# Configuration of a Waltz node. Every key is listed with its default; keys without a default\n\
+         # are commented out and show an example. A variable such as WALTZ_NODE__LISTEN overrides this\n\
+         # file, and a flag such as --listen overrides both. Times are numbers with units: 500ms, 10s,\n\
          # 1h30m or 7d.\n",
     );
     for section in SECTIONS {

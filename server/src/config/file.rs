@@ -1,4 +1,4 @@
-//! Reads the configuration file: finds the place of each value, and the names that nobody knows.
+//! Parses the TOML configuration file, tracks the line of each value, and reports unknown sections and keys.
 
 use std::path::Path;
 
@@ -53,7 +53,7 @@ impl File<'_> {
             let (offset, name) = (name.span().start, name.into_inner());
             let Some(section) = SECTIONS.iter().find(|section| section.name == name) else {
                 let meant = meant_at_top(&name);
-                self.problem(offset, format_args!("no section is called {name}"), meant);
+                self.problem(offset, format_args!("unknown section {name}"), meant);
                 continue;
             };
             match value.into_inner() {
@@ -74,7 +74,7 @@ impl File<'_> {
                 None => {
                     let path = format!("{}.{name}", section.name);
                     let meant = meant_in(section, &name);
-                    self.problem(offset, format_args!("no key is called {path}"), meant);
+                    self.problem(offset, format_args!("unknown key {path}"), meant);
                 }
             }
         }
@@ -85,7 +85,7 @@ impl File<'_> {
         let offset = span.start;
         // Beside the values, as in comments, no letter counts.
         if self.text.get(span).is_some_and(|value| value.contains(text::UNREAD)) {
-            let reason = "has a letter that is not in UTF-8; save the file as UTF-8";
+            let reason = "is not valid UTF-8; save the file as UTF-8";
             return self.problem(offset, format_args!("{} {reason}", key.path()), None);
         }
         match layers::from_toml(value) {

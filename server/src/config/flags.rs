@@ -1,4 +1,4 @@
-//! The flags of `waltz serve` that set keys: their names and their help come from the keys.
+//! Generates the flags of `waltz serve`, and their help, from the configuration keys.
 
 use clap::builder::TypedValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
@@ -7,7 +7,7 @@ use super::key::{Flag, Initial, Key};
 use super::keys;
 use super::layers::Layer;
 
-/// What the flags of a command line say, key by key.
+/// The configuration values given as flags.
 #[derive(Debug, Clone, Default)]
 pub struct Flags(Vec<(&'static Key, Flag, String)>);
 

@@ -1,4 +1,4 @@
-//! The description of a key, and the macro that sections are written with.
+//! The types that describe configuration keys, and the `section!` macro that declares them.
 
 use serde::de::DeserializeOwned;
 
@@ -30,7 +30,7 @@ pub struct Key {
     pub(super) check: fn(config::Value) -> Result<(), config::ConfigError>,
 }
 
-/// A key's value unless it is set.
+/// A key's default, or an example if it has none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Initial {
     /// This one.

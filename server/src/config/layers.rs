@@ -1,4 +1,5 @@
-//! Layers of values: each comes from one source, and later ones are put over earlier ones.
+//! Configuration layers. Each holds the values of one source (defaults, file, environment or flags), and later layers
+//! override earlier ones.
 
 use config::{Map, Source, Value, ValueKind};
 use serde::Deserialize;
@@ -87,7 +88,7 @@ pub(super) fn environment(
             None if name[PREFIX.len()..].contains(SEPARATOR) => {
                 let known = keys().map(Key::variable);
                 problems.push(
-                    Problem::new(&name, "no key has this variable")
+                    Problem::new(&name, "unknown configuration variable")
                         .with_hint(nearest(&name, known)),
                 );
             }

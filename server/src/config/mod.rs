@@ -1,17 +1,15 @@
-//! A node's configuration: one TOML file, environment variables over it, flags over these.
+//! A node's configuration: a TOML file, overridden by environment variables, overridden by flags.
 //!
 //! ```text
 //!  defaults ──▶ FILE ──▶ WALTZ_SECTION__KEY ──▶ --flag ──▶ Settings
 //!  (sections)   (file)         (layers)         (flags)
 //! ```
 //!
-//! Every key stands once, in `sections.rs`, with its type, what it means, its unit, its default and
-//! its flag. The file's shape, the variables, the flags and their help, `waltz config example` and
-//! `docs/configuration.md` all come from there; adding a key is adding it there, and writing the
-//! page anew (`cargo test -p waltz-server --lib config::document::rewrite -- --ignored`).
+//! Every key is declared once, in `sections.rs`, with its type, description, unit, default and flag. The file's schema,
+//! the variables, the flags and their help, `waltz config example` and `docs/configuration.md` are generated from it.
+//! After adding a key, regenerate the page (`cargo test -p waltz-server --lib config::document::rewrite -- --ignored`).
 //!
-//! Nothing wrong is passed over: an unknown key, section or variable is refused with the nearest
-//! known one, and all problems are told at once.
+//! An unknown key, section or variable is refused with a suggestion, and all problems are reported together.
 
 #[cfg(test)]
 mod document;
@@ -60,7 +58,7 @@ pub struct Loaded {
     lowered: Option<memory::Lowered>,
 }
 
-/// One key's value as it is in force.
+/// A key's effective value and its source.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct Effective {
     /// The key, as `section.key`.

@@ -1,4 +1,4 @@
-//! Guesses the name that somebody meant.
+//! Finds the known name closest to a misspelled one, for "did you mean" hints.
 
 /// How alike two names have to be, from 0 to 1, for one to be meant by the other.
 const ALIKE: f64 = 0.6;

@@ -1,8 +1,7 @@
-//! All keys: the one place where a key, its type, its meaning, its unit, its default and its flag
-//! are written down.
+//! Declares every configuration key with its type, description, unit, default and flag.
 //!
-//! To add a key, add it to its section. To add a section, write one and name it in [`Settings`] and
-//! [`SECTIONS`]. A type of its own reads itself from what people write (`values.rs`).
+//! To add a key, add it to its section. A new section must also be listed in [`Settings`] and
+//! [`SECTIONS`]. Custom value types and their parsers are in `values.rs`.
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -20,7 +19,7 @@ use super::values::{
     LogRates, Names, Period, Protocol, RecordBytes, Roles, TlsClients, UnknownsRole,
 };
 
-/// Everything that a node can be told.
+/// A node's complete configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Settings {
@@ -86,37 +85,38 @@ pub const SECTIONS: &[Section] = &[
 ];
 
 section! {
-    /// The node itself: its number, its addresses, its data, its roles and its place.
+    /// The node's id, addresses, data directory, roles and location.
     "node" => NodeSettings {
-        /// The node's number, unique in its cluster.
+        /// The node's id, unique in its cluster.
         id: u32 = "1", flag "node" "N";
-        /// The IP address and the port to listen on, or only a port for one on loopback. Port 0 takes a free
-        /// port.
+        /// The IP address and port to listen on. A port alone listens on loopback. Port 0 picks a
+        /// free port.
         listen: Listen = "127.0.0.1:7400", flag "listen" "ADDR";
-        /// The address by which clients and other nodes reach this node, if it is not the one that
-        /// it listens on.
+        /// The address that clients and other nodes connect to, if it differs from the listen
+        /// address.
         advertise: Option<Address>, such as "db1.example.com:7400", flag "advertise" "ADDR";
         /// The directory for the node's data.
         data: PathBuf = "./waltz-data", flag "data" "DIR";
-        /// How many shards the process has, up to 32: each uses a core for its partitions, and has a
-        /// journal of its own in shards/N of the data directory. A further shard is a node by itself,
-        /// numbered 1000 higher than the one before, so a node with several has a number below 1000.
+        /// Number of shards in the process, up to 32. Each shard uses one core and has its own
+        /// journal. An additional shard N stores its data in shards/N of the data directory, and is
+        /// a separate node whose id is 1000 higher than the previous shard's. A node with several
+        /// shards therefore needs an id below 1000.
         shards: NonZeroU32 = "1", flag "shards" "N";
-        /// What the node does: server (it serves partitions), storage (it keeps replicas), or both, as by
-        /// default. A node that is given no coordinator makes a cluster, and needs the role coordinator
-        /// in its list, too.
+        /// The node's roles: server (serves partitions), storage (stores replicas), or both (the
+        /// default). A node without cluster.coordinator creates a cluster; if you list its roles,
+        /// include coordinator.
         roles: Roles = "[]", flag "roles" "ROLES...";
         /// The region that the node is in. An operator can choose the region that serves a
         /// partition.
         region: Option<LocalityName>, such as "eu-west", flag "region" "NAME";
-        /// The zone within the region, such as a data center: machines that fail together. Replicas
-        /// of a partition are spread over as many zones as there are.
+        /// The failure domain within the region, such as a data center. A partition's replicas are
+        /// spread over as many zones as possible.
         zone: Option<LocalityName>, such as "eu-west-1a", flag "zone" "NAME";
-        /// How much the node is to store. If every node says so, replicas are placed in proportion.
-        /// Units: K, M, G, T.
+        /// The node's storage capacity. If all nodes set it, replicas are placed in proportion to
+        /// it. Units: K, M, G, T.
         capacity: Option<Bytes>, such as "500G", flag "capacity" "BYTES";
-        /// The newest version of the protocol to speak: a number, or `newest`. By default, the version
-        /// that the data directory was used with, until `waltz admin cluster upgrade`.
+        /// The highest protocol version to use: a number, or `newest`. By default the node stays at
+        /// the version of its data directory until `waltz admin cluster upgrade`.
         protocol_version: Option<Protocol>, such as "newest", flag "protocol-version" "N";
     }
 }
@@ -128,31 +128,30 @@ section! {
         name: String = "waltz", flag "cluster" "NAME";
         /// The cluster to join: some of its nodes, as HOST:PORT[,HOST:PORT...], or the etcd or
         /// ZooKeeper that coordinates it, as etcd://HOST:PORT[,HOST:PORT...] or
-        /// zookeeper://HOST:PORT[,HOST:PORT...]. A node without this makes a cluster.
+        /// zookeeper://HOST:PORT[,HOST:PORT...]. A node without this setting creates a cluster.
         coordinator: Option<Coordinator>, such as "node-1.example.com:7400",
             flag "coordinator" "ADDR";
-        /// How many partitions a new cluster gets, by default 4. A cluster that is there keeps its
-        /// own. With etcd or ZooKeeper, only a node with this setting or replicas makes a cluster.
+        /// Number of partitions of a new cluster, 4 by default. Ignored if the cluster exists. With
+        /// etcd or ZooKeeper, a node creates a cluster only if this or cluster.replicas is set.
         partitions: Option<u32>, such as "4", flag "partitions" "N";
-        /// How many replicas each partition of a new cluster gets. By default that is 3; until there
-        /// are three nodes, partitions have one.
+        /// Number of replicas per partition in a new cluster. By default, partitions start with one
+        /// replica and grow to 3 once there are three nodes.
         replicas: Option<u32>, such as "3", flag "replicas" "N";
-        /// How many storage nodes a new cluster waits for before it makes its partitions, by
-        /// default as many as replicas says, or one.
+        /// Number of storage nodes that a new cluster waits for before it creates its partitions.
+        /// Defaults to cluster.replicas if that is set, otherwise 1.
         storages: Option<u32>, such as "3", flag "storages" "N";
     }
 }
 
 section! {
-    /// TLS for connections to etcd or ZooKeeper. The files are PEM. The node looks at them every
-    /// few seconds and uses new contents for new connections.
+    /// TLS for connections to etcd or ZooKeeper. The files are PEM. The node checks them for
+    /// changes every few seconds and uses new contents for new connections.
     "coordinator_tls" => CoordinatorTlsSettings {
-        /// The certificates of the authorities that members of etcd or ZooKeeper are checked
-        /// against. Without them, the node connects without TLS.
+        /// The CA certificates for verifying etcd or ZooKeeper. If unset, the node connects without
+        /// TLS.
         authorities: Option<PathBuf>, such as "/etc/waltz/etcd-ca.pem",
             flag "coordinator-tls-ca" "FILE";
-        /// The certificate that the node presents to members that ask for one, followed by
-        /// intermediate certificates if there are any.
+        /// The client certificate for etcd or ZooKeeper, followed by any intermediate certificates.
         certificate: Option<PathBuf>, such as "/etc/waltz/etcd-client.pem",
             flag "coordinator-tls-cert" "FILE";
         /// The private key of the certificate for etcd or ZooKeeper.
@@ -162,12 +161,12 @@ section! {
 }
 
 section! {
-    /// The login at etcd or ZooKeeper. In ZooKeeper it is an identity of the scheme digest, and
-    /// nobody else can read or change what the node makes there. Set both keys or none.
+    /// Credentials for etcd or ZooKeeper. ZooKeeper uses the digest scheme, and only this user can
+    /// read or change the znodes that the node creates. Set both keys or neither.
     "coordinator_login" => CoordinatorLoginSettings {
-        /// The user to log in to etcd or ZooKeeper as, without a colon in the name.
+        /// The user name for etcd or ZooKeeper. It must not contain a colon.
         user: Option<String>, such as "waltz", flag "coordinator-user" "NAME";
-        /// A file with that user's password in its only line. The node reads it when it starts.
+        /// A file whose only line is the password for etcd or ZooKeeper. It is read at startup.
         password_file: Option<PathBuf>, such as "/etc/waltz/etcd-password",
             flag "coordinator-password-file" "FILE";
     }
@@ -175,14 +174,15 @@ section! {
 
 section! {
     /// TLS for connections with clients and other nodes. Set all three files or none. They are PEM.
-    /// The node looks at them every few seconds and uses new contents for new connections.
+    /// The node checks them for changes every few seconds and uses new contents for new
+    /// connections.
     "tls" => TlsSettings {
-        /// The node's certificate, followed by intermediate certificates if there are any. The node
-        /// presents it to everyone who connects and to the nodes that it connects to.
+        /// The node's certificate, followed by any intermediate certificates. It is used for
+        /// incoming connections and for connections to other nodes.
         certificate: Option<PathBuf>, such as "/etc/waltz/node.pem", flag "tls-cert" "FILE";
         /// The private key of the node's certificate.
         key: Option<PathBuf>, such as "/etc/waltz/node.key", flag "tls-key" "FILE";
-        /// The certificates of the authorities that clients and other nodes are checked against.
+        /// The CA certificates for verifying clients and other nodes.
         authorities: Option<PathBuf>, such as "/etc/waltz/ca.pem", flag "tls-ca" "FILE";
         /// Whether clients need a certificate: required, or optional for clients with a token.
         clients: TlsClients = "required", flag "tls-clients" "WHETHER";
@@ -190,39 +190,38 @@ section! {
 }
 
 section! {
-    /// Who may do what. Without any rule everyone may do everything, and the node listens on
-    /// loopback only. With a rule, nobody may do what no rule allows. Names are those in
-    /// certificates: the subject's common name, DNS names and URIs.
+    /// Access control. Without rules, everything is allowed and the node listens only on loopback.
+    /// Once there is a rule, anything that no rule allows is denied. Names are matched against a
+    /// certificate's common name, DNS names and URIs.
     "access" => AccessSettings {
-        /// Names in certificates that may speak as nodes of the cluster.
+        /// Certificate names that may connect as nodes of the cluster.
         nodes: Names = "[]", flag "allow-node" "NAME...";
-        /// Names in certificates that may operate the cluster, append and read.
+        /// Certificate names that may operate the cluster, append and read.
         admins: Names = "[]", flag "allow-admin" "NAME...";
-        /// Names in certificates that may append and read.
+        /// Certificate names that may append and read.
         writers: Names = "[]", flag "allow-writer" "NAME...";
-        /// Names in certificates that may read.
+        /// Certificate names that may read.
         readers: Names = "[]", flag "allow-reader" "NAME...";
-        /// A rule for some logs, as ROLE:LOGS:NAME, such as `reader:payments.*:billing`. LOGS is a log's
-        /// name, or how the names of several begin.
+        /// Per-log rules, as ROLE:LOGS:NAME, such as `reader:payments.*:billing`. LOGS is a log's
+        /// name, or a prefix followed by `*`.
         logs: Names = "[]", flag "allow-in-log" "ROLE:LOGS:NAME...";
-        /// The role of everyone whom no other rule names: reader, writer or admin.
+        /// The role of clients that match no other rule: reader, writer or admin.
         anyone: Option<UnknownsRole>, such as "reader", flag "allow-anyone" "ROLE";
-        /// A file of tokens, with a line ROLE HASH or ROLE LOGS HASH for each, as `waltz token`
-        /// prints it. The node reads it when it starts and on SIGHUP.
+        /// The token file, with one line ROLE HASH or ROLE LOGS HASH per token, as printed by
+        /// `waltz token`. It is read at startup and on SIGHUP.
         tokens: Option<PathBuf>, such as "/etc/waltz/tokens", flag "tokens" "FILE";
-        /// Listen beyond loopback without TLS or access rules. Everyone who reaches the node can
-        /// read and change everything.
+        /// Allow listening on a non-loopback address without TLS or access rules. Anyone who
+        /// reaches the node can then read and change everything.
         insecure: bool = "false", flag "insecure";
     }
 }
 
 section! {
-    /// Which transactions the node trims in the partitions that it serves. By default it trims
-    /// none.
+    /// Retention for the partitions that this node serves. By default nothing is trimmed.
     "retention" => RetentionSettings {
         /// Keep about this much of each partition, and trim older transactions. Units: K, M, G, T.
         bytes: Option<Bytes>, such as "10G", flag "retain-bytes" "BYTES";
-        /// Trim transactions that were committed longer ago than this.
+        /// Trim transactions older than this.
         age: Option<Period>, such as "7d", flag "retain-age" "TIME";
         /// Trim transactions that every registered consumer has applied.
         consumed: bool = "false", flag "trim-consumed";
@@ -230,64 +229,67 @@ section! {
 }
 
 section! {
-    /// The archive, from which consumers get transactions that were trimmed. With `keep`, the nodes
-    /// write it by themselves. Give all nodes the same. The variables AWS_* say how to reach S3.
+    /// Tiered storage: nodes read trimmed transactions from the archive, and also write to it if
+    /// `keep` is set. Use the same settings on all nodes. The AWS_* variables configure S3.
     "archive" => ArchiveSettings {
         /// The archive that trimmed transactions are read from: a directory, or s3://BUCKET/FOLDER.
         /// Without it, trimmed transactions can't be read.
         url: Option<ArchiveUrl>, such as "s3://backups/waltz", flag "archive" "URL";
-        /// Write all logs to the archive, and keep this much on the nodes: the size of each node's journal
-        /// (1G or more; K, M, G, T), a time, or all. Without it, the archive is only read.
+        /// Archive all logs, and keep this much locally: a journal size per node (1G or more; K, M,
+        /// G, T), an age, or all. If unset, the node only reads the archive.
         keep: Option<Keep>, such as "50G", flag "archive-keep" "SIZE|TIME";
-        /// How long a committed transaction may be missing from the archive. Each node with new
-        /// transactions writes an object after half of this time.
+        /// How long a committed transaction may wait to be archived. A node with new transactions
+        /// writes an object after half of this time.
         lag: Period = "1m", flag "archive-lag" "TIME";
-        /// How long small amounts of transactions stay in objects that partitions share, before each
-        /// partition gets its own. With `0s`, requests cost in proportion to the number of partitions.
+        /// How long quiet partitions share archive objects before compaction splits them by
+        /// partition. With `0s`, the number of storage requests grows with the number of
+        /// partitions.
         batch_for: Period = "1d", flag "archive-batch-for" "TIME";
-        /// How much memory each shard gives to transactions that it has read from the archive. Units: K, M, G.
+        /// Cache size per shard for transactions read from the archive. Units: K, M, G.
         read_memory: Bytes = "128M";
-        /// How much memory each shard gives to the objects that it is filling for the archive. An object holds
-        /// up to an eighth of this, but 1M at least and 32M at most. Units: K, M, G.
+        /// Memory per shard for archive objects that are being built. An object holds up to an
+        /// eighth of this, within the range 1M to 32M. Units: K, M, G.
         write_memory: Bytes = "256M";
     }
 }
 
 section! {
-    /// Disk space, and the work that gives it back.
+    /// Disk space, journal compaction and search caches.
     "storage" => StorageSettings {
-        /// How much the journal may take beyond twice the bytes of its records. When it takes more,
-        /// the records in its oldest segments are written again at its end, and these segments are
-        /// removed. At least 256M. Units: K, M, G, T.
+        /// How far the journal may exceed twice the size of its live records before compaction
+        /// starts. Compaction copies the live records of the oldest segments to the end of the
+        /// journal, and removes those segments. At least 256M. Units: K, M, G, T.
         slack: Bytes = "512M";
-        /// How many bytes of records are written again in a second, or as many as are appended if
-        /// that is more. Units: K, M, G.
+        /// The rate of journal compaction in bytes per second, or the append rate if that is
+        /// higher. Units: K, M, G.
         moved_bytes_per_second: Bytes = "32M";
-        /// How many bytes of records each partition may have on this node. A partition takes no
-        /// appends while too many of its replicas have more; trim it then. Units: K, M, G, T.
+        /// Maximum bytes of records per partition on this node. While too many of its replicas are
+        /// over the quota, a partition refuses appends until it is trimmed. Units: K, M, G, T.
         partition_quota: Option<Bytes>, such as "50G";
-        /// The node takes no records while its file system has less room than this. Without it, a node
-        /// with archive.keep leaves a tenth free, and 10G at most; others fill the disk. Units: K, M, G, T.
+        /// The node refuses records while its file system has less free space than this. If unset,
+        /// a node with archive.keep reserves a tenth of the file system, up to 10G; other nodes
+        /// reserve nothing. Units: K, M, G, T.
         keep_free: Option<Bytes>, such as "20G";
-        /// How far the journal grows from one checkpoint to the next. A restart reads about twice
-        /// as much. Units: K, M, G.
+        /// Bytes written to the journal between checkpoints. A restart reads about twice as much.
+        /// Units: K, M, G.
         checkpoint_every: Bytes = "128M";
-        /// How much memory the indexes of locks and events may take, in each shard. Only partitions that
-        /// are searched have one. Beyond it, searches read the oldest transactions one by one. Units: K, M, G.
+        /// Memory per shard for the indexes of locks and events. Only partitions that are searched
+        /// have an index. If the indexes don't fit, searches scan the oldest transactions. Units:
+        /// K, M, G.
         index_memory: Bytes = "512M";
-        /// How much memory each shard gives to histories that were read lately. Reading one of them again
-        /// takes only its new transactions from the disk. 0 keeps none. Units: K, M, G.
+        /// Cache size per shard for recently read histories. Reading a cached history loads only
+        /// its new transactions from disk. 0 disables the cache. Units: K, M, G.
         history_memory: Bytes = "256M";
     }
 }
 
 section! {
-    /// When the cluster replaces replicas whose disks are missing. The setting of the node that
-    /// coordinates counts, so give all nodes the same.
+    /// Automatic replacement of lost replicas. Only the coordinating node's setting applies, so use
+    /// the same value on all nodes.
     "heal" => HealSettings {
-        /// How long a node may be away before its replicas are made anew on other nodes, one at a
-        /// time. With off, replicas are only replaced by command, even those of a node that is back
-        /// with an empty disk.
+        /// How long a node may be down before its replicas are rebuilt on other nodes, one at a
+        /// time. With off, replicas are only replaced manually, even if a node returns with an
+        /// empty disk.
         after: HealAfter = "30m", flag "heal-after" "TIME";
     }
 }
@@ -295,45 +297,47 @@ section! {
 section! {
     /// Limits for records, connections and memory.
     "limits" => LimitSettings {
-        /// The largest record that the node takes, in bytes with its header and locks; 256 to 8M.
+        /// Maximum record size in bytes, including header and locks; 256 to 8M.
         record: RecordBytes = "1M", flag "max-record" "BYTES";
-        /// How many clients may be connected at the same time, or fewer if the system lets the node
-        /// have fewer files and connections. Further clients are turned away. Other nodes always
-        /// find a place.
+        /// Maximum number of client connections; lowered if the open file limit is too small.
+        /// Further clients are refused. Connections from other nodes have their own reserve.
         connections: NonZeroU32 = "10000";
-        /// How many connections may come from one address. Further ones are closed at once.
+        /// Maximum number of connections from one address. Further connections are closed
+        /// immediately.
         connections_per_address: NonZeroU32 = "2000";
-        /// How many TLS handshakes may be under way. Further connections wait to be accepted.
+        /// Maximum number of concurrent TLS handshakes. Further connections wait to be accepted.
         handshakes: NonZeroU32 = "128";
-        /// How many bytes of received messages may wait for the node in all. Beyond that it reads
-        /// nothing more until it has caught up. Half of it is for messages longer than 32K that
-        /// have not come as a whole; clients wait for room there. Units: K, M, G.
+        /// Maximum total size of received messages that wait to be processed. At the limit the node
+        /// stops reading until it has caught up. Half is for partly received messages larger than
+        /// 32K; clients wait while that half is full. Units: K, M, G.
         incoming: Bytes = "256M";
-        /// How many bytes of the newest committed records of all partitions served here are kept in
-        /// memory, for clients and replicas that are a little behind. Units: K, M, G.
+        /// Cache size for the newest committed records of all partitions that this node serves. It
+        /// is used for clients and replicas that lag slightly. Units: K, M, G.
         recent: Bytes = "256M";
-        /// How many of its newest transactions a partition remembers the locks of. A transaction that was
-        /// computed before them is refused as a precaution, and computed again.
+        /// Number of recent transactions that a partition's lock table covers. A transaction
+        /// computed before that window gets a conflict, possibly a false positive, and is computed
+        /// again.
         lock_transactions: NonZeroU32 = "32768";
-        /// How many changes of locks a partition remembers at most; each takes up to 96 bytes of memory.
+        /// Maximum number of lock changes in a partition's lock table. Each uses up to 96 bytes of
+        /// memory.
         lock_changes: NonZeroU32 = "65536";
-        /// How many bytes of transactions each log takes in a second, in the whole cluster: `payments.*=16M,
-        /// orders=4M`. Appends beyond that are refused as busy, and contexts try them again. Each node lets a
-        /// log have as much of its rate as it serves of the log's partitions, so give all nodes the same.
+        /// Cluster-wide append limits per log, in bytes per second: `payments.*=16M, orders=4M`.
+        /// Appends over the limit are refused as busy, and contexts retry them. Each node enforces
+        /// a share in proportion to the log's partitions that it serves, so use the same value on
+        /// all nodes.
         log_rates: LogRates = "";
-        /// How many bytes a client may send on one connection in a second. A faster client is
-        /// slowed down, not refused. At least 1M and the largest record. Nodes of the cluster are
-        /// not limited. Units: K, M, G.
+        /// Maximum bytes per second on one client connection. Faster clients are throttled, not
+        /// refused. Must be at least 1M and at least limits.record. Nodes are exempt. Units: K, M,
+        /// G.
         bytes_per_second: Option<Bytes>, such as "16M";
-        /// How many messages a client may send on one connection in a second. A faster client is
-        /// slowed down, not refused. One message can append many records. Nodes of the cluster are
-        /// not limited.
+        /// Maximum messages per second on one client connection. Faster clients are throttled, not
+        /// refused. One message can append many records. Nodes are exempt.
         messages_per_second: Option<NonZeroU32>, such as "5000";
-        /// The same as `bytes_per_second`, for all connections of one client together: of those with the same
-        /// certificate, or without one from the same address. Each of them still gets a message through in
-        /// every second.
+        /// Like `bytes_per_second`, but for all connections of a client together. A client is
+        /// identified by its certificate, or by its address if it has none. Each connection can
+        /// still send one message per second.
         client_bytes_per_second: Option<Bytes>, such as "64M";
-        /// The same as `messages_per_second`, for all connections of one client together.
+        /// Like `messages_per_second`, but for all connections of a client together.
         client_messages_per_second: Option<NonZeroU32>, such as "20000";
     }
 }
@@ -345,50 +349,49 @@ section! {
         /// The directory for recordings. Without it, nothing is recorded.
         directory: Option<PathBuf>, such as "/var/lib/waltz/recordings",
             flag "flight-recorder" "DIR";
-        /// How much of the node's last inputs a recording has at least. Units: K, M, G.
+        /// Minimum amount of recent input in a recording. Units: K, M, G.
         bytes: Bytes = "8M", flag "flight-recorder-bytes" "BYTES";
     }
 }
 
 section! {
-    /// The node's log, on standard error.
+    /// Diagnostic logging to standard error.
     "log" => LogSettings {
-        /// The format of the log: text for people, or json with one object a line.
+        /// The log format: text, or json with one object per line.
         format: LogFormat = "text", flag "log-format" "FORMAT";
-        /// What is logged: error, warn, info, debug, trace or off, or directives such as
+        /// The log level: error, warn, info, debug, trace or off, or directives such as
         /// info,waltz_coordinators=debug. The variable WALTZ_LOG sets it, too.
         filter: LogFilter = "info", flag "log-filter" "FILTER";
     }
 }
 
 section! {
-    /// Health checks and metrics over HTTP: /livez, /readyz and /metrics. The endpoint asks nobody
-    /// for a token or a certificate, so let only those reach it who may see them.
+    /// Health checks and metrics over HTTP: /livez, /readyz and /metrics. The endpoint has no
+    /// authentication, so restrict who can reach it.
     "health" => HealthSettings {
-        /// The address for health checks and metrics over HTTP, or only a port for one on loopback. Port 0
-        /// takes a free port. Without it, there is no such endpoint.
+        /// The address for health checks and metrics. A port alone listens on loopback. Port 0
+        /// picks a free port. If unset, the endpoint is off.
         listen: Option<Listen>, such as "127.0.0.1:7490", flag "health" "ADDR";
-        /// How long the node's loop may take to answer before the node counts as hanging.
+        /// How long a health check waits for the node's event loop before it reports the node as
+        /// hung.
         patience: Period = "2s";
     }
 }
 
 section! {
-    /// The HTTP interface, for programs in any language. It speaks TLS if the node does, and a
-    /// caller's token says what the caller may do.
+    /// The HTTP interface. It uses TLS if the node does, and authorizes callers by their tokens.
     "http" => HttpSettings {
-        /// The address of the HTTP interface, or only a port for one on loopback. Port 0 takes a
-        /// free port. Without it, there is no such interface.
+        /// The address of the HTTP interface. A port alone listens on loopback. Port 0 picks a free
+        /// port. If unset, the interface is off.
         listen: Option<Listen>, such as "127.0.0.1:7480", flag "http" "ADDR";
-        /// Names by which the HTTP interface is reached, beside localhost, IP addresses and the
-        /// name in node.advertise. Requests for other names are refused, because other sites can
-        /// send a browser here.
+        /// Host names that the HTTP interface accepts, besides localhost, IP addresses and the name
+        /// in node.advertise. Other names are refused to prevent DNS rebinding.
         hosts: Names = "[]", flag "http-host" "NAME...";
-        /// The certificate that the HTTP interface presents, followed by intermediate certificates if there
-        /// are any. Without it, that is the node's own one. Public authorities sign no certificate that a
-        /// node can use, but one that browsers accept.
+        /// The certificate of the HTTP interface, followed by any intermediate certificates.
+        /// Defaults to the node's certificate. Use it for a certificate from a public CA, which
+        /// browsers accept but nodes can't use with each other.
         certificate: Option<PathBuf>, such as "/etc/waltz/http.pem", flag "http-cert" "FILE";
-        /// The private key of that certificate.
+        /// The private key of the HTTP interface's certificate.
         key: Option<PathBuf>, such as "/etc/waltz/http.key", flag "http-key" "FILE";
     }
 }

@@ -119,11 +119,11 @@ fn all_problems_are_told_with_their_lines_and_what_was_meant() {
     assert_eq!(
         lines,
         [
-            "waltz.toml:7: no section is called clutser; did you mean cluster?",
-            "waltz.toml:3: no key is called node.lisen; did you mean node.listen?",
+            "waltz.toml:7: unknown section clutser; did you mean cluster?",
+            "waltz.toml:3: unknown key node.lisen; did you mean node.listen?",
             "waltz.toml:2: node.listen: \"here\" has no port; write an address as HOST:PORT, such as \
              127.0.0.1:7400",
-            "waltz.toml:6: retention.bytes: \"x\" is no unit of bytes; use K, M, G or T",
+            "waltz.toml:6: retention.bytes: \"x\" is not a size unit; use K, M, G or T",
         ]
     );
 }
@@ -166,7 +166,7 @@ fn a_file_is_read_however_it_was_saved() {
     }
     assert_eq!(read(b"# K\xf6ln\n[node]\nid = 7").unwrap().settings.node.id, 7);
     let problems = read(b"[node]\nid = 7\n[cluster]\nname = \"K\xf6ln\"\n").unwrap_err();
-    let expected = "f:4: cluster.name has a letter that is not in UTF-8; save the file as UTF-8";
+    let expected = "f:4: cluster.name is not valid UTF-8; save the file as UTF-8";
     assert_eq!(problems, expected);
     assert!(read(b"\xef\xbb\xbf\r\n").unwrap().has_empty_file);
     assert!(!read(b"# nothing yet").unwrap().has_empty_file);
@@ -177,7 +177,7 @@ fn what_is_no_toml_is_told_with_its_line() {
     let problems = from_file("[node]\nid = = 1\n").unwrap_err();
     assert!(problems.starts_with("waltz.toml:2: "), "{problems}");
     let problems = from_file("listen = \"127.0.0.1:1\"\n").unwrap_err();
-    assert_eq!(problems, "waltz.toml:1: no section is called listen; did you mean node.listen?");
+    assert_eq!(problems, "waltz.toml:1: unknown section listen; did you mean node.listen?");
     let problems = from_file("node = 3\n").unwrap_err();
     assert_eq!(problems, "waltz.toml:1: node is a section; write [node] above its keys");
 }
@@ -192,8 +192,8 @@ fn variables_that_nobody_knows_are_refused() {
         ("WALTZ_LOG", "info,=x=y"),
     ]);
     let problems = load(None, environment, &Flags::default()).unwrap_err().to_string();
-    let expected = "WALTZ_NODE__LISEN: no key has this variable; did you mean WALTZ_NODE__LISTEN?\n\
-        WALTZ_NODE__ID: node.id: ";
+    let expected = "WALTZ_NODE__LISEN: unknown configuration variable; did you mean \
+        WALTZ_NODE__LISTEN?\nWALTZ_NODE__ID: node.id:";
     assert!(problems.starts_with(expected), "{problems}");
     assert!(problems.contains("WALTZ_LOG: log.filter: "), "{problems}");
     assert_eq!(problems.lines().count(), 3, "{problems}");

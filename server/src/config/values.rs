@@ -1,7 +1,6 @@
-//! Reads values as people write them: times, sizes, addresses and lists.
+//! The types of configuration values, such as durations, sizes, addresses and lists, and their parsers.
 //!
-//! Each type reads itself from the text of a variable or a flag. TOML's numbers and booleans are
-//! taken as they are written.
+//! Each type parses the text of a variable or flag. TOML numbers are converted to text first.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -54,17 +53,17 @@ read_from_text! {
     LocalityName: LocalityName::read;
     LogFilter: LogFilter::read;
     LogFormat: |text| LogFormat::from_str(text, true)
-        .map_err(|_| format!("{text:?} is no format of logs; use text or json"));
+        .map_err(|_| format!("{text:?} is not a log format; use text or json"));
     Period: |text| parse_duration(text).map(Period);
     Protocol: |text| parse_protocol_version(text).map(Protocol);
     RecordBytes: RecordBytes::read;
     Role: |text| Role::from_str(text.trim(), true)
-        .map_err(|_| format!("{text:?} is no role; use coordinator, server and storage"));
+        .map_err(|_| format!("{text:?} is not a role; use coordinator, server and storage"));
     TlsClients: |text| TlsClients::from_str(text, true)
         .map_err(|_| format!("{text:?} is neither required nor optional"));
     UnknownsRole: |text| match text.parse()? {
         waltz_core::access::Role::Node => {
-            Err("nodes are known by their certificates; name those in access.nodes".to_owned())
+            Err("nodes authenticate with certificates; list their names in access.nodes".to_owned())
         }
         role => Ok(UnknownsRole(role)),
     };
@@ -82,7 +81,7 @@ pub struct Listen(pub SocketAddr);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveUrl(pub Secret);
 
-/// What nodes keep of a log that the archive has.
+/// How much of an archived log the nodes keep locally.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Keep {
     /// All of it.
@@ -116,9 +115,9 @@ impl LocalityName {
     fn read(text: &str) -> Result<Self, String> {
         match is_locality_name(text) {
             true => Ok(Self(text.to_owned())),
-            false => {
-                Err(format!("the name of a region or zone has 1 to {MAX_LOCALITY_NAME} bytes"))
-            }
+            false => Err(format!(
+                "the name of a region or zone must have 1 to {MAX_LOCALITY_NAME} bytes"
+            )),
         }
     }
 }
@@ -142,7 +141,7 @@ impl LogRates {
     }
 }
 
-/// A time, such as `3s`, `500ms` or `7d`.
+/// A duration, such as `3s`, `500ms` or `7d`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Period(pub Duration);
 
@@ -248,7 +247,7 @@ impl<'de> Visitor<'de> for NamesVisitor {
     }
 }
 
-/// Whether who connects has to have a certificate.
+/// Whether clients must present a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum TlsClients {
     /// It has to.
@@ -266,7 +265,7 @@ impl From<TlsClients> for ClientCertificates {
     }
 }
 
-/// What those may do whom no rule is about: any role but that of a node.
+/// The role of clients that match no rule. It can't be the node role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct UnknownsRole(pub waltz_core::access::Role);
 
@@ -287,7 +286,7 @@ impl LogFilter {
     fn read(text: &str) -> Result<Self, String> {
         match tracing_subscriber::EnvFilter::try_new(text) {
             Ok(_) => Ok(Self(text.to_owned())),
-            Err(error) => Err(format!("{text:?} is no filter of logs: {error}")),
+            Err(error) => Err(format!("{text:?} is not a valid log filter: {error}")),
         }
     }
 }
@@ -307,7 +306,7 @@ impl Visitor<'_> for TextVisitor {
     type Value = Text;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a text or a number")
+        f.write_str("a string or a number")
     }
 
     fn visit_str<E>(self, text: &str) -> Result<Text, E> {

@@ -1,5 +1,5 @@
-//! The base of the node's HTTP endpoints: a socket that is bound early, and a thread with its own
-//! runtime, so that requests cost the node's loop nothing.
+//! Shared setup of the node's HTTP endpoints. Each binds its socket early, and runs on its own thread and runtime so
+//! that requests don't delay the node's event loop.
 
 mod placed;
 
@@ -9,7 +9,7 @@ use std::{io, thread};
 use anyhow::Context;
 pub(crate) use placed::Placed;
 
-/// A socket on which something beside the node's loop will answer.
+/// A bound socket that will be served on its own thread.
 #[derive(Debug)]
 pub struct Endpoint {
     listener: TcpListener,
@@ -63,11 +63,11 @@ impl Endpoint {
             let serve = move || {
                 let _named = span.entered();
                 if let Err(error) = runtime.block_on(async { answer(listener).await }) {
-                    tracing::error!("{purpose} are no longer answered: {error}");
+                    tracing::error!("stopped serving {purpose}: {error}");
                 }
             };
             thread::Builder::new().name(thread.to_owned()).spawn(serve).map(drop)
         };
-        io::Result::Ok(start()?).with_context(|| format!("could not start to answer {purpose}"))
+        io::Result::Ok(start()?).with_context(|| format!("could not start serving {purpose}"))
     }
 }

@@ -1,5 +1,5 @@
-//! A connection that has one of an endpoint's places. Their number is bounded, so none may be held in
-//! silence: an idle client must not take file descriptors from the node, or its place from others.
+//! An HTTP connection that holds one of the endpoint's limited connection permits. An idle timeout closes it, so that
+//! idle clients can't use up the permits or the node's file descriptors.
 
 use std::io;
 use std::pin::Pin;

@@ -1,18 +1,16 @@
-//! The health endpoint: it tells operators over HTTP whether the node lives, whether it is ready,
-//! and what it counts.
+//! The health endpoint: liveness, readiness and metrics over HTTP.
 //!
 //! ```text
-//!   GET /livez    the node's loop turns: it answered in time
+//!   GET /livez    the node's event loop responded in time
 //!   GET /readyz   it is registered, everything assigned to it can be appended to, and its replicas have
 //!                 what they missed while it was away
-//!   GET /metrics  what it counts, as Prometheus reads it
+//!   GET /metrics  metrics in the OpenMetrics format
 //! ```
 //!
-//! It tells of all shards of the process: one that is not ready is enough for the process not to be.
+//! The process is ready only if all of its shards are.
 //!
-//! The endpoint has a thread and a runtime of its own. It asks the node's loop, which answers
-//! between two turns; otherwise it costs the loop nothing, and if the loop hangs, the endpoint can
-//! still say so. It knows no secrets and changes nothing.
+//! The endpoint has a thread and a runtime of its own. It queries the node's event loop, which responds between
+//! iterations, so it can still report a loop that hangs. It is read-only and exposes no secrets.
 
 mod port;
 mod routes;
@@ -54,7 +52,7 @@ impl Told {
     }
 }
 
-/// A shard of the process, and what is known beside what it says itself.
+/// The handles through which the endpoint monitors one shard.
 #[derive(Debug)]
 pub struct Watched {
     pub watcher: Watcher,

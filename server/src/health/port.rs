@@ -1,4 +1,4 @@
-//! The port between the endpoint's thread and the node's loop.
+//! The channel through which the health endpoint requests measurements from the node's event loop, with a timeout.
 
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub fn observer(patience: Duration) -> (ObserverPort, Watcher) {
     (ObserverPort { asked }, Watcher { ask, patience })
 }
 
-/// The loop's end.
+/// The event loop's end of the channel.
 #[derive(Debug)]
 pub struct ObserverPort {
     asked: mpsc::Receiver<Answer>,
@@ -35,18 +35,18 @@ impl Observer for ObserverPort {
     }
 }
 
-/// Why there is no answer.
+/// Why the event loop did not respond.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Silent {
     /// None came in time.
     #[error("the node's loop did not answer within {} ms", .0.as_millis())]
     Late(Duration),
     /// There is no loop any more.
-    #[error("the node's loop has ended")]
+    #[error("the node's loop has stopped")]
     Ended,
 }
 
-/// The asking end.
+/// The health endpoint's end of the channel.
 #[derive(Debug, Clone)]
 pub struct Watcher {
     ask: mpsc::Sender<Answer>,

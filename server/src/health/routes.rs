@@ -1,4 +1,4 @@
-//! The routes of the endpoint, and their answers.
+//! The handlers of `/livez`, `/readyz` and `/metrics`.
 
 use std::fmt::Display;
 use std::io;

@@ -1,4 +1,4 @@
-//! Answers as JSON, and what every answer tells a browser.
+//! Builds JSON and binary responses, and adds browser security headers to every response.
 
 use axum::body::{Body, Bytes};
 use axum::http::header::{

@@ -1,4 +1,4 @@
-//! A transaction that a caller wants to append: as JSON, or as bare data with all else in the address.
+//! Parses and validates an append request: either a JSON body, or raw data with the other fields in the query string.
 
 use axum::http::{HeaderMap, Uri};
 use base64::Engine;
@@ -93,7 +93,7 @@ impl Wanted {
         if content_type(headers).eq_ignore_ascii_case("application/json") {
             query.end()?;
             let mut posted: Posted = serde_json::from_slice(&body).map_err(|error| {
-                Refusal::wrong(format_args!("the body is no transaction as JSON: {error}"))
+                Refusal::wrong(format_args!("the body is not a valid JSON transaction: {error}"))
             })?;
             if posted.partition.is_some() {
                 return Err(Refusal::wrong("leave `partition` out: the path names it"));
@@ -122,7 +122,7 @@ impl Wanted {
     /// # Errors
     /// What is wrong with it.
     pub(super) fn among_many(mut posted: Posted) -> Result<(PartitionId, Self), Refusal> {
-        let partition = posted.partition.ok_or_else(|| Refusal::wrong("name its `partition`"))?;
+        let partition = posted.partition.ok_or_else(|| Refusal::wrong("`partition` is missing"))?;
         let data = take_data(&mut posted)?;
         Ok((PartitionId(partition), Self::new(posted, data)?))
     }
@@ -146,15 +146,15 @@ impl Wanted {
         };
         match (checked, at, request) {
             (None, None, _) if unless.is_some() => Err(Refusal::wrong(
-                "`unless` is checked against what you had seen: say it with `at`, the `mark` of what you read",
+                "`unless` requires `at`: set it to the `mark` of your last read",
             )),
             (Some((_, lock)), None, _) => Err(Refusal::wrong(format_args!(
-                "the lock {lock} is checked against what you had seen: say it with `at`, a transaction's id \
-                 or \"none\""
+                "the lock {lock} requires `at`: set it to the id of the last transaction you have \
+                 seen, or \"none\""
             ))),
             (_, Some(at), Some(request)) if at.mark < request.made_at.mark => {
                 Err(Refusal::wrong(format_args!(
-                    "by its name the request was made after transaction {}, and by `at` before",
+                    "`at` must not be before the mark in `request`, which is {}",
                     request.made_at
                 )))
             }
@@ -243,7 +243,9 @@ fn bytes(text: Option<String>, base64: Option<String>) -> Result<Bytes, Refusal>
         (Some(text), None) => Ok(text.into()),
         (None, Some(base64)) => match BASE64_STANDARD.decode(base64) {
             Ok(bytes) => Ok(bytes.into()),
-            Err(error) => Err(Refusal::wrong(format_args!("data_base64 is no base64: {error}"))),
+            Err(error) => {
+                Err(Refusal::wrong(format_args!("data_base64 is not valid base64: {error}")))
+            }
         },
         _ => Err(Refusal::wrong("write the data as text in `data`, or in base64 in `data_base64`")),
     }
@@ -295,18 +297,21 @@ mod tests {
     fn what_would_protect_nothing_is_refused() {
         for (json, reason) in [
             (r#"{"data":"a","wirte":["a:1"]}"#, "unknown field `wirte`"),
-            (r#"{"data":"a","write":["a:1"]}"#, "the lock a:1 is checked against"),
-            (r#"{"data":"a","at":16,"request":"17.x"}"#, "made after transaction 17"),
+            (r#"{"data":"a","write":["a:1"]}"#, "the lock a:1 requires `at`"),
+            (
+                r#"{"data":"a","at":16,"request":"17.x"}"#,
+                "before the mark in `request`, which is 17",
+            ),
             (r#"{"data":"a","data_base64":"YQ=="}"#, "write the data as text"),
             (r#"{"write":["a:1"],"at":1}"#, "write the data as text"),
             (r#"{"data":"a","records":[]}"#, "either data or records"),
-            ("17", "no transaction as JSON"),
+            ("17", "not a valid JSON transaction"),
         ] {
             let error = read_json(json).unwrap_err();
             assert!(error.contains(reason), "{json}: {error}");
         }
         let unknown = read("application/json", "/?at=1", r#"{"data":"a"}"#).unwrap_err();
-        assert!(unknown.contains("no parameter is called \"at\""), "{unknown}");
+        assert!(unknown.contains("unknown parameter \"at\""), "{unknown}");
     }
 
     #[test]

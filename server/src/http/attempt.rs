@@ -1,18 +1,17 @@
-//! Appends a caller's transaction, at most once for each name of a request.
+//! Idempotent appends over HTTP: a transaction is appended at most once per request name.
 //!
-//! A connection may break while nobody knows yet what becomes of a transaction, so its caller asks again,
-//! perhaps another node. All attempts of a request write one lock, which is named after it. So the log
-//! takes the first, and refuses every other as it refuses a transaction whose locks were changed: that is
-//! the answer "committed".
+//! A caller whose connection breaks may retry, possibly at another node. All attempts write the same lock, which is
+//! derived from the request name. The first attempt commits. Later attempts conflict on that lock, and the conflict is
+//! reported as success.
 //!
 //! ```text
 //!   made_at           at                    end of the log
 //!  ─────│──────────────│──────────────────────│
-//!       │── searched ──│── checked by locks ──│     an attempt stands in one of the two, or there is none
+//!       │── searched ──│── checked by locks ──│     any earlier attempt is in one of these ranges
 //! ```
 //!
-//! Marks only grow, and what is before `at` is committed, so nothing can come in between later. Where the
-//! lock table can't tell, as `at` is older than what it remembers, the log is searched there, too.
+//! Marks only grow, and everything before `at` is committed, so no attempt can appear there later. If `at` is older
+//! than the lock table's window, the log is also searched after `at`.
 
 use std::time::Duration;
 
@@ -163,7 +162,7 @@ impl<'a> Attempt<'a> {
             match self.search(name, at, searched).await? {
                 SearchOutcome { request: Some(id), .. } => return repeated(id),
                 SearchOutcome { changed: Some(standing), .. } => return Err(self.refuse(&standing)),
-                // A precaution of the lock table: nothing has changed up to there.
+                // A false-positive conflict: no lock has changed up to that mark.
                 SearchOutcome { .. } => at = searched,
             }
             standing = match self.once(Some(at)).await? {
@@ -213,7 +212,7 @@ impl<'a> Attempt<'a> {
         scan(&self.caller.client, self.partition, after, upto, see).await.map_err(
             |mut refusal| {
                 if refusal.status == StatusCode::GONE {
-                    let name = "whether this request was appended before can't be told any more";
+                    let name = "it is no longer possible to check whether this request was already appended";
                     refusal.body.error = format!("{name}: {}", refusal.body.error);
                 }
                 refusal
@@ -259,8 +258,8 @@ impl<'a> Attempt<'a> {
             None => Refusal::new(
                 StatusCode::GATEWAY_TIMEOUT,
                 format_args!(
-                    "it is not known whether the transaction is in the log: {error}; look for it there. \
-                     One with `request` can be sent again"
+                    "it is not known whether the transaction is in the log: {error}; check the log \
+                     before you retry. Set `request` to make retries safe"
                 ),
             ),
         }

@@ -1,6 +1,5 @@
-//! The clients behind the interface: one for each token and log. It presents the token to every node, so it
-//! is the nodes that decide what its bearer may do. All requests with one token about one log share
-//! connections and batches.
+//! A pool of cluster clients for the HTTP interface, one per token and log. Each client presents the caller's token, so
+//! the nodes enforce access control. Requests with the same token and log share connections and batches.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -98,7 +97,7 @@ impl Callers {
         match (self.is_listed(who).await, is_missing) {
             (Some(false), _) | (None, true) => Refusal::new(
                 StatusCode::NOT_FOUND,
-                format_args!("the cluster has no log {:?}; /v1/logs lists those it has", who.log),
+                format_args!("the cluster has no log {:?}; /v1/logs lists all logs", who.log),
             ),
             (Some(true), true) => Refusal::later(format_args!(
                 "the log {:?} is new, and a node does not know it yet; send the request again",
@@ -128,7 +127,7 @@ impl Callers {
         let (now, mut seats) = (Instant::now(), lock(&self.seats));
         seats.retain(|_, seat| {
             let is_lost = seat.caller.get().is_some_and(|caller| caller.is_lost());
-            // A seat stays empty when its request was cancelled while the client connected.
+            // A slot stays empty when its request was cancelled while the client connected.
             let is_stale = now - seat.used > IDLE || !seat.caller.initialized();
             let is_unused = is_stale && Arc::strong_count(&seat.caller) == 1;
             !is_lost && !is_unused
@@ -165,7 +164,7 @@ impl Caller {
         let known = describe(&client).await?;
         if known.partitions.is_empty() {
             return Err(Refusal::later(
-                "the cluster has no partitions yet; it waits for its disks",
+                "the cluster has no partitions yet; it is waiting for its storage nodes",
             ));
         }
         let had_others = had_others(&client, name).await?;
@@ -248,7 +247,7 @@ impl Caller {
                 }
                 Ok(told) => return told,
                 Err(_) => {
-                    let reason = format!("nobody serves partition {}", partition.0);
+                    let reason = format!("no node serves partition {}", partition.0);
                     return Err(FetchError::TimedOut(reason));
                 }
             }

@@ -1,4 +1,4 @@
-//! Registers consumers, whom trims wait for, and removes them.
+//! The HTTP handlers that register, advance and remove consumers.
 
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -24,7 +24,7 @@ pub(super) async fn advance(
     let applied = query.one("applied", str::parse::<LogMark>)?;
     query.end()?;
     let Some(applied) = applied else {
-        return Err(Refusal::wrong("say how far it is, as in ?applied=17"));
+        return Err(Refusal::wrong("the parameter `applied` is required, as in ?applied=17"));
     };
     let LogMark { mark, log } = caller.certain(applied)?;
     match log {

@@ -1,5 +1,4 @@
-//! The transactions that a caller wants to see: those with a header, an event, a lock or a label, or those that
-//! match a query.
+//! Parses and applies the filters of HTTP reads: by header, event, lock, label or query.
 
 use std::collections::BTreeSet;
 
@@ -87,9 +86,9 @@ impl Selection {
         let posted = query.text("query", ADDRESS_BYTES, PostedQuery::parse)?;
         match (posted, events.is_empty() && locks.is_empty()) {
             (Some(posted), true) => Ok(Some(Self::Query(posted.query()?))),
-            (Some(_), false) => {
-                Err(Refusal::wrong("write events and locks in `query`, or leave it out"))
-            }
+            (Some(_), false) => Err(Refusal::wrong(
+                "`query` can't be combined with `event` or `lock`; put events and locks in `query`",
+            )),
             (None, true) => Ok(None),
             (None, false) => Ok(Some(Self::AnyOf { events, locks })),
         }

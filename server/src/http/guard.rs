@@ -1,12 +1,12 @@
-//! Keeps a page of another site from using a node by way of its user's browser, and finds out who asks.
+//! Protects the HTTP interface against DNS rebinding and cross-site request forgery, and extracts the caller's token.
 //!
 //! ```text
-//!  another site's name that leads to this address   Host is none of the node's names
-//!  its scripts, forms and pictures                  Origin or Sec-Fetch-Site says so
-//!  a form that a browser sends without asking       its content type is none that appends are taken in
+//!  DNS rebinding                       Host must be one of the node's names
+//!  cross-site scripts, forms, images   detected by Origin or Sec-Fetch-Site
+//!  form posts without a preflight      their content types are refused
 //! ```
 //!
-//! Programs send neither Origin nor Sec-Fetch-Site, and are let through.
+//! Clients other than browsers send neither Origin nor Sec-Fetch-Site, and are let through.
 
 use std::net::IpAddr;
 
@@ -42,10 +42,10 @@ impl Guard {
     /// What gives it away.
     pub(super) fn check(&self, request: &Parts) -> Result<(), Refusal> {
         let host = text(&request.headers, &HOST)
-            .ok_or_else(|| Refusal::wrong("the request has no header Host"))?;
+            .ok_or_else(|| Refusal::wrong("the request has no Host header"))?;
         if !self.knows(host_of(host)) {
             let error = format!(
-                "this node is not called {:?}; if it is, say so with --http-host (http.hosts)",
+                "this node does not accept the host name {:?}; allow it with --http-host (http.hosts)",
                 host_of(host)
             );
             return Err(Refusal::new(StatusCode::MISDIRECTED_REQUEST, error));
@@ -56,8 +56,8 @@ impl Guard {
             return Err(Refusal::new(StatusCode::FORBIDDEN, error));
         }
         if request.method == Method::POST && FORMS.contains(&content_type(&request.headers)) {
-            let error = "say what the body is: Content-Type: application/json for a transaction as \
-                         JSON, application/octet-stream for its bare data";
+            let error = "set Content-Type: application/json for a JSON transaction, or \
+                application/octet-stream for raw data";
             return Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, error));
         }
         Ok(())

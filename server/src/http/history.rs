@@ -1,7 +1,7 @@
-//! The log that the marks of a request and of its answer are of.
+//! Checks that a request's marks belong to the partition's current log, and formats the marks of the response.
 //!
-//! A mark may name its log, `17@00000000000000c5`, and is compared with the one that is there. Whoever sends
-//! such marks gets such marks back. Where another log had the name before, all marks name their log.
+//! A mark may include a log id, as in `17@00000000000000c5`. Marks in the response include it if the request's marks
+//! did, if the caller asks for it, or if an earlier log had the same name.
 
 use waltz_admin::values::log_mark::{LogMark, reach};
 use waltz_client::{CreationId, Mark, PartitionId};

@@ -1,5 +1,5 @@
-//! The locks that refuse most transactions, of all logs. The log has only hashes of locks; who knows how an
-//! application calls them is told which number it was.
+//! `GET /v1/hot-locks`: the locks that cause the most conflicts, across all logs. The log stores only lock hashes. If
+//! the caller supplies names, the handler finds `NAME:NUMBER` by hashing candidate numbers.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

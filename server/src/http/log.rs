@@ -1,4 +1,4 @@
-//! Reads a stretch of a partition's log that is known to be committed.
+//! Reads a committed range of a partition for HTTP handlers, by single fetches, a feed or the index.
 
 use std::time::Duration;
 
@@ -71,8 +71,8 @@ pub(super) fn stretch(
     batches.flatten()
 }
 
-/// The newest match of each query between two marks, by the index. `None`: they are to be [scanned](scan), as
-/// they are few, or the index can't tell. It knows no archive, no long query and no server of a former release.
+/// The newest match of each query between two marks, by the index. `None`: they are to be [scanned](scan), as they are
+/// few, or the index can't tell. The index does not support archives, oversized queries or older servers.
 pub(super) async fn look_up(
     client: &Client,
     partition: PartitionId,

@@ -1,4 +1,4 @@
-//! Appends many transactions of one request. Each is committed or refused by itself.
+//! Appends several transactions from one HTTP request. Each is committed or refused independently.
 
 use axum::http::request::Parts;
 use axum::response::Response;
@@ -69,7 +69,7 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Vec<T>, Refusal> {
     match serde_json::from_slice(body) {
         Ok(Envelope { transactions: List(transactions) }) => Ok(transactions),
         Err(error) => Err(Refusal::wrong(format_args!(
-            "the body is no list of `transactions` as JSON: {error}"
+            "the body is not a valid JSON list of `transactions`: {error}"
         ))),
     }
 }

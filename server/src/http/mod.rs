@@ -1,19 +1,18 @@
-//! The HTTP interface of a node: programs in any language append and read by it.
+//! The node's HTTP API for appending, reading and operating the cluster.
 //!
 //! ```text
-//!   request ─▶ door ─▶ guard ─▶ routes ─▶ caller (a client for each token and log) ─▶ any node
-//!              places   other             ├─ attempt   appends, once for each name of a request
-//!              TLS      sites             ├─ history   holds marks against the log that is there
-//!                                         ├─ reading   pages, histories, long polls, one transaction
-//!                                         ├─ search    the newest transactions that pass a filter
-//!                                         ├─ feed      events, lines
-//!                                         ├─ operations  what operators do every day
-//!                                         └─ overview  the whole cluster, for the console's page
+//!   request ─▶ listener ─▶ guard ─▶ routes ─▶ caller (a client for each token and log) ─▶ any node
+//!              limit, TLS  CSRF               ├─ attempt   idempotent appends
+//!                                             ├─ history   checks marks against the current log
+//!                                             ├─ reading   pages, histories, long polls, one transaction
+//!                                             ├─ search    the newest transactions that pass a filter
+//!                                             ├─ feed      server-sent events, NDJSON
+//!                                             ├─ operations  admin operations
+//!                                             └─ overview  the whole cluster, for the console's page
 //! ```
 //!
-//! It is a front of the client, `waltz-client`, and no second protocol: it decides nothing about the log,
-//! and gives nobody a right. It has a thread of its own, and reaches its own node as any client does.
-//! `docs/http.md` is for those who use it.
+//! The API is a gateway built on `waltz-client`: it makes no decisions about the log, and grants no permissions. It has
+//! a thread of its own, and reaches its own node as any client does. `docs/http.md` is the user guide.
 
 mod answer;
 mod append_request;

@@ -1,4 +1,4 @@
-//! Operates the cluster as `waltz admin` does, for those whose token may.
+//! `POST /v1/operations`: runs `waltz admin` operations with the permissions of the caller's token.
 
 use axum::body::Bytes;
 use axum::http::request::Parts;
@@ -42,8 +42,9 @@ impl OperationRequest {
         let mut query = Query::of(&request.uri);
         let dry_run = query.one("dry_run", str::parse)?.unwrap_or_default();
         query.end()?;
-        let operation = serde_json::from_slice(body)
-            .map_err(|error| Refusal::wrong(format_args!("the body is no operation: {error}")))?;
+        let operation = serde_json::from_slice(body).map_err(|error| {
+            Refusal::wrong(format_args!("the body is not a valid operation: {error}"))
+        })?;
         Ok(Self { operation, dry_run })
     }
 

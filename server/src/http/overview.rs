@@ -1,6 +1,5 @@
-//! The whole cluster in one answer: what is wrong, its nodes, and the partitions of all logs. The console's
-//! page asks for it again and again, so it leaves out what is as it should be, and one answer serves all who
-//! ask at the same time.
+//! `GET /v1/cluster`: failed checks, nodes, and the partitions of all logs in one response. The console polls it, so it
+//! omits healthy details and is cached briefly. This module also serves `GET /v1/logs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -134,7 +133,7 @@ pub(super) async fn tell(caller: &Caller) -> Result<Response, Refusal> {
 async fn gather(caller: &Caller) -> anyhow::Result<Bytes> {
     let client = &caller.client;
     let survey = Survey::take(client).await?;
-    let inspection = client.inspect(None).await.context("no node told which nodes there are")?;
+    let inspection = client.inspect(None).await.context("could not list the cluster's nodes")?;
     let logs = list(client, inspection.cluster.context("there is no cluster yet")?).await?;
     let mut status = ClusterStatus::of(&survey);
     date_consumers(client, &survey.view, &mut status.partitions).await?;

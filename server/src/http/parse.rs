@@ -1,4 +1,4 @@
-//! Parses the marks and request names in addresses, headers and JSON.
+//! Parses the marks and request names in URLs, headers and JSON.
 
 use std::fmt;
 
@@ -55,19 +55,21 @@ pub(super) fn check_length(what: &str, value: &str, longest: usize) -> Result<()
 /// Reads a partition's number.
 pub(super) fn partition(text: &str) -> Result<PartitionId, Refusal> {
     let number = text.parse().map(PartitionId);
-    number.map_err(|_| Refusal::wrong(format_args!("{text:?} is no partition; write its number")))
+    number.map_err(|_| Refusal::wrong(format_args!("{text:?} is not a partition number")))
 }
 
 /// Reads a transaction's id.
 pub(super) fn transaction(text: &str) -> Result<TransactionId, Refusal> {
     let number = text.parse().map(TransactionId);
-    number.map_err(|_| Refusal::wrong(format_args!("{text:?} is no transaction; write its id")))
+    number.map_err(|_| Refusal::wrong(format_args!("{text:?} is not a transaction id")))
 }
 
 /// Reads a transaction's header.
 pub(super) fn header(text: &str) -> Result<u32, Refusal> {
     text.parse().map_err(|_| {
-        Refusal::wrong(format_args!("{text:?} is no header; write a number of 32 bits"))
+        Refusal::wrong(format_args!(
+            "{text:?} is not a valid header; use an unsigned 32-bit number"
+        ))
     })
 }
 
@@ -105,9 +107,9 @@ impl RequestName {
                 Ok(Self { made_at, lock })
             }
             None => Err(Refusal::wrong(format_args!(
-                "{text:?} is no name of a request; write the last transaction that you have seen, a dot \
-                 and something unique, such as 17.9f3c2ab1 (none.9f3c2ab1 if there was nothing to see), \
-                 and use the same name for every try"
+                "{text:?} is not a valid request name; write the last transaction that you have \
+                 seen, a dot and something unique, such as 17.9f3c2ab1 (none.9f3c2ab1 if you have \
+                 seen none), and use the same name for every retry"
             ))),
         }
     }

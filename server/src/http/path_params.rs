@@ -1,4 +1,4 @@
-//! The log, the partition and all else that the path of a request names.
+//! Extracts the log, partition, transaction id and consumer name from a request's path.
 
 use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;

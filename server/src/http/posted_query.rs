@@ -1,4 +1,4 @@
-//! Queries as JSON: `[{"events": ["sold"], "locks": ["seat:31"]}, …]`.
+//! Parses queries from JSON: `[{"events": ["sold"], "locks": ["seat:31"]}, …]`.
 
 use serde::Deserialize;
 use waltz_admin::values::lock_name::lock_or_hash;

@@ -1,5 +1,5 @@
-//! The parameters of an address. One that nobody knows is refused: a lock that is spelled wrong would
-//! otherwise protect nothing.
+//! Parses query strings. Unknown parameters are refused, because a misspelled lock parameter would otherwise silently
+//! skip its conflict check.
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -39,7 +39,7 @@ impl<'a> Query<'a> {
         if values.len() > most {
             let count = values.len();
             return Err(Refusal::wrong(format_args!(
-                "{name} is there {count} times; the limit is {most}"
+                "{name} is given {count} times; the limit is {most}"
             )));
         }
         values.iter().try_for_each(|value| check_length(name, value, longest))?;
@@ -82,10 +82,10 @@ impl<'a> Query<'a> {
     pub(super) fn end(self) -> Result<(), Refusal> {
         let Some((name, _)) = self.left.first() else { return Ok(()) };
         let known = match self.known.is_empty() {
-            true => "there are none here".to_owned(),
-            false => format!("there are {}", self.known.join(", ")),
+            true => "valid parameters: none".to_owned(),
+            false => format!("valid parameters: {}", self.known.join(", ")),
         };
-        Err(Refusal::wrong(format_args!("no parameter is called {name:?}; {known}")))
+        Err(Refusal::wrong(format_args!("unknown parameter {name:?}; {known}")))
     }
 }
 
@@ -101,7 +101,7 @@ mod tests {
         assert_eq!(query.one("at", str::parse::<u64>).unwrap(), Some(17));
         assert_eq!(query.one("header", str::parse::<u32>).unwrap(), None);
         let unknown = query.end().unwrap_err().body.error;
-        assert_eq!(unknown, "no parameter is called \"wirte\"; there are write, at, header");
+        assert_eq!(unknown, "unknown parameter \"wirte\"; valid parameters: write, at, header");
     }
 
     #[test]
@@ -109,7 +109,7 @@ mod tests {
         let uri = "/?at=1&at=2&header=x".parse().unwrap();
         let mut query = Query::of(&uri);
         let twice = query.one("at", str::parse::<u64>).unwrap_err().body.error;
-        assert_eq!(twice, "at is there 2 times; the limit is 1");
+        assert_eq!(twice, "at is given 2 times; the limit is 1");
         assert!(query.one("header", str::parse::<u32>).is_err());
     }
 }

@@ -1,5 +1,5 @@
-//! Reads transactions: those after a mark, all or by locks and events, waiting for new ones if there is none,
-//! or one by its id.
+//! The HTTP handlers that read one transaction by id, or a page after a mark. Pages support filters by lock and event,
+//! and long polling.
 
 use std::time::Duration;
 

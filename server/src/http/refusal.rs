@@ -1,5 +1,4 @@
-//! Answers that are errors: a status for programs, and a JSON object that says what happened, to what, and
-//! what to do.
+//! HTTP error responses: maps client and cluster errors to a status code and a JSON body.
 
 use std::fmt::{self, Display, Write};
 
@@ -170,7 +169,7 @@ impl From<AccessRefusal> for Refusal {
             AccessRefusal::NotANode => Self::new(StatusCode::FORBIDDEN, refusal),
             AccessRefusal::Unknown => Self::new(
                 StatusCode::UNAUTHORIZED,
-                "this takes a token, in a header: Authorization: Bearer TOKEN",
+                "a token is required; send it as Authorization: Bearer TOKEN",
             ),
             AccessRefusal::Token => Self::new(StatusCode::UNAUTHORIZED, refusal),
         }
@@ -210,7 +209,7 @@ impl From<AppendError> for Refusal {
                 _ => Self::wrong(error),
             },
             AppendError::Refused(RefusedAppend::TooManyPending(_)) => {
-                Self::busy("too many appends are under way; send it again")
+                Self::busy("too many appends are in flight; try again")
             }
             AppendError::NotMounted(partition) => FetchError::UnknownPartition(partition).into(),
             other => Self::later(other),

@@ -1,4 +1,4 @@
-//! The routes of the interface, and what leads from a request to its answer.
+//! The router of the HTTP API, with its handlers and the limits on request bodies and feeds.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +36,7 @@ const DESCRIPTION: &str = include_str!("openapi.json");
 
 /// How many KiB of requests are held at once.
 const ROOM: u32 = 64 << 10;
-/// How long a request may wait for room, and then take to come.
+/// How long a request may wait for memory permits, and then for its body to arrive.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// What requests are answered with.
@@ -65,7 +65,7 @@ impl Front {
         self.callers.of(guard::token(request)?, log).await
     }
 
-    /// Reads a body of up to `longest` bytes, once there is room for it.
+    /// Reads a body of up to `longest` bytes, once memory permits are available.
     async fn body(&self, request: &Parts, body: Body, longest: usize) -> Result<Bytes, Refusal> {
         let too_long =
             || Refusal::too_large(format_args!("the request is longer than {longest} bytes"));
@@ -77,7 +77,7 @@ impl Front {
         }
         let room = u32::try_from(length >> 10).unwrap_or(ROOM).saturating_add(1).min(ROOM);
         let Ok(Ok(_room)) = timeout(PATIENCE, self.room.acquire_many(room)).await else {
-            return Err(Refusal::busy("too many requests are under way; send it again"));
+            return Err(Refusal::busy("too many requests are in flight; try again"));
         };
         let read = async {
             // Chunks are copied as they come: a list of many tiny ones would be several times their size.
@@ -95,7 +95,7 @@ impl Front {
             Ok(all.into())
         };
         timeout(PATIENCE, read).await.unwrap_or_else(|_| {
-            Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "the request did not come in time"))
+            Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body"))
         })
     }
 }
@@ -138,13 +138,10 @@ pub(super) fn router(front: Arc<Front>) -> Router {
     let router = console::files().fold(router, |router, (path, answer)| router.route(path, answer));
     router
         .fallback(async || {
-            Refusal::new(
-                StatusCode::NOT_FOUND,
-                "nothing is here; /v1/openapi.json describes what is",
-            )
+            Refusal::new(StatusCode::NOT_FOUND, "unknown path; /v1/openapi.json lists all paths")
         })
         .method_not_allowed_fallback(async || {
-            let error = "this path has other methods; the header Allow names them";
+            let error = "method not allowed; the Allow header lists the methods of this path";
             Refusal::new(StatusCode::METHOD_NOT_ALLOWED, error)
         })
         .layer(middleware::from_fn_with_state(front.clone(), pass))
@@ -213,7 +210,7 @@ async fn tell_logs(State(front): Shared, request: Request) -> Answer {
 
 async fn operate(State(front): Shared, request: Request) -> Answer {
     let (request, body) = request.into_parts();
-    // Before the body is read, which takes room.
+    // Authenticate first, because reading the body uses memory permits.
     let token = guard::token(&request)?;
     front.callers.of(token.clone(), DEFAULT_LOG).await?;
     let body = front.body(&request, body, OPERATION_BYTES).await?;
@@ -296,7 +293,7 @@ async fn feed(front: &Front, request: &Parts, log: &str, plan: Plan) -> Answer {
     let wanted = u32::try_from(plan.partitions()).unwrap_or(u32::MAX);
     match front.feeds.clone().try_acquire_many_owned(wanted) {
         Ok(places) => plan.start(caller, places).await,
-        Err(_) => Ok(plan.put_off(&Refusal::busy("this node has as many feeds as it takes"))),
+        Err(_) => Ok(plan.put_off(&Refusal::busy("this node has reached its limit of feeds"))),
     }
 }
 

@@ -1,6 +1,5 @@
-//! Searches a partition's log from a point backwards, for people: the newest transactions first, all of them or
-//! those that pass a filter. Locks and events are looked up in the log's index. For all else every transaction is
-//! looked at, so a search looks for a while, says how far it has come, and goes on from there when it is asked to.
+//! Searches a partition backwards for interactive use, newest transactions first. Locks and events use the index, and
+//! other filters scan the log. A search has a time limit, and returns the mark from which to continue.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, SystemTime};
@@ -115,7 +114,7 @@ fn lock_names(request: &Parts) -> BTreeMap<String, String> {
     names.filter_map(|name| Some((lock_or_hash(&name).ok()?.to_string(), name.into()))).collect()
 }
 
-/// A search under way.
+/// A running search.
 struct Search<'a> {
     caller: &'a Caller,
     partition: PartitionId,
@@ -135,8 +134,7 @@ impl Search<'_> {
         self.ids.len() < self.limit && self.upto > Mark::NONE && Instant::now() < self.until
     }
 
-    /// Has the log search, as far as it can: not in an archive, nor on nodes of a former release. Whether that is
-    /// all.
+    /// Searches through the index, which does not support archives or older nodes. Returns false if a scan is needed.
     async fn look_up(&mut self) -> Result<bool, Refusal> {
         let Some(query) = self.wanted.index_query().or(self.text.as_ref().map(|_| LogQuery::new()))
         else {

@@ -1,4 +1,4 @@
-//! The cluster's last hour, put together from what each node remembers, and where the nodes' consoles are.
+//! `GET /v1/trend`: merges the nodes' statistics of the last hour, and lists the addresses of their consoles.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ pub(super) async fn tell(caller: &Caller) -> Result<Response, Refusal> {
     let told = told.await?;
     let (mut steps, mut consoles) = (Vec::new(), Vec::new());
     for (node, trend) in told {
-        // A node that is silent, or of a former release, leaves its share out.
+        // Nodes that don't respond or run an older version are skipped.
         let Ok(NodeTrend { steps: own, console }) = trend else { continue };
         steps.extend(own);
         consoles.extend(console.map(|address| Console { node: node.0, address }));

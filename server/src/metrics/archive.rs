@@ -8,17 +8,17 @@ pub(super) fn metrics(snapshot: &Snapshot<'_>) -> Vec<Metric> {
     vec![
         Metric::counter(
             "waltz_archive_reads",
-            "Reads of the archive, from its objects in memory, too.",
+            "Reads from the archive, including cache hits.",
         )
         .value(archive.map(|archive| archive.reads())),
         Metric::counter(
             "waltz_archive_failed_reads",
-            "Reads of the archive that failed: it can't be reached, or an object is damaged.",
+            "Archive reads that failed because the archive was unreachable or an object was damaged.",
         )
         .value(archive.map(|archive| archive.failed_reads())),
         Metric::counter(
             "waltz_archive_objects",
-            "Objects or parts of them that were read from the archive, as they were not in memory.",
+            "Objects or parts of objects fetched from the archive on cache misses.",
         )
         .value(archive.map(|archive| archive.objects())),
         Metric::counter(
@@ -31,7 +31,7 @@ pub(super) fn metrics(snapshot: &Snapshot<'_>) -> Vec<Metric> {
             "Objects that were written to the archive.",
         )
         .value(archive.map(|archive| archive.written_objects())),
-        Metric::counter("waltz_archive_written_bytes", "Bytes of these objects, compressed.")
+        Metric::counter("waltz_archive_written_bytes", "Compressed bytes written to the archive.")
             .value(archive.map(|archive| archive.written_bytes())),
         Metric::counter(
             "waltz_archive_failed_writes",

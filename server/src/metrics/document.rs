@@ -1,4 +1,4 @@
-//! Writes the page about all metrics, `docs/metrics.md`: its table comes from the metrics.
+//! Tests that generate the table of `docs/metrics.md`, check that it is current, and check the encoding of metrics.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -89,7 +89,7 @@ impl Value {
             (Self::Distribution(sum, _), Self::Distribution(more, _), Together::Sum) => {
                 sum.merge(&more);
             }
-            (one, other, _) => unreachable!("{one:?} and {other:?} are nothing {together:?}"),
+            (one, other, _) => unreachable!("can't combine {one:?} and {other:?} as {together:?}"),
         }
     }
 }

@@ -1,9 +1,8 @@
-//! The metrics of a node, in the format of Prometheus.
+//! Exports a node's metrics for Prometheus.
 //!
-//! Nothing is counted here: each scrape collects the figures that the node, the journal's thread
-//! and the operating system report at that moment. Series are told apart by partition, replica,
-//! consumer, reason and the like, never by client, so their number is bounded by what operators
-//! have set up. Those of further shards have the label `shard`.
+//! This module counts nothing: each scrape collects current values from the node, the journal thread and the operating
+//! system. Labels identify partitions, replicas, consumers and reasons, but never clients, so cardinality is bounded by
+//! what operators have set up. Series of additional shards have the label `shard`.
 
 mod archive;
 #[cfg(test)]
@@ -27,7 +26,7 @@ use waltz_runtime_tokio::tls::Validity;
 /// The media type of what [`encode`] writes.
 pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// Everything that a scrape tells of one shard.
+/// The data of one shard for a scrape.
 #[derive(Debug, Clone, Copy)]
 pub struct Snapshot<'a> {
     /// Which one, counted from 0.

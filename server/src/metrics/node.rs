@@ -1,4 +1,4 @@
-//! The metrics of the node as a whole: who it is, whether it answers, and whom it is connected to.
+//! Node-level metrics: identity, readiness, coordinator state, missing replicas and connections.
 
 use waltz_core::cluster::MissingReplicas;
 use waltz_core::diagnostics::measure::Measurements;
@@ -13,16 +13,23 @@ pub(super) fn metrics(snapshot: &Snapshot<'_>) -> Vec<Metric> {
     let build = vec![env!("CARGO_PKG_VERSION").to_owned(), Version::NEWEST.to_string()];
     let who = vec![snapshot.node.to_string(), snapshot.cluster.to_owned()];
     vec![
-        Metric::gauge("waltz_build_info", "Always 1; the labels have the release and the newest version of the protocol.")
-            .by(&["version", "protocol"])
-            .samples([(build, true)]),
-        Metric::gauge("waltz_node_info", "Always 1; the labels have the node and its cluster.")
-            .by(&["node", "cluster"])
-            .samples([(who, true)]),
+        Metric::gauge(
+            "waltz_build_info",
+            "Always 1; the labels give the release and the newest \
+            supported protocol version.",
+        )
+        .by(&["version", "protocol"])
+        .samples([(build, true)]),
+        Metric::gauge(
+            "waltz_node_info",
+            "Always 1; the labels give the node id and the cluster name.",
+        )
+        .by(&["node", "cluster"])
+        .samples([(who, true)]),
         Metric::gauge(
             "waltz_loop_answered",
-            "1 if the node's loop answered this scrape in time; without that, all that only the loop \
-             knows is left out.",
+            "1 if the node's event loop answered this scrape in time. If 0, the metrics that come \
+             from the loop are omitted.",
         )
         .value(Some(node.is_some())),
         Metric::gauge("waltz_ready", "1 if the node is ready, as /readyz says.")
@@ -34,7 +41,7 @@ pub(super) fn metrics(snapshot: &Snapshot<'_>) -> Vec<Metric> {
         .value(about(|node| node.is_registered)),
         Metric::gauge(
             "waltz_coordinator_synced",
-            "1 if the coordinator is connected and its state is known here.",
+            "1 if the node is connected to the coordinator and has loaded the cluster metadata.",
         )
         .value(about(|node| node.is_synced)),
         Metric::gauge("waltz_controls", "1 if this node assigns the cluster's partitions.")
@@ -46,21 +53,21 @@ pub(super) fn metrics(snapshot: &Snapshot<'_>) -> Vec<Metric> {
         .value(node.map(|node| node.cluster_partitions)),
         Metric::gauge(
             "waltz_cluster_replicas_missing",
-            "Replicas of the cluster whose disks are missing, as far as this node knows: another one is \
-             taking their place (replaced), none can (stranded), or one will in time (waiting).",
+            "Replicas in the cluster whose disks are missing, as seen by this node: being replaced \
+             (replaced), without a node to move to (stranded), or to be replaced later (waiting).",
         )
         .by(&["state"])
         .samples(node.into_iter().flat_map(missing_replicas)),
         Metric::gauge(
             "waltz_recent_bytes",
-            "Bytes of the newest committed records that are kept in memory, of all partitions served \
-             here.",
+            "Bytes of recently committed records cached in memory, for all partitions that this \
+             node serves.",
         )
         .value(node.map(|node| node.recent_bytes)),
         Metric::gauge(
             "waltz_connections",
-            "Connections: from clients, from nodes that ask this one, to peers that it asks, and from \
-             strangers who have not said who they are.",
+            "Open connections: from clients (client), from other nodes (node), to other nodes \
+             (peer), or not yet identified (stranger).",
         )
         .by(&["kind"])
         .samples(node.into_iter().flat_map(connections)),

@@ -64,15 +64,18 @@ fn several<const N: usize>(
 }
 
 fn session(served: &[Served<'_>]) -> Vec<Metric> {
-    let open = Metric::gauge("waltz_partition_open", "1 if a session is open that takes appends.");
+    let open = Metric::gauge(
+        "waltz_partition_open",
+        "1 if the partition has an open session that accepts appends.",
+    );
     let quorum = Metric::gauge(
         "waltz_partition_quorum",
         "1 if a session is open and a quorum of its replicas has joined.",
     );
-    let opened = Metric::counter("waltz_sessions_opened", "Sessions that opened.");
+    let opened = Metric::counter("waltz_sessions_opened", "Sessions opened.");
     let ended = Metric::counter(
         "waltz_sessions_ended",
-        "Sessions that ended for another reason than a new assignment.",
+        "Sessions that ended for a reason other than reassignment.",
     );
     let committed = Metric::gauge(
         "waltz_partition_committed_records",
@@ -84,10 +87,8 @@ fn session(served: &[Served<'_>]) -> Vec<Metric> {
     );
     let trimmed =
         Metric::gauge("waltz_partition_trimmed_records", "Transactions that were trimmed.");
-    let locks = Metric::gauge(
-        "waltz_partition_lock_changes",
-        "Lock changes that the lock table's window holds.",
-    );
+    let locks =
+        Metric::gauge("waltz_partition_lock_changes", "Lock changes in the lock table's window.");
     vec![
         each(open, served, |served| served.state == ServingState::Open),
         each(quorum, served, |served| served.has_quorum),
@@ -110,13 +111,14 @@ fn appends(served: &[Served<'_>]) -> Vec<Metric> {
     );
     let refused = Metric::counter(
         "waltz_appends_refused",
-        "Records refused whatever their locks say: no session was open (closed), the mount does not \
-         count (stale), too large (limit), computed beyond the log (ahead), too much in flight (busy).",
+        "Records refused for reasons other than conflicts: no open session (closed), outdated \
+         mount (stale), too large (limit), mark beyond the end of the log (ahead), too much in \
+         flight (busy), out of disk space or quota (full).",
     );
     let conflicts = Metric::counter(
         "waltz_conflicts",
-        "Records refused for their locks: one had changed (exact), or the record was computed before \
-         the lock table's window (cautious).",
+        "Records refused by a lock conflict: a lock had changed (exact), or the record's mark was \
+         older than the lock table's window (cautious).",
     );
     vec![
         each(accepted, served, |served| served.counts.appended),
@@ -144,12 +146,10 @@ fn appends(served: &[Served<'_>]) -> Vec<Metric> {
 fn distributions(served: &[Served<'_>]) -> Vec<Metric> {
     let latency = Metric::histogram(
         "waltz_commit_latency_seconds",
-        "From a record's admission to its commit, in seconds.",
+        "Time from a record's admission to its commit, in seconds.",
     );
-    let runs = Metric::histogram(
-        "waltz_run_records",
-        "Records of a committed run: what was replicated together.",
-    );
+    let runs =
+        Metric::histogram("waltz_run_records", "Records per committed replication batch (run).");
     vec![
         each(latency, served, |served| {
             Value::Distribution(served.counts.commit_latency.clone(), MICROSECOND)
@@ -163,15 +163,15 @@ fn feeds(served: &[Served<'_>]) -> Vec<Metric> {
     let mounts = Metric::gauge("waltz_mounts", "Clients that are mounted.");
     let at_head = Metric::gauge(
         "waltz_mounts_at_head",
-        "Mounted clients that were fed everything that is committed.",
+        "Mounted clients that have been sent all committed records.",
     );
     let lag = Metric::gauge(
         "waltz_feed_lag_records",
-        "Committed records that the mounted client furthest behind was not fed.",
+        "Committed records not yet sent to the slowest mounted client.",
     );
     let reads = Metric::counter(
         "waltz_feed_reads",
-        "Reads for feeds in this session: memory answered (hit), or the storage was asked (miss).",
+        "Feed reads in this session, served from memory (hit) or from storage (miss).",
     );
     let consumers = Metric::gauge(
         "waltz_consumer_lag_records",
@@ -179,8 +179,8 @@ fn feeds(served: &[Served<'_>]) -> Vec<Metric> {
     );
     let ages = Metric::gauge(
         "waltz_consumer_lag_seconds",
-        "How long ago the oldest record was committed that a registered consumer has not applied, in \
-         seconds; 0 if there is none, left out if it has no time.",
+        "Age in seconds of the oldest committed record that a registered consumer has not applied; \
+         0 if there is none, omitted if the record has no timestamp.",
     );
     let each_consumer = || {
         served.iter().flat_map(|served| {
@@ -205,11 +205,11 @@ fn replicas(served: &[Served<'_>]) -> Vec<Metric> {
     const REPLICA: &[&str] = &["partition", "name", "replica"];
     let joined = Metric::gauge(
         "waltz_replica_joined",
-        "1 if a replica, by its node, has joined the partition's session.",
+        "1 if the replica has joined the partition's session. The replica label is its node id.",
     );
     let lag = Metric::gauge(
         "waltz_replica_lag_records",
-        "Numbered records that a replica, by its node, does not durably have, as far as is known.",
+        "Sequenced records that are not known to be durable on the replica. The replica label is its node id.",
     );
     let repairs = Metric::counter(
         "waltz_repairs_sent",

@@ -1,5 +1,4 @@
-//! The metrics of the process, whatever its shards: those that the operating system has, under the names that
-//! all exporters use, and the time of its certificate.
+//! Process-wide metrics: the standard `process_*` metrics, and the validity period of the TLS certificate.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -16,18 +15,18 @@ pub(super) fn metrics(certificate: Option<Validity>) -> Vec<Metric> {
     vec![
         Metric::counter("process_cpu_seconds", "Processor time used, in seconds.")
             .value(process::cpu_time(own).map(|time| time.as_secs_f64())),
-        Metric::gauge("process_resident_memory_bytes", "Memory in use, in bytes.")
+        Metric::gauge("process_resident_memory_bytes", "Resident memory, in bytes.")
             .value(process::resident_memory(own)),
         Metric::gauge("process_open_fds", "Open files and sockets.")
             .value(process::open_files(own)),
         Metric::gauge(
             "waltz_certificate_issued_timestamp_seconds",
-            "When the time of the certificate began that the node presents, in seconds since 1970.",
+            "Start of the validity of the node's certificate, in seconds since 1970.",
         )
         .value(certificate.map(|certificate| seconds(certificate.from))),
         Metric::gauge(
             "waltz_certificate_expiry_timestamp_seconds",
-            "When the certificate ends that the node presents, in seconds since 1970.",
+            "Expiry of the node's certificate, in seconds since 1970.",
         )
         .value(certificate.map(|certificate| seconds(certificate.until))),
     ]

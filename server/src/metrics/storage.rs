@@ -23,46 +23,47 @@ fn replicas(snapshot: &Snapshot<'_>) -> Vec<Metric> {
     };
     let last = Metric::gauge(
         "waltz_stored_records",
-        "Transactions that a replica kept here has, trimmed ones included.",
+        "Transactions in the local replica, including trimmed ones.",
     );
     let low_water = Metric::gauge(
         "waltz_stored_committed_records",
-        "Transactions that a replica kept here knows to be committed, trimmed ones included.",
+        "Transactions that the local replica knows to be committed, including trimmed ones.",
     );
-    let damaged = Metric::gauge(
-        "waltz_stored_damaged_records",
-        "Records of a replica kept here that can't be read.",
-    );
+    let damaged =
+        Metric::gauge("waltz_stored_damaged_records", "Unreadable records in the local replica.");
     let stored_bytes = Metric::gauge(
         "waltz_stored_bytes",
-        "Bytes of records of a replica kept here, as its partition's quota counts them.",
+        "Bytes of records in the local replica that count towards the partition's quota.",
     );
     let over_quota = Metric::gauge(
         "waltz_stored_over_quota",
-        "1 while a replica kept here has come to its partition's quota and lets nothing be appended.",
+        "1 if the local replica has reached the partition's quota and refuses appends.",
     );
     let suspect = Metric::gauge(
         "waltz_journal_suspect",
-        "1 if the journal lost entries, so that replicas here only give what they still have.",
+        "1 if the journal has lost entries. Local replicas then only supply the records that they still have.",
     );
     let moved = Metric::counter(
         "waltz_moved_bytes",
-        "Bytes of records that were written again, so that old segments could be given up.",
+        "Bytes of records rewritten by journal compaction to free old segments.",
     );
     let full = Metric::gauge(
         "waltz_storage_full",
-        "1 while the disk has no room for the journal's next segment and no records are taken.",
+        "1 if the node refuses records because the disk has no space for another journal segment.",
     );
     let index = Metric::gauge(
         "waltz_index_bytes",
-        "The memory that the indexes of locks and events take, in bytes.",
+        "Memory used by the indexes of locks and events, in bytes.",
     );
     let histories = Metric::gauge(
         "waltz_history_bytes",
-        "The memory that histories take which were read lately, in bytes.",
+        "Memory used by the cache of recently read histories, in bytes.",
     );
-    let checkpoints = Metric::counter("waltz_checkpoints", "Checkpoints that were begun, ever.");
-    let rounds = Metric::counter("waltz_scrub_rounds", "Rounds of the scrub over all records.");
+    let checkpoints = Metric::counter(
+        "waltz_checkpoints",
+        "Checkpoints started over the lifetime of the journal.",
+    );
+    let rounds = Metric::counter("waltz_scrub_rounds", "Scrub passes over all records.");
     let bytes = Metric::counter("waltz_scrub_bytes", "Bytes that the scrub has read.");
     vec![
         each(last, |stored| stored.last.count()),
@@ -87,17 +88,17 @@ fn journal(snapshot: &Snapshot<'_>) -> Vec<Metric> {
     vec![
         Metric::histogram(
             "waltz_journal_sync_seconds",
-            "How long a batch took to be written and made durable, in seconds.",
+            "Time to write and sync a journal batch, in seconds.",
         )
         .value(distribution(journal.sync_micros(), MICROSECOND)),
-        Metric::histogram("waltz_journal_batch_bytes", "Bytes of records in a batch.")
+        Metric::histogram("waltz_journal_batch_bytes", "Bytes of records per journal batch.")
             .value(distribution(journal.batch_bytes(), 1.0)),
         Metric::histogram(
             "waltz_journal_batch_entries",
-            "Entries of a batch: what had queued up while the one before was written.",
+            "Entries per journal batch (group commit).",
         )
         .value(distribution(journal.batch_entries(), 1.0)),
-        Metric::gauge("waltz_journal_segments", "Segments of the journal, without spare ones.")
+        Metric::gauge("waltz_journal_segments", "Journal segments, excluding spares.")
             .value(Some(journal.segments())),
     ]
 }
@@ -106,9 +107,15 @@ fn disk(snapshot: &Snapshot<'_>) -> Vec<Metric> {
     let disk = rustix::fs::statvfs(snapshot.data).ok();
     let bytes = |blocks: u64, size: u64| blocks.saturating_mul(size);
     vec![
-        Metric::gauge("waltz_disk_free_bytes", "Bytes free for the node where its data is.")
-            .value(disk.as_ref().map(|disk| bytes(disk.f_bavail, disk.f_frsize))),
-        Metric::gauge("waltz_disk_size_bytes", "The size of the file system that the data is on.")
-            .value(disk.as_ref().map(|disk| bytes(disk.f_blocks, disk.f_frsize))),
+        Metric::gauge(
+            "waltz_disk_free_bytes",
+            "Bytes available to the node on the file system of its data directory.",
+        )
+        .value(disk.as_ref().map(|disk| bytes(disk.f_bavail, disk.f_frsize))),
+        Metric::gauge(
+            "waltz_disk_size_bytes",
+            "Size of the file system of the data directory, in bytes.",
+        )
+        .value(disk.as_ref().map(|disk| bytes(disk.f_blocks, disk.f_frsize))),
     ]
 }

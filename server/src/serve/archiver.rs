@@ -1,4 +1,4 @@
-//! Has a node write the partitions that it serves to the archive, on a thread of its own.
+//! Validates the archive settings, and starts the thread that archives the partitions that a shard serves.
 
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -41,15 +41,15 @@ pub(super) fn check(settings: &Settings) -> Result<(), Conflict> {
     } else if archive.lag.0 < SHORTEST_LAG {
         "needs an --archive-lag (archive.lag) of 100ms at least"
     } else if node.protocol_version.is_some_and(|held| held.0 < Version::QUERIES) {
-        "writes what former releases can't read: leave it out until --protocol-version \
-         (node.protocol_version) is lifted on all nodes"
+        "writes a format that older versions can't read: leave it out until --protocol-version \
+         (node.protocol_version) is raised on all nodes"
     } else if has_rules && access.nodes.0.is_empty() {
-        "needs nodes that prove who they are, as there are access rules: turn TLS on, and name \
+        "requires nodes to authenticate, because there are access rules: turn TLS on, and name \
          their certificates in access.nodes"
     } else if matches!(keep, Keep::Bytes(_)) && retention.bytes.is_some() {
-        "and --retain-bytes (retention.bytes) both say how much is kept: leave one of them out"
+        "and --retain-bytes (retention.bytes) both set a size limit: leave one of them out"
     } else if matches!(keep, Keep::Age(_)) && retention.age.is_some() {
-        "and --retain-age (retention.age) both say how long it is kept: leave one of them out"
+        "and --retain-age (retention.age) both set an age limit: leave one of them out"
     } else {
         return Ok(());
     };
@@ -94,7 +94,7 @@ pub(super) fn start(
         // Without its archiver a node would fill its disk. One that has ended is replaced, and started again.
         let _ = catch_unwind(AssertUnwindSafe(|| named.in_scope(|| runtime.block_on(archiving))));
         named.in_scope(|| {
-            tracing::error!("the archiver has failed, so this node ends: start it again")
+            tracing::error!("the archiver has failed, so this node is stopping: start it again")
         });
         std::process::abort();
     };

@@ -1,4 +1,4 @@
-//! The connection to a coordinator outside of the cluster, as the settings have it.
+//! Builds the connection to an external coordinator (etcd or ZooKeeper) from the settings.
 
 #[cfg(feature = "coordinators")]
 use anyhow::Context;
@@ -63,9 +63,9 @@ pub(super) fn check(settings: &Settings) -> Result<(), Conflict> {
     match &settings.cluster.coordinator {
         Some(Coordinator::Outside(_)) => Ok(()),
         Some(Coordinator::Nodes(_)) | None if is_secured || is_named => Err(Conflict::new(
-            "the sections coordinator_tls and coordinator_login are for etcd and ZooKeeper only: name \
-             one with --coordinator (cluster.coordinator), such as etcd://HOST:PORT, or leave them \
-             out; the section tls has the TLS between nodes",
+            "the sections coordinator_tls and coordinator_login are for etcd and ZooKeeper only: \
+             name one with --coordinator (cluster.coordinator), such as etcd://HOST:PORT, or leave \
+             them out; the section tls configures TLS between nodes",
         )),
         Some(Coordinator::Nodes(_)) | None => Ok(()),
     }
@@ -80,8 +80,8 @@ fn files(settings: &CoordinatorTlsSettings) -> Result<Option<TlsFiles>, Conflict
             Ok(Some(TlsFiles::new(authorities).certificate(certificate, key)))
         }
         (None, Some(_), Some(_)) => Err(Conflict::new(
-            "there is a certificate for the coordinator and no TLS: name the authorities that the \
-             coordinator is checked against with --coordinator-tls-ca (coordinator_tls.authorities)",
+            "a certificate for the coordinator is set, but TLS to it is off: set its CA \
+             certificates with --coordinator-tls-ca (coordinator_tls.authorities)",
         )),
         _ => Err(Conflict::new(
             "--coordinator-tls-cert and --coordinator-tls-key (coordinator_tls.certificate and key) \

@@ -1,7 +1,7 @@
-//! File descriptors: sets how many the node may have, and shares them out.
+//! Raises the file descriptor limit, and divides it among the kinds of connections.
 //!
-//! Each connection and each open file takes one. Enough for the disk and other nodes is set aside,
-//! and clients get the rest, so that no number of them can hold up the journal or replication.
+//! Descriptors for the disk and for other nodes are reserved first. Clients get the rest, so they can't starve the
+//! journal or replication.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use waltz_admin::values::Coordinator;
@@ -44,8 +44,8 @@ impl Shares {
         let wanted = settings.limits.connections.get();
         if shares.clients < wanted {
             tracing::info!(
-                "the node takes {} clients instead of {wanted}: the system allows it {limit} open files \
-                 and connections; raise ulimit -n, or LimitNOFILE in systemd",
+                "the node accepts {} clients instead of {wanted}: the system allows it {limit} \
+                 open files and connections; raise ulimit -n, or LimitNOFILE in systemd",
                 shares.clients
             );
         }

@@ -1,4 +1,4 @@
-//! The node's HTTP interface, as the settings have it.
+//! Validates the settings of the HTTP interface, and binds its socket.
 
 #[cfg(not(feature = "http"))]
 use std::net::SocketAddr;
@@ -33,8 +33,8 @@ pub(super) fn check(settings: &Settings) -> Result<(), Conflict> {
     // With this node's certificate everybody who asks it would have this node's roles.
     if settings.tls.certificate.is_some() && settings.tls.clients == TlsClients::Required {
         return Err(Conflict::new(
-            "callers of the HTTP interface have tokens and no certificates: have all nodes accept \
-             them with --tls-clients optional (tls.clients), or leave --http (http.listen) out",
+            "callers of the HTTP interface use tokens, not certificates: set --tls-clients \
+             optional (tls.clients) on all nodes, or leave --http (http.listen) out",
         ));
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Opens a node's journal: finds its directory, checks whose it is, and reads its contents.
+//! Opens a node's journal at startup, checks that it belongs to this node, and recovers the node's state from it.
 
 use anyhow::Context;
 use waltz_admin::node::data_directory::{journal_config, journal_directory};
@@ -9,7 +9,7 @@ use waltz_runtime_tokio::{FileDisk, JournalThread};
 
 use crate::config::Settings;
 
-/// The room that a node leaves on its file system. While an archive is away, logs grow without a bound.
+/// The free space that a node reserves on its file system. Logs grow without bound while the archive is unreachable.
 fn kept_free(settings: &Settings) -> u64 {
     const MOST: u64 = 10 << 30;
     let tenth = || {
@@ -46,7 +46,7 @@ pub(super) fn open(
     );
     if let Some(Abandoned { segment, reason }) = &recovery.abandoned {
         tracing::warn!(
-            "read the whole journal, because its end from segment {segment} on was not enough: {reason}"
+            "read the whole journal, because recovery from segment {segment} was not possible: {reason}"
         );
     }
     if let Some(torn) = &recovery.torn {

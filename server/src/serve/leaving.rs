@@ -1,4 +1,5 @@
-//! Notices when a shard that is to be left out keeps nothing any more, and notes it on disk.
+//! Retires a shard after `node.shards` was lowered. Once the cluster needs none of its data, a marker file makes the
+//! next start skip it.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -50,7 +51,9 @@ impl Observer for Leaving {
         match File::create(&self.note) {
             Ok(_) => {
                 self.is_done = true;
-                tracing::info!("this shard keeps nothing any more: the next start leaves it out");
+                tracing::info!(
+                    "this shard has handed over all its replicas and will not be started again"
+                );
             }
             Err(error) => tracing::error!("could not write {}: {error}", self.note.display()),
         }

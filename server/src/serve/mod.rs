@@ -51,13 +51,12 @@ use crate::endpoint::Endpoint;
 use crate::health::HealthListener;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Examples:
+#[command(after_help = "Examples:
   waltz serve
   waltz serve --node 1 --listen 127.0.0.1:7401 --data n1 --partitions 4 --replicas 3
   waltz serve --node 2 --listen 127.0.0.1:7402 --data n2 --coordinator 127.0.0.1:7401
 
-`waltz config example` prints all settings, also those without a flag.")]
+`waltz config example` prints all settings, including those without a flag.")]
 pub struct ServeArgs {
     /// The node's configuration file, as `waltz config example` prints it; flags override it
     #[arg(long, value_name = "FILE", env = "WALTZ_CONFIG")]
@@ -92,7 +91,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
         settings.log.format == LogFormat::Json,
     );
     if has_empty_file {
-        tracing::warn!("the configuration file is empty, so that it says nothing; was it cut off?");
+        tracing::warn!("the configuration file is empty; was it truncated?");
     }
     if args.while_stdin_open {
         end_with_stdin();
@@ -102,7 +101,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     let address = args.restarted_on.unwrap_or(settings.node.listen.0);
     let listener =
         TcpListener::bind(address).with_context(|| format!("could not listen on {address}"))?;
-    let listen = listener.local_addr().context("could not tell where this node listens")?;
+    let listen = listener.local_addr().context("could not determine the listen address")?;
     let protocol = protocol::Choice::make(&settings)?;
     settings.node.protocol_version = Some(Protocol(protocol.speaks));
     let shards = shards::of(&settings, listen)?;

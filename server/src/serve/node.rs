@@ -1,4 +1,4 @@
-//! Translates a node's settings into the configuration of its machine.
+//! Translates a node's settings into the `NodeConfig` of the core state machine.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::config::{
     Keep, LimitSettings, LocalityName, NodeSettings, Role, Settings, StorageSettings,
 };
 
-/// Settings that don't go together, each of which could be right.
+/// The error for settings that are valid individually but conflict with each other.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Conflict(String);
@@ -32,7 +32,7 @@ impl Conflict {
     }
 }
 
-/// How many reads of the archive a partition has under way at most.
+/// How many reads of the archive a partition has in flight at most.
 const ARCHIVE_READS: usize = 4;
 /// The least slack of a journal, in bytes.
 const LEAST_SLACK: u64 = 8 * DEFAULT_SEGMENT_BYTES as u64;
@@ -111,7 +111,7 @@ fn storage_config(settings: &StorageSettings) -> Result<StorageConfig, Conflict>
     let bytes_per_second = u32::try_from(settings.moved_bytes_per_second.0).unwrap_or(u32::MAX);
     if bytes_per_second == 0 {
         return Err(Conflict::new(
-            "storage.moved_bytes_per_second is 0, so old segments could not be removed; set more",
+            "storage.moved_bytes_per_second is 0, so old segments could not be removed; increase it",
         ));
     }
     let (index_bytes, history_bytes) = (settings.index_memory.0, settings.history_memory.0);
@@ -120,7 +120,7 @@ fn storage_config(settings: &StorageSettings) -> Result<StorageConfig, Conflict>
     let quota_bytes = settings.partition_quota.map_or(u64::MAX, |quota| quota.0);
     if quota_bytes == 0 {
         return Err(Conflict::new(
-            "storage.partition_quota is 0, so no partition could take appends; set more or leave it out",
+            "storage.partition_quota is 0, so no partition could take appends; increase it or leave it out",
         ));
     }
     let segment_bytes = DEFAULT_SEGMENT_BYTES;

@@ -1,4 +1,4 @@
-//! The settings of a node's own clients: its HTTP interface and its archiver use them.
+//! The configuration of the cluster clients inside a node, which the HTTP interface and the archiver use.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The rates at which clients may send, from the settings.
+//! Derives the rate limits for clients from the settings, and validates them.
 
 use std::num::NonZeroU64;
 
@@ -37,7 +37,7 @@ pub(super) fn check(settings: &LimitSettings) -> Result<(), Conflict> {
     let least = LOWEST_BYTES_PER_SECOND.max(record.into());
     match settings.bytes_per_second {
         Some(bytes) if bytes.0 < least => Err(Conflict::new(format_args!(
-            "at {} bytes a second (limits.bytes_per_second) clients would take too long for one \
+            "at {} bytes per second (limits.bytes_per_second) clients would take too long for one \
              message of {least}; set {least} or more (records have up to {record}: --max-record, \
              limits.record)",
             bytes.0

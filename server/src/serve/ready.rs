@@ -1,4 +1,4 @@
-//! Prints the line with which a node says that it is ready.
+//! Prints the `ready` line with the node's addresses at startup.
 
 use std::net::SocketAddr;
 

@@ -85,7 +85,7 @@ impl Recordings {
 
     fn save_meanwhile(&mut self, recording: Vec<u8>) {
         if self.thread.as_ref().is_some_and(|thread| !thread.is_finished()) {
-            return tracing::warn!("the last recording is still being written: ask again later");
+            return tracing::warn!("the last recording is still being written: try again later");
         }
         let directory = self.directory.clone();
         let work = move || directory.save("as asked", &recording);
@@ -122,7 +122,7 @@ impl Directory {
         let bytes = recording.len();
         tracing::info!(bytes, "wrote {} {why}; run `waltz replay` on it", path.display());
         if let Err(error) = self.keep_newest(KEPT, EXTENSION) {
-            tracing::warn!("could not clear {}: {error}", self.path.display());
+            tracing::warn!("could not remove old recordings in {}: {error}", self.path.display());
         }
     }
 

@@ -1,6 +1,6 @@
-//! SIGHUP: the node reads certificates, tokens, rules of access and the log's filter again. This
-//! ends no connection. Files that can't be used are reported, and the former settings stay in
-//! force. A reload never turns access control off: a configuration file may have been cut short.
+//! Reloads certificates, tokens, access rules and the log filter on SIGHUP, without closing connections. Invalid files
+//! are reported, and the previous settings stay in effect. A reload never turns access control off, because the
+//! configuration file may have been truncated.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -90,26 +90,26 @@ impl Rereading {
             Ok(loaded) => self.adopt(loaded.settings),
             Err(problems) => {
                 tracing::error!(
-                    "the configuration can't be used, the former stays in force: {problems}"
+                    "could not reload the configuration, keeping the previous one: {problems}"
                 );
             }
         }
         waltz_admin::command::logging::filter_by(&self.settings.log.filter.0);
         for error in self.certificates.iter().filter_map(|tls| tls.reload().err()) {
             let error = error.in_one_line();
-            tracing::error!("certificates can't be used, the former stay in force: {error}");
+            tracing::error!("could not reload certificates, keeping the previous ones: {error}");
         }
         match security::access(&self.settings) {
             // A loop that has ended goes by no rules.
             Ok(access) => self.rules.iter().for_each(|rules| drop(rules.send(access.clone()))),
             Err(error) => {
                 tracing::error!(
-                    "rules of access can't be used, the former stay in force: {error:#}"
+                    "could not reload access rules, keeping the previous ones: {error:#}"
                 );
             }
         }
         tracing::info!(
-            "read certificates, tokens and rules of access again; the log's filter is {}",
+            "reloaded certificates, tokens and access rules; the log filter is {}",
             self.settings.log.filter.0
         );
     }
@@ -122,7 +122,9 @@ impl Rereading {
         match self.check(&proposed) {
             Ok(()) => self.settings = proposed,
             Err(error) => {
-                tracing::error!("rules of access can't be used, the former stay in force: {error}");
+                tracing::error!(
+                    "could not reload access rules, keeping the previous ones: {error}"
+                );
             }
         }
     }

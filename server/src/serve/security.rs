@@ -1,4 +1,4 @@
-//! The security of a node's connections, from the settings: TLS, and the rules of access.
+//! Builds and validates a node's TLS configuration and access rules from the settings.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -71,8 +71,8 @@ pub(super) fn check(settings: &Settings, listen: SocketAddr) -> Result<(), Confl
     }
     Err(Conflict::new(format_args!(
         "{listen} is not on loopback, and everyone who reaches it could read and change \
-         everything: secure it with --tls-cert, --tls-key and --tls-ca (section tls) and say who \
-         may do what (section access), or say --insecure (access.insecure)"
+         everything: secure it with --tls-cert, --tls-key and --tls-ca (section tls) and add \
+         access rules (section access), or pass --insecure (access.insecure)"
     )))
 }
 
@@ -99,7 +99,9 @@ pub(super) fn access(settings: &Settings) -> anyhow::Result<AccessConfig> {
     }
     for rule in &settings.logs.0 {
         add_log_rule(&mut access, rule).map_err(|reason| {
-            anyhow!("--allow-in-log (access.logs) {rule:?} is no ROLE:LOGS:NAME: {reason}")
+            anyhow!(
+                "--allow-in-log (access.logs) {rule:?} is not of the form ROLE:LOGS:NAME: {reason}"
+            )
         })?;
     }
     if let Some(role) = settings.anyone {
@@ -129,8 +131,7 @@ pub(super) fn tls_files(settings: &TlsSettings) -> Result<Option<TlsFiles>, Conf
             Ok(Some(TlsFiles::new(authorities).certificate(certificate, key)))
         }
         _ => Err(Conflict::new(
-            "--tls-cert, --tls-key and --tls-ca (section tls) go together: a node proves itself \
-             by the first two and checks others by the third",
+            "--tls-cert, --tls-key and --tls-ca (section tls) go together: set all three, or none",
         )),
     }
 }
@@ -182,11 +183,13 @@ fn add_tokens(access: &mut AccessConfig, text: &str, path: &Path) -> anyhow::Res
             _ => return Err(wrong("write ROLE HASH, as `waltz token` prints it".to_owned())),
         };
         if role.parse() == Ok(Role::Node) {
-            return Err(wrong("nodes are known by their certificates, not by tokens".to_owned()));
+            return Err(wrong("nodes authenticate with certificates, not with tokens".to_owned()));
         }
         // The message does not quote the word, which may be a token that was pasted here.
         if role.parse::<Role>().is_err() {
-            return Err(wrong("the first word is no role; write reader, writer or admin".into()));
+            return Err(wrong(
+                "the first word is not a role; write reader, writer or admin".into(),
+            ));
         }
         let hash: TokenHash = hash.parse().map_err(|error| wrong(format!("{error}")))?;
         add_rule(access, role, logs, Bearer::Token(hash)).map_err(wrong)?;
@@ -219,7 +222,7 @@ mod tests {
         assert!(
             tokens("\nwriter secret").unwrap_err().starts_with("tokens:2: write a token's hash")
         );
-        assert!(tokens(&format!("root {hash}")).unwrap_err().contains("is no role"));
+        assert!(tokens(&format!("root {hash}")).unwrap_err().contains("is not a role"));
         assert!(tokens(&format!("node {hash}")).unwrap_err().contains("certificates"));
     }
 

@@ -1,4 +1,5 @@
-//! One shard: a node's machine and everything that its loop touches.
+//! Starts one shard: opens its journal, connects its state machine to the network, archive and coordinator, and runs
+//! its event loop.
 
 use std::net::{SocketAddr, TcpListener};
 
@@ -80,7 +81,7 @@ impl Prepared {
         let Settings { node: settings, recorder, .. } = &shard.settings;
         if shard.is_leaving {
             tracing::info!(
-                "there are to be fewer shards: this one gives its replicas to the others"
+                "the number of shards was lowered: this shard is moving its replicas to the others"
             );
         } else if shard.number > 0 {
             let again = || format!("could not use the data directory {}", settings.data.display());

@@ -1,9 +1,7 @@
-//! The shards of the process. Each is a node of its own in the cluster; its settings follow from those of
-//! the process.
+//! Derives the settings of each shard from the settings of the process. Every shard is a separate node in the cluster.
 //!
-//! The first one is the node that the settings name, and has its data where a node without further shards
-//! has it. So a node can be started with more shards at any time, and with fewer: a shard that is not
-//! wanted any more goes on until the others have all that it kept.
+//! The first shard has the configured node id and data directory, so the number of shards can change at any restart. A
+//! surplus shard keeps running until its replicas have moved to other shards.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -45,8 +43,9 @@ pub(super) fn check(settings: &Settings) -> Result<(), Conflict> {
     }
     if shards > 1 && node >= SHARD_NUMBERS {
         return Err(Conflict::new(format_args!(
-            "node {node} can't have --shards {shards} (node.shards): its further shards are nodes \
-             {SHARD_NUMBERS} apart, so number a node with several shards below {SHARD_NUMBERS}"
+            "node {node} can't have --shards {shards} (node.shards): the node ids of shards are \
+             {SHARD_NUMBERS} apart, so a node with several shards needs an id below \
+             {SHARD_NUMBERS}"
         )));
     }
     let Roles(roles) = &settings.node.roles;
@@ -135,7 +134,7 @@ fn further(settings: &Settings, first: &Address, number: u32) -> Settings {
     node.advertise = Some(Advertised(first.of_shard(number).0));
     node.data = node.data.join(SHARDS_DIRECTORY).join(number.to_string());
     node.roles = Roles(further_roles(&node.roles.0));
-    // A cluster is made, and its record kept, by the first shard alone.
+    // Only the first shard creates a cluster and stores its metadata.
     (cluster.partitions, cluster.replicas, cluster.storages) = (None, None, None);
     cluster.coordinator = match cluster.coordinator.take() {
         Some(Coordinator::Outside(address)) => Some(Coordinator::Outside(address)),

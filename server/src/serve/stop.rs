@@ -1,4 +1,4 @@
-//! Waits for an operator's wish to stop the node.
+//! Stops the node on SIGTERM or SIGINT, or optionally when standard input closes.
 
 use std::io::Read;
 

@@ -1,4 +1,4 @@
-//! The shards' threads. All stop when an operator wants that, or when one of them can't go on.
+//! Runs each shard on its own thread. All shards stop on a stop signal, or when one of them fails.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::thread;

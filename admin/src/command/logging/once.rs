@@ -1,5 +1,5 @@
-//! Filters warnings and errors that come again and again: each is let through once, then counted,
-//! and a thread tells how often it came.
+//! Deduplicates repeated warnings and errors. The first one is logged, and a background thread later logs the number of
+//! repeats.
 
 use std::fmt::{self, Write};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -100,9 +100,9 @@ fn log(Repeated { what: Line { level, text }, times, within }: &Repeated<Line>) 
     let minutes = within.as_secs() / 60;
     match *level {
         Level::ERROR => {
-            tracing::error!(target: COUNTS, "{times} times more in {minutes} min: {text}");
+            tracing::error!(target: COUNTS, "repeated {times} times in {minutes} min: {text}");
         }
-        _ => tracing::warn!(target: COUNTS, "{times} times more in {minutes} min: {text}"),
+        _ => tracing::warn!(target: COUNTS, "repeated {times} times in {minutes} min: {text}"),
     }
 }
 

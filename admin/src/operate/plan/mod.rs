@@ -1,7 +1,7 @@
-//! Plans which partitions get which replicas: pure functions of what a survey found.
+//! Plans replica moves, as pure functions of a cluster survey.
 //!
-//! Moves that are done are never planned, and moves that are under way are planned as they were
-//! begun. So an interrupted command goes on when it is run again.
+//! Finished moves are skipped, and moves in progress keep their target. So running an interrupted command again resumes
+//! it.
 
 mod placing;
 
@@ -15,7 +15,7 @@ use waltz_core::cluster::{PlacementError, Processes};
 use waltz_core::id::{Member, ReplicaSet, StorageId};
 use waltz_core::text::lists::LogNames;
 
-/// A partition's way from the replicas that it has to those that it shall have.
+/// A change from a partition's current replica set to a target set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
     pub partition: PartitionId,
@@ -33,24 +33,24 @@ impl Move {
     }
 }
 
-/// Why there is no plan.
+/// Why a move can't be planned.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PlanError {
     /// There is no such node.
     #[error("the cluster has no node {node}", node = .0.0)]
     UnknownNode(NodeId),
     /// It keeps no replicas.
-    #[error("node {node} has no disk for replicas; only nodes with the storage role have", node = .0.0)]
+    #[error("node {node} has no disk for replicas; it needs the storage role", node = .0.0)]
     NoDisk(NodeId),
     /// A new replica would be on a node that is down.
-    #[error("node {node} is not running, and can take no new replica", node = .0.0)]
+    #[error("node {node} is not running, so it can't receive a new replica", node = .0.0)]
     NotLive(NodeId),
     /// It was named twice.
-    #[error("node {node} is named twice; a node keeps one replica of a partition", node = .0.0)]
+    #[error("node {node} is named twice; a node can store only one replica of a partition", node = .0.0)]
     Repeated(NodeId),
     /// They are shards of one process.
     #[error(
-        "nodes {one} and {other} are shards of one process, which keeps one replica of a partition",
+        "nodes {one} and {other} are shards of one process, which can store only one replica of a partition",
         one = .0.0, other = .1.0
     )]
     Together(NodeId, NodeId),
@@ -73,7 +73,7 @@ struct Current {
     target: Option<BTreeSet<Member>>,
 }
 
-/// Where replicas are, and the disks that there are.
+/// The current placement of replicas, and the nodes' disks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
     disks: BTreeMap<NodeId, Option<StorageId>>,

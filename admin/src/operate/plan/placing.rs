@@ -1,5 +1,4 @@
-//! Chooses nodes for replicas where nobody names them: [`place`] and [`relieve`] over what a survey
-//! found.
+//! Chooses nodes for replicas automatically, by applying [`place`] and [`relieve`] to a cluster survey.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +9,7 @@ use waltz_core::id::ReplicaSet;
 use super::super::roster::Roster;
 use super::{Layout, Move, PlanError};
 
-/// The disks of a roster, and the replicas of a layout.
+/// The input of automatic placement: the storage nodes and the current replicas.
 #[derive(Debug, Clone)]
 pub struct Placing<'a> {
     layout: &'a Layout,

@@ -1,4 +1,4 @@
-//! `waltz admin cluster create`
+//! `waltz admin cluster create`: creates a cluster in etcd or ZooKeeper, and waits for its partitions to open.
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
@@ -15,12 +15,12 @@ pub struct CreateArgs {
     #[command(flatten)]
     change: ChangeArgs,
 
-    /// How many partitions the cluster gets
+    /// Number of partitions
     #[arg(long, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
     partitions: u32,
 
-    /// How many replicas each partition gets
+    /// Number of replicas per partition
     #[arg(long, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_REPLICAS)))]
     replicas: u32,

@@ -1,4 +1,4 @@
-//! `waltz admin cluster delete`
+//! `waltz admin cluster delete`: deletes the cluster metadata. The logs stay on the nodes' disks.
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
@@ -8,9 +8,8 @@ use waltz_client::tools::survey::Survey;
 use super::super::operator::ChangeArgs;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Nothing is served any more. `waltz admin cluster restore` brings the cluster back. A new cluster
-takes empty disks.")]
+#[command(after_help = "The nodes stop serving all partitions. `waltz admin cluster restore` \
+brings the cluster back. A new cluster needs empty disks.")]
 pub struct DeleteArgs {
     #[command(flatten)]
     change: ChangeArgs,

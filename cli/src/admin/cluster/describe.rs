@@ -1,4 +1,4 @@
-//! `waltz admin cluster describe`
+//! `waltz admin cluster describe`: prints the numbers of nodes, partitions, replicas and transactions.
 
 use clap::Args;
 use serde::Serialize;
@@ -72,6 +72,6 @@ fn tell(description: &Description, operator: &mut Operator) -> std::io::Result<(
         .line(format_args!("nodes         {nodes}, {live} of them up, {storages} with a disk"))?;
     output.line(format_args!("coordinator   reached by {coordinator_reached} nodes"))?;
     output.line(format_args!("partitions    {partitions}, {open} of them open"))?;
-    output.line(format_args!("replicas      {replicas} a partition"))?;
+    output.line(format_args!("replicas      {replicas} per partition"))?;
     output.line(format_args!("transactions  {}", description.transactions))
 }

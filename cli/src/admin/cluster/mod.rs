@@ -15,21 +15,21 @@ use waltz_admin::command::exit::Exit;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Make the cluster, if its nodes were started without --partitions and --replicas
+    /// Create the cluster, if its nodes were started without --partitions and --replicas
     Create(create::CreateArgs),
     /// Show how many nodes, partitions and transactions the cluster has
     Describe(describe::DescribeArgs),
     /// Check nodes, partitions and replicas; exits with 1 if a check fails
     Verify(verify::VerifyArgs),
-    /// Restore the cluster's record from the nodes' disks after its coordinator lost everything
+    /// Rebuild the cluster metadata from the nodes' disks after the coordinator lost it
     Restore(restore::RestoreArgs),
-    /// Recover the cluster's record when most of the nodes that kept it are lost for good
+    /// Recover the cluster metadata after a majority of its voters is permanently lost
     Recover(recover::RecoverArgs),
-    /// Delete the cluster's record; the logs stay on the disks
+    /// Delete the cluster metadata; the logs stay on the disks
     Delete(delete::DeleteArgs),
     /// Finish an upgrade, once all nodes run the new release
     Upgrade(upgrade::UpgradeArgs),
-    /// Refuse all appends, or admit them again
+    /// Make the cluster read-only, or writable again with --undo
     Seal(seal::SealArgs),
 }
 

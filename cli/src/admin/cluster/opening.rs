@@ -1,4 +1,4 @@
-//! Waits for the partitions of a recovered or restored cluster to open, and says which can't.
+//! Waits for partitions to open after they were created, recovered or restored, and reports any that lack a quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -157,15 +157,15 @@ fn what_to_do(
     let what = format!("partitions {partitions} of log {log} can't open");
     if left.is_empty() {
         return format!(
-            "{what}: none of nodes {members}, which keep them, is up. Start these nodes"
+            "{what}: their replicas are on nodes {members}, which are all down. Start these nodes"
         );
     }
     let log = if log == DEFAULT_LOG { String::new() } else { format!(" --log {log}") };
     let left = nodes(left);
     format!(
-        "{what}: of nodes {members}, which keep them, only {left} answer. Start the others. If they are lost \
-         for good, go on without them: waltz admin partition recover{log} --partition {first} --survivors \
-         {left}{each}"
+        "{what}: their replicas are on nodes {members}, and only {left} answer. Start the others. \
+         If they are permanently lost, continue without them: waltz admin partition recover{log} \
+         --partition {first} --survivors {left}{each}"
     )
 }
 
@@ -212,10 +212,10 @@ mod tests {
         assert_eq!(
             said,
             [
-                "partitions 0,2 of log default can't open: of nodes 1,3,4, which keep them, only 1 answer. \
-                 Start the others. If they are lost for good, go on without them: waltz admin partition \
+                "partitions 0,2 of log default can't open: their replicas are on nodes 1,3,4, and only 1 answer. \
+                 Start the others. If they are permanently lost, continue without them: waltz admin partition \
                  recover --partition 0 --survivors 1, and so on for each",
-                "partitions 3 of log default can't open: none of nodes 3,4, which keep them, is up. Start \
+                "partitions 3 of log default can't open: their replicas are on nodes 3,4, which are all down. Start \
                  these nodes",
             ]
         );

@@ -1,4 +1,4 @@
-//! `waltz admin cluster recover`
+//! `waltz admin cluster recover`: unsafe recovery of the cluster metadata from a minority of its voters.
 
 use std::sync::Once;
 
@@ -13,26 +13,27 @@ use super::super::recall::recall;
 use super::opening::wait_until_open;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Name one of the nodes that are left with --server. No transaction is lost, but what only the others
-had recorded is, such as drains and consumers. What other nodes have on their disks is found again.
-Nothing is trimmed by itself until the logs' settings are confirmed.")]
+#[command(after_help = "Point --server at a surviving node. No transaction is lost, but metadata \
+changes that reached only the lost voters are, such as drains and consumers. Logs and partitions \
+are rediscovered from the disks of the running nodes. Retention is paused for each log until you \
+run `waltz admin log confirm`.")]
 pub struct RecoverArgs {
     #[command(flatten)]
     change: ChangeArgs,
 
-    /// The nodes that are left of those that kept the cluster's record, such as 3 or 3,4
+    /// The surviving voters of the metadata quorum, such as 3 or 3,4
     #[arg(long, value_name = "NODES", value_delimiter = ',', required = true)]
     survivors: Vec<u32>,
 }
 
 /// Nodes that were given up can't know that until they reach a node that does.
-const GIVEN_UP: &str = "keep the nodes that were given up stopped, or empty their data directories. If most of \
-    them run while they reach no survivor, they acknowledge appends that are lost later";
+const GIVEN_UP: &str = "keep the nodes that were given up stopped, or empty their data \
+directories. If a majority of them runs and can't reach a survivor, they acknowledge appends that \
+are lost later";
 
 pub(super) async fn run(args: &RecoverArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
-    operator.confirm("give up the nodes that are not named, for good?")?;
+    operator.confirm("permanently give up the voters that are not in --survivors?")?;
     let survivors = args.survivors.iter().copied().map(NodeId).collect();
     if !recover_metadata(&mut operator, &args.change.server, survivors).await? {
         return operator.leave(Exit::Failure).await;
@@ -57,7 +58,7 @@ pub(in crate::admin) async fn recover_metadata(
     if is_recovered {
         warn_of_given_up();
     } else if !operator.json {
-        operator.output.line("the cluster's record goes on as it was")?;
+        operator.output.line("the cluster metadata is available and was left as it is")?;
     }
     if !operator.dry_run {
         operator.coordinated().await?;

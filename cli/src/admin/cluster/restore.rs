@@ -1,4 +1,4 @@
-//! `waltz admin cluster restore`
+//! `waltz admin cluster restore`: rebuilds lost or deleted cluster metadata from the nodes' disks.
 
 use std::time::Instant;
 
@@ -20,15 +20,18 @@ use super::super::recall::{recall, recollection};
 use super::opening::wait_until_open;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Start all nodes first. Every partition gets the newest replica set that a majority of its replicas
-agrees on. Drains, preferences, consumers and pending moves are on no disk: ask for them again.
-Nothing is trimmed by itself until the logs' settings are confirmed.")]
+#[command(
+    after_help = "Start all nodes first. Every partition gets the newest replica set that a \
+majority of its replicas agrees on. Drains, preferences, consumers and pending moves are not \
+restored: set them again. Retention is paused for each log until you run `waltz admin log \
+confirm`."
+)]
 pub struct RestoreArgs {
     #[command(flatten)]
     pub(in crate::admin) change: ChangeArgs,
 
-    /// How many replicas partitions get that are added later [default: as most have now; 3 with fewer nodes]
+    /// Number of replicas for partitions that are added later [default: as many as most partitions have; 3 if that is
+    /// 1 and there are fewer than 3 nodes]
     #[arg(long, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_REPLICAS)))]
     pub(in crate::admin) replicas: Option<u32>,
@@ -69,7 +72,7 @@ pub(in crate::admin) async fn run(args: &RestoreArgs) -> anyhow::Result<Exit> {
 async fn from_disks(operator: &Operator) -> anyhow::Result<Restoration> {
     let begun = Instant::now();
     loop {
-        let view = operator.client.cluster().await.context("no node told which nodes there are")?;
+        let view = operator.client.cluster().await.context("could not list the cluster's nodes")?;
         let answers = inspect_all(&operator.client, &view).await?;
         let inspections = answers.into_values().filter_map(Result::ok).collect();
         match restoration(inspections, &recollection(operator).await?) {

@@ -1,4 +1,4 @@
-//! `waltz admin cluster seal`
+//! `waltz admin cluster seal`: makes the cluster read-only, or writable again.
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
@@ -8,12 +8,12 @@ use super::super::operator::ChangeArgs;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Reads and archiving go on. `waltz restore --take-over --stop-original` seals a cluster, too."
+    after_help = "Reads and archiving continue. `waltz restore --take-over --stop-original` seals a cluster, too."
 )]
 pub struct SealArgs {
     #[command(flatten)]
     change: ChangeArgs,
-    /// Admit appends again
+    /// Accept appends again
     #[arg(long)]
     undo: bool,
 }
@@ -25,9 +25,9 @@ pub(super) async fn run(args: &SealArgs) -> anyhow::Result<Exit> {
     );
     let mut operator = args.change.operator().await?;
     operator.confirm(if args.undo {
-        "admit appends again? No other cluster must have taken over."
+        "accept appends again? This is only safe if no other cluster has taken over."
     } else {
-        "refuse the appends to all logs?"
+        "refuse appends to all logs?"
     })?;
     let is_granted = operator.ask(OperatorRequest::Seal { sealed: !args.undo }).await?;
     operator.leave(if is_granted { Exit::Success } else { Exit::Failure }).await

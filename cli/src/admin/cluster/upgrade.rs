@@ -1,4 +1,5 @@
-//! `waltz admin cluster upgrade`
+//! `waltz admin cluster upgrade`: finishes a rolling upgrade by restarting one node at a time with the newest protocol
+//! version.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +24,7 @@ older release can't be used with their data.")]
 pub struct UpgradeArgs {
     #[command(flatten)]
     change: ChangeArgs,
-    /// How long a node may take until it has restarted and its replicas have caught up
+    /// How long to wait for each node to restart and for its replicas to catch up
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
     restart_timeout: Duration,
 }
@@ -61,7 +62,8 @@ pub(super) async fn run(args: &UpgradeArgs) -> anyhow::Result<Exit> {
         }
     }
     if !behind.is_empty() {
-        operator.confirm("restart the nodes, and give up the way back to the older release?")?;
+        operator
+            .confirm("restart the nodes? You can't roll back to the older release afterwards.")?;
     }
     let (outcome, protocol) =
         (if operator.dry_run { "planned" } else { "upgraded" }, Version::NEWEST.0);

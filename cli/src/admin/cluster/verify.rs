@@ -1,4 +1,4 @@
-//! `waltz admin cluster verify`
+//! `waltz admin cluster verify`: runs the cluster's health and consistency checks, and prints the results.
 
 use std::time::Duration;
 
@@ -14,14 +14,13 @@ use waltz_client::tools::survey::{Survey, consumer_lags, inspect_all, terms};
 use waltz_core::text::duration::parse_duration;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Compares what the coordinator has recorded with what servers say and replicas have. A warning
-passes.")]
+#[command(after_help = "Compares the cluster metadata with the state that servers and replicas \
+report. Warnings do not cause a failure.")]
 pub struct VerifyArgs {
     #[command(flatten)]
     server: ServerArgs,
 
-    /// How many committed transactions a replica may lack
+    /// Maximum lag of a replica, in committed transactions
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     max_lag: u64,
 

@@ -1,4 +1,4 @@
-//! `waltz admin partition add`
+//! `waltz admin partition add`: increases the number of partitions of a log.
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
@@ -10,14 +10,15 @@ use super::super::cluster::opening::wait_until_open;
 use super::super::operator::ChangeArgs;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Partitions can't be removed again. Applications that spread keys over the number of partitions find
-them elsewhere from then on.")]
+#[command(
+    after_help = "Partitions can't be removed. Adding partitions remaps keys in applications \
+that partition by key."
+)]
 pub struct AddArgs {
     #[command(flatten)]
     change: ChangeArgs,
 
-    /// How many partitions the log is to have in all
+    /// New total number of partitions
     #[arg(long, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
     total: u32,
@@ -31,7 +32,7 @@ pub(super) async fn run(args: &AddArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.of_one_log().operator().await?;
     let now = describe(&operator.client).await?.partitions.len();
     operator.confirm(&format!(
-        "increase the number of partitions from {now} to {}, for good?",
+        "permanently increase the number of partitions from {now} to {}?",
         args.total
     ))?;
     let partitions = args.total;

@@ -1,7 +1,6 @@
-//! `waltz admin partition assign` and `move`
+//! `waltz admin partition assign` and `move`: change which nodes store a partition's replicas.
 //!
-//! A new replica copies the log and is added when it has it; unwanted replicas are removed last.
-//! The partition goes on meanwhile.
+//! A new replica is added once it has copied the log, and old replicas are removed last. The partition stays available.
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
@@ -29,16 +28,15 @@ pub struct AssignArgs {
     #[arg(long, value_name = "P")]
     partition: PartitionRanges,
 
-    /// The nodes that are to keep the replicas, such as 1,2,4
+    /// The nodes to store the replicas on, such as 1,2,4
     #[arg(long, value_name = "NODES", value_delimiter = ',', required_unless_present = "auto")]
     set: Vec<u32>,
 
-    /// Choose the nodes: over as many zones and regions as there are, with as few moves as that
-    /// takes
+    /// Choose nodes automatically: spread replicas over all zones and regions with the fewest moves
     #[arg(long, conflicts_with = "set")]
     auto: bool,
 
-    /// How many replicas each partition is to have [default: as many as it has]
+    /// Number of replicas per partition [default: unchanged]
     #[arg(long, value_name = "N", requires = "auto",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_REPLICAS)))]
     replicas: Option<u32>,
@@ -52,15 +50,15 @@ pub struct MoveArgs {
     #[command(flatten)]
     change: ChangeArgs,
 
-    /// The partitions to move, of those with a replica on the node: all, or numbers and ranges
+    /// The partitions to move: all, or numbers and ranges. Partitions without a replica on --from are skipped
     #[arg(long, value_name = "P", default_value = "all")]
     partition: PartitionRanges,
 
-    /// The node that gives its replicas away
+    /// The source node
     #[arg(long, value_name = "NODE")]
     from: u32,
 
-    /// The node that gets them
+    /// The destination node
     #[arg(long, value_name = "NODE")]
     to: u32,
 

@@ -1,4 +1,4 @@
-//! `waltz admin partition list` and `describe`
+//! `waltz admin partition list` and `describe`: print the status of a log's partitions.
 
 use clap::Args;
 use waltz_admin::command::connect::ServerArgs;

@@ -12,11 +12,11 @@ use waltz_admin::command::exit::Exit;
 
 #[derive(Debug, Subcommand)]
 pub enum PartitionCommand {
-    /// Show partitions, a row each
+    /// List partitions
     List(list::ListArgs),
     /// Show partitions with their replicas and consumers
     Describe(list::DescribeArgs),
-    /// Choose the nodes that keep partitions' replicas
+    /// Choose the nodes that store partitions' replicas
     Assign(assign::AssignArgs),
     /// Move replicas from one node to another
     Move(assign::MoveArgs),
@@ -26,7 +26,7 @@ pub enum PartitionCommand {
     Add(add::AddArgs),
     /// Trim the oldest transactions
     Trim(trim::TrimArgs),
-    /// Recover a partition that has lost most of its replicas for good
+    /// Recover a partition after a majority of its replicas is permanently lost
     Recover(recover::RecoverArgs),
 }
 

@@ -1,4 +1,5 @@
-//! `waltz admin partition recover`
+//! `waltz admin partition recover`: unsafe recovery of a partition from a minority of its replicas. It shows the
+//! expected data loss and asks for confirmation first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -22,10 +23,9 @@ use super::super::operator::ChangeArgs;
 use super::super::recall::recall;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Committed transactions that only lost replicas had are lost. The command shows what is known of
-them, and asks. Where no replica is left, name another node: the partition begins anew there, with an
-empty log.")]
+#[command(after_help = "This loses committed transactions that were stored only on the lost \
+replicas. The command shows the known loss and asks for confirmation. If no replica survives, name \
+another node: the partition restarts there with an empty log.")]
 pub struct RecoverArgs {
     #[command(flatten)]
     change: ChangeArgs,
@@ -34,7 +34,7 @@ pub struct RecoverArgs {
     #[arg(long, value_name = "P")]
     partition: u32,
 
-    /// The nodes whose replicas are left, such as 3 or 3,4
+    /// The nodes with surviving replicas, such as 3 or 3,4
     #[arg(long, value_name = "NODES", value_delimiter = ',', required = true)]
     survivors: Vec<u32>,
 
@@ -82,7 +82,7 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<Exit> {
     let all_logs = args.change.of_all_logs();
     let mut of_all = all_logs.operator().await?;
     if of_all.is_coordinated().await? {
-        // The record may not know where the partition's replicas are by now.
+        // The cluster metadata may have an outdated replica set for the partition.
         recall(&mut of_all, &all_logs.server).await?;
     } else if let Some(voters) = voters_of_restarted(&of_all.client, &args).await? {
         of_all.confirm(
@@ -98,8 +98,8 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<Exit> {
     let mut line = settled_line(&operator, partition).await?;
     if line.open {
         bail!(
-            "partition {} is open: a majority of its replicas is there, and nothing has to be \
-             lost; to move replicas use `waltz admin partition assign`",
+            "partition {} is open: a majority of its replicas is available, so it needs no \
+             recovery; to move replicas use `waltz admin partition assign`",
             partition.0
         );
     }
@@ -123,7 +123,7 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<Exit> {
     }
     warn_of_given_up();
     if !is_coordinated && !operator.dry_run {
-        // The record was recovered with the partition.
+        // The cluster metadata was recovered with the partition.
         of_all.coordinated().await?;
         recall(&mut of_all, &all_logs.server).await?;
     }
@@ -269,7 +269,7 @@ fn tell(partition: &str, loss: &Loss, output: &mut Output) -> std::io::Result<()
     output.line(format_args!("partition {partition}: {held}"))?;
     if !silent.is_empty() {
         output.line(format_args!(
-            "  not heard from node {}: what it holds is not known",
+            "  no answer from node {}: the state of its replica is unknown",
             nodes(silent)
         ))?;
     }
@@ -279,12 +279,13 @@ fn tell(partition: &str, loss: &Loss, output: &mut Output) -> std::io::Result<()
     }
     if *damaged > 0 {
         output.line(format_args!(
-            "  {damaged} can't be read by a survivor; the log ends before those that none can read"
+            "  {damaged} can't be read by a survivor; the log ends before the first transaction \
+             that no survivor can read"
         ))?;
     }
     if !unknown.is_empty() {
         output.line(format_args!(
-            "  what only node {} held will be lost; how much that is can't be known",
+            "  transactions stored only on node {} will be lost; their number is unknown",
             nodes(unknown)
         ))?;
     }

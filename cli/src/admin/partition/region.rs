@@ -1,4 +1,4 @@
-//! `waltz admin partition region`
+//! `waltz admin partition region`: sets or clears the preferred region for partitions' servers.
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
@@ -9,9 +9,8 @@ use waltz_client::tools::survey::describe;
 use super::super::operator::ChangeArgs;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-A node in the region serves the partitions while one can. A node that is preferred for a partition
-comes first, wherever it is.")]
+#[command(after_help = "A node in the region serves the partitions whenever possible. A node set \
+with `waltz admin server prefer` takes precedence, whatever its region.")]
 pub struct RegionArgs {
     #[command(flatten)]
     change: ChangeArgs,

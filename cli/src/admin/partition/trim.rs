@@ -1,4 +1,4 @@
-//! `waltz admin partition trim`
+//! `waltz admin partition trim`: removes the oldest transactions of partitions, optionally after archiving them.
 
 use anyhow::{Context, ensure};
 use clap::Args;
@@ -16,9 +16,10 @@ use crate::archive::{ArchivedLine, Logs, wait_until_served};
 use crate::progress::shown_in;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Readers that still need the transactions are told that they are gone, unless the nodes read them
-from an archive. Registered consumers do not hold this command up.")]
+#[command(
+    after_help = "Reading trimmed transactions fails, unless the nodes can read them from an \
+archive. This command does not wait for registered consumers."
+)]
 pub struct TrimArgs {
     #[command(flatten)]
     change: ChangeArgs,
@@ -31,16 +32,16 @@ pub struct TrimArgs {
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(..u64::MAX))]
     to: u64,
 
-    /// Write the transactions to this archive first, and trim only what can be read back from it: a
-    /// directory, or s3://BUCKET/FOLDER with its settings in the variables AWS_*
+    /// Write the transactions to this archive first, and trim only what can be read back from it: a directory, or
+    /// s3://BUCKET/FOLDER (configured by the AWS_* variables)
     #[arg(long, value_name = "URL")]
     archive: Option<String>,
 
-    /// Allow an archive that is none of those that `waltz archive follow` keeps the log in
+    /// Allow an archive other than the ones that `waltz archive follow` has registered for the log
     #[arg(long, requires = "archive")]
     other_archive: bool,
 
-    /// Allow a hole in the archive where transactions were trimmed without it
+    /// Allow a gap in the archive where transactions were trimmed before they were archived
     #[arg(long, requires = "archive")]
     accept_gap: bool,
 }
@@ -115,7 +116,7 @@ async fn keep(
             let upload = Upload { client, archive, format, log, start, to, accept_gap, timeout };
             let archived = upload.run(&shown_in(&bar)).await;
             let archived =
-                archived.context("nothing was trimmed; run the command again to go on")?;
+                archived.context("nothing was trimmed; run the command again to continue")?;
             bar.finish_and_clear();
             Some(archived)
         }

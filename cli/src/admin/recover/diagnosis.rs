@@ -1,4 +1,4 @@
-//! Works out from the answers of nodes what a cluster has lost, and which step fits. No I/O.
+//! Diagnoses a lost quorum or lost metadata from the nodes' responses, and recommends a recovery step. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -90,9 +90,10 @@ impl Problem {
         };
         match self {
             Self::NoCoordinator => {
-                "No node reaches a coordinator. Check the network between the nodes and their --coordinator. If \
-                 etcd or ZooKeeper is down, start it; if it is lost, start an empty one and run this command again. \
-                 Nodes that are not upgraded from 0.1.0 name no voters: see `waltz admin cluster recover --help`.".to_owned()
+                "No node reaches a coordinator. Check the network between the nodes and their \
+                 --coordinator. If etcd or ZooKeeper is down, start it; if it is lost, start an \
+                 empty one and run this command again. Nodes that are not upgraded from 0.1.0 do \
+                 not report the voters: see `waltz admin cluster recover --help`.".to_owned()
             }
             Self::MetadataLost => {
                 "The coordinator has no cluster metadata. The nodes' disks can rebuild it, without losing \

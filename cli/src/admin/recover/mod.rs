@@ -1,4 +1,4 @@
-//! `waltz recover`: diagnoses a cluster, and runs the recoveries of `waltz admin` that fit, in their order.
+//! `waltz recover`: diagnoses a cluster. With `--apply`, it recovers the metadata and then the partitions.
 
 mod diagnosis;
 
@@ -26,16 +26,15 @@ use super::partition::recover::recover_all;
 use super::recall::recall;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Give the addresses of all nodes that run to --server. Without --apply nothing is changed. The exit \
-status is 0 only if all partitions are served in the end.")]
+#[command(after_help = "Pass the addresses of all running nodes to --server. Without --apply \
+nothing is changed. Exits with 0 only if all partitions are served when the command finishes.")]
 pub struct RecoverArgs {
     #[command(flatten)]
     change: ChangeArgs,
-    /// Carry out the steps that fit. Each one shows what it gives up, and asks
+    /// Run the recommended steps. Each step shows what it gives up and asks for confirmation
     #[arg(long)]
     apply: bool,
-    /// The nodes whose disks are lost for good, such as 2,3. No other node is given up
+    /// The nodes whose disks are permanently lost, such as 2,3. No other node is given up
     #[arg(long, value_name = "NODES", value_delimiter = ',', requires = "apply")]
     lost: Vec<u32>,
 }
@@ -122,7 +121,8 @@ async fn apply(
     if !stranded.is_empty() && recover_all(&mut operator, &stranded).await? && !change.dry_run {
         found = settled(&change.server, |found| found.problems.is_empty()).await?;
         tracing::warn!(
-            "the recovered partitions have only their survivors: add replicas with `waltz admin partition assign`"
+            "the recovered partitions have only their surviving replicas: add replicas with `waltz \
+             admin partition assign`"
         );
     }
     operator.leave(Exit::Success).await?;

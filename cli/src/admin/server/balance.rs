@@ -1,4 +1,4 @@
-//! `waltz admin server balance`
+//! `waltz admin server balance`: measures each partition's append rate, and stores it for the assignment of servers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,10 +16,9 @@ use waltz_core::text::duration::parse_duration;
 use super::super::operator::ChangeArgs;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Counts the transactions that are appended to each partition, and has the busiest partitions served
-by different nodes. Every node goes on serving as many partitions as the others. The measurements
-count until the next ones, also after failures.")]
+#[command(after_help = "Counts the transactions appended to each partition, and assigns the \
+busiest partitions to different nodes. All nodes still serve the same number of partitions. The \
+measurements apply until you measure again, including after failovers.")]
 pub struct BalanceArgs {
     #[command(flatten)]
     change: ChangeArgs,
@@ -28,7 +27,7 @@ pub struct BalanceArgs {
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
     over: Duration,
 
-    /// Forget the measurements: servers serve equally many partitions again
+    /// Discard the measurements, and balance by number of partitions only
     #[arg(long, conflicts_with = "over")]
     forget: bool,
 }
@@ -99,7 +98,7 @@ fn committed(survey: &Survey) -> anyhow::Result<BTreeMap<PartitionId, u64>> {
         let status = served.get(&partition).filter(|status| status.open);
         let status = status.with_context(|| {
             let name = survey.names.partition(partition);
-            format!("partition {name} is not open: measure when all of them are")
+            format!("partition {name} is not open: try again when all partitions are open")
         })?;
         Ok((partition, status.committed.count()))
     };

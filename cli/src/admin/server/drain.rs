@@ -1,4 +1,4 @@
-//! `waltz admin server drain`
+//! `waltz admin server drain`: reassigns the partitions that a node serves to other nodes. Its replicas stay.
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
@@ -12,9 +12,10 @@ use super::super::LOOK_EVERY;
 use super::super::operator::ChangeArgs;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-The node keeps its replicas, and serves partitions that no other node can. The drain lasts until
---undo.")]
+#[command(
+    after_help = "The node keeps its replicas, and still serves a partition if no other node \
+can. The drain lasts until --undo."
+)]
 pub struct DrainArgs {
     #[command(flatten)]
     change: ChangeArgs,
@@ -26,7 +27,7 @@ pub struct DrainArgs {
     #[arg(long)]
     undo: bool,
 
-    /// Don't wait until the node serves nothing
+    /// Don't wait for other nodes to take over
     #[arg(long)]
     detach: bool,
 }
@@ -58,9 +59,11 @@ async fn wait_until_idle(operator: &mut Operator, node: NodeId) -> anyhow::Resul
         let opening =
             views().filter(|view| !served.get(&view.partition).is_some_and(|it| it.open)).count();
         let text = match (roster.iter().any(can_serve), left, opening) {
-            (false, _, _) => format!("node {} serves on: no other node can", node.0),
+            (false, _, _) => {
+                format!("node {} continues to serve: no other node can take over", node.0)
+            }
             (true, 0, 0) => format!("node {} serves nothing", node.0),
-            (true, 0, opening) => format!("{opening} partitions open elsewhere"),
+            (true, 0, opening) => format!("{opening} partitions are opening on other nodes"),
             (true, left, _) => format!("node {} serves {left} partitions", node.0),
         };
         if told.as_ref() != Some(&text) && !operator.json {

@@ -1,4 +1,4 @@
-//! `waltz admin server list`
+//! `waltz admin server list`: prints each node with its assigned and preferred partitions.
 
 use std::collections::BTreeSet;
 

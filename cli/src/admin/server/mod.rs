@@ -10,15 +10,15 @@ use waltz_admin::command::exit::Exit;
 
 #[derive(Debug, Subcommand)]
 pub enum ServerCommand {
-    /// Show every node, the partitions that it serves and those it is preferred for
+    /// List nodes with their assigned and preferred partitions
     List(list::ListArgs),
-    /// Have other nodes serve a node's partitions, or take that back with --undo
+    /// Hand the partitions that a node serves to other nodes; revert with --undo
     Drain(drain::DrainArgs),
-    /// Measure how busy partitions are, and share the work among servers
+    /// Measure the load of partitions, and balance it across servers
     Balance(balance::BalanceArgs),
-    /// Have a node serve partitions whenever it can
+    /// Make a node the preferred server of partitions
     Prefer(prefer::PreferArgs),
-    /// Take a preference for a node back
+    /// Remove a preference set with `prefer`
     Unprefer(prefer::PreferArgs),
 }
 

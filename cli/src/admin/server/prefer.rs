@@ -1,4 +1,4 @@
-//! `waltz admin server prefer` and `unprefer`
+//! `waltz admin server prefer` and `unprefer`: set or clear a node as the preferred server of partitions.
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;

@@ -1,4 +1,4 @@
-//! `waltz admin storage add`
+//! `waltz admin storage add`: waits for a new storage node to register, and optionally moves replicas to it.
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
@@ -13,8 +13,8 @@ use super::super::moves::{MovesArgs, carry_out};
 use super::super::operator::ChangeArgs;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-A node joins by itself when it is started with the cluster's coordinator:
+#[command(after_help = "A node joins automatically when it is started with the cluster's \
+coordinator:
   waltz serve --node 6 --coordinator ADDR --data DIR")]
 pub struct AddArgs {
     #[command(flatten)]
@@ -23,7 +23,7 @@ pub struct AddArgs {
     /// The node
     node: u32,
 
-    /// Move replicas from other nodes to it, until it has its share
+    /// Move replicas from other nodes to the new node until it has its share
     #[arg(long)]
     rebalance: bool,
 

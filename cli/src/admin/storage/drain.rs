@@ -1,4 +1,4 @@
-//! `waltz admin storage drain`
+//! `waltz admin storage drain`: moves all replicas off a node, and excludes it from placement.
 
 use std::ops::ControlFlow;
 
@@ -20,7 +20,7 @@ pub struct DrainArgs {
     /// The node
     node: u32,
 
-    /// Allow replicas on the node again; moved ones stay where they are
+    /// Allow replicas on the node again; replicas are not moved back
     #[arg(long, conflicts_with_all = ["parallel", "detach"])]
     undo: bool,
 

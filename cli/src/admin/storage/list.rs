@@ -1,4 +1,4 @@
-//! `waltz admin storage list`
+//! `waltz admin storage list`: prints each storage node with its locality, disk and replica count.
 
 use clap::Args;
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! `waltz admin storage`: the nodes that keep replicas.
+//! `waltz admin storage`: the nodes that store replicas.
 
 pub mod add;
 pub mod drain;
@@ -11,13 +11,13 @@ use waltz_admin::command::exit::Exit;
 
 #[derive(Debug, Subcommand)]
 pub enum StorageCommand {
-    /// Show every storage node, its place, its disk and its replicas
+    /// List storage nodes with their regions, zones, disks and replicas
     List(list::ListArgs),
     /// Wait for a new storage node; with --rebalance, move replicas to it
     Add(add::AddArgs),
-    /// Remove a storage node that is stopped for good and has no replicas
+    /// Remove a storage node that is permanently stopped and has no replicas
     Remove(remove::RemoveArgs),
-    /// Move all replicas off a node and place no new ones there, or take that back with --undo
+    /// Move all replicas off a node and place no new ones there; revert with --undo
     Drain(drain::DrainArgs),
     /// Replace the replicas of a node that is dead or has lost its disk
     Replace(replace::ReplaceArgs),

@@ -1,4 +1,4 @@
-//! `waltz admin storage remove`
+//! `waltz admin storage remove`: removes a stopped node from the cluster metadata.
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
@@ -7,8 +7,8 @@ use waltz_client::{NodeId, OperatorRequest};
 use super::super::operator::ChangeArgs;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-The node must not have a replica that counts: drain it before it stops, or replace it if it is dead.")]
+#[command(after_help = "The node must not be in any replica set: drain it before you stop it, or \
+replace it if it is dead.")]
 pub struct RemoveArgs {
     #[command(flatten)]
     change: ChangeArgs,
@@ -19,7 +19,7 @@ pub struct RemoveArgs {
 
 pub(super) async fn run(args: &RemoveArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
-    operator.confirm(&format!("forget node {}?", args.node))?;
+    operator.confirm(&format!("remove node {} from the cluster?", args.node))?;
     let forget = OperatorRequest::ForgetNode { node: NodeId(args.node) };
     let exit = if operator.ask(forget).await? { Exit::Success } else { Exit::Failure };
     if exit == Exit::Success {

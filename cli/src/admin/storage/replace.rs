@@ -1,4 +1,4 @@
-//! `waltz admin storage replace`
+//! `waltz admin storage replace`: rebuilds the replicas of a node that is dead or has lost its disk.
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
@@ -9,8 +9,7 @@ use super::super::moves::{MovesArgs, carry_out};
 use super::super::operator::ChangeArgs;
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Shows what is copied until every partition is whole again.")]
+#[command(after_help = "Shows progress until every partition is fully replicated again.")]
 pub struct ReplaceArgs {
     #[command(flatten)]
     change: ChangeArgs,
@@ -18,7 +17,7 @@ pub struct ReplaceArgs {
     /// The node that is dead, or has lost its disk
     node: u32,
 
-    /// The node that gets the new replicas [default: the same if it is back, or the best others]
+    /// The node for the new replicas [default: the same node if it is up, otherwise chosen automatically]
     #[arg(long, value_name = "NODE")]
     with: Option<u32>,
 

@@ -1,7 +1,7 @@
-//! The console: a page that shows the cluster and operates it, by the routes that every program has.
+//! Serves the web console, which shows and operates the cluster through the public HTTP API.
 //!
-//! Its files are in `page/` and are a part of the program; `main.js` puts the modules together. A browser runs
-//! nothing but them, and asks nobody but this node.
+//! The files in `page/` are embedded in the binary, and `main.js` is their entry point. The content security policy
+//! allows only these scripts, and only requests to this node.
 
 use axum::http::HeaderValue;
 use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};

@@ -1,7 +1,7 @@
-//! The marks of a feed over one partition or several.
+//! Parses and tracks the position from which an HTTP feed resumes.
 //!
-//! The mark of one partition is the id of its last transaction. That of several is a list, `0:17,1:none`. Each
-//! may name its log, as in `0:17@00000000000000c5`.
+//! For one partition it is the id of the last transaction. For several it is a list such as `0:17,1:none`. Each mark
+//! may include its log's id, as in `0:17@00000000000000c5`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -133,7 +133,7 @@ fn come_to(headers: &HeaderMap) -> Result<Option<&str>, Refusal> {
         Ok(text) => {
             parse::check_length("Last-Event-ID", text, MARK_LIST_BYTES).map(|()| Some(text))
         }
-        Err(_) => Err(Refusal::wrong("Last-Event-ID is no id of an event of this feed")),
+        Err(_) => Err(Refusal::wrong("Last-Event-ID is not an event id of this feed")),
     }
 }
 
@@ -145,14 +145,14 @@ fn put(text: &str, marks: &mut BTreeMap<PartitionId, Option<LogMark>>) -> Result
         });
         let Some((partition, mark)) = read else {
             return Err(Refusal::wrong(format_args!(
-                "{text:?} is no mark of several partitions; write such as 0:17,1:none"
+                "{text:?} is not a list of partition marks such as 0:17,1:none"
             )));
         };
         match marks.get_mut(&partition) {
             Some(known) => *known = Some(mark),
             None => {
                 return Err(Refusal::wrong(format_args!(
-                    "the mark {text:?} is of partition {}, too, which this feed has not",
+                    "the mark {text:?} includes partition {}, which is not part of this feed",
                     partition.0
                 )));
             }

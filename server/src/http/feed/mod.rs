@@ -1,7 +1,7 @@
-//! Feeds: the committed transactions of one or several partitions, for as long as somebody reads them.
+//! Streams the committed transactions of one or more partitions over HTTP until the client disconnects.
 //!
-//! A feed outlives servers: it waits for the next one and goes on. What it sends says where it stands, so
-//! that whoever has lost the connection goes on at any node, without a gap or a double.
+//! A feed continues across failovers. Each item includes the feed's position, so a client can resume at any node
+//! without gaps or duplicates.
 //!
 //! ```text
 //!   Feed (a partition each) ──▶ Follower ──▶ Writer (events or lines) ──▶ body, as fast as it is read
@@ -39,7 +39,7 @@ use super::transaction_json::{Form, data_of};
 
 /// Something is sent at least this often: proxies close what is silent for longer.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// A reader that takes nothing for so long stands still.
+/// A reader that consumes nothing for this long is stalled.
 const STANDSTILL: Duration = Duration::from_secs(2);
 /// Transactions of one partition that are sent together at most.
 const AT_ONCE: usize = 256;
@@ -165,7 +165,7 @@ fn open(
     caller.client.feed_with(partition, mark, options)
 }
 
-/// A feed under way.
+/// A running feed.
 struct Follower {
     caller: Arc<Caller>,
     /// Everything up to here was written, or is not wanted.

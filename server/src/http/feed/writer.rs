@@ -1,12 +1,12 @@
-//! Writes a feed: as server-sent events, or as a JSON object a line.
+//! Encodes a feed as server-sent events or as newline-delimited JSON.
 //!
 //! ```text
 //!  id: 17                                          {"mark":"17","partition":0,"id":17,"header":0,…}
 //!  data: {"partition":0,"id":17,"header":0,…}
 //! ```
 //!
-//! An event without data only tells the reader's mark, and is shown to nobody. So a reader that has lost
-//! the connection before any transaction came goes on without a gap, too.
+//! An event without data only updates the reader's mark, and browsers don't dispatch it. It lets a reader resume
+//! without a gap even if it disconnects before the first transaction.
 
 use axum::http::HeaderMap;
 use axum::http::header::ACCEPT;
