@@ -1,4 +1,4 @@
-//! The archive of a run: the production code of pieces and reader, over the simulated store.
+//! The archive of a simulation: the production object format and reader, on the simulated object store.
 
 use std::fmt;
 use std::ops::{AddAssign, Range};
@@ -15,10 +15,10 @@ use waltz_core::record::parse;
 use waltz_runtime::{ArchiveEvent, ArchivePort};
 use waltz_runtime_sim::{SimStore, StoreError};
 
-/// What an archive was asked for, and what it gave.
+/// Counts of the archive's reads and writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ArchiveUse {
-    /// Pieces that were written.
+    /// Archive objects written.
     pub pieces: u64,
     /// Those that were removed, as another one has their records.
     pub removed: u64,
@@ -51,7 +51,7 @@ impl fmt::Display for ArchiveUse {
         let Self { pieces, removed, reads, unanswered, failed, lacking, records } = self;
         write!(
             f,
-            "archive {pieces} pieces ({removed} removed), {reads} reads ({records} records, {failed} failed, {lacking} \
+            "archive {pieces} objects ({removed} removed), {reads} reads ({records} records, {failed} failed, {lacking} \
              lacking, {unanswered} unanswered)"
         )
     }
@@ -79,7 +79,7 @@ impl Archive {
         SimArchivePort::new(self.clone(), self.used.clone())
     }
 
-    /// Writes a piece, then reads it back and verifies it.
+    /// Writes an archive object, then reads it back and verifies it.
     ///
     /// # Errors
     /// When that can't be done now, in words.
@@ -109,7 +109,7 @@ impl Usage {
     }
 }
 
-/// Why a piece can't be had.
+/// Why an archive object can't be read.
 #[derive(Debug)]
 pub(crate) enum ObjectError {
     Store(StoreError),

@@ -1,8 +1,8 @@
-//! Runs in which the servers write the archive by themselves and trim their logs, over a store that fails, carries
-//! out requests late, and lists late.
+//! Scenario in which servers archive and trim their logs, on an object store with failures, delayed requests and stale
+//! listings (`--set archiving=1`).
 //!
-//! Readers go through the archive as in other runs with one. At the end it has each committed record once, although
-//! an application keeps advancing and removing its own consumer named `archive`.
+//! Readers get trimmed records from the archive. At the end it must contain each committed record once, although an
+//! application keeps advancing and removing its own consumer named `archive`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub(crate) fn prepare(plan: &mut Plan) {
     }
 }
 
-/// The settings of a node's archiver: pieces are so small that a run has full ones, and joins others.
+/// The archiver's settings. Objects are small, so that a run fills some and compacts others.
 pub(crate) fn config(planted: Planted, node: NodeId) -> ArchiverConfig {
     let sizes = ObjectSizes { bytes: 4 << 10, joined: 3 };
     let config = ArchiverConfig::new(node, Duration::from_secs(1));

@@ -1,4 +1,4 @@
-//! The auditor: it checks a node's whole state after its turns.
+//! Periodically checks the invariants of a simulated node's state between event loop iterations.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -33,7 +33,7 @@ pub(crate) struct Auditor {
     /// Who coordinates.
     coordinates: Arc<AtomicU32>,
     record: RecordHistory,
-    /// Up to where the record was looked at in this life.
+    /// How far the cluster metadata has been checked since the node booted.
     recorded: Revision,
     scribe: Scribe,
 }

@@ -1,7 +1,7 @@
-//! Runs in which nothing fails. Then no session or lease may end either, whether clients ask for
-//! little or for as much as a cluster takes: a session goes on for as long as the run does, and no
-//! lease is prolonged so late that one more delay would have ended it. Where links lose packets,
-//! partitions don't move back and forth.
+//! Fault-free scenarios, which check that no needless failover happens (`--set calm=1`).
+//!
+//! Under light or saturating load, no session or lease may end, and no lease may be renewed so late that one more delay
+//! would have expired it. In a variant with packet loss, partitions must not move back and forth between servers.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The nodes of a run: how they boot, crash and come back.
+//! The simulated cluster: boots, crashes and restarts its nodes.
 
 mod settings;
 
@@ -208,7 +208,7 @@ impl Cluster {
         self.lock().suspects.insert(disk);
     }
 
-    /// What the cluster's record says of a partition, wherever it is kept.
+    /// What the cluster metadata says of a partition, wherever it is kept.
     pub(crate) fn recorded(&self, partition: PartitionId) -> Option<PartitionMeta> {
         match &self.outside {
             Some(outside) => outside.recorded(partition),

@@ -1,7 +1,7 @@
-//! A coordinator outside of the cluster: as far from each node as another host is, and never down.
+//! A simulated external coordinator, in place of etcd or ZooKeeper. It never goes down.
 //!
-//! It is the embedded coordinator's machine, by the true clock. Messages between it and a node take
-//! their time; connections are cut.
+//! It runs the embedded coordinator's state machine on the simulator's true clock. Its messages have the latency of any
+//! other host's, and its connections can be cut.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -110,7 +110,7 @@ pub(crate) struct SimPort {
     down: Way<CoordinatorEvent>,
 }
 
-/// What is under way in one direction, in order, each with its arrival.
+/// What is in flight in one direction, in order, each with its arrival.
 struct Way<M>(VecDeque<(Time, M)>);
 
 impl<M> Default for Way<M> {
@@ -165,7 +165,7 @@ impl CoordinatorPort for SimPort {
             while self.port.poll(cx, &mut fresh).is_ready() {}
             for event in fresh.drain(..) {
                 if !matches!(event, CoordinatorEvent::Message(_)) {
-                    // What was under way on a connection is lost with it.
+                    // What was in flight on a connection is lost with it.
                     self.up = Way::default();
                 }
                 let at = self.arrival();

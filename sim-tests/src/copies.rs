@@ -1,8 +1,7 @@
-//! All copies of records on all disks. They tell which ones may still be harmed at rest,
-//! never the last good one.
+//! Tracks the copies of each record on all disks, so that fault injection never corrupts the last valid one.
 //!
-//! Invariant: every record that any disk holds as part of its log has a sound copy on one disk at
-//! least, for as long as this decides what rots.
+//! Invariant: as long as this module chooses what is corrupted, every record in any disk's log has a valid copy on at
+//! least one disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +41,7 @@ impl<'a> Copies<'a> {
         Self { logs: history.logs(), lasts, read }
     }
 
-    /// Picks a run on some disk. All records in its sectors have a sound copy elsewhere.
+    /// Picks a run on some disk. All records in its sectors have a valid copy elsewhere.
     pub(crate) fn pick(&self, random: &mut Random) -> Option<(Member, Place)> {
         let runs = self.runs();
         let places: Vec<_> = runs.keys().collect();
@@ -59,7 +58,7 @@ impl<'a> Copies<'a> {
         spare.map(|(disk, _, place)| (*disk, *place))
     }
 
-    /// Whether all records of a disk, one that is about to go included, have a sound copy elsewhere.
+    /// Whether all records of a disk, one that is about to go included, have a valid copy elsewhere.
     pub(crate) fn can_do_without(&self, disk: Member) -> bool {
         let mut own = self.logs.get(&disk).into_iter().flatten();
         own.all(|(partition, log)| {
@@ -70,7 +69,7 @@ impl<'a> Copies<'a> {
         })
     }
 
-    /// Whether a partition's records have sound copies on some of these disks.
+    /// Whether a partition's records have valid copies on some of these disks.
     pub(crate) fn is_safe_on(&self, partition: PartitionId, disks: &ReplicaSet) -> bool {
         let replicas = self.replicas(partition);
         let records = replicas.iter().flat_map(|(_, log)| log.records());
@@ -125,7 +124,7 @@ impl<'a> Copies<'a> {
     }
 
     /// Whether a log has this record, and its disk can find it: all that is before it in its run is
-    /// sound, too. Where a length is not, what follows can't be told from what an application wrote.
+    /// valid, too. Where a length is not, what follows can't be told from what an application wrote.
     fn is_sound(&self, disk: Member, log: &DiskLog, id: TransactionId, stored: &Stored) -> bool {
         let body = self.body(disk, log, id);
         log.at(id) == Some(stored) && body.is_some_and(|body| leads_to(&body, &stored.bytes))
@@ -160,7 +159,7 @@ fn share_sectors(one: Place, other: Place) -> bool {
     from <= other_to && other_from <= to
 }
 
-/// Whether sound records end to end lead to this one.
+/// Whether valid records end to end lead to this one.
 fn leads_to(run: &[u8], record: &[u8]) -> bool {
     parse(run).map_while(Result::ok).any(|next| next.to_plain() == record)
 }

@@ -1,7 +1,7 @@
-//! Runs in which logs are copied into the cluster through a storm, most of them from behind a trimmed beginning.
+//! Scenario in which logs, most of them trimmed, are copied into the cluster under faults (`--set copying=1`).
 //!
-//! Two commands race in each partition, with originals that differ from some record on. At the end the partition is
-//! one of the two, record for record, is known by the original's name, and takes appends.
+//! In each partition two copy commands race, with source logs that diverge at some record. At the end the partition
+//! must equal one source record for record, have that source's identity, and accept appends.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! One partition's log on one disk, built from the entries of its journal.
 //!
-//! Invariant: all records up to the start mark were committed and trimmed, so nobody can lose them.
+//! Invariant: all records up to the start mark were committed and trimmed, so they cannot count as lost.
 
 use bytes::Bytes;
 use waltz_core::id::{Mark, SessionId, TransactionId};
@@ -149,7 +149,7 @@ impl DiskLog {
 
 fn stored((session, first, count): (SessionId, TransactionId, u32), body: &Bytes) -> Vec<Stored> {
     let run = Run::verify(session, first, count, body.clone())
-        .expect("a replica journals sound runs only");
+        .expect("a replica journals valid runs only");
     let records = run.records();
     let stored = |record: RecordView<'_>| Stored { session, bytes: record.to_plain() };
     records.map(stored).collect()

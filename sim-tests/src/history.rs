@@ -1,6 +1,6 @@
-//! The durable contents of every disk, as the harness knows them: each disk's journal entries in
-//! order, and the logs they fold to. This history survives crashes, and judges what recovery brings
-//! back. A disk that is lost is remembered as it was then.
+//! The simulator's model of each disk's durable contents: its journal entries in order, and the logs built from them.
+//!
+//! The model survives crashes and is used to check what recovery returns. It retains the last state of a lost disk.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::slice;
@@ -188,7 +188,7 @@ impl JournalHistory {
         pending.filter_map(set).collect()
     }
 
-    /// What the cluster's record says of a partition: of the disks that keep it, the one that knows least
+    /// What the cluster metadata says of a partition: of the disks that keep it, the one that knows least
     /// decides.
     pub(crate) fn recorded(&self, partition: PartitionId) -> Option<PartitionMeta> {
         let name = Name::Partition(partition);
@@ -207,7 +207,7 @@ impl JournalHistory {
         let told: Option<Vec<_>> = told.collect();
         let least = told?.into_iter().min_by_key(|meta| meta.version);
         least.or_else(|| {
-            // Nodes that are held back to a former version keep it in the coordinator's journal.
+            // Nodes that are held back to an older version keep it in the coordinator's journal.
             let state = self.lock();
             let durable = state.disks.values().flat_map(|history| &history.durable);
             let change = |head: &EntryHead| match head {
@@ -288,8 +288,8 @@ impl JournalHistory {
 }
 
 impl DiskHistory {
-    /// Whether replicas have written nothing to a disk since it was like this, but what was on its way then. A
-    /// copy of the record does not count: only a disk that does not keep the record yet is set back.
+    /// Whether replicas have written nothing to a disk since this state, except writes that were then in flight.
+    /// Cluster metadata does not count, because only a disk that does not store it yet is rolled back.
     fn may_become(&self, later: &Self) -> bool {
         let pending = self.pending.iter().map(|(_, entry)| &entry.head);
         let is_replica =

@@ -1,5 +1,5 @@
-//! Simulates whole clusters in one thread, from one seed: the nodes, the client and the bank of
-//! production, in a world whose faults are drawn from the seed.
+//! Deterministic simulation of whole clusters. Runs the production node, client and bank code in one thread, with
+//! faults drawn from a seed.
 //!
 //! ```text
 //!  plan (from the seed) ─▶ chaos ─▶ links, disks, clocks, crashes
@@ -8,9 +8,8 @@
 //!      └─▶ operations, witness ──────────────────────────────┴─▶ checks
 //! ```
 //!
-//! A run has two phases: while faults last, nothing may be lost; when they have stopped, all that
-//! was begun must end. [`checks`] has a file for each promise. A failing run is made smaller by
-//! [`shrink`].
+//! A run has two phases. During the fault phase (the "storm"), nothing may be lost. Afterwards, every started operation
+//! must complete. [`checks`] has a file for each invariant ("promise"), and [`shrink`] minimizes a failing run.
 
 #[cfg(not(madsim))]
 compile_error!(

@@ -1,8 +1,7 @@
-//! The history of operations, which is judged at the end: what clients asked for, when, and what
-//! they were told.
+//! Records each client operation's request, times and result, for the checks at the end of a run.
 //!
-//! Every operation has a number. The first eight bytes of its records repeat it, so the log tells
-//! which operation each record belongs to. Times are true time.
+//! Every operation has a number, which is also the first eight bytes of its records, so each record in the log can be
+//! traced to its operation. Times come from the simulator's true clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -110,7 +109,7 @@ pub(crate) struct ClientHistory {
     pub(crate) met: Vec<Met>,
     pub(crate) searched: Vec<Searched>,
     pub(crate) readings: Vec<Reading>,
-    /// Clients that were killed: nobody was told how what they had under way ended.
+    /// Clients that were killed, so the outcomes of their in-flight operations were never reported.
     pub(crate) killed: BTreeSet<Life>,
     /// What clients were told that contradicts what they had been told.
     pub(crate) contradictions: Vec<String>,
@@ -128,7 +127,7 @@ impl ClientHistory {
     }
 }
 
-/// How many operations that had ended in doubt were asked about, by what came of that.
+/// Counts of the lookups of in-doubt operations, by result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Doubts {
     /// They are in the log.

@@ -1,7 +1,6 @@
-//! The operator of a run: it moves replicas, trims logs, and has lost replicas replaced.
+//! The simulated operator: moves replicas, trims logs, and replaces lost replicas.
 //!
-//! Invariant: every replica set that may count keeps a majority, whatever order the requested
-//! changes happen in.
+//! Invariant: every replica set that may be in effect keeps a majority, in whatever order the requested changes happen.
 
 mod archiving;
 mod consumers;
@@ -85,7 +84,7 @@ impl Operator {
         drop(work);
     }
 
-    /// Whether every replica set that may count keeps a majority, and every record a sound copy,
+    /// Whether every replica set that may count keeps a majority, and every record a valid copy,
     /// without a node's disk.
     pub(crate) fn can_do_without(&self, index: u32) -> bool {
         let Some(disk) = self.cluster.disk(index) else { return false };
@@ -95,8 +94,8 @@ impl Operator {
             && self.copies(|copies| copies.can_do_without(disk))
     }
 
-    /// Whether the cluster's record keeps a majority without these disks, of each set that counts or may
-    /// come to. Before there is a record, whoever founds it is needed.
+    /// Whether every current or pending voter set keeps a majority without these disks. Until the cluster metadata
+    /// exists, the founding node is needed.
     pub(crate) fn record_outlives(&self, gone: &[Member]) -> bool {
         if self.plan.outside {
             return true;
@@ -112,7 +111,7 @@ impl Operator {
         sets.all(|set| 2 * set.0.iter().filter(is_lost).count() < set.0.len())
     }
 
-    /// Whether the cluster's record is, or comes to be, on two disks of which this is one. It is while it
+    /// Whether the cluster metadata is, or comes to be, on two disks of which this is one. It is while it
     /// moves from one disk to three.
     fn is_one_of_two(&self, disk: Member) -> bool {
         let logs = self.history.logs_of(PartitionId::RECORD);
@@ -121,7 +120,7 @@ impl Operator {
         sets.any(|set| set.replicas.0.len() == 2 && set.replicas.contains(disk))
     }
 
-    /// A run on some disk all of whose records have a sound copy elsewhere.
+    /// A run on some disk all of whose records have a valid copy elsewhere.
     pub(crate) fn spare_run(&self, random: &mut Random) -> Option<(Member, Place)> {
         self.copies(|copies| copies.pick(random))
     }
@@ -159,7 +158,7 @@ impl Operator {
         };
         let count = count.clamp(1, nodes.len().min(7));
         let nodes: Vec<_> = (0..count).map(|_| nodes.remove(below(nodes.len()))).collect();
-        // New replicas copy what is sound before others go.
+        // New replicas copy what is valid before others go.
         let (now, wanted) = (self.committed(partition), self.members(&nodes));
         let adds = now.is_some_and(|now| wanted.0.iter().any(|member| !now.contains(*member)));
         let is_safe = adds || self.copies(|copies| copies.is_safe_on(partition, &wanted));
@@ -255,7 +254,7 @@ impl Operator {
             let pending: Vec<_> = pending.iter().map(|change| disks(&change.replicas)).collect();
             let pending =
                 if pending.is_empty() { "nothing".to_owned() } else { pending.join("; ") };
-            format!("{partition} is on {is}, and wanted on {wanted}; under way is {pending}")
+            format!("{partition} is on {is}, and wanted on {wanted}; pending: {pending}")
         };
         unsettled.into_iter().map(text).collect()
     }
@@ -307,7 +306,7 @@ impl Operator {
         }
     }
 
-    /// Gives nodes new disks for those that are lost. One of two disks that keep the cluster's record stays
+    /// Gives nodes new disks for those that are lost. One of two disks that keep the cluster metadata stays
     /// until a third one has it.
     fn replace_suspects(&self) {
         let is_suspect = |index: &u32| {
@@ -403,7 +402,7 @@ impl Operator {
     }
 }
 
-/// The disks of a set, in few letters: a node may have got another one.
+/// A short description of a set's disks. A node may have replaced its disk.
 fn disks(set: &ReplicaSet) -> String {
     let disk = |one: &Member| format!("{} (disk {:04x})", one.node.short(), one.storage.0 >> 48);
     set.0.iter().map(disk).collect::<Vec<_>>().join(", ")

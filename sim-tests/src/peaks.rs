@@ -1,4 +1,4 @@
-//! Records the most memory that queues took while a run went on, as far as it is seen from outside.
+//! Samples the peak size of connection and journal queues during a run, for promise 10.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::plan::Plan;
 
 const EVERY: Duration = Duration::from_millis(100);
 
-/// How many reads a storage node has under way for one caller; each of a run at most.
+/// How many reads a storage node has in flight for one caller; each of a run at most.
 const READS_PER_CALLER: u64 = 64;
 
 /// The most bytes of each kind.

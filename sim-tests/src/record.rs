@@ -1,5 +1,5 @@
-//! Checks that the cluster's record is one history: what was recorded at a revision stays so,
-//! whoever coordinates. A record that is recovered by force goes on as another one.
+//! Checks that all coordinators agree on the cluster metadata: the change at a revision never differs. Metadata that
+//! was recovered by force counts as a new history.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -34,12 +34,12 @@ impl RecordHistory {
             let change = (key.clone(), entry.clone());
             let before = changes.entry((log, entry.revision)).or_insert_with(|| change.clone());
             let revision = entry.revision.0;
-            assert_eq!(*before, change, "change {revision} of the record was another one before");
+            assert_eq!(*before, change, "change {revision} of the cluster metadata was rewritten");
         }
     }
 }
 
-/// The log that the record is in, where nodes of the cluster keep it.
+/// The log that stores the cluster metadata, if the coordinator is embedded.
 fn log_of(coordinator: &Coordinator) -> CreationId {
     let value = coordinator.value(&Name::Council.key());
     match value.and_then(|entry| MetadataEntry::decode(Name::Council, &entry.value).ok()) {

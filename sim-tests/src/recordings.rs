@@ -1,7 +1,6 @@
-//! The recordings of a run's nodes: what each life of a node took in, for `waltz replay`.
+//! Collects the flight recordings of simulated nodes, one per boot, for `waltz replay`.
 //!
-//! A node that panics or stops leaves one, and so does each that runs at the end. One that is killed
-//! leaves none.
+//! A node writes a recording when it panics, stops, or is still running at the end. A killed node writes none.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! Keeps a run's notes, faults and recordings, also when the run panics.
+//! Holds a run's trace, fault counts and recordings, so that they survive a panic.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};

@@ -1,5 +1,4 @@
-//! The replicas of a partition, as the durable entries tell them, and the records that a quorum of
-//! them has.
+//! Derives a partition's replica set from the durable journal entries, and finds which records are on a quorum.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Writes down what a node says of itself after each of its turns, if somebody is to read of the run.
+//! If the run is traced, adds a node's measurements and any violations to the trace after each event loop iteration.
 
 use std::fmt;
 

@@ -1,6 +1,7 @@
-//! Processes with two shards each: they start and die together, and keep one replica of a partition.
+//! Simulates processes with two shards, which start and crash together, and checks that a process has at most one
+//! replica of a partition.
 //!
-//! Nodes are counted from 0, and a further shard by as much more as its number as a node is higher.
+//! Node indexes start at 0. The second shard's index is the first one's plus `SHARD_NUMBERS`, as with node ids.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ const SHIFT_SECONDS: u32 = 60;
 /// The shards of a node's process.
 pub(crate) fn of_process(plan: &Plan, index: u32) -> impl Iterator<Item = u32> + use<> {
     let first = index % SHARD_NUMBERS;
-    // In upheavals, processes with one shard and with two work together.
+    // The disaster scenario mixes processes with one shard and with two.
     let shards = if plan.shards && (plan.upheaval.is_none() || first < 2) { 2 } else { 1 };
     (0..shards).map(move |shard| first + shard * SHARD_NUMBERS)
 }

@@ -1,8 +1,6 @@
-//! Makes a failing run smaller: fewer faults, nodes, clients and operations, as long as it still
-//! fails in the same way.
+//! Minimizes a failing run: removes faults, nodes, clients and operations as long as it fails in the same way.
 //!
-//! Each omission changes everything that happens later, so a smaller run may need other luck to
-//! fail: each is tried several times, with other luck.
+//! Each removal changes all later events, so each candidate is tried with several random schedules (`luck`).
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -147,7 +145,7 @@ pub fn test_of(failing: &Failing) -> String {
         "/// {workload:?} on {} nodes, {} replicas: {violation}\n\
          #[test]\n\
          fn seed_{}_keeps_every_promise() {{\n    \
-             let overrides = {:?}.parse().expect(\"they are sound\");\n    \
+             let overrides = {:?}.parse().expect(\"they are valid\");\n    \
              let request = Request {{ overrides, ..Request::new({}) }};\n    \
              assert_eq!(run(request).violations, [\"\"; 0]);\n\
          }}\n",

@@ -1,5 +1,5 @@
-//! The story of a partition that loses replicas for good, twice, and goes on: five replicas on
-//! seven nodes lose two, get two others under load, and lose two more.
+//! A scripted scenario of permanent replica loss (`--set story=1`). A partition with five replicas on seven nodes loses
+//! two, gets two replacements under load, loses two more, and must stay available.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub(crate) fn prepare(plan: &mut Plan) {
     plan.heal_after = None;
 }
 
-/// How often it is looked whether there is a partition, and whether the cluster's record has left the lost
+/// How often it is looked whether there is a partition, and whether the cluster metadata has left the lost
 /// nodes.
 const LOOKS: u32 = 60;
 
@@ -56,7 +56,7 @@ pub(crate) async fn tell(operator: &Operator) -> Vec<String> {
             }
             sleep(CHAPTER / 2).await;
         }
-        return vec!["the cluster's record stays on lost nodes".to_owned()];
+        return vec!["the cluster metadata stays on lost nodes".to_owned()];
     }
     unsettled
 }

@@ -1,4 +1,4 @@
-//! Helpers for unit tests: records as a log has them.
+//! Builds stored records for unit tests.
 
 use bytes::{Bytes, BytesMut};
 use waltz_core::id::{
@@ -25,7 +25,7 @@ pub(crate) fn record(sequence: u64, id: u64, data: &[u8]) -> Bytes {
     };
     let (mut draft, mut bytes) = (BytesMut::new(), BytesMut::new());
     record.encode(&Limits::default(), &mut draft).expect("it is small");
-    let view = RecordView::parse(&draft).expect("it is sound").0;
+    let view = RecordView::parse(&draft).expect("it is valid").0;
     append_with_id(&view, TransactionId(id), None, &mut bytes);
     bytes.freeze()
 }

@@ -1,5 +1,4 @@
-//! The witness of a run: it remembers every record that any client applied, and when it was first
-//! seen.
+//! Tracks every record that any client applied and when it was first seen, for the invariant checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,4 @@
-//! Tests seeds that must hold, seeds that once did not, and rules whose breaking must show.
+//! Runs seed ranges and regression seeds, which must pass, and planted bugs, which must be detected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -27,13 +27,13 @@ const FOUND: [(u64, &str); 9] = [
 /// Seeds that have found a bug with the plans of today.
 const FOUND_SINCE: [(u64, &str); 5] = [
     (105_217, "a node that reached no other one took a partition back"),
-    (106_904, "the record moved to a node that did not know how many partitions there were to be"),
+    (106_904, "the metadata moved to a node that did not know the intended number of partitions"),
     (
         109_143,
         "a node took a coordinator for found that it had not asked again, and never registered",
     ),
     (109_962, "a coordinator whose disk was full did not learn that another one had taken over"),
-    (121_089, "an operator took one of the two disks away that the record was on for a moment"),
+    (121_089, "an operator removed one of the two disks that briefly stored the metadata"),
 ];
 
 /// The rules of the marks table.
@@ -151,7 +151,7 @@ fn servers_archive_each_record_once_before_they_trim_it() {
     };
 
     assert_all_hold(0..200, with("archiving=1"));
-    // A server of the first release feeds records without their times and labels.
+    // A server of 0.1.0 (01b2313) feeds records without their times and labels.
     assert_all_hold(356..357, with("archiving=1"));
     assert_all_hold(60..100, with("archiving=1,histories=1"));
     for bug in [ResumeAtLogEnd, KeepDoubles, TrimUnarchived, TrimBeforeArchive, ConsumerMovesHold] {
@@ -198,9 +198,9 @@ fn named_logs_come_and_go_and_none_is_taken_for_another() {
 
 #[test]
 fn whatever_an_operator_does_nobody_takes_one_history_for_another() {
-    assert_all_hold(0..40, with("upheaval=1"));
+    assert_all_hold(0..40, with("disasters=1"));
     for bug in [PlantedBug::JoinStrangers, PlantedBug::KeepLogName] {
-        assert_caught(bug, 100, with("upheaval=1"));
+        assert_caught(bug, 100, with("disasters=1"));
     }
 }
 

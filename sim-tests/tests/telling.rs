@@ -1,4 +1,4 @@
-//! Tests what readers are told of a run, as text and as a page.
+//! Tests the simulator's trace output, as text and as HTML.
 
 use std::path::Path;
 use std::process::{Command, Output};

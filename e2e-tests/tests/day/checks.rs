@@ -1,4 +1,4 @@
-//! The checks between the steps of a day, and at its end.
+//! Checks that run between the steps of the day-of-operations test, and at its end.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use waltz_core::id::SHARD_NUMBERS;
 
 use crate::{Day, PATIENCE, until};
 
-/// The transactions in the sample of the first release.
+/// The transactions in the sample of 0.1.0 (01b2313).
 const OLD_TRANSACTIONS: u64 = 52;
 /// What the manual allows a journal beside its records: slack, three checkpoints and the reserve.
 const JOURNAL_MEBIBYTES: u64 = 256 + 3 * 32 + 3 * 32;
@@ -55,7 +55,7 @@ impl Day {
         .await
     }
 
-    /// Waits until the cluster's record takes a change, and every service commits.
+    /// Waits until the cluster metadata takes a change, and every service commits.
     pub(crate) async fn until_at_work(&self) -> anyhow::Result<()> {
         for region in ["--to=nowhere", "--any"] {
             let words = format!("partition region --partition=0 {region}");
@@ -121,7 +121,7 @@ impl Day {
     /// Restores the archive into another cluster, which has to have all that was acknowledged.
     async fn rehearse(&self) -> anyhow::Result<()> {
         self.until_archived().await?;
-        // The catalog follows a moment after the transactions.
+        // The manifest is written shortly after the transactions.
         until(async || {
             let restored = self.site.restored().await?;
             for (log, service) in &self.services {

@@ -1,4 +1,4 @@
-//! The database of a service: counters, and for each partition a mark with the log that it is of.
+//! A test service's database: counters, and each partition's high-water mark with the identity of its log.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

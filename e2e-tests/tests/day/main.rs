@@ -1,7 +1,9 @@
-//! A day of operations on real processes. A cluster begins with one node, and an operator takes the steps of
-//! `docs/operations.md` in an order that follows from a seed, while a service decides in each log. After each step
-//! the cluster has to be whole and every service has to commit. At the end everything that was acknowledged is read
-//! back under its log's name, and the nodes keep no more than they need.
+//! Tests random admin operations on real processes (a "day of operations").
+//!
+//! The cluster starts with one node. The test performs the procedures of `docs/operations.md` in a seeded order, while
+//! one service per log submits transactions. After each step the cluster must be healthy and every service must commit.
+//! At the end, every acknowledged transaction is read back by log name, and the nodes must store no more than they
+//! need.
 //!
 //! `cargo test` runs a minute of it. An hour: `cargo test -p waltz-e2e-tests --test day -- --duration 1h --seed 7`
 
@@ -38,7 +40,7 @@ struct Arguments {
     /// No step begins after this time.
     #[arg(long, default_value = "1m", value_parser = parse_duration)]
     duration: Duration,
-    /// What the steps follow from. With an even one, the cluster begins with data of the first release. With 0,
+    /// What the steps follow from. With an even one, the cluster begins with data of 0.1.0 (01b2313). With 0,
     /// 1, 4, 5 and so on, its nodes write the archive by themselves.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -48,7 +50,7 @@ struct Arguments {
     /// How many logs the step `churn` makes and deletes.
     #[arg(long, default_value_t = 20)]
     churn: u32,
-    /// Only if this test's name has these letters, as with other tests.
+    /// Only if this test's name contains this text, as with other tests.
     filter: Option<String>,
 }
 
@@ -60,7 +62,7 @@ struct Day {
     random: Random,
     /// How many names were made up.
     names: u32,
-    /// How often the cluster's record was lost.
+    /// How often the cluster metadata was lost.
     losses: u32,
     churn: u32,
 }

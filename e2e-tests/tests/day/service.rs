@@ -1,4 +1,4 @@
-//! The service of one log: it decides in every partition, and remembers what it was told.
+//! The test service of one log: submits transactions to every partition and records their outcomes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -16,7 +16,7 @@ use waltz_client::{
 use crate::database::Database;
 use crate::{PATIENCE, until};
 
-/// Submissions under way in each partition.
+/// Submissions in flight in each partition.
 const LANES: u32 = 2;
 /// So few that they conflict.
 const COUNTERS: u32 = 3;

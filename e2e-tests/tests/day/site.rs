@@ -1,4 +1,4 @@
-//! The machines of a day: their nodes and disks, the archive, and the terminal at which the operator types.
+//! The environment of the day-of-operations test: nodes, disks, the archive, and helpers that run commands.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -40,18 +40,18 @@ pub(crate) struct Machine {
 pub(crate) struct Site {
     plan: ClusterPlan,
     pub(crate) machines: BTreeMap<u32, Machine>,
-    /// Nodes that are gone. They keep their ports, so whoever still dials them reaches no stranger.
+    /// Nodes that are gone. Their ports stay reserved, so that dialing them never reaches another cluster.
     former: Vec<NodeProcess>,
     /// The highest number that a node has had.
     last: u32,
-    /// Whether the first release made the cluster.
+    /// Whether 0.1.0 (01b2313) made the cluster.
     pub(crate) is_old: bool,
     /// Whether its nodes write the archive.
     pub(crate) archives: bool,
 }
 
 impl Site {
-    /// Starts a cluster of one node, with nothing or with data of the first release. Its nodes may write
+    /// Starts a cluster of one node, with nothing or with data of 0.1.0 (01b2313). Its nodes may write
     /// the archive by themselves.
     pub(crate) async fn found(
         directory: &Path,
@@ -169,7 +169,7 @@ impl Site {
         Ok(())
     }
 
-    /// Starts a node beside the cluster, and restores the newest moment of the archive there.
+    /// Starts a node outside the cluster, and restores the archive's newest restore point there.
     pub(crate) async fn restored(&self) -> anyhow::Result<LocalCluster> {
         let directory = self.plan.directory.join("restored");
         if directory.exists() {

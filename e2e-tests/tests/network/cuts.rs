@@ -1,4 +1,4 @@
-//! Measures the pauses of appends whose server is cut off.
+//! Measures how long appends stall when their partition's server is cut off from the network.
 
 use std::path::Path;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! Checks that the network does what it is told, before anything is concluded from it.
+//! Self-test of the fault-injecting network: checks that links behave as configured before a test relies on them.
 
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};

@@ -1,5 +1,4 @@
-//! The links between machines: each says what happens to the packets that one machine sends to
-//! another.
+//! The state of each one-way link between test machines: whether it drops, delays or delivers packets.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

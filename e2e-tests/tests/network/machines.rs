@@ -1,4 +1,4 @@
-//! Machines: network namespaces with a device each, or this machine under several ports.
+//! The test machines: network namespaces with one device each, or different ports on this host.
 
 use std::fs::File;
 use std::io;

@@ -1,13 +1,11 @@
-//! Tests a bank on five nodes, each on a machine of its own, through storms of faults.
+//! Runs the bank workload on five nodes, each on its own machine, under network and process faults.
 //!
-//! Links are cut, slowed down and lossy, and processes are killed and halted, all at random from a
-//! seed. Between storms a node comes back with an empty disk, which the others fill. Then every
-//! check of the demo must hold. The nodes keep the cluster's record themselves, or three members of
-//! a coordinator do.
+//! In seeded bursts ("storms"), links are cut, slowed down and made lossy, and processes are killed and paused. Between
+//! storms a node restarts with an empty disk, which the others refill. At the end every check of `waltz demo` must
+//! pass. The cluster metadata is stored on the nodes or in an external coordinator with three members.
 //!
-//! The machines are network namespaces, joined by links that this test controls; it needs root,
-//! `ip` and a tunnel device for them. Where these can't be had it says so and uses proxies on
-//! loopback, which cut and slow down whole nodes only.
+//! The machines are network namespaces whose links this test controls, which needs root, `ip` and a tunnel device.
+//! Without them the test prints a notice and uses loopback proxies, which can only cut off or slow down whole nodes.
 //!
 //! `cargo test` takes two minutes for it. An hour with each coordinator, and one of them alone:
 //! `cargo test --release -p waltz-e2e-tests --test network -- --duration 1h`
@@ -85,7 +83,7 @@ struct Arguments {
     /// Use proxies although namespaces can be made.
     #[arg(long)]
     proxies: bool,
-    /// Only if this test's name has these letters, as with other tests.
+    /// Only if this test's name contains this text, as with other tests.
     filter: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! The scene of a run: the machines with everything that runs on them, and the ways to harm them.
+//! The deployment under test (machines, nodes and coordinator), with the methods that inject faults into it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,4 @@
-//! Counts how often partitions move while no node is lost and conditions are bad: links lose
-//! packets, or the machine has ten times the work that it can do.
+//! Counts how often partitions change server although no node has failed, under packet loss or tenfold CPU overload.
 
 use std::process::ExitCode;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! The wire that joins the machines: every packet that one sends to another passes here, and is
-//! delayed, lost or passed on as the links say.
+//! Forwards packets between the test machines, delaying or dropping each according to the state of its link.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -1,5 +1,4 @@
-//! Tests `waltz append`: lines of standard input go into the log, and a closed output has a
-//! meaning.
+//! Tests `waltz append` with lines from standard input, and how commands react to a closed standard output.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};

@@ -1,4 +1,4 @@
-//! Tests trimmed history in an archive, which the same feed reads.
+//! Tests that a feed reads trimmed transactions from the archive.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -160,7 +160,7 @@ fn a_damaged_object_is_never_fed_and_the_operator_hears_of_it() {
     }
     assert!(fs::read_to_string(&said).unwrap().contains("can't be read from the archive"));
     assert_eq!(fs::read_to_string(&fed).unwrap(), "", "nothing that is not sound is fed");
-    // Sound again, it is read for the one who waited.
+    // Once the object is repaired, the waiting reader gets it.
     fs::write(object, sound).unwrap();
     assert!(feed.wait().unwrap().success());
     let lines = fs::read_to_string(&fed).unwrap();

@@ -1,4 +1,4 @@
-//! Tests an archive that follows the committed records, and trims that wait for it.
+//! Tests continuous archiving of committed records, and that trimming waits for it.
 
 use std::fs;
 use std::path::Path;

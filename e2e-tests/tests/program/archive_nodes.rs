@@ -1,4 +1,4 @@
-//! Tests nodes that write the archive by themselves.
+//! Tests the archiver that runs inside the nodes.
 
 use std::fs::{self, File};
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Tests trimmed history in S3: a real server, which checks signatures, goes away and comes back.
+//! Tests reading trimmed transactions from an S3 server that checks signatures and has outages.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Kills nodes that write the archive, and takes its store away, while appends run.
+//! Tests archiving under load while nodes are killed and the object store has outages.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -1,4 +1,4 @@
-//! Tests the expiry of an archive, its move to another place, and the questions and checks before a takeover.
+//! Tests expiring and moving an archive, and the confirmation prompt and checks before a takeover.
 
 use std::fs;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! Tests backups: a partition's log goes into a file, and from there into another cluster.
+//! Tests backing up a partition to a file and restoring it into another cluster.
 
 use std::path::Path;
 use std::process::Stdio;

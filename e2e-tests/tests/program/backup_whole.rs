@@ -1,4 +1,4 @@
-//! Tests backups of all logs: with history that only the archive has, beside retention, and in S3.
+//! Tests backups of all logs: with transactions that are only in the archive, while retention trims, and to S3.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};

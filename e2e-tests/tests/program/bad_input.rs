@@ -1,4 +1,4 @@
-//! Tests bad input from outside: it gets a clear answer, and harms nobody else.
+//! Tests that invalid input gets a clear error and does not affect other clients.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

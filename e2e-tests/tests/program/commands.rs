@@ -1,4 +1,4 @@
-//! Tests what the client commands print and how they end.
+//! Tests the output and exit codes of the client commands.
 
 use serde_json::{Value, json};
 use waltz_core::wire::Version;

@@ -1,4 +1,4 @@
-//! Tests a node's configuration: it is written, checked, refused and used.
+//! Tests generating, validating and applying a node's configuration.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};

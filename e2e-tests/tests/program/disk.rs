@@ -1,4 +1,4 @@
-//! Tests the commands that show a stopped node's disk, and what is wrong with it.
+//! Tests the commands that inspect and verify a stopped node's data directory.
 
 use std::collections::BTreeMap;
 use std::fs;

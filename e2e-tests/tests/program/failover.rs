@@ -1,4 +1,4 @@
-//! Tests nodes that hang, and nodes that are gone for a while: the others go on without them.
+//! Tests that the cluster stays available while a node hangs or is down.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

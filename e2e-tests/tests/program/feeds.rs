@@ -1,4 +1,4 @@
-//! Tests where `waltz feed` can begin, and what it shows of one partition or of all.
+//! Tests the start positions and output of `waltz feed`, for one partition and for all.
 
 use std::process::Command;
 

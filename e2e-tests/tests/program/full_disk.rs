@@ -1,6 +1,7 @@
-//! Tests nodes whose disks fill up, on file systems of their own, as small as a few segments. They
-//! are mounted by the test, which needs root; without it the test says so and does nothing more.
-//! The simulation and the journal's own tests cover the same without any rights.
+//! Tests nodes whose disks fill up, on file systems that hold only a few segments.
+//!
+//! Mounting these needs root; without it the tests print a notice and are skipped. The simulation and the journal's own
+//! tests cover the same cases without privileges.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -49,7 +50,7 @@ struct Appends {
 }
 
 impl Appends {
-    /// Appends until one is refused because disks are full. What was numbered before is under way.
+    /// Appends until one is refused because disks are full. What was numbered before is in flight.
     async fn until_full(&mut self) {
         loop {
             while self.under_way.len() < AT_ONCE {
@@ -109,7 +110,7 @@ async fn appends_are_refused_while_disks_are_full_and_go_on_once_they_have_room(
         assert_eq!(log.get(id), Some(number), "what is there can be read");
     }
 
-    // A majority has room: what was under way ends, and more is taken.
+    // A majority has room: what was in flight ends, and more is taken.
     disks[1].resize(900);
     disks[2].resize(900);
     while !appends.under_way.is_empty() {

@@ -1,4 +1,4 @@
-//! Tests health checks and metrics of running nodes: they answer, and the answers are true.
+//! Tests that the health endpoint and the metrics reflect a running node's state.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};

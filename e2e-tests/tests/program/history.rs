@@ -1,5 +1,5 @@
-//! Tests that a log knows when its transactions were committed, and keeps these times whatever
-//! limits are set later.
+//! Tests that commit timestamps, retention and trims survive restarts, and that old records stay readable under a lower
+//! size limit.
 
 use std::fs;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Tests that no label can pass for the event or the condition, over HTTP and on the command line.
+//! Tests that labels cannot use the names reserved for the event and the condition, over HTTP or in commands.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Clusters under load: every promised record must be there.
+//! Test helpers that put a cluster under load and check that every acknowledged record is in the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use waltz_bench::checked::{Lane, Ledger, Load, Told};
 use waltz_bench::cluster::{ClusterPlan, LocalCluster};
 use waltz_client::{Client, ClientConfig, FeedOptions, Mark, NoDatabase, PartitionId, Partitions};
 
-/// Appends under way.
+/// Appends in flight.
 const AT_ONCE: u32 = 64;
 /// Bytes of each.
 const PAYLOAD: usize = 8;
@@ -76,7 +76,7 @@ pub(crate) async fn check(
     check_paced(addresses, partition, (PAYLOAD, Duration::ZERO), disturb).await
 }
 
-/// The same with so many bytes in each append, and a pause after those that were under way together.
+/// The same with so many bytes in each append, and a pause after those that were in flight together.
 pub(crate) async fn check_paced(
     addresses: Vec<String>,
     partition: PartitionId,

@@ -1,4 +1,4 @@
-//! Tests the program as people meet it: real processes, real files, real signals.
+//! End-to-end tests of the `waltz` binary, with real processes, files and signals.
 
 mod admin;
 mod append;

@@ -1,4 +1,4 @@
-//! Tests a node with the most partitions that one may have to keep.
+//! Tests creating and reopening 10,000 partitions on one node.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Tests that the record gets back what it has lost, from the disks of the nodes that are left.
+//! Tests recovering lost cluster metadata from the on-disk copies of the surviving nodes.
 
 use std::fs::File;
 use std::path::Path;
@@ -64,7 +64,7 @@ async fn nodes_that_were_given_up_do_not_go_on_by_themselves() {
     run(&first, ["admin", "log", "create", "orders", "--partitions=1"]);
     run_soon(&fourth, ["admin", "log", "describe", "orders"]);
 
-    // They are a majority of those that kept the record, and nobody is there who knows better.
+    // They are a majority of the old voters, and no node with newer metadata is running.
     fourth.signal(Signal::STOP);
     drop(first);
     let second = start(directory.path(), 2, &[&two, &join]);

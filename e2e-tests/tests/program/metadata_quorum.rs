@@ -1,5 +1,4 @@
-//! Tests the coordinator that nodes are together: it passes the scenarios of all others, over the
-//! messages that nodes send.
+//! Runs the coordinator conformance suite against the embedded metadata quorum, over the node-to-node protocol.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Tests commands and log lines while nodes are missing, or while two have the same number.
+//! Tests commands and log lines while nodes are missing, or while two have the same node id.
 
 use std::fs::File;
 use std::path::Path;

@@ -1,6 +1,5 @@
-//! Tests data of the first release: a node's directory with the cluster's record, a backup, an
-//! archive, and the directories of three nodes, the first of which alone kept the record. All of it
-//! opens whole.
+//! Tests that data written by 0.1.0 (01b2313) is still fully readable: a single node's directory, a backup, an archive,
+//! and a three-node cluster whose metadata is on the first node only.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +16,7 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("a name")
 }
 
-/// What the first release fed of a partition.
+/// What 0.1.0 (01b2313) fed of a partition.
 fn fed_then(partition: u32) -> Vec<Value> {
     let lines = fs::read_to_string(sample(&format!("partition-{partition}.jsonl"))).unwrap();
     lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
@@ -103,7 +102,7 @@ async fn a_cluster_no_longer_needs_its_first_node() {
         "--server",
         &cluster.addresses()[0],
     ]));
-    // The others have the record, too, as soon as one of them could go on with it.
+    // The other nodes also store the cluster metadata, as soon as one of them could take it over.
     load::until_said(directory.path(), 1, "nodes 1, 2 and 3 keep the cluster's record").await;
     cluster.kill(0).await.unwrap();
     fs::remove_dir_all(directory.path().join("node-1")).unwrap();

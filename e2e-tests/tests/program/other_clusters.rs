@@ -1,4 +1,4 @@
-//! Tests meetings of two clusters with one name: neither takes anything from the other.
+//! Tests that two clusters with the same name accept nothing from each other when their nodes connect.
 
 use std::fs::File;
 use std::path::Path;

@@ -1,5 +1,4 @@
-//! Tests that a service's database, which outlives the data directory of its node, is not given
-//! another log.
+//! Tests that a service whose database outlives the node's data directory does not follow the new log in its place.
 
 use std::path::Path;
 

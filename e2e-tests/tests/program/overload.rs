@@ -1,4 +1,4 @@
-//! Tests more clients than a node may have connections.
+//! Tests a node with more clients than its connection limit allows.
 
 use std::time::Duration;
 

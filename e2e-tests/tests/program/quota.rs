@@ -1,4 +1,4 @@
-//! Tests a partition at its quota: it takes no appends as long as nothing is trimmed.
+//! Tests that a partition at its quota refuses appends until it is trimmed.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Tests clusters that are made from archives and backups, and those that follow one.
+//! Tests restoring clusters from archives and backups, and standby clusters that follow an archive.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -47,7 +47,7 @@ impl Site {
         Node::start_logging(&self.path(name), &[&args, more].concat(), said.into())
     }
 
-    /// The newest moment that an archive has whole, and how many transactions there were.
+    /// The archive's newest restore point, and its number of transactions.
     pub(crate) fn newest(&self, name: &str) -> Option<(SystemTime, u64)> {
         let told = waltz(["backup", "verify", &self.archive(name), "--json"]);
         let told = json_lines(&told).pop()?;
@@ -143,7 +143,7 @@ fn a_cluster_with_a_past_comes_back_as_it_was_at_a_moment_and_so_does_its_copy()
     let new = site.archiving("new");
     let too_early = new.run(["restore", &site.archive("old"), "--at=2001-01-01 00:00"]);
     assert_fails(&too_early, 1, "has nothing that old");
-    // Its first catalog tells of an empty cluster, in which nothing is trimmed.
+    // Its first manifest describes an empty cluster, in which nothing is trimmed.
     site.until_whole("new", 0);
     let restored = done(new.run(["restore", &site.archive("old"), &moment, "--json"]));
     assert_eq!(json_lines(&restored)[0]["copied"], 451);

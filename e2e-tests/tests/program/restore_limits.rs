@@ -1,4 +1,4 @@
-//! Tests followers and restores against takeovers, the settings of logs, and archives that lack something.
+//! Tests how followers and restores handle takeovers, log settings such as quotas, and incomplete archives.
 
 use std::fs;
 

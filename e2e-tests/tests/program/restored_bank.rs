@@ -1,4 +1,4 @@
-//! Restores a bank, whose transfers go over two partitions, to random moments.
+//! Tests point-in-time restores, to random times, of a bank whose transfers span two partitions.
 
 use std::time::{Duration, SystemTime};
 
@@ -72,7 +72,7 @@ async fn no_money_is_lost_or_made_at_any_moment_once_the_carriers_have_run() {
     let plan = ClusterPlan { arguments, places, ..load::plan(directory.path(), 3, BRANCHES) };
     let mut cluster = LocalCluster::start(&plan).await.unwrap();
     let (client, purses) = service(cluster.addresses()).await;
-    // Each moment is within a round, however long nodes are away between two.
+    // Each restore time is within a round, however long nodes are down between rounds.
     let mut rounds = Vec::new();
     let work = async {
         for number in 0..ROUNDS {

@@ -1,4 +1,4 @@
-//! Tests nodes whose coordinator asks who they are.
+//! Tests nodes whose etcd or ZooKeeper requires authentication.
 
 use std::path::PathBuf;
 

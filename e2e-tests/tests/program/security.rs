@@ -1,5 +1,4 @@
-//! Tests nodes and clients that have to prove who they are: what each may do, and who is turned
-//! away.
+//! Tests authentication and authorization of nodes and clients, with certificates and tokens.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

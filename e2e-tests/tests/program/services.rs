@@ -1,5 +1,5 @@
-//! Tests ten services with a log each, of which each also reads the next one's, while nodes are killed: every
-//! database equals the replay of its log.
+//! Tests ten services while nodes are killed. Each writes its own log and also reads the next service's. Every database
+//! must equal a replay of its log.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

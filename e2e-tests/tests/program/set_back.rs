@@ -1,4 +1,4 @@
-//! Tests a node whose disk was set back to an older state, as from a snapshot of its machine.
+//! Tests a node whose disk was rolled back, for example to a snapshot of its machine.
 
 use std::collections::BTreeMap;
 use std::path::Path;

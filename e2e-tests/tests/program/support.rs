@@ -1,4 +1,4 @@
-//! Real processes of the `waltz` program, each with a directory and a port of its own.
+//! Test helpers that run `waltz` processes, each with its own directory and port.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Tests the upgrade from the data of each release: nodes keep its protocol version until one command finishes it.
+//! Tests upgrades from each release's data: nodes keep the old protocol version until a command finishes the upgrade.
 
 use std::fs;
 use std::process::Command;

@@ -1,17 +1,17 @@
-//! The samples of what the first release wrote.
+//! Locates and unpacks the sample data written by 0.1.0 (01b2313).
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// The blocks that pieces of files are named by, in bytes.
+/// The blocks that chunks of files are named by, in bytes.
 const BLOCK: u64 = 4096;
 
 pub(crate) fn sample(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/program/former").join(name)
 }
 
-/// A data directory, put together from its pieces: its files end with the last one.
+/// A data directory, put together from its chunks: its files end with the last one.
 pub(crate) fn data(from: &str, to: &Path) {
     let journal = to.join("journal");
     fs::create_dir_all(&journal).unwrap();

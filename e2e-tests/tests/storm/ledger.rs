@@ -1,4 +1,4 @@
-//! The service's database: the counters of a checked load, and a note of every transaction that was applied.
+//! The service's database: the counters of the self-checking load, and a row for every applied transaction.
 //!
 //! If a transaction is applied twice, out of order, or after a change that it should have conflicted with, it
 //! does not fit its counter, and the service stops.

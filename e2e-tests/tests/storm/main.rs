@@ -1,7 +1,8 @@
-//! Tests a storm over everything real: three nodes, a database server, and two instances of a
-//! service that share the database, all killed or stopped at random while the instances submit. A node may come
-//! back with another number of shards. Then every transaction of the log must have been applied exactly
-//! once, in order, and everything that was told to be committed must be there.
+//! Tests exactly-once apply to a real SQL database under random crashes.
+//!
+//! Three nodes, a database server and two service instances that share the database are killed or stopped at random
+//! while the instances submit. A node may restart with a different number of shards. At the end, every transaction must
+//! have been applied exactly once and in order, and every acknowledged transaction must be in the log.
 //!
 //! `cargo test` runs a short one on each database. A long one:
 //! `cargo test --release -p waltz-e2e-tests --test storm -- --database postgres --transactions 1000000`
@@ -48,7 +49,7 @@ struct Arguments {
     /// How many shards a node has at most: each start of one draws how many.
     #[arg(long, default_value_t = 2)]
     shards: u32,
-    /// Only if this test's name has these letters, as with other tests.
+    /// Only if this test's name contains this text, as with other tests.
     filter: Option<String>,
 }
 

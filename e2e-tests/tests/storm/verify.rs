@@ -1,4 +1,4 @@
-//! Verifies that the database is what the log makes of it, and that the log is as clients were told.
+//! Verifies that the database matches the log, and that the log matches the outcomes reported to clients.
 
 use std::collections::VecDeque;
 use std::path::Path;

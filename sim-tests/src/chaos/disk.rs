@@ -1,4 +1,4 @@
-//! Harms disks, and the archive.
+//! Injects faults into disks and the archive's object store.
 
 use waltz_core::journal::segment_name;
 use waltz_runtime_sim::{Chance, DiskQuality, Latency, SimWorld};

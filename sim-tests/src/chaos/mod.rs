@@ -1,7 +1,6 @@
-//! Injects the faults of a run, each kind as often as the plan says, until the storm is over.
+//! Injects faults at the rates that the plan sets, until the fault phase (the "storm") is over.
 //!
-//! Each kind draws from a generator of its own, so that a plan without one of them leaves the
-//! others as they were.
+//! Each fault kind has its own random generator, so removing one kind from a plan does not change the others.
 
 mod disk;
 mod network;

@@ -1,4 +1,4 @@
-//! Harms links.
+//! Injects network faults: partitions, delays and packet loss.
 
 use std::slice;
 
@@ -98,7 +98,7 @@ impl Injector {
         self.world.network().heal(&from, &to);
     }
 
-    /// Often one way only: the other may be sound.
+    /// Often affects one direction only.
     pub(super) async fn flap(&mut self) {
         let (one, other) = (self.host(), self.host());
         let (up, down) = (self.millis(20, 800), self.millis(20, 1_500));

@@ -1,4 +1,4 @@
-//! Harms processes and their clocks.
+//! Injects faults into processes and their clocks.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Harms whole replicas, as long as a majority of each set is left.
+//! Destroys, damages or rolls back whole replicas, always leaving a majority of each replica set.
 
 use std::io::ErrorKind;
 
@@ -57,8 +57,8 @@ impl Injector {
         self.cluster.boot(index);
     }
 
-    /// A node comes back with its disk as it was before it was started last. It is none of those that keep the
-    /// cluster's record: that says which disks were set back, and must not lose members to it.
+    /// Restarts a node with its disk rolled back to before its last start. Voters are exempt: the cluster metadata is
+    /// what detects rolled-back disks, and must not lose voters to this fault.
     pub(super) async fn set_back(&mut self) {
         let operator = self.operator.clone();
         let cluster = self.cluster.clone();

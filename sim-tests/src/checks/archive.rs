@@ -1,8 +1,8 @@
-//! Checks that readers reach every record where trimmed records are archived first.
+//! Checks that readers can read every record when records are archived before they are trimmed.
 //!
-//! The archive is never asked for records that it does not have. The last consumer to come begins
-//! with the first record. Once the faults have stopped, it has been shown each trimmed one. Promise
-//! 9 says that it was shown the rest, and promise 1 that all of them are the log's.
+//! The archive must never be asked for records that it lacks. The last consumer to start reads from the first record,
+//! and must have received every trimmed one once the faults have stopped. Promise 9 checks that it received the rest,
+//! and promise 1 that all of them match the log.
 
 use waltz_core::id::{Mark, PartitionId, TransactionId};
 

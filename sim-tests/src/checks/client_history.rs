@@ -1,17 +1,14 @@
-//! Judges what clients were told, with the final log as the specification.
+//! A linearizability check of the results that clients received, with the final log as the specification.
 //!
-//! It knows no protocol: operations have an invocation, an end and a result, the log has records,
-//! and each record names its operation. Then:
+//! The check is independent of the protocol. Each operation has an invocation, a completion and a result, and each
+//! record names its operation. The rules are:
 //!
-//! - an operation that was reported committed is in the log exactly once, at the id that was told;
-//!   one that was refused for certain is not; one in doubt may be, once; nothing else is
-//!   (at-most-once);
-//! - each operation is told its end once, unless its client was killed; a doubt may be cleared up
-//!   later, and that answer must be true;
-//! - an operation that was reported committed before another one was begun has the lower id in
-//!   its partition (real-time order);
-//! - a client that asked for the end of a log was told no less than everything reported committed
-//!   in it before the question (reads are current).
+//! - At most once: an operation reported as committed is in the log exactly once, at the reported id. A definitely
+//!   refused operation is absent, and one in doubt appears at most once. The log contains nothing else.
+//! - Each operation completes once, unless its client was killed. If an in-doubt result is resolved later, that answer
+//!   must be correct.
+//! - Real-time order: an operation reported as committed before another one started has the lower id in its partition.
+//! - Current reads: a request for the end of a log covers everything reported as committed before the request.
 //!
 //! Prefix agreement and conflict freedom are the promises 3 and 5.
 

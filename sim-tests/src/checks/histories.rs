@@ -1,5 +1,5 @@
-//! Each history is complete and in order: it has exactly what a scan of the final log finds, up to its limit.
-//! That it reaches the log's end is judged with all other readings, by `client_history`.
+//! Checks that each query result (history) equals a scan of the final log, in order and up to its limit.
+//! `client_history` checks that it reaches the end of the log.
 
 use waltz_core::locks::LockId;
 use waltz_core::query::{Condition, HashedAlternative, Order};

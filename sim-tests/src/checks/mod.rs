@@ -1,7 +1,7 @@
-//! The promises, each in a file of its own that opens with its sentence. All read one thing: the
-//! evidence a run left. Promise 2 is also checked while a run goes on, by `witness`, and recovery
-//! by `history`. `client_history` judges what clients were told with the log as the
-//! specification; the promises 4 and 9 rest on it, too.
+//! The invariant checks: one file per promise of `ARCHITECTURE.md`, each reading the evidence that a run collected.
+//!
+//! During a run, `witness` also checks promise 2, and `history` checks crash recovery. `client_history` compares the
+//! clients' results with the log; promises 4 and 9 rely on it.
 
 mod archive;
 mod client_history;
@@ -74,7 +74,7 @@ impl Evidence {
 pub(crate) fn longest_logs(history: &JournalHistory) -> BTreeMap<PartitionId, Vec<Stored>> {
     let (all, logs, trimmed) = (history.logs(), history.logs_left(), history.trimmed());
     let mut partitions: BTreeSet<_> = logs.values().flat_map(BTreeMap::keys).copied().collect();
-    // No client writes to the record, and whoever keeps the named logs judges them.
+    // No client writes to the cluster metadata, and the workload that creates named logs checks them.
     partitions.retain(|one| *one != PartitionId::RECORD && one.log() == LogId::DEFAULT);
     let longest = partitions.into_iter().filter_map(|partition| {
         let replicas = Replicas::of(&logs, partition).current();

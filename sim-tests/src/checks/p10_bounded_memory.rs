@@ -1,8 +1,7 @@
 //! Promise 10: memory is bounded by configuration: per connection, per partition, per cache.
 //!
-//! Two numbers can be seen from outside: the bytes that one side of a connection has sent and the
-//! other has not taken in, and the bytes that a node has given to its journal and that are not
-//! durable yet. In plans with small windows both stay within what the windows allow.
+//! The simulator observes two numbers: a connection's bytes that are sent but not yet received, and a journal's bytes
+//! that are submitted but not yet durable. In plans with small flow-control windows, both must stay within the windows.
 
 use super::Evidence;
 use crate::peaks::Peaks;
@@ -14,11 +13,11 @@ pub(super) fn check(evidence: &Evidence) -> Vec<String> {
         let (bytes, bound) = (found.connection_bytes, bound.connection_bytes);
         let way = found.connection.as_ref().map(|(from, to)| format!(" from {from} to {to}"));
         let way = way.unwrap_or_default();
-        broken.push(format!("{bytes} bytes were under way{way}; {bound} may be"));
+        broken.push(format!("{bytes} bytes were in flight{way}; the limit is {bound}"));
     }
     if found.journal_bytes > bound.journal_bytes {
         let (bytes, bound) = (found.journal_bytes, bound.journal_bytes);
-        broken.push(format!("{bytes} bytes of a journal were not durable; {bound} may be"));
+        broken.push(format!("{bytes} bytes of a journal were not durable; the limit is {bound}"));
     }
     broken
 }

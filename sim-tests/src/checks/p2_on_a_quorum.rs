@@ -1,8 +1,8 @@
-//! Promise 2: a committed transaction is on a quorum when it is reported, no cut ever leaves it on
-//! less, and it survives the loss of any minority of replicas and any crash of all.
+//! Promise 2: a transaction is on a quorum when it is reported as committed, no truncation leaves it on fewer replicas,
+//! and it survives the loss of any minority of replicas and a crash of all.
 //!
-//! The quorum is one of the newest replica set that is durable on a quorum of itself; trimmed
-//! records were on one before.
+//! The quorum is counted in the newest replica set that is durable on a quorum of its own members. Trimmed records were
+//! on a quorum earlier.
 
 use super::Evidence;
 use crate::replicas::Replicas;

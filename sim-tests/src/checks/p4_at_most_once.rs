@@ -1,8 +1,8 @@
 //! Promise 4: a submitted transaction is in the log at most once per ReqId; a context reported
 //! committed is there exactly once, one reported ignored or failed is not there and never will be.
 //!
-//! The second half is judged by `client_history`. And what follows from both for the bank: its
-//! databases equal a replay of the log.
+//! `client_history` checks the second half. This module also checks a consequence for the bank workload: its databases
+//! equal a replay of the log.
 
 use std::collections::BTreeSet;
 

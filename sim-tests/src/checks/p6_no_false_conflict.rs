@@ -1,12 +1,12 @@
 //! Promise 6: no false conflict inside the lock window, across failovers too.
 //!
-//! A conflict that was told as exact names a record of the final log that changed that very lock or matches
-//! the condition,
-//! after the mark that the attempt was computed at. One that was told as a precaution is possible
-//! only where the lock table's window does not reach: its floor can be no higher than that of the
-//! whole log, with what may have been in flight and was cut since, or than where a trimmed log
-//! starts. A client that looks up what the table has forgotten is told one only in a log that was trimmed,
-//! damaged or not upgraded.
+//! An exact conflict must name a record of the final log that follows the attempt's mark and changed that lock or
+//! matches the condition.
+//!
+//! An inexact, possibly false-positive conflict is allowed only below the lock table's window. The window's floor is at
+//! most that of the whole log (allowing for in-flight records that were later truncated), or the start of a trimmed
+//! log. A client that looks up evicted locks may get an inexact conflict only if the log was trimmed, damaged or not
+//! upgraded.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::disk_log::Stored;
 use crate::operations::Met;
 use crate::plan::FaultKind;
 
-/// More records than clients have under way in one partition.
+/// More records than clients have in flight in one partition.
 const IN_FLIGHT: u64 = 32;
 
 pub(super) fn check(evidence: &Evidence) -> Vec<String> {

@@ -1,8 +1,8 @@
 //! Promise 8: a corrupt byte is never served, voted with, or replicated; what is damaged is
 //! reported.
 //!
-//! Every record that is in a log or was shown equals, byte for byte, an attempt of that operation.
-//! So a byte that changed anywhere on its way, or at rest, shows.
+//! Every record that is in a log or was delivered to a client must equal an attempt of its operation, byte for byte.
+//! This detects corruption in transit and at rest.
 
 use std::collections::BTreeMap;
 

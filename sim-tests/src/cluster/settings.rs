@@ -1,4 +1,4 @@
-//! The settings of a run's nodes.
+//! Builds the configuration of the simulated nodes from the plan.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::disasters::Past;
 use crate::shards::of_process;
 
 impl Cluster {
-    /// Rot is looked for all the time, and small segments are given back soon.
+    /// The corruption scan runs continuously, and small segments are reclaimed soon.
     fn storage_config(&self) -> StorageConfig {
         let scrub =
             ScrubConfig { bytes_per_second: SCRUB_BYTES, interval: Duration::from_millis(500) };
@@ -99,7 +99,7 @@ impl Cluster {
     }
 }
 
-/// How many reads of the archive a partition has under way at most.
+/// How many reads of the archive a partition has in flight at most.
 const ARCHIVE_READS: usize = 2;
 
 /// In how many zones the nodes stand, by turns.
@@ -108,5 +108,5 @@ const ZONES: u32 = 3;
 /// How much each node's scrub reads in a second: enough for all of a run's records.
 const SCRUB_BYTES: u32 = 16 << 20;
 
-/// What a tight plan allows to be under way to one replica: two of the largest records.
+/// What a tight plan allows to be in flight to one replica: two of the largest records.
 const WINDOW_BYTES: usize = 2 * LIMITS.record as usize;

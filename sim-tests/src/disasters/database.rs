@@ -1,8 +1,8 @@
-//! A service's database: all that it has applied of a log, and which log that is.
+//! A service's database in the disaster scenario: the applied state, and the identity of the log that it came from.
 //!
-//! Each record names the past that it was decided on, by a digest. All records write one lock, so the log may
-//! take a record only right after that past, and whoever applies it has the same past. If not, somebody was
-//! accepted with a mark of another history, or reads one history as part of another.
+//! Each record carries a digest of the log prefix that it was computed from. All records write the same lock, so a
+//! record may commit only directly after that prefix, and every reader must have the same digest. A mismatch means that
+//! a server accepted a mark from another fork of the log, or that a reader mixed two forks.
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};

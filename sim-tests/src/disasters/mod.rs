@@ -1,10 +1,10 @@
-//! Upheavals: while services go on deciding, an operator deletes and renames logs, recovers the cluster by force
-//! without a majority, restores it after it was deleted, and empties disks. Nodes that were given up come back.
-//! All of this happens within a minute, or in hours, with quiet times between.
+//! The disaster scenario (`--set disasters=1`). While services append, an operator deletes and renames logs, forces
+//! recovery without a majority, restores deleted cluster metadata, and wipes disks. Abandoned nodes come back. A run
+//! takes a simulated minute, or hours with quiet periods (`--set hours=N`).
 //!
-//! Committed transactions may get lost then. So this run has checks of its own, in place of those in
-//! [`checks`](crate::checks): a service applies each record to the very past that it was decided on
-//! ([`database`]), and what was acknowledged is where it belongs or was given up openly ([`register`]).
+//! Committed transactions may be lost here, so two other checks replace [`checks`](crate::checks): each record is
+//! applied to exactly the log prefix that it was computed from ([`database`]), and each acknowledged transaction is
+//! either in the right log or was explicitly given up ([`register`]).
 
 mod database;
 mod operator;
@@ -48,7 +48,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How long everything may take to end once the operator has done its work.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Makes room for upheavals in a plan: no other fault strikes.
+/// Adapts a plan to the disaster scenario, which disables all other faults.
 pub(crate) fn prepare(plan: &mut Plan, pace: Pace) {
     let shape = &mut plan.shape;
     (shape.nodes, shape.storages, shape.servers) = (NODES, NODES, NODES);
@@ -63,7 +63,7 @@ pub(crate) fn prepare(plan: &mut Plan, pace: Pace) {
     plan.retention = RetentionConfig::default();
 }
 
-/// What upheavals left.
+/// The results of the disaster scenario.
 pub(crate) struct Aftermath {
     /// Transactions that services heard to be committed.
     pub(crate) acknowledged: u64,
@@ -82,7 +82,7 @@ pub(crate) async fn happen(
     let (over, is_over) = watch::channel(false);
     let (mut services, mut first) = (Vec::new(), None);
     let mut serve = async |log| {
-        // The first release does not tell which log answers.
+        // 0.1.0 (01b2313) does not report the log's identity.
         let is_untold = plan.past == Past::Released(Version::RELEASED) && log == DEFAULT_LOG;
         let database =
             Database::empty(history.creation(P).filter(|_| is_untold), plan.past.origin(log));

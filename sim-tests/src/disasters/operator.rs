@@ -1,4 +1,4 @@
-//! The operator of upheavals. It does what the commands of `waltz admin` do, by the same rules.
+//! The simulated operator of the disaster scenario. It follows the same steps and rules as `waltz admin`.
 
 mod beginning;
 mod growth;
@@ -41,7 +41,7 @@ const ANSWER: Duration = Duration::from_secs(3);
 const LEASES: Duration = Duration::from_secs(8);
 /// Longer than any run.
 const FOR_EVER: Duration = Duration::from_secs(1_000_000_000);
-/// How many upheavals there are at least, and how many more at most.
+/// How many disasters there are at least, and how many more at most.
 const STEPS: (u32, u32) = (3, 5);
 /// Each so many looks lost replicas are replaced.
 const LOOKS_AT_LOST: u32 = 10;
@@ -65,7 +65,7 @@ enum Disaster {
     FoundAgain,
     /// A majority is lost, and the others go on without it. The lost ones come back.
     Recover,
-    /// The cluster's record is deleted, and restored from what is on disks.
+    /// The cluster metadata is deleted, and restored from what is on disks.
     Restore,
     /// A node is taken out of the cluster for good, and a new one gets its number later.
     Leave,
@@ -94,7 +94,7 @@ pub(super) struct Operator {
     world: SimWorld,
     cluster: Cluster,
     history: JournalHistory,
-    /// Whether the cluster's record is outside of it.
+    /// Whether the cluster metadata is outside of it.
     outside: bool,
     past: Past,
     nodes: u32,
@@ -272,12 +272,12 @@ impl Operator {
         Err(unsettled)
     }
 
-    /// Whether the cluster's record outlives the loss of any node.
+    /// Whether the cluster metadata outlives the loss of any node.
     fn is_record_safe(&self) -> bool {
         let logs = self.history.logs_of(PartitionId::RECORD);
         let is_there = |member: &Member| self.cluster.disk(member.node.0 - 1) == Some(*member);
         let set = Replicas::new(&logs).set().map(|set| &set.replicas.0);
-        // The first release keeps the record on one node.
+        // 0.1.0 (01b2313) stores the cluster metadata on one node.
         self.outside
             || !self.cluster.held_back().is_empty()
             || set.is_some_and(|disks| disks.len() > 2 && disks.iter().all(is_there))

@@ -1,4 +1,4 @@
-//! The pace of upheavals: seconds or hours from one to the next.
+//! The interval between disasters: seconds or hours.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use waltz_core::cluster::LEASE_TTL;
 use waltz_core::node::NodeConfig;
 use waltz_core::time::{Random, Time};
 
-/// How soon upheavals follow each other.
+/// How soon disasters follow each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pace {
     /// A few of them, with seconds between.
@@ -15,7 +15,7 @@ pub(crate) enum Pace {
     Hours(u32),
 }
 
-/// In hours, a pause between two upheavals takes up to one of these, in seconds.
+/// In hours, a pause between two disasters takes up to one of these, in seconds.
 const RESTS: [u64; 4] = [5, 300, 3600, 7200];
 
 impl Pace {
@@ -48,7 +48,7 @@ impl Pace {
 
     /// Has a node do less while nothing happens: pings and scrubs would be nearly all that hours cost.
     pub(crate) fn quieten(self, config: &mut NodeConfig) {
-        // Nothing rots.
+        // No corruption is injected.
         config.storage.scrub.interval = Duration::from_secs(10);
         if self != Self::Seconds {
             config.links.ping_after *= self.slowness();

@@ -1,4 +1,4 @@
-//! The past with which a cluster begins its upheavals.
+//! The cluster's initial state in the disaster scenario, such as new, created by an older version, or ten years old.
 
 use std::future::poll_fn;
 use std::time::Duration;

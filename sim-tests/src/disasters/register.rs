@@ -1,4 +1,4 @@
-//! The register: it knows for each acknowledged transaction which history it belongs to.
+//! Tracks which fork of which log each acknowledged transaction belongs to, for the final check.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

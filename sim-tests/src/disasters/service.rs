@@ -1,8 +1,7 @@
-//! A service with a database: it decides, again and again, on all that it has applied.
+//! The service of the disaster scenario: repeatedly submits a transaction computed from everything it has applied.
 //!
-//! When its log forked before what it has applied, it begins with an empty database, and so it does when a log was
-//! made anew. Nobody makes the log `default` anew: where another one answers, that is another cluster's, and the
-//! service tries again.
+//! It restarts with an empty database if its log forked before its high-water mark, or was re-created. The log
+//! `default` is never re-created, so an unrelated log of that name belongs to another cluster, and the service retries.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -222,7 +221,7 @@ impl Service {
     }
 
     /// Reads the newest records of a topic, and all records between them. Whatever became of the log, its replicas
-    /// and their indexes, the two agree. Nodes of former releases, trims and outages leave nothing to compare.
+    /// and their indexes, the two agree. Nodes of older versions, trims and outages leave nothing to compare.
     async fn compare_histories(&mut self, client: &Client) -> Result<(), FeedError> {
         let of_topic = Query::new().lock(topic(self.random.bits()));
         let newest = HistoryOptions::new().newest_first().limit(1 + self.random.bits() % 16);

@@ -1,4 +1,4 @@
-//! A survey of the simulated cluster: the answers of all nodes, asked at once.
+//! Queries all simulated nodes at once and combines their status.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(super) struct Survey {
     pub(super) view: ClusterView,
     statuses: Vec<NodeStatus>,
     pub(super) inspections: Vec<NodeInspection>,
-    /// What they remember of the record's logs.
+    /// The logs in their on-disk copies of the metadata.
     pub(super) recollection: MetadataCopy,
 }
 
@@ -62,6 +62,6 @@ impl Survey {
 async fn ask(client: Client, node: NodeId) -> Option<(NodeStatus, NodeInspection, MetadataCopy)> {
     let status = client.status(Some(node)).await.ok()?;
     let inspection = client.inspect(Some(node)).await.ok()?;
-    // Former releases remember nothing.
+    // Older versions have no on-disk copy of the metadata.
     Some((status, inspection, client.recollection(node).await.unwrap_or_default()))
 }

@@ -1,4 +1,4 @@
-//! Access rules of upheavals: a service may write only in logs of its name, and the operator may do everything.
+//! Access rules of the disaster scenario: a service may write only to logs with its name; the operator may do anything.
 
 use waltz_core::access::{AccessConfig, Bearer, Role, TokenHash};
 use waltz_core::cluster::DEFAULT_LOG;

@@ -11,7 +11,7 @@ use super::Operator;
 use crate::archive::Archive;
 use crate::workloads::WorkloadKind;
 
-/// A piece has so many records, so that readers have to go from one to the next.
+/// Records per archive object: few, so that readers cross object boundaries.
 const PIECE_RECORDS: u64 = 8;
 
 /// After so long the operator gives up: nothing is trimmed then.
@@ -71,7 +71,7 @@ impl Operator {
     }
 }
 
-/// The first record that is in none of the pieces that come one after another from the first one on.
+/// The first record after the contiguous archive objects at the start of the log.
 fn end(mut pieces: Vec<ArchiveObject>) -> TransactionId {
     pieces.sort_unstable();
     pieces.iter().fold(TransactionId::FIRST, |next, piece| match piece.first <= next {

@@ -1,5 +1,5 @@
-//! Registers all followers of the logs as consumers where servers trim, and reports what they have
-//! applied. No log may lose more than the slowest has reported.
+//! In runs with retention, registers every reader as a consumer and reports its progress. No log may be trimmed past
+//! the slowest consumer's reported mark.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Operates nodes, and the cluster as a whole: drains, preferences, and new partitions.
+//! The simulated operator's node and cluster operations: draining, preferred servers, and adding partitions.
 
 use waltz_client::OperatorRequest;
 use waltz_core::id::{NodeId, PartitionId};

@@ -1,4 +1,4 @@
-//! The kinds of fault, and how often each comes.
+//! The kinds of fault, and how often each is injected.
 
 use std::time::Duration;
 
@@ -118,7 +118,7 @@ impl FaultKind {
     }
 }
 
-/// A kind that a seed turned on.
+/// The intensity of a fault kind that a seed has enabled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Strength(pub u64);
 

@@ -1,4 +1,4 @@
-//! The plan that a seed means: the cluster, the workload, and how often each fault comes.
+//! Derives a run's plan from its seed: cluster shape, workload and fault rates.
 
 mod fault;
 mod overrides;
@@ -91,7 +91,7 @@ const ARCHIVES: u64 = 80;
 /// Sets what is drawn for healing apart from all else.
 const HEALING: u64 = 0x6865_616c_696e_6700;
 
-/// In so many of a hundred seeds in which nothing rots the cluster replaces missing disks by itself.
+/// The percentage of corruption-free seeds in which the cluster replaces missing disks automatically.
 const HEALS: u64 = 60;
 
 /// Everything a seed decides before the run begins.
@@ -106,7 +106,7 @@ pub struct Plan {
     pub workload: WorkloadKind,
     /// Application instances.
     pub services: u32,
-    /// Operations under way in each.
+    /// Operations in flight in each.
     pub workers: usize,
     /// Operations in all.
     pub operations: u64,
@@ -146,7 +146,7 @@ pub struct Plan {
     /// Whether an operator recovers, restores, deletes and renames, how soon one after the other, and nothing
     /// else happens.
     pub(crate) upheaval: Option<Pace>,
-    /// What the cluster has behind it, if there are upheavals.
+    /// The cluster's initial state in the disaster scenario.
     pub(crate) past: Past,
     /// Whether processes have two shards.
     pub shards: bool,
@@ -180,7 +180,7 @@ impl Plan {
             && below(&mut Random::new(seed ^ ARCHIVE), 100) < ARCHIVES;
         let rolls = faults.contains_key(&FaultKind::Roll);
         faults.retain(|fault, _| archive || *fault != FaultKind::ArchiveOutage);
-        // A former version has no stamps, by which such disks are told.
+        // Older versions have no disk generations, which detect such disks.
         faults.retain(|fault, _| *fault != FaultKind::SetBack || !rolls);
         let old = below(random, 100) < 30 && rolls;
         let is_trimmed = faults.contains_key(&FaultKind::Trim);
@@ -218,8 +218,8 @@ impl Plan {
         plan
     }
 
-    /// Whether and how soon the cluster replaces missing disks. Not where copies rot: it is told of none that
-    /// is the last good one.
+    /// Whether and how soon the cluster replaces missing disks. Disabled in runs with corruption, because the cluster
+    /// does not know which copy is the last valid one.
     fn draw_healing(&self, seed: u64) -> Option<Duration> {
         let random = &mut Random::new(seed ^ HEALING);
         let heals = below(random, 100) < HEALS && !self.rots();

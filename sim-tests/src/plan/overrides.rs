@@ -1,4 +1,4 @@
-//! Overrides of a seed's plan: they make a run smaller, and name it.
+//! Overrides of a seed's plan (`--set`). They select a scenario, or describe a minimized run.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,7 +13,7 @@ use crate::disasters::Pace;
 use crate::workloads::WorkloadKind;
 use crate::{disasters, story};
 
-/// What strikes one disk alone or drains a node for good, and what speaks a former version of the protocol.
+/// What strikes one disk alone or drains a node for good, and what speaks an older version of the protocol.
 /// Runs with named logs or shards go without.
 const UNFIT: [FaultKind; 8] = [
     FaultKind::Operate,
@@ -39,13 +39,13 @@ pub struct Overrides {
     pub partitions: Option<u32>,
     /// So many application instances.
     pub services: Option<u32>,
-    /// So many operations under way in each.
+    /// So many operations in flight in each.
     pub workers: Option<u32>,
     /// So many operations.
     pub operations: Option<u32>,
     /// Faults for so many milliseconds.
     pub storm_ms: Option<u32>,
-    /// Bits rot about every so many milliseconds.
+    /// The approximate interval between bit corruptions, in milliseconds.
     pub rot_ms: Option<u32>,
     /// Writes are misdirected about every so many milliseconds.
     pub misdirect_ms: Option<u32>,
@@ -73,7 +73,7 @@ pub struct Overrides {
     pub logs: Option<u32>,
     /// Clients read by locks and events, and append with conditions: 1 or 0.
     pub histories: Option<u32>,
-    /// If there is a number: an operator recovers, restores, deletes and renames, and nothing else happens.
+    /// Any number selects the disaster scenario: recoveries, restores, deletions and renames, without other faults.
     pub upheaval: Option<u32>,
     /// The same for so many hours, with quiet times between.
     pub hours: Option<u32>,
@@ -185,7 +185,7 @@ impl Overrides {
             ("calm", self.calm),
             ("logs", self.logs),
             ("histories", self.histories),
-            ("upheaval", self.upheaval),
+            ("disasters", self.upheaval),
             ("hours", self.hours),
             ("shards", self.shards),
             ("heal_ms", self.heal_ms),
@@ -215,7 +215,8 @@ impl Overrides {
             "calm" => Some(&mut self.calm),
             "logs" => Some(&mut self.logs),
             "histories" => Some(&mut self.histories),
-            "upheaval" => Some(&mut self.upheaval),
+            // `upheaval` is the older name, which saved commands may still use.
+            "disasters" | "upheaval" => Some(&mut self.upheaval),
             "hours" => Some(&mut self.hours),
             "shards" => Some(&mut self.shards),
             "heal_ms" => Some(&mut self.heal_ms),
@@ -294,6 +295,12 @@ mod tests {
             let text = format!("{name}=5");
             assert_eq!(text.parse::<Overrides>().map(|parsed| parsed.to_string()), Ok(text));
         }
+    }
+
+    #[test]
+    fn upheaval_is_an_alias_of_disasters() {
+        let parsed = "upheaval=1".parse::<Overrides>();
+        assert_eq!(parsed.map(|parsed| parsed.to_string()), Ok("disasters=1".to_owned()));
     }
 
     #[test]

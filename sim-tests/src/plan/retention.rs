@@ -1,4 +1,4 @@
-//! Draws how much of the logs servers keep.
+//! Draws a run's retention settings from its seed.
 
 use std::time::Duration;
 

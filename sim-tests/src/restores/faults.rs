@@ -1,4 +1,4 @@
-//! The faults that strike while the operator takes a step.
+//! Injects faults during the operator's steps in the restore scenario.
 
 use waltz_runtime_sim::{Chance, Crash, Latency};
 

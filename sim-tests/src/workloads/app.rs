@@ -1,4 +1,4 @@
-//! An instance of an application: what it knows from the log, its client, and the client's calls.
+//! The application side of a simulated client: the state that it builds from the log, and its callbacks.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,5 +1,5 @@
-//! The bank of a run: service instances on hosts of their own that share a database, a consumer
-//! with a database of its own, one that comes late, and an onlooker.
+//! The bank workload: service instances on separate hosts that share a database, a consumer with its own database, a
+//! consumer that starts late, and an observer.
 
 use std::sync::Arc;
 use std::time::Duration;

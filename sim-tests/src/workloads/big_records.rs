@@ -1,4 +1,4 @@
-//! Appends records of about the largest size; larger ones are refused for certain.
+//! Workload of records near the size limit. Larger ones must get a definite refusal.
 
 use waltz_client::LockKind;
 use waltz_core::record::HEADER_BYTES;

@@ -1,5 +1,5 @@
-//! Drives a workload: instances on hosts of their own, its steps spread over the storm, and a proof
-//! of life when the storm is over.
+//! Runs a workload: starts instances on separate hosts, spreads the steps over the fault phase, and checks liveness
+//! afterwards.
 
 use std::sync::Arc;
 use std::time::Duration;

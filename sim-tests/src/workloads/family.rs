@@ -1,9 +1,7 @@
-//! Children append to their parents without conflicting with each other; a summary of a parent
-//! counts all of its children.
+//! Workload for append locks: children are added to a parent without conflicting, and summaries count them.
 //!
-//! A child holds an append lock on its parent, a summary a write lock, and now and then only a read
-//! lock. Either summary says how many children there are: a child that came in between must have
-//! conflicted.
+//! A child takes an append lock on its parent. A summary takes a write lock, or sometimes a read lock. Its count must
+//! be exact, because a child added in the meantime must cause a conflict.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Appends without a pause: the next record is sent long before the last one is committed, so that
-//! something is always on its way, whatever was answered.
+//! Workload of pipelined appends: each record is sent long before the previous one commits, so some are always in
+//! flight.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! The followers of a run's logs, and how far each has got: records that one of them has still to
-//! apply are not trimmed, unless they are in an archive.
+//! Tracks each reader's progress, so that records that it has not applied are trimmed only if they are archived.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -1,6 +1,6 @@
-//! Instances read by locks and events, and append on condition that nothing was added to what they read.
+//! Workload of queries by lock and event, and of appends on condition that the query has no new matches.
 //!
-//! They keep no state: the checks judge every history, condition and conflict by the final log.
+//! The instances are stateless: every query result, condition and conflict is checked against the final log.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! Many clients, one lock: each reads a counter and writes it one higher.
+//! Workload in which many clients increment one counter under one lock.
 //!
-//! A lost update shows at once: every record says the count it leads to, and that must be one more
-//! than the count of the records before it. So the final count is the number of commits.
+//! Each record carries the new count, which must be one more than the previous count, so a lost update is detected at
+//! once. The final count equals the number of commits.
 
 use waltz_client::LockKind;
 

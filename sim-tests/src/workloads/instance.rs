@@ -1,4 +1,4 @@
-//! An instance's calls to its client, each of which is written into the history.
+//! A simulated application instance: calls its client and records each call in the operation history.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -141,7 +141,7 @@ impl<S: State> Instance<S> {
         self.narrowed.now.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Submits a context that computes its wish from what was applied, as often as it takes;
+    /// Submits a context that computes its intent from what was applied, as often as it takes;
     /// `None` declines. What is withdrawn is in doubt for the caller, whatever its context is told.
     pub(crate) async fn submit(
         &self,
@@ -178,7 +178,7 @@ impl<S: State> Instance<S> {
         ending
     }
 
-    /// Appends a wish once, computed at what is applied now.
+    /// Appends an intent once, computed at the current high-water mark.
     pub(crate) async fn append(
         &self,
         partition: PartitionId,
@@ -191,7 +191,7 @@ impl<S: State> Instance<S> {
         self.append_at((partition, computed_at), patience, wish).await
     }
 
-    /// Appends a wish once that was computed at this mark.
+    /// Appends an intent once, computed at this mark.
     pub(crate) async fn append_at(
         &self,
         (partition, computed_at): (PartitionId, Mark),

@@ -1,4 +1,4 @@
-//! The wishes of operations: what each wants in the log, and how long to wait for it.
+//! Describes the transaction that an operation will append, and its timeout.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,5 @@
-//! Named logs that are made, used, renamed and deleted while the storm goes on, again and again under the same
-//! two names. Each record says which log it was written for, so that none is taken for another.
+//! Workload that repeatedly creates, uses, renames and deletes logs under the same two names during the fault phase.
+//! Each record names its intended log, so a record in the wrong log is detected.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Loses one node of a whole cluster: all partitions go on without it, and soon.
+//! Takes one node out of a healthy cluster, and checks that every partition soon accepts appends.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The workloads of clients: one kind a file, all through the public client.
+//! The client workloads, one per file. All use the public client API.
 
 mod app;
 pub(crate) mod bank;

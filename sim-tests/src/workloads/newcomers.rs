@@ -1,5 +1,5 @@
-//! Consumers that come while the storm goes on and begin with the first record, however much was
-//! trimmed. Each is killed by the next one's coming; the last one has to reach the end.
+//! Starts consumers during the fault phase that read from the first record, however much was trimmed. Each is killed
+//! when the next starts; the last must reach the end of the log.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,4 @@
-//! Asks how operations ended that were in doubt: beside the work, through whatever client the
-//! instance has by then.
+//! Resolves in-doubt operations in the background, through the instance's current client.
 
 use tokio::sync::{mpsc, oneshot};
 use waltz_client::{ClientError, InDoubt};

@@ -1,4 +1,4 @@
-//! A queue of work that is spread over the storm: whichever worker is free takes the next step.
+//! A work queue that spreads steps over the fault phase. Any free worker takes the next step.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Consumers that take their time, on little credit, beside fast ones that append.
+//! Workload with slow consumers that have little flow-control credit, alongside fast ones that append.
 
 use std::time::Duration;
 

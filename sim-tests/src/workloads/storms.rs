@@ -1,5 +1,5 @@
-//! Clients that come and go: they close, are killed, unmount, mount again, flush, fetch what was
-//! committed, and give up on appends and contexts.
+//! Workload of client churn: clients close, are killed, unmount, remount, flush, fetch committed records, and cancel
+//! appends and contexts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

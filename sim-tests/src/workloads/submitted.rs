@@ -1,5 +1,4 @@
-//! A submitted operation: it writes its end into the history, even if nobody holds its handle any
-//! more.
+//! The context of a submitted operation. It records its outcome in the history even if its handle was dropped.
 
 use std::sync::Arc;
 
@@ -13,7 +12,7 @@ use super::intent::Intent;
 use super::questions::Questions;
 use crate::operations::{Ending, Met, Number, Operations};
 
-/// Computes its wish from what was applied, as often as it takes; `None` declines.
+/// Computes its intent from what was applied, as often as it takes; `None` declines.
 pub(super) struct Submitted<S, F> {
     pub(super) number: Number,
     pub(super) partition: PartitionId,

@@ -1,4 +1,4 @@
-//! The clients of an instance, one after the other: each ends before the next one starts.
+//! Tracks an instance's current client across restarts. Each client stops before the next one starts.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,5 +1,4 @@
-//! Fuzzes a small journal, which is damaged or forged as the fuzzer tells: `cargo +nightly fuzz run
-//! journal`.
+//! Fuzzes recovery of a small journal that the input damages or forges: `cargo +nightly fuzz run journal`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the messages of a peer, in pieces as the fuzzer tells: `cargo +nightly fuzz run wire`.
+//! Fuzzes the decoding of a peer's messages, split into arbitrary chunks: `cargo +nightly fuzz run wire`.
 
 #![no_main]
 
@@ -14,7 +14,7 @@ fuzz_target!(|input: &[u8]| {
     message(bytes);
 });
 
-/// Takes frames off a stream that comes in pieces, as a connection does.
+/// Takes frames off a stream that comes in chunks, as a connection does.
 fn frames(bytes: &[u8], piece: usize) {
     let limits = Limits { frame_head: 1 << 10, frame_payload: 1 << 12, ..Limits::default() };
     let mut buffer = BytesMut::new();

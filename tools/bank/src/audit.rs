@@ -1,5 +1,4 @@
-//! The verdict on a run: everything that must hold between what was submitted, the log, and the
-//! databases that were built from it.
+//! The final checks of a bank run: the submitted operations, the log and the databases must be consistent.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +10,11 @@ use crate::ledger::Ledger;
 use crate::replay::Replay;
 use crate::tally::{Callback, Ending, Fate, Tally};
 
-/// Something that must not be.
+/// A failed consistency check.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Violation {
     /// An operation ended never, or more than once.
-    #[error("operation {number} ended {times} times, not once")]
+    #[error("operation {number} completed {times} times instead of once")]
     Endings {
         /// The operation.
         number: u64,
@@ -23,7 +22,7 @@ pub enum Violation {
         times: usize,
     },
     /// Callback and outcome contradict each other.
-    #[error("operation {number} ended as {ending:?}, but its callbacks were told {told:?}")]
+    #[error("operation {number} ended as {ending:?}, but its callbacks received {told:?}")]
     Callbacks {
         /// The operation.
         number: u64,
@@ -33,13 +32,13 @@ pub enum Violation {
         told: Vec<Callback>,
     },
     /// A commit was reported, and the log does not have it.
-    #[error("operation {number} was reported committed, and is not in the log")]
+    #[error("operation {number} was reported committed, but is not in the log")]
     Lost {
         /// The operation.
         number: u64,
     },
     /// It was reported not to be in the log, and it is.
-    #[error("operation {number} was reported as {ending:?}, and is in the log")]
+    #[error("operation {number} was reported as {ending:?}, but is in the log")]
     Risen {
         /// The operation.
         number: u64,
@@ -102,7 +101,7 @@ pub enum Violation {
     },
 }
 
-/// What a run left behind, to be judged.
+/// The results of a run, to be checked.
 #[derive(Debug)]
 pub struct Audit<'a> {
     /// What was submitted.
@@ -280,9 +279,9 @@ mod tests {
         assert_eq!(
             run.violations(),
             [
-                "operation 3 ended 0 times, not once",
-                "operation 4 was reported committed, and is not in the log",
-                "operation 5 ended as Failed(\"over the limit\"), but its callbacks were told [Committed]",
+                "operation 3 completed 0 times instead of once",
+                "operation 4 was reported committed, but is not in the log",
+                "operation 5 ended as Failed(\"over the limit\"), but its callbacks received [Committed]",
             ]
         );
     }
@@ -293,7 +292,7 @@ mod tests {
         let operation =
             Operation::Transfer { number: 2, from: AccountId(0), to: AccountId(1), cents: 0 };
         run.replay.apply(PartitionId(0), TransactionId(1), &operation).unwrap();
-        assert_eq!(run.violations(), ["operation 2 was reported as Ignored, and is in the log"]);
+        assert_eq!(run.violations(), ["operation 2 was reported as Ignored, but is in the log"]);
     }
 
     #[test]

@@ -1,9 +1,9 @@
-//! The database that callbacks fold the log into: a file of statement lines, and the balances that follow.
+//! The bank's database: a file of account statement lines that callbacks build from the log, and the resulting
+//! balances.
 //!
-//! Each partition has a high-water mark: the transaction of its last line. Transaction *t* is applied where the
-//! mark is *t-1*. All lines of a batch are written at once, and instances take turns: if another one was faster,
-//! its lines are there, and the mark says so. So any number of instances on one file apply every transaction
-//! exactly once together.
+//! Each partition's high-water mark is the transaction of its last line. Transaction *t* is applied only at mark *t-1*.
+//! One instance writes at a time, a whole batch at once, and sees from the mark whether another was faster. So any
+//! number of instances that share a file apply each transaction exactly once.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,7 +17,7 @@ use crate::account::AccountId;
 use crate::operation::{Operation, Posting};
 use crate::shared_file::SharedFile;
 
-/// What is kept of the log.
+/// Which data a database derives from the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Projection {
     /// Each account's balance.
@@ -39,7 +39,7 @@ pub struct Statement {
     pub balance: i64,
 }
 
-/// Why the database could not do it.
+/// An error of the bank's database.
 #[derive(Debug, Error)]
 pub enum DatabaseError {
     /// The file can't be read or written; trying again may help.
@@ -57,7 +57,7 @@ pub enum DatabaseError {
     },
 }
 
-/// One instance's way to a database. Clones share it.
+/// One instance's handle to a database. Clones share it.
 #[derive(Debug, Clone)]
 pub struct Database(Arc<Mutex<Instance>>);
 

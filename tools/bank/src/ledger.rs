@@ -1,8 +1,8 @@
-//! A bank's ledger as a table: `date,transaction,account,amount_cents,balance_cents`.
+//! Parses a bank ledger from CSV: `date,transaction,account,amount_cents,balance_cents`.
 //!
-//! Spreadsheets save the same table in many ways. Columns are found by their names, in any order
-//! and beside others; commas, semicolons or tabs separate them; empty rows say nothing. A number
-//! that is not written in digits is refused, never guessed.
+//! To accept exports of different spreadsheets, columns are matched by name in any order, and extra columns and empty
+//! rows are ignored. The separator may be a comma, semicolon or tab. A number that is not written in digits is an
+//! error.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -60,7 +60,7 @@ pub enum LedgerError {
     #[error(transparent)]
     Text(TextError),
     /// There is nothing in it.
-    #[error("it is empty; the first line is to name the columns {}", COLUMNS.join(","))]
+    #[error("it is empty; the first line must name the columns {}", COLUMNS.join(","))]
     Empty,
     /// The first line names other columns.
     #[error("line {line}: expected the columns {}, found {found}", COLUMNS.join(","))]

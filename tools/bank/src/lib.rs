@@ -1,13 +1,11 @@
-//! A bank on Waltz.
+//! The bank workload of `waltz demo` and the simulator.
 //!
-//! The log is the bank's source of truth; every service rebuilds balances from it into a database of its own.
-//! Transfers take write locks on their two accounts, so two services never spend the same money.
-//! The crate knows no runtime and no process: the demo drives it over real nodes, the simulation
-//! over simulated ones, and both use the same checks.
+//! The log is the source of truth; services build their databases of balances from it. Transfers take write locks on
+//! both accounts, so two services never spend the same money. The crate is independent of the runtime, so the same
+//! checks run on real and simulated nodes.
 //!
-//! It owns what the transactions say ([`Operation`]), the database that callbacks fold them into
-//! ([`Database`]), the service instances ([`Service`]), the plan of what to submit ([`Ledger`],
-//! [`Transfers`]) and the verdict ([`Tally`], [`Replay`], [`Audit`]).
+//! It contains the transaction format ([`Operation`]), the database ([`Database`]), the service instances
+//! ([`Service`]), the inputs ([`Ledger`], [`Transfers`]) and the checks ([`Tally`], [`Replay`], [`Audit`]).
 
 mod account;
 mod audit;

@@ -10,7 +10,7 @@ use crate::account::AccountId;
 const TRANSFER: u32 = 1;
 const ENTRY: u32 = 2;
 
-/// One thing that the bank does; its number names it among everything ever submitted.
+/// A bank operation. Its number is unique among all submitted operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     /// Money moves between two accounts of one partition, if the payer has it.

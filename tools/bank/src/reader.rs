@@ -21,7 +21,7 @@ pub enum ReadError {
     /// The end of the log was not reached.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The log is not sound.
+    /// The log is not valid.
     #[error(transparent)]
     Replay(#[from] ReplayError),
     /// The log has something that is not the bank's.
@@ -33,7 +33,7 @@ impl Replay {
     /// Reads everything that is committed now, from the first id of every partition on.
     ///
     /// # Errors
-    /// When it can't be read to its end, or is not sound.
+    /// When it can't be read to its end, or is not valid.
     pub async fn read<R: Runtime>(
         runtime: R,
         config: ClientConfig,
@@ -66,7 +66,7 @@ impl ClientCallbacks for Reader {
         self.apply_batch(std::slice::from_ref(transaction)).await.1
     }
 
-    /// A log that is not sound is read on, so that reading ends; its first fault is kept.
+    /// Reading continues past an invalid transaction, so that it finishes. The first error is retained.
     async fn apply_batch(&self, batch: &[Transaction]) -> (usize, Result<(), CallbackError>) {
         let (operations, rest) = read_operations(batch).await;
         let mut progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! A fresh replay of the log, kept apart from every database: it shows what the log alone says.
+//! Recomputes the bank's state from the log alone, as the reference for checking the databases.
 //!
 //! Invariants of the logs that it accepts: the ids of each partition are dense from 0, and no
 //! operation is in the log twice.
@@ -11,7 +11,7 @@ use waltz_core::id::{Mark, PartitionId, TransactionId};
 use crate::account::AccountId;
 use crate::operation::Operation;
 
-/// Why a log is not sound.
+/// Why a log is not valid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ReplayError {
     /// An id is missing, or came out of order.

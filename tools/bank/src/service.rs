@@ -1,5 +1,4 @@
-//! A service instance of the bank: a client whose callbacks keep the database, and whose contexts
-//! are the bank's operations.
+//! A bank service instance: a client that submits operations as contexts and updates the database in its callbacks.
 
 use std::sync::Arc;
 use std::time::Duration;

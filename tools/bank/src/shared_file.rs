@@ -1,12 +1,12 @@
 //! A file that any number of instances read and append to, in one process or in several.
 //!
 //! ```text
-//! file  = piece…
-//! piece = length of bytes u32 | CRC32C u32 of length and bytes | bytes          little-endian
+//! file  = chunk…
+//! chunk = length of bytes u32 | CRC32C u32 of length and bytes | bytes          little-endian
 //! ```
 //!
-//! A piece is read as a whole or not at all, whenever its writer is killed. Nothing is synced: after a
-//! power cut the newest pieces may be missing.
+//! A chunk is read completely or not at all, even if its writer is killed. Nothing is synced, so a power cut may lose
+//! the newest chunks.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -18,7 +18,7 @@ const HEAD_BYTES: usize = 8;
 #[derive(Debug)]
 pub(crate) struct SharedFile {
     file: File,
-    /// Where the pieces end that this instance knows.
+    /// The end offset of the chunks that this instance has read.
     known: u64,
 }
 
@@ -29,7 +29,7 @@ impl SharedFile {
         Ok(Self { file, known: 0 })
     }
 
-    /// The pieces that this instance does not know yet.
+    /// The chunks that this instance does not know yet.
     pub(crate) fn news(&mut self) -> io::Result<Vec<Vec<u8>>> {
         let mut bytes = Vec::new();
         self.file.seek(SeekFrom::Start(self.known))?;
@@ -43,8 +43,8 @@ impl SharedFile {
         Ok(pieces)
     }
 
-    /// Waits until no other instance has the right to append, and takes it. Also returns the news: what is
-    /// appended can be computed from everything that the file has.
+    /// Takes the exclusive right to append, waiting if necessary. Also returns the unread chunks, so that the caller
+    /// can compute its chunk from the whole file.
     pub(crate) fn turn(&mut self) -> io::Result<(Turn<'_>, Vec<Vec<u8>>)> {
         self.file.lock()?;
         let turn = Turn(self);
@@ -58,10 +58,10 @@ impl SharedFile {
 pub(crate) struct Turn<'a>(&'a mut SharedFile);
 
 impl Turn<'_> {
-    /// Appends a piece.
+    /// Appends a chunk.
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let Self(SharedFile { file, known }) = self;
-        // A writer that was killed, or had no space, left the beginning of a piece.
+        // A writer that was killed, or had no space, left the beginning of a chunk.
         file.set_len(*known)?;
         let length = u32::try_from(bytes.len()).map_err(io::Error::other)?.to_le_bytes();
         let checksum = checksum(length, bytes).to_le_bytes();

@@ -1,7 +1,7 @@
-//! The tally of operations: who submitted each, and how it ended.
+//! Records who submitted each operation, and its outcome.
 //!
-//! Invariant to check at the end: every submitted operation ended exactly once, and the
-//! callback that told its end said the same as its outcome.
+//! The audit uses this to check that every operation completed exactly once, and that its callback reported the same
+//! outcome.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,7 +21,7 @@ pub enum Ending {
     InDoubt,
 }
 
-/// What a context was told of its end.
+/// The outcome that a context's callback received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Callback {
     /// `on_completion(true)`.

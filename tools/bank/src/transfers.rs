@@ -1,4 +1,4 @@
-//! A stream of random transfers, repeated exactly by its seed.
+//! Generates a reproducible stream of random transfers from a seed.
 
 use waltz_core::time::Random;
 

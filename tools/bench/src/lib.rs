@@ -1,7 +1,6 @@
-//! Clusters at work on this machine: the demo, the benchmarks, and what tests of the program share with them.
+//! `waltz demo`, `waltz bench`, and the helpers that they share with the end-to-end tests.
 //!
-//! Everything runs over real processes: a [`cluster`] is started from the `waltz` program itself. `waltz-server` has
-//! the commands; [`demo::run`] and [`bench::run`] are what they do.
+//! A local [`cluster`] consists of real `waltz` processes. `waltz-server` calls [`demo::run`] and [`bench::run`].
 
 #![allow(missing_docs, reason = "only this workspace reads it")]
 
@@ -27,5 +26,5 @@ use std::pin::Pin;
 
 use waltz_admin::command::exit::Exit;
 
-/// A command under way. It is boxed so that this crate compiles it: the program's commands are optimized less.
+/// A running command. It is boxed so that this crate compiles it: the binary's commands are optimized less.
 pub type Running = Pin<Box<dyn Future<Output = anyhow::Result<Exit>>>>;

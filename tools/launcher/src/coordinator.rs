@@ -1,4 +1,4 @@
-//! A coordinator on a directory and a port of its own.
+//! Runs a local etcd or ZooKeeper with its own directory and port.
 
 use std::net::Ipv4Addr;
 

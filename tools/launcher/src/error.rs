@@ -1,11 +1,11 @@
-//! The errors that leave a test without its server.
+//! Errors from starting or controlling a local server.
 
 use std::io;
 use std::path::PathBuf;
 
 use thiserror::Error;
 
-/// Why a server is not as a test needs it.
+/// An error from starting or controlling a server.
 #[derive(Debug, Error)]
 pub enum ServerError {
     /// A program is not installed.
@@ -46,7 +46,7 @@ pub enum ServerError {
         output: String,
     },
     /// The server did not become ready.
-    #[error("{} did not become ready; its last words: {output}", program.display())]
+    #[error("{} did not become ready; its last output: {output}", program.display())]
     NotReady {
         /// The server's program.
         program: PathBuf,

@@ -1,4 +1,4 @@
-//! etcd: a member, alone or with others.
+//! Configures and starts an etcd member, standalone or in a cluster.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! A port that stays a server's while the server is killed.
+//! Reserves a server's port, so that the server can reuse it after a kill.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -1,4 +1,4 @@
-//! PostgreSQL, which trusts everyone.
+//! Starts PostgreSQL with `trust` authentication.
 
 use std::path::{Path, PathBuf};
 

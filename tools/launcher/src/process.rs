@@ -1,4 +1,4 @@
-//! A server's process, and programs that are run to their end.
+//! Manages a server's child process, and runs setup programs to completion.
 
 use std::collections::VecDeque;
 use std::io::{self, BufRead, BufReader, Read};
@@ -82,7 +82,7 @@ impl ServerProcess {
     pub fn kill(&mut self) -> Result<(), ServerError> {
         self.dismiss_guard();
         self.child.kill().map_err(ServerError::system("kill a server"))?;
-        self.child.wait().map_err(ServerError::system("wait for a server's end"))?;
+        self.child.wait().map_err(ServerError::system("wait for a server to exit"))?;
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! The common part of all servers: a directory, and a process that comes and goes.
+//! The state that all servers share: a temporary directory and a restartable process.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -42,5 +42,5 @@ pub(crate) fn directory() -> Result<TempDir, ServerError> {
     tempfile::Builder::new()
         .prefix("waltz-")
         .tempdir()
-        .map_err(ServerError::system("make a directory for a server"))
+        .map_err(ServerError::system("create a directory for a server"))
 }

@@ -1,4 +1,4 @@
-//! A server on a directory of its own.
+//! Runs a local PostgreSQL or MariaDB in its own directory.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, Weak};

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-/// Files in the PEM format: who connects has to have a certificate of the authorities, too.
+/// PEM files for mutual TLS. Clients also need a certificate from one of the authorities.
 ///
 /// ```no_run
 /// use waltz_databases::{CoordinatorKind, CoordinatorServer, ServerTls};

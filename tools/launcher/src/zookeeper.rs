@@ -1,4 +1,4 @@
-//! ZooKeeper: a server, alone or in an ensemble.
+//! Configures and starts a ZooKeeper server, standalone or in an ensemble.
 
 use std::fs;
 use std::path::{Path, PathBuf};

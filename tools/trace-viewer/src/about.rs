@@ -24,7 +24,7 @@ pub struct UpTo {
     pub mark: Mark,
 }
 
-/// What something is about.
+/// The partition, transactions and attempts that an event concerns.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct About {
     /// The partition.

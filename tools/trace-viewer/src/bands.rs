@@ -1,4 +1,4 @@
-//! The lasting states of a host: down, harmed by a fault, serving a partition.
+//! Computes the time intervals ("bands") in which a host is down, has a fault, or serves a partition.
 
 use std::collections::BTreeMap;
 

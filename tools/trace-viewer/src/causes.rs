@@ -105,7 +105,7 @@ fn related(
     at_once
 }
 
-/// The records whose news an event brings.
+/// The records that an event reports on.
 fn wanted(about: &About) -> Option<(TransactionId, Mark)> {
     let told = about.up_to.filter(|up_to| matches!(up_to.what, "acked" | "committed"));
     about.ids.or_else(|| told?.mark.id().map(|id| (id, Mark::at(id))))

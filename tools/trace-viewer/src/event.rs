@@ -1,10 +1,10 @@
-//! One event: when, where, what, and what it is about.
+//! A trace event: its time, host and kind, and the transactions that it concerns.
 
 use waltz_core::time::Time;
 
 use crate::about::About;
 
-/// A host, by its place among the hosts of a run.
+/// The index of a host in a trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Lane(pub usize);
 
@@ -67,7 +67,7 @@ impl Kind {
     }
 }
 
-/// When a message set out.
+/// When a message was sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sent {
     /// The time.

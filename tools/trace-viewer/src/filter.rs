@@ -1,4 +1,4 @@
-//! Chooses the events that somebody asks for.
+//! Filters trace events, for example by host, partition or transaction.
 
 use std::collections::BTreeSet;
 

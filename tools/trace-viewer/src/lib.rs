@@ -1,14 +1,14 @@
-//! A run for its readers: what happened in words, what each event is about, what led to it, and how
-//! far every log was meanwhile.
+//! The trace viewer: shows a simulation or a flight recording as text or HTML, with each event's description and cause,
+//! and the position of every log at that time.
 //!
 //! ```text
 //!  simulator ─────┐                              ┌─▶ lines of text
-//!                 ├─▶ Notes ── finish ─▶ Chronicle
+//!                 ├─▶ Notes ── finish ─▶ Timeline
 //!  waltz replay ──┘                              └─▶ a page, in one file
 //! ```
 //!
-//! [`Notes`] takes events as they come. A [`Timeline`] is complete: each event knows the one that led
-//! to it. Both judge nothing: which promise is broken, others say.
+//! [`Notes`] collects events as they happen. A [`Timeline`] is the finished trace, in which each event is linked to its
+//! cause. The caller reports invariant violations.
 
 mod about;
 mod bands;

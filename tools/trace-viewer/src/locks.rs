@@ -1,4 +1,4 @@
-//! The transactions that named the lock of a broken promise, and its server's knowledge at each of them.
+//! For a violation that involves a lock, lists the transactions that used the lock and what the server knew at each.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Takes a run down while it goes on.
+//! Collects trace events during a run.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -21,7 +21,7 @@ pub struct Notes {
     events: Vec<Event>,
     /// The last event on each host.
     latest: BTreeMap<Lane, usize>,
-    /// Messages under way, by connection and sender: they arrive in the order in which they set out.
+    /// Messages in flight, by connection and sender: they arrive in the order in which they set out.
     sent: BTreeMap<(u64, Lane), VecDeque<Sent>>,
     states: States,
     /// Nodes that have booted and did not say yet what they found on their disks.

@@ -1,7 +1,7 @@
-//! Writes runs as a page: one file that needs no other, and asks nobody for anything.
+//! Renders traces as one self-contained HTML file, which makes no network requests.
 //!
-//! The page's own files are in `page/`. A run is a JSON object of columns, so that a browser takes in a
-//! million events at once. What comes from a run is text in the page, whatever it says.
+//! The page's sources are in `page/`. Each trace is embedded as columnar JSON, so that a browser can load a million
+//! events. Strings from a trace are always shown as text, never as markup.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -31,7 +31,7 @@ const SCRIPTS: [&str; 7] = [
 /// The largest whole number that a script knows exactly.
 const LARGEST: u64 = (1 << 53) - 1;
 
-/// A run, and what to say above it.
+/// A trace, and the heading to show above it.
 #[derive(Debug, Clone, Copy)]
 pub struct Told<'a> {
     /// What it is: `seed 42`.

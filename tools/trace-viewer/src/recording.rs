@@ -1,4 +1,4 @@
-//! Reads recordings.
+//! Reads flight recordings.
 
 use waltz_core::diagnostics::recorder::{Recording, RecordingError};
 

@@ -1,4 +1,4 @@
-//! The beginnings of sessions: the logs that replicas voted with, and the one that went on.
+//! Summarizes the start of each session (view change): the logs that the replicas reported, and the one chosen.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use crate::event::Lane;
 use crate::states::{Gauge, Value};
 use crate::timeline::Timeline;
 
-/// What an event says of a session that begins.
+/// An event's role in the start of a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Beginning {
     /// A replica has promised it, had joined this one last, and has this log.

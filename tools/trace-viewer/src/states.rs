@@ -1,4 +1,4 @@
-//! The end of every log at every event: in a replica's memory, on its disk, and as its server believes.
+//! Tracks the end of every log at each event: in a replica's memory, on its disk, and as known to the server.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Short runs, made up for tests: one record on its way through a server, a replica and back.
+//! Short synthetic traces for tests, which follow one record through a server and a replica.
 
 use bytes::{Bytes, BytesMut};
 use waltz_core::cluster::MissingReplicas;
@@ -58,7 +58,7 @@ fn record(sequence: u64) -> Bytes {
 /// The same as a transaction.
 fn run(id: u64) -> Bytes {
     let (draft, mut run) = (record(id), BytesMut::new());
-    let view = RecordView::parse(&draft).expect("it is sound").0;
+    let view = RecordView::parse(&draft).expect("it is valid").0;
     append_with_id(&view, TransactionId(id), None, &mut run);
     run.freeze()
 }

@@ -1,4 +1,4 @@
-//! A run from its beginning to its end, as text.
+//! A finished trace, and its text output.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Messages and journal entries in words: those of `waltz_core::diagnostics::transcript`, and the locks and marks
-//! of the records that come along.
+//! Describes messages and journal entries as text. Adds the records' locks and marks to the descriptions of
+//! `waltz_core::diagnostics::transcript`.
 
 use waltz_core::diagnostics::transcript::{answer_text, entry_text, ids, request_text, short};
 use waltz_core::id::{PartitionId, ReqId};
@@ -44,7 +44,7 @@ pub fn entry(entry: &EntryHead) -> (String, About) {
     (partition.unwrap_or_default() + &entry_text(entry), about::of_entry(entry))
 }
 
-/// A partition: `p3`, or the log of the cluster's record.
+/// The label of a partition: `p3`, or `record` for the cluster metadata.
 pub(crate) fn partition_text(partition: PartitionId) -> String {
     match partition {
         PartitionId::RECORD => "record".to_owned(),
@@ -52,12 +52,12 @@ pub(crate) fn partition_text(partition: PartitionId) -> String {
     }
 }
 
-/// An attempt in few letters: the beginning of its client's id, and its number there.
+/// The short form of an attempt: a prefix of its client id, and its sequence number.
 fn attempt_text(attempt: ReqId) -> String {
     format!("c{:04x}#{}", attempt.client.0 >> 48, attempt.sequence as u32)
 }
 
-/// A text with its attempts in few letters. Others write them out, with numbers of 19 digits.
+/// Shortens the attempts in a text, which otherwise have numbers of 19 digits.
 pub(crate) fn shortened(text: String) -> String {
     if !text.contains("/g") {
         return text;
@@ -70,7 +70,7 @@ pub(crate) fn shortened(text: String) -> String {
     text.split(' ').map(shorten).collect::<Vec<_>>().join(" ")
 }
 
-/// What `ReqId` displays, in few letters.
+/// The short form of a displayed `ReqId`.
 fn long_attempt(text: &str) -> Option<String> {
     let [client, _, _, sequence] = text.split('/').collect::<Vec<_>>()[..] else { return None };
     let client = u64::from_str_radix(client.strip_prefix('c')?, 16).ok()?;
@@ -121,7 +121,7 @@ fn message_text(message: &Message) -> String {
         Message::Pong => "someone is".to_owned(),
         Message::Clock { .. } => "the time".to_owned(),
         Message::Council { node, .. } => {
-            format!("{} says where it is and who keeps the record", node.short())
+            format!("{} announces its address and the voters", node.short())
         }
         Message::AskHeard { node } => format!("how long was {} silent?", node.short()),
         Message::Heard { node, silence_ms: u32::MAX } => {
@@ -159,12 +159,12 @@ fn request_of_client(request: &ClientRequest) -> String {
         ClientRequest::Status { .. } => "status?".to_owned(),
         ClientRequest::Inspect { .. } => "inspect".to_owned(),
         ClientRequest::Consumers { .. } => "which consumers are there?".to_owned(),
-        ClientRequest::Recollect { .. } => "which logs does your disk remember?".to_owned(),
-        ClientRequest::Lineages { .. } => "which names have logs had?".to_owned(),
+        ClientRequest::Recollect { .. } => "which logs are in your metadata copy?".to_owned(),
+        ClientRequest::Lineages { .. } => "which identities have logs had?".to_owned(),
         ClientRequest::Trend { .. } => "how was the last hour?".to_owned(),
-        ClientRequest::Standing { .. } => "who keeps the record?".to_owned(),
-        ClientRequest::Terms { .. } => "on which terms are logs kept?".to_owned(),
-        ClientRequest::HotLocks { .. } => "which locks refuse most?".to_owned(),
+        ClientRequest::Standing { .. } => "which nodes are voters?".to_owned(),
+        ClientRequest::Terms { .. } => "which retention holds exist?".to_owned(),
+        ClientRequest::HotLocks { .. } => "which locks conflict most?".to_owned(),
         ClientRequest::Authenticate { .. } => "a token".to_owned(),
         ClientRequest::UseLog { name, .. } => format!("use log {name}"),
         ClientRequest::Logs { .. } => "which logs are there?".to_owned(),
@@ -208,12 +208,12 @@ fn reply_text(reply: &ServerReply) -> String {
         ServerReply::Status { .. } => "the node's status".to_owned(),
         ServerReply::Inspected { .. } => "the node, inspected".to_owned(),
         ServerReply::Consumers { consumers, .. } => format!("{} consumers", consumers.len()),
-        ServerReply::Recollection { .. } => "the logs that its disk remembers".to_owned(),
-        ServerReply::Lineages { .. } => "the names that logs have had".to_owned(),
+        ServerReply::Recollection { .. } => "the logs in its metadata copy".to_owned(),
+        ServerReply::Lineages { .. } => "the identities of logs".to_owned(),
         ServerReply::Trend { .. } => "the last hour".to_owned(),
-        ServerReply::Standing { .. } => "the nodes that keep the record".to_owned(),
-        ServerReply::Terms { .. } => "the terms on which logs are kept".to_owned(),
-        ServerReply::HotLocks { locks, .. } => format!("{} locks refuse most", locks.len()),
+        ServerReply::Standing { .. } => "the voters".to_owned(),
+        ServerReply::Terms { .. } => "the retention holds".to_owned(),
+        ServerReply::HotLocks { locks, .. } => format!("{} contended locks", locks.len()),
         ServerReply::Log { result: Ok(log) } => format!("your log is number {}", log.0),
         ServerReply::Log { result: Err(refusal) } => refusal.to_string(),
         ServerReply::Logs { logs, .. } => format!("{} named logs", logs.len()),

@@ -1,4 +1,4 @@
-//! Steps in which nodes, disks and the cluster's record are lost.
+//! Steps that lose nodes, disks or the cluster metadata, and recover from the loss.
 
 use anyhow::{Context, ensure};
 use waltz_admin::status::ClusterStatus;

@@ -1,4 +1,4 @@
-//! Steps that make, change, archive and delete logs, and start and stop their services.
+//! Steps that create, change, archive and delete logs, and start and stop their services.
 
 use anyhow::Context;
 use futures_util::future::try_join_all;
@@ -11,7 +11,7 @@ use crate::{Day, until};
 
 /// How many partitions a service's log begins with.
 const PARTITIONS: u32 = 2;
-/// No transaction of the first release has this header, or a higher one.
+/// No transaction of 0.1.0 (01b2313) has this header, or a higher one.
 const FIRST_HEADER: u32 = 1000;
 
 impl Day {

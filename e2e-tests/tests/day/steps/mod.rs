@@ -1,4 +1,4 @@
-//! The steps of a day. A feature that operators use gets one here.
+//! The steps that the day-of-operations test chooses from. Add one for each new feature that operators use.
 
 mod disasters;
 mod logs;
@@ -12,7 +12,7 @@ use crate::Day;
 
 const MOST_NODES: usize = 5;
 const MOST_LOGS: usize = 4;
-/// How often the cluster's record may be lost. Each loss costs about 3,000 of the cluster's 262,142 numbers of logs.
+/// How often the cluster metadata may be lost. Each loss costs about 3,000 of the cluster's 262,142 numbers of logs.
 const MOST_LOSSES: u32 = 70;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -59,7 +59,7 @@ pub(crate) enum Step {
     Churn,
     /// Disks fill up, and are emptied.
     FillDisks,
-    /// The cluster's record is deleted, and restored from the disks.
+    /// The cluster metadata is deleted, and restored from the disks.
     RestoreRecord,
     /// Two of three nodes are lost, and the third goes on by force.
     Recover,

@@ -15,7 +15,7 @@ impl Day {
                 self.site.admin(&format!("storage add {node} --rebalance")).await?;
             }
         } else if self.site.is_old || joined != [2, 3] {
-            // Partitions get more replicas by themselves, unless the first release or an operator chose one.
+            // Partitions get more replicas by themselves, unless 0.1.0 (01b2313) or an operator chose one.
             for log in self.logs() {
                 self.assign(&log, THREE_REPLICAS).await?;
             }

@@ -1,4 +1,4 @@
-//! Steps that take space, and have to give it back.
+//! Steps that use up disk space and check that it is reclaimed.
 
 use std::time::{Duration, Instant};
 

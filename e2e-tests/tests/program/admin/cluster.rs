@@ -1,5 +1,4 @@
-//! Tests commands for the whole cluster: it is made, enlarged, and given back to a coordinator that
-//! lost it.
+//! Tests cluster-wide admin commands: creating a cluster, adding partitions, and restoring lost cluster metadata.
 
 use waltz_databases::{CoordinatorKind, CoordinatorServer};
 

@@ -1,4 +1,4 @@
-//! Tests the commands of operators, on clusters of real nodes.
+//! Tests the admin commands on clusters of real nodes.
 
 mod cluster;
 mod nodes;

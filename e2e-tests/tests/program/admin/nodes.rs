@@ -1,4 +1,4 @@
-//! Tests commands for storage nodes and servers: they are drained, replaced, added and forgotten.
+//! Tests the commands that drain, replace, add and remove storage nodes and servers.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

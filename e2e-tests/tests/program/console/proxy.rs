@@ -1,5 +1,5 @@
-//! A proxy such as people put before the console: it has a path of its own for it, lets nobody through who has not
-//! signed in, and calls the node by its address.
+//! A reverse proxy for the console tests. It serves the console under a path prefix, requires a sign-in, and calls the
+//! node by its address.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -1,4 +1,4 @@
-//! Tests who may use the HTTP interface: tokens and their roles, TLS, and pages of other sites.
+//! Tests HTTP access control: tokens and roles, TLS, and cross-site requests.
 
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Tests appends and what is read back: locks and conflicts, bytes, and requests that are sent again.
+//! Tests appends over HTTP: locks and conflicts, binary data, and retried requests.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! A small HTTP client. It speaks HTTP/1.0, so that a body is what comes until the connection ends, and
-//! compares every answer with the description of the interface.
+//! A small HTTP client for tests, which validates every response against `openapi.json`. It uses HTTP/1.0, so a body
+//! ends when the connection closes.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};

@@ -1,4 +1,4 @@
-//! Compares answers with the description of the interface, and the description with the routes.
+//! Validates responses against `openapi.json`, and checks that it lists exactly the server's routes.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;

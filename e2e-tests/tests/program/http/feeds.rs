@@ -1,4 +1,4 @@
-//! Tests feeds: they outlive servers, and who has lost one goes on elsewhere without a gap or a double.
+//! Tests HTTP feeds: they survive failovers, and a reader can resume at another node without gaps or duplicates.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Tests reads by lock and event, and conditions, beside requests that are sent again, restarts and trims.
+//! Tests HTTP queries by lock and event, and conditional appends, across retries, restarts and trims.
 
 use serde_json::{Value, json};
 

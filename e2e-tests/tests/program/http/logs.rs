@@ -1,4 +1,4 @@
-//! Tests named logs over HTTP, and what is told of all logs: the cluster, its hottest locks, searches.
+//! Tests named logs over HTTP, and the routes for the cluster, the most contended locks and searches.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Tests the HTTP interface as its users meet it: real nodes, real connections, real kills.
+//! Tests the HTTP interface end to end, on real nodes that may be killed.
 
 mod access;
 mod appending;

@@ -1,4 +1,4 @@
-//! Tests that a name and a mark never lead to another log than the one that they were given for.
+//! Tests that a log name or a mark never resolves to the wrong log after a rename or deletion.
 
 use serde_json::{Value, json};
 use waltz_bench::cluster::{ClusterPlan, LocalCluster};

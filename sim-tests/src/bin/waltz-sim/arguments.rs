@@ -1,4 +1,4 @@
-//! The arguments of the command line.
+//! The command-line arguments of `waltz-sim`.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -27,8 +27,8 @@ pub(crate) struct Arguments {
     #[arg(long, group = "what")]
     pub(crate) pin: bool,
 
-    /// Say of each rule how many seeds notice when it is broken, of 0..200 or of those given, and how
-    /// many runs of the smaller simulations; fails when nothing notices one
+    /// For each planted bug, print how many seeds (0..200 unless given) and how many runs of the smaller simulations
+    /// detect it; fails if a bug goes undetected
     #[arg(
         long,
         value_name = "FROM..TO",
@@ -39,12 +39,11 @@ pub(crate) struct Arguments {
     )]
     pub(crate) table: Option<(u64, u64)>,
 
-    /// One JSON object a rule, for programs
+    /// Print one JSON object per planted bug
     #[arg(long, requires = "table")]
     pub(crate) json: bool,
 
-    /// Visit every state of two sessions over three replicas, nearest first: from all starts, or from
-    /// this one
+    /// Visit every state of two sessions on three replicas, breadth first, from all start states or from this one
     #[arg(long, value_name = "START", group = "what", value_parser = start)]
     pub(crate) explore: Option<Option<String>>,
 
@@ -64,7 +63,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     long: bool,
 
-    /// Break a rule of the protocol on purpose; a run that notices fails. A table has that line only
+    /// Plant this protocol bug; a run that detects it fails. Restricts the table to this bug
     #[arg(long, value_name = "RULE", value_parser = rule)]
     pub(crate) planted: Option<PlantedBug>,
 
@@ -72,7 +71,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "CHANGES", requires = "seed", default_value = "")]
     set: Overrides,
 
-    /// If the run fails, leave out what it does not take to fail, and print it as a test
+    /// If the run fails, minimize it and print it as a test
     #[arg(long, requires = "seed")]
     pub(crate) shrink: bool,
 
@@ -88,20 +87,20 @@ pub(crate) struct Arguments {
     #[arg(long, requires = "seed", conflicts_with = "shrink")]
     pub(crate) trace: bool,
 
-    /// Pings and the like, too
+    /// Include pings and similar events
     #[arg(long, requires = "trace")]
     pings: bool,
 
-    /// Only those of this host, such as n2 or service-1
+    /// Show only events of this host, such as n2 or service-1
     #[arg(long, requires = "trace")]
     node: Option<String>,
 
-    /// Only those of this partition, such as p0
+    /// Show only events of this partition, such as p0
     #[arg(long, requires = "trace", value_parser = partition)]
     partition: Option<PartitionId>,
 
-    /// Only those that belong to this transaction, such as p0/17: marks that cover it and faults of the
-    /// hosts concerned, too
+    /// Show only events of this transaction, such as p0/17, including marks that cover it and faults of the hosts
+    /// involved
     #[arg(long, requires = "trace", value_parser = transaction)]
     transaction: Option<(PartitionId, TransactionId)>,
 }

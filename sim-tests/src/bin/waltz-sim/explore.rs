@@ -1,5 +1,5 @@
-//! Visits every order of events near the starts of two sessions over three replicas, on all cores, and
-//! prints how far that went.
+//! `waltz-sim --explore`: model-checks two sessions on three replicas. Visits every event order, nearest to the start
+//! states first and on all cores, and prints how far the search got.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

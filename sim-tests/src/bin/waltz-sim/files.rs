@@ -1,4 +1,4 @@
-//! Writes what was asked for to files: runs as pages, and recordings of nodes.
+//! Writes the output files of `waltz-sim`: HTML traces and the nodes' flight recordings.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

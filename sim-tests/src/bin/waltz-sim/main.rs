@@ -1,5 +1,5 @@
-//! Runs seeds: one, with the same standard output every time, or many, with a summary. It also breaks
-//! rules on purpose, and explores small clusters in every order of events.
+//! `waltz-sim`: runs one seed with deterministic output, or many seeds with a summary. It can also plant protocol bugs,
+//! and explore every event order of a small cluster.
 
 #![expect(clippy::print_stdout, reason = "its output is what the program is for")]
 

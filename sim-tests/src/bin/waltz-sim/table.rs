@@ -1,5 +1,5 @@
-//! Prints a table of broken rules: how soon each is noticed, and by which promise, in whole
-//! clusters and in the smaller simulation that looks closer.
+//! Prints a table of planted bugs: how soon each is detected and by which promise, both in whole-cluster simulations
+//! and in the smaller simulations of a few state machines.
 
 use std::collections::BTreeMap;
 use std::fmt;

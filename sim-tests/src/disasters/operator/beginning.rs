@@ -1,4 +1,4 @@
-//! Gives a new cluster its past.
+//! Brings a new cluster into the scenario's initial state, for example by a rolling upgrade.
 
 use waltz_runtime_sim::Crash;
 
@@ -17,7 +17,7 @@ impl Operator {
         for index in 0..self.nodes {
             let cluster = self.cluster.clone();
             let aging = self.world.start(&address(index), move |host| async move {
-                let (journal, recovered, _) = cluster.open(index, &host).expect("it is sound");
+                let (journal, recovered, _) = cluster.open(index, &host).expect("it is valid");
                 if let Some(replica) = recovered.storage().replica(P) {
                     past::age(journal, replica).await;
                 }

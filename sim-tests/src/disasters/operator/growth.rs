@@ -1,4 +1,4 @@
-//! Checks that a cluster has not grown: the work of a quiet minute, leftover replicas, and the space taken.
+//! Checks for leaks: growth in the events of an idle minute, in leftover replicas, or in disk usage.
 
 use std::time::Duration;
 

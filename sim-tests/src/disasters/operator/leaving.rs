@@ -1,4 +1,4 @@
-//! Takes a node out of the cluster for good, as the manual says, and has a new one get its number.
+//! Decommissions a node by the documented procedure, and reuses its id for a new node.
 
 use madsim::time::sleep;
 use waltz_client::{NodeId, OperatorRequest, PartitionStatus};

@@ -1,4 +1,4 @@
-//! Reads logs: into the archive before they are trimmed, and all of them at the end of a run.
+//! Reads logs, to archive them before a trim and to check them at the end of a run.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ impl Operator {
         }
         let Some((log, writer)) = piece else { return Ok(()) };
         let start = Mark::before(writer.next());
-        self.cluster.archive().expect("upheavals have one").finish(log, writer).await?;
+        self.cluster.archive().expect("the plan has one").finish(log, writer).await?;
         let answer = client.operate(OperatorRequest::Trim { partition, start }).await;
         self.note(format_args!("trims {name} up to {start}: {answer:?}"));
         Ok(())

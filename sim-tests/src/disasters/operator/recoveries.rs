@@ -1,4 +1,5 @@
-//! Loses the founder's disk, a majority or the cluster's record, and goes on as the manual says.
+//! Destroys the founding node's disk, a majority of nodes or the cluster metadata, then recovers by the documented
+//! procedure.
 
 use madsim::time::sleep;
 use waltz_client::{
@@ -62,7 +63,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Has the survivors go on with the cluster's record. Whether there is one, then.
+    /// Recovers the cluster metadata on the surviving nodes. Returns whether it exists afterwards.
     async fn recover_record(&mut self, survivors: &[u32]) -> bool {
         let nodes: Vec<_> = survivors.iter().copied().map(node).collect();
         for index in survivors {
@@ -71,7 +72,7 @@ impl Operator {
             match client.operate(request).await {
                 Err(OperateError::Refused(OperatorRefusal::NoReplica { .. })) => {}
                 answer => {
-                    self.note(format_args!("recovers the record: {answer:?}"));
+                    self.note(format_args!("recovers the metadata: {answer:?}"));
                     return true;
                 }
             }
@@ -128,7 +129,7 @@ impl Operator {
         Err("the cluster is not restored".to_owned())
     }
 
-    /// Has the record know all that is on the disks of live nodes.
+    /// Restores missing cluster metadata from the disks of the live nodes.
     async fn recall(&mut self, client: &Client) -> Result<(), String> {
         let mut lacks = "nobody coordinates".to_owned();
         for _ in 0..LOOKS {
@@ -154,8 +155,8 @@ impl Operator {
                 "it has {known:?} and {terms:?}; they have {recollection:?} and {partitions:?}"
             );
             let answer = client.operate(OperatorRequest::Recall { recollection, partitions }).await;
-            self.note(format_args!("has the record recall what it lacks: {answer:?}"));
+            self.note(format_args!("restores missing metadata from disks: {answer:?}"));
         }
-        Err(format!("the record lacks what disks know: {lacks}"))
+        Err(format!("the cluster metadata lacks entries that disks have: {lacks}"))
     }
 }

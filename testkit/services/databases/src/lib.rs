@@ -1,5 +1,4 @@
-//! Real databases and coordinators for tests and for `waltz demo`: found on the machine, started on
-//! directories of their own, stopped with the tests that started them.
+//! Real databases and coordinators for tests. Each server runs in its own directory and stops with its test.
 //!
 //! ```no_run
 //! # fn main() -> Result<(), waltz_databases::ServerError> {
@@ -11,10 +10,9 @@
 //! # }
 //! ```
 //!
-//! Databases listen on sockets in their directories only, coordinators on ports of loopback that
-//! the system chose and nobody else is given: no two servers can want the same. A server syncs to
-//! the disk as in production. Starting a server never installs it. A test begins with [`needs!`], which installs
-//! what is missing or else says that the test was skipped.
+//! Databases listen only on Unix sockets in their directories, and coordinators on reserved loopback ports, so servers
+//! never collide. Servers sync to disk as in production. Starting a server never installs it. Begin a test with
+//! [`needs!`], which installs missing programs or reports the test as skipped.
 
 mod install;
 

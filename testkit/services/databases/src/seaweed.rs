@@ -1,6 +1,6 @@
-//! SeaweedFS: an object store with the interface of S3, behind TLS.
+//! Runs SeaweedFS, an S3-compatible object store, with TLS.
 //!
-//! Debian has no package of it. Tests take the program `weed` from the path, as conda-forge's `seaweedfs` has it.
+//! Debian does not package it. Tests look for `weed` on the `PATH`; conda-forge's `seaweedfs` provides it.
 
 use std::fs;
 use std::io::{Read, Write};

@@ -1,6 +1,5 @@
-//! An S3 server for tests: [`s3s`](https://docs.rs/s3s) over files, as [`s3s_fs`] has it. It
-//! answers HTTP on a port of loopback that the system chose and nobody else is given, checks
-//! signatures, and keeps its objects while it is stopped. Unlike other servers, it creates a
+//! An S3 server for tests: [`s3s`](https://docs.rs/s3s) with the file backend [`s3s_fs`]. It serves HTTP on a reserved
+//! loopback port, checks signatures, and retains its objects across restarts. Unlike other servers, it creates a
 //! missing bucket when an object is written to it.
 //!
 //! ```no_run

@@ -1,4 +1,4 @@
-//! The ways in which real stores deviate from Amazon's S3, or fail.
+//! Makes the test server imitate object stores that fail or deviate from Amazon S3.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `waltz bench append`
+//! `waltz bench append`: measures the throughput and latency of appends.
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -24,8 +24,7 @@ pub struct AppendBench {
     #[command(flatten)]
     bench: BenchArgs,
 
-    /// Have every append change one of this many locks; a refused one counts as a conflict and is
-    /// not tried again
+    /// Make every append change one of this many locks; a refused append counts as a conflict and is not retried
     #[arg(long, value_name = "N", default_value_t = 0)]
     locks: u64,
 
@@ -33,25 +32,25 @@ pub struct AppendBench {
     #[arg(long)]
     submit: bool,
 
-    /// Begin so many appends a second, whatever becomes of those before, but with no more than --in-flight
-    /// under way. An append that has to wait for room counts from when it was due, so that a stall shows
+    /// Start this many appends per second, up to the --in-flight limit. The latency of a delayed append counts from
+    /// when it was due, so that stalls show
     #[arg(long, value_name = "N")]
     rate: Option<NonZeroU32>,
 
-    /// Compare nodes that write an archive to a directory with nodes that don't. Records
-    /// are JSON, and the two clusters take short turns, each for --duration in all
+    /// Compare nodes that archive to a directory with nodes that don't. Records are JSON, and the two clusters
+    /// alternate in short turns, each for --duration in total
     #[arg(long, conflicts_with = "server")]
     archive: bool,
 
-    /// Where that archive is; a real one does not share the nodes' disk [default: as --data]
+    /// Directory for that archive; use another disk than the nodes' for realistic results [default: as --data]
     #[arg(long, value_name = "DIR", requires = "archive")]
     store: Option<PathBuf>,
 
-    /// Compare this program's nodes with those of another build, in the same way
+    /// Compare this build with another waltz binary, in alternating turns
     #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["server", "archive"])]
     against: Option<PathBuf>,
 
-    /// Show where the time goes: server, disks, replicas, network. One append is under way at a time, or so many
+    /// Break latency down by stage (server, disks, replicas, network), with N appends in flight (1 if omitted)
     #[cfg(feature = "replay")]
     #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "1", value_parser = clap::value_parser!(u32).range(1..=65_536))]
     #[arg(conflicts_with_all = ["server", "in_flight", "connections", "partitions", "rate", "locks", "archive", "against"])]

@@ -1,6 +1,5 @@
-//! `waltz bench check`
-//!
-//! Runs a [`checked`](crate::checked) load, while a reader of its own follows the log.
+//! `waltz bench check`: runs the self-checking load of [`checked`](crate::checked) while a separate reader verifies the
+//! log.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -40,7 +39,7 @@ pub struct CheckBench {
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     locks: u32,
 
-    /// Begin so many transactions a second, with no more than --in-flight under way
+    /// Start this many transactions per second, up to the --in-flight limit
     #[arg(long, value_name = "N")]
     rate: Option<NonZeroU32>,
 }
@@ -111,7 +110,7 @@ async fn submit(
     let lanes: Vec<_> = (0..lanes).map(lane).collect();
     let mut latencies = Latencies::new();
     for lane in lanes {
-        latencies.add(&lane.await.context("a part of the load broke off")?);
+        latencies.add(&lane.await.context("a load task failed")?);
     }
     Ok(latencies)
 }
@@ -141,7 +140,7 @@ async fn begin(pace: &mut Option<Pace>) -> Instant {
     let Some(pace) = pace else { return Instant::now() };
     loop {
         if let Some(began) = pace.begin(Instant::now()) {
-            // Whatever is due while this one is under way is late.
+            // Whatever is due while this one is in flight is late.
             pace.next(false);
             return began;
         }

@@ -1,6 +1,6 @@
-//! `waltz bench append --explain`: where the time of an append goes.
+//! `waltz bench append --explain`: breaks append latency down by stage.
 //!
-//! The nodes' flight recorders keep what each of them took in, and when; replayed, they tell what came of it.
+//! The nodes' flight recorders store each input with its time. Replaying them yields the resulting effects.
 
 mod runs;
 
@@ -26,7 +26,7 @@ use crate::measure::latency::{Latencies, Percentiles};
 /// How long a node may take to write its recording.
 const PATIENCE: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// A recorder keeps the data of so many times the appends that are under way.
+/// A recorder stores the data of this multiple of the appends in flight.
 const ROUNDS_RECORDED: usize = 2_000;
 /// But no fewer bytes, and no more.
 const RECORDED_BYTES: (usize, usize) = (8 << 20, 256 << 20);
@@ -125,8 +125,7 @@ pub(super) async fn run(args: BenchArgs, in_flight: u32) -> anyhow::Result<Exit>
     };
     let clients = load.connect(&target.config()).await?;
     let tally = load.drive(&clients, load::timed(WARM_UP, args.duration)).await;
-    let (cluster, directory) =
-        target.own().context("only a cluster that was started here tells")?;
+    let (cluster, directory) = target.own().context("--explain cannot be used with --server")?;
     let hops = explain(cluster, directory, tally.committed).await?;
     for client in clients {
         client.close().await;
@@ -204,8 +203,8 @@ impl Report {
         let of = |hop: &Hop| [hop.all.p50_ms, hop.all.p99_ms, hop.slowest_ms].map(Some);
         let rows = [
             ("append", [Some(append.p50_ms), Some(append.p99_ms), None], "as its client sees it"),
-            ("  server", of(server), "from taking it in to its commit"),
-            ("    queue", of(queue), "until it leaves in a run"),
+            ("  server", of(server), "from receipt to commit"),
+            ("    queue", of(queue), "until it is sent in a batch"),
             ("    its disk", of(server_disk), "until it is synced there"),
             ("    replica", of(first_answer), "until the first one answers"),
             ("      its disk", of(replica_disk), "until it is synced there"),

@@ -1,8 +1,7 @@
-//! `waltz bench failover`: measures how long appends stand still when the server of their partition
-//! is lost.
+//! `waltz bench failover`: measures how long appends stall when their partition's server fails.
 //!
-//! It starts its own nodes, loses one after the other, and has one client append a record at a time
-//! to a partition that the lost node served. It reports the longest time between two answers.
+//! It starts a cluster and fails one node after another, while a client appends one record at a time to a partition
+//! that the node served. It reports the longest gap between two responses.
 
 mod appender;
 
@@ -34,7 +33,7 @@ const ASIDE: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Args)]
 pub struct FailoverBench {
-    /// The ways to lose a server
+    /// How the server fails
     #[arg(
         long,
         value_name = "KIND,...",
@@ -43,7 +42,7 @@ pub struct FailoverBench {
     )]
     losses: Vec<Loss>,
 
-    /// How often to lose a server in each way
+    /// Failovers to measure for each kind of failure
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     rounds: u32,
 
@@ -71,7 +70,7 @@ enum Loss {
     Kill,
     /// The node is asked to stop (SIGTERM)
     Stop,
-    /// The node is asked to stop and started at once; measures until everything is as before
+    /// The node is asked to stop and restarted at once; measures until the cluster has fully recovered
     Restart,
     /// The process is frozen (SIGSTOP)
     Hang,
@@ -88,7 +87,7 @@ impl Loss {
     }
 }
 
-/// What came of one way to lose a server.
+/// The results for one kind of failure.
 #[derive(Debug, Serialize)]
 pub struct Report {
     bench: &'static str,
@@ -117,7 +116,7 @@ impl Report {
 
 pub(super) async fn run(args: FailoverBench) -> anyhow::Result<Exit> {
     let directory = working_directory(args.data.as_ref())
-        .context("could not make a directory for the cluster's data; choose with --data")?;
+        .context("could not create a directory for the cluster's data; choose with --data")?;
     let program = match args.program {
         Some(program) => program,
         None => std::env::current_exe().context("could not find this program")?,
@@ -138,7 +137,7 @@ pub(super) async fn run(args: FailoverBench) -> anyhow::Result<Exit> {
                 // Nodes are more patient with one that has hung before.
                 cluster.stop(PATIENCE).await?;
                 let directory = directory.path().join(format!("hang-{round}"));
-                tokio::fs::create_dir(&directory).await.context("could not make a directory")?;
+                tokio::fs::create_dir(&directory).await.context("could not create a directory")?;
                 cluster = LocalCluster::start(&ClusterPlan { directory, ..plan.clone() }).await?;
             }
             outcomes.push(lose(&mut cluster, victim, loss).await?);
@@ -211,7 +210,7 @@ async fn wait_until_at_rest(cluster: &LocalCluster, node: usize) -> anyhow::Resu
         }
         anyhow::ensure!(
             Instant::now() < deadline,
-            "the cluster was not whole again {} s after a node was lost",
+            "the cluster had not recovered {} s after a node was lost",
             PATIENCE.as_secs()
         );
         sleep(Duration::from_millis(50)).await;

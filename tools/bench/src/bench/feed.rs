@@ -1,4 +1,4 @@
-//! `waltz bench feed`
+//! `waltz bench feed`: measures how fast clients read a stored log from its beginning.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

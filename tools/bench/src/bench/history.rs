@@ -1,4 +1,4 @@
-//! `waltz bench history`
+//! `waltz bench history`: measures reading one entity's events, and appending based on them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

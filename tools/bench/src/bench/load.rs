@@ -1,5 +1,5 @@
-//! Calls under way: always a fixed number of them, or at most so many while they begin at a rate. No task is
-//! made for any of them.
+//! The load generator. Keeps a fixed number of calls in flight (closed loop), or starts calls at a fixed rate up to
+//! that limit (open loop). It spawns no task per call.
 
 mod call;
 pub(super) mod pace;
@@ -23,7 +23,7 @@ use crate::measure::latency::Latencies;
 pub(super) struct Load {
     /// The records' data.
     pub(super) payloads: Payloads,
-    /// Appends under way, in all.
+    /// Appends in flight, in all.
     pub(super) in_flight: u32,
     /// Clients.
     pub(super) connections: u32,

@@ -1,4 +1,4 @@
-//! `waltz bench`: measures speed and cost, and how fast the disk alone would be.
+//! `waltz bench`: the subcommands and their shared flags.
 
 mod append;
 mod archive;
@@ -31,13 +31,13 @@ pub enum BenchCommand {
     Check(check::CheckBench),
     /// Measure reading a stored log from its beginning
     Feed(feed::FeedBench),
-    /// Measure reading one entity's events, and deciding about it
+    /// Measure reading one entity's events, and appending based on them
     History(history::HistoryBench),
-    /// Measure one log's appends and histories beside heavy searches in another log
+    /// Measure how heavy searches in one log slow down appends and reads in another
     Isolation(isolation::IsolationBench),
     /// Measure reading a history that is much larger than a node's disk, from the archive
     Archive(archive::ArchiveBench),
-    /// Measure how long a lost server holds up appends
+    /// Measure how long appends stall when a server fails
     Failover(failover::FailoverBench),
     /// Measure how long a node takes to open its journal
     Restart(restart::RestartBench),
@@ -60,14 +60,14 @@ pub fn run(command: BenchCommand) -> Running {
     }
 }
 
-/// What benchmarks of a cluster are told.
+/// Flags shared by the cluster benchmarks.
 #[derive(Debug, Clone, Args)]
 pub struct BenchArgs {
     /// Bytes of data in each record
     #[arg(long, value_name = "BYTES", default_value_t = 100)]
     payload: usize,
 
-    /// Appends under way at once, over all connections
+    /// Appends in flight, over all connections
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     in_flight: u32,
 

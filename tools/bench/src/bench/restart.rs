@@ -32,7 +32,7 @@ pub struct RestartBench {
     #[arg(long, value_name = "BYTES,...", value_delimiter = ',', default_value = "1024,100")]
     payload: Vec<usize>,
 
-    /// Records that a replica gets at once
+    /// Records in each batch that a replica receives
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=4096))]
     run: u32,
 

@@ -1,4 +1,4 @@
-//! The cluster that is measured: one of our own, or one that is already there.
+//! The cluster that a benchmark measures: either started locally, or an existing one (`--server`).
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -71,8 +71,9 @@ impl Target {
     ) -> anyhow::Result<Self> {
         let (log, credentials) = (args.log.clone(), args.credentials.clone());
         let target = if args.server.is_empty() {
-            let directory = working_directory(args.data.as_ref())
-                .context("could not make a directory for the cluster's data; choose with --data")?;
+            let directory = working_directory(args.data.as_ref()).context(
+                "could not create a directory for the cluster's data; choose with --data",
+            )?;
             let program = program.map_or_else(std::env::current_exe, Ok);
             let program = program.context("could not find this program")?;
             let shards = format!("--shards={}", args.shards);
@@ -133,7 +134,7 @@ impl Target {
             }
         };
         if tokio::time::timeout(PATIENCE, waiting).await.is_err() {
-            tracing::warn!("the nodes are busy without work; the figures include what they do");
+            tracing::warn!("the nodes are busy without load; the results include that work");
         }
     }
 

@@ -1,7 +1,7 @@
-//! `waltz bench append --archive` and `--against`: two clusters take short turns under the same load.
+//! `waltz bench append --archive` and `--against`: compares two clusters by alternating short turns of the same load.
 //!
-//! The speed of a shared machine drifts by more than most changes are worth, and short turns share that drift out. A
-//! cluster stands still between its turns, so work that it puts off slows down no other cluster than itself.
+//! A shared machine's speed drifts by more than most changes affect it, and short turns spread that drift over both
+//! sides. Each cluster is paused between its turns, so its deferred work cannot slow down the other.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -118,7 +118,8 @@ pub(super) async fn run(
 ) -> anyhow::Result<Exit> {
     let store =
         archive.then(|| working_directory(store.as_ref().or(args.data.as_ref()))).transpose();
-    let store = store.context("could not make a directory for the archive; choose with --store")?;
+    let store =
+        store.context("could not create a directory for the archive; choose with --store")?;
     let settings = store.as_ref().map(|store| archive::settings(store.path(), KEEP));
     let first = Target::start_of(args, against, |_| Vec::new()).await?;
     let second = Target::start_with(args, |_| settings.unwrap_or_default()).await?;

@@ -1,5 +1,5 @@
-//! A client of the load in a process of its own, which may be killed. It submits until a line on its standard input
-//! tells it to stop, and reads on until that input ends.
+//! A client process of the self-checking load, which may be killed. It submits until it gets a line on standard input,
+//! and continues to read the log until standard input closes.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -31,11 +31,11 @@ pub struct ClientArgs {
     #[command(flatten)]
     server: ServerArgs,
 
-    /// Where it keeps what it knows
+    /// Directory for the client's state
     #[arg(long)]
     pub directory: PathBuf,
 
-    /// Its number
+    /// The client's number
     #[arg(long)]
     pub client: u32,
 
@@ -43,16 +43,16 @@ pub struct ClientArgs {
     #[arg(long)]
     life: u32,
 
-    /// Submissions under way in each partition
+    /// Submissions in flight in each partition
     #[arg(long, default_value_t = 200)]
     workers: u32,
 
-    /// How long each of them waits before the next one
+    /// Pause between a worker's submissions
     #[arg(long, default_value = "0s", value_parser = parse_duration)]
     pause: Duration,
 }
 
-/// How far a client is; a line of JSON each.
+/// A client's progress, printed as one line of JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Progress {
     /// Commits it was told of in this life.
@@ -101,7 +101,7 @@ pub async fn run(
         pauses: Pauses::new(partitions),
         is_over: AtomicBool::new(false),
         pause: args.pause,
-        diary: Mutex::new(diary.context("could not make a file for what is committed")?),
+        diary: Mutex::new(diary.context("could not create the file of outcomes")?),
     });
     let ended = stop_with_stdin(work.clone());
     let first = u64::from(args.client) << 56 | u64::from(args.life) << 32;
@@ -128,7 +128,7 @@ pub async fn run(
     }
     output.json(&Progress { stopped: true, ..work.progress() })?;
     output.flush()?;
-    // The others may still have submissions under way. Whoever held the other end may be gone.
+    // The others may still have submissions in flight. Whoever held the other end may be gone.
     let _ = ended.await;
     let client = work.load.client.clone();
     client.flush().await.context("could not read to the end of the log")?;

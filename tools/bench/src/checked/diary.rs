@@ -1,4 +1,4 @@
-//! What a client was told, in a file that survives a kill.
+//! Records the outcomes reported to a client, in a file that survives a kill.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -73,7 +73,7 @@ fn entry_of(entry: &[u8; ENTRY_BYTES]) -> (Name, Told) {
     let mut next = || words.next().expect("there are four words");
     let (name, partition, id) = (Name { lane: next(), turn: next() }, next(), next());
     let told = match id {
-        NOWHERE => Told::Failed("its client was told so".to_owned()),
+        NOWHERE => Told::Failed("reported to its client as failed".to_owned()),
         _ => Told::Committed((PartitionId(partition as u32), TransactionId(id))),
     };
     (name, told)

@@ -1,4 +1,4 @@
-//! The ledger of a checked load: what clients were told, held against what the log has.
+//! Compares the outcomes reported to the clients of the self-checking load with the contents of the log.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,7 +13,7 @@ use super::step::{Name, Step};
 /// A transaction's place.
 pub(super) type Place = (PartitionId, TransactionId);
 
-/// What a client was told of a transaction in the end.
+/// The outcome of a transaction, as reported to its client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Told {
     /// It is there.
@@ -47,7 +47,7 @@ struct State {
     findings: Findings,
 }
 
-/// What a check came to.
+/// The result of a check.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Findings {
     /// Acknowledged, and found where they are to be.
@@ -66,7 +66,7 @@ pub struct Findings {
     pub untrue: Vec<String>,
 }
 
-/// Clients and readers share it.
+/// Matches reported outcomes with the log's transactions. Clients and readers share it.
 #[derive(Debug)]
 pub struct Ledger {
     run: u32,
@@ -132,7 +132,7 @@ impl Ledger {
         let (mut state, (partition, id)) = (self.state(), place);
         let expected = state.read.insert(partition, id.next()).unwrap_or(id);
         if id != expected {
-            let gap = format!("{partition} has {id} where {expected} is to be");
+            let gap = format!("{partition} has {id} where {expected} was expected");
             state.findings.unsound.push(gap);
         }
         let Some(Step { counter, value, name }) = step else {
@@ -148,7 +148,8 @@ impl Ledger {
         }
         let turn = state.turns.insert((partition, name.lane), name.turn);
         if turn.is_some_and(|turn| turn >= name.turn) {
-            let twice = format!("{partition}/{id} is {name:?}, which is there twice or too late");
+            let twice =
+                format!("{partition}/{id} is {name:?}, which is duplicated or out of order");
             state.findings.unsound.push(twice);
         }
         state.meet(name, Half::Found(place));
@@ -160,7 +161,7 @@ impl Ledger {
         for half in halves.into_values() {
             match half {
                 Half::Acknowledged((partition, id)) => {
-                    findings.untrue.push(format!("{partition}/{id} was acknowledged, and is lost"));
+                    findings.untrue.push(format!("{partition}/{id} was acknowledged, but is lost"));
                 }
                 Half::Found(_) => findings.unacknowledged += 1,
                 Half::Failed => {}
@@ -238,18 +239,18 @@ mod tests {
     fn every_broken_promise_is_found() {
         type Break = fn(&Ledger);
         let breaks: [(&str, Break); 7] = [
-            ("was acknowledged, and is lost", |ledger| acknowledge(ledger, 9, 9)),
+            ("was acknowledged, but is lost", |ledger| acknowledge(ledger, 9, 9)),
             ("Found", |ledger| acknowledge(ledger, 1, 2)),
             ("Failed", |ledger| {
                 ledger.told(Name { lane: 1, turn: 1 }, Told::Failed("it got lost".to_owned()));
             }),
             ("a conflict was missed", |ledger| ledger.found(place(3), Some(step(2, 9)))),
-            ("there twice", |ledger| {
+            ("duplicated", |ledger| {
                 acknowledge(ledger, 2, 2);
                 ledger.found(place(3), Some(step(4, 2)));
             }),
-            ("too late", |ledger| ledger.found(place(3), Some(step(4, 0)))),
-            ("where 3 is to be", |ledger| ledger.found(place(4), None)),
+            ("out of order", |ledger| ledger.found(place(3), Some(step(4, 0)))),
+            ("where 3 was expected", |ledger| ledger.found(place(4), None)),
         ];
         for (text, break_it) in breaks {
             let ledger = counted(3);

@@ -1,15 +1,15 @@
-//! A load that is checked: what was acknowledged is in the log once, and no conflict was missed.
+//! A self-checking load, which detects lost or duplicated transactions and missed conflicts.
 //!
 //! ```text
 //!   lanes ── steps of counters ──▶ log ──▶ Counters, as a client applies them
 //!     └── what they were told ──▶ Ledger ◀── what the log has
 //! ```
 //!
-//! Each transaction takes one of a few counters one further, and changes the counter's lock. Where the log keeps its
-//! promises, every acknowledged transaction is there once, under the id that was acknowledged, and each counter goes
-//! up by one from transaction to transaction. The [`Ledger`] says what is not so.
+//! Each transaction increments one of a few counters and writes that counter's lock. Every acknowledged transaction
+//! must be in the log once, at the acknowledged id, and each counter must rise in steps of one. The [`Ledger`] reports
+//! violations.
 //!
-//! `waltz bench check`, `waltz demo smoke` and the tests of the program use it, with databases and without.
+//! `waltz bench check`, `waltz demo smoke` and the end-to-end tests use it, with and without databases.
 
 pub mod client;
 mod diary;
@@ -48,7 +48,7 @@ pub trait Counters: Clone + Send + Sync + 'static {
     }
 }
 
-/// What is submitted, and how often that had to be computed.
+/// The shared state of a load: its counters, and how often transactions were computed.
 #[derive(Debug)]
 pub struct Load<C> {
     pub client: Client,

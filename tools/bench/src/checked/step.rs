@@ -1,4 +1,4 @@
-//! The transactions of the load.
+//! The transactions of the self-checking load, each of which increments a counter.
 
 use bytes::Bytes;
 

@@ -1,8 +1,7 @@
-//! A cluster of real processes on this machine: for the demo, the benchmarks and the tests.
+//! Runs a cluster of local processes for the demo, the benchmarks and the tests.
 //!
-//! Every node is this very program, started as `serve` with a data directory of its own. A node
-//! that is killed comes back on the port that the system gave it at first. Nodes end when the
-//! process that started them ends, however that happens: each watches its standard input.
+//! Each node is a `waltz serve` process with its own data directory. A killed node restarts on its original port. Nodes
+//! watch their standard input, so they stop whenever the parent process does.
 
 mod node;
 
@@ -14,7 +13,7 @@ pub use node::NodeProcess;
 use rustix::process::Signal;
 use thiserror::Error;
 
-/// What to start.
+/// The configuration of a local cluster.
 ///
 /// ```no_run
 /// use waltz_bench::cluster::ClusterPlan;
@@ -91,7 +90,7 @@ impl ClusterPlan {
     }
 }
 
-/// Why a cluster is not as it should be.
+/// An error from starting or controlling a local cluster.
 #[derive(Debug, Error)]
 pub enum ClusterError {
     /// A process could not be started, watched or ended.

@@ -1,4 +1,4 @@
-//! The process of one node.
+//! Starts, kills and restarts the process of one local node.
 
 use std::ffi::OsStr;
 use std::fmt::Display;
@@ -152,7 +152,7 @@ impl NodeProcess {
         let mut stdout = BufReader::new(stdout);
         let read = stdout.read_line(&mut line);
         let reason = match tokio::time::timeout(PATIENCE, read).await {
-            Err(_) => format!("it said nothing for {} s", PATIENCE.as_secs()),
+            Err(_) => format!("it printed nothing for {} s", PATIENCE.as_secs()),
             Ok(Err(error)) => error.to_string(),
             Ok(Ok(0)) => "it ended".into(),
             Ok(Ok(_)) => match serde_json::from_str::<Ready>(&line) {

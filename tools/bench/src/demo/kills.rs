@@ -100,7 +100,7 @@ impl Kills {
 
 /// The node that coordinates the cluster: it says so itself, and nobody else is waited for.
 async fn coordinator(client: &Client) -> anyhow::Result<Option<NodeId>> {
-    let view = client.cluster().await.context("no node told who is there")?;
+    let view = client.cluster().await.context("could not list the cluster's nodes")?;
     let mut asked = JoinSet::new();
     for node in view.nodes.into_iter().filter(|node| node.live) {
         let client = client.clone();

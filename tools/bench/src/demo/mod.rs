@@ -32,7 +32,7 @@ pub enum DemoCommand {
     Bank(BankArgs),
     /// Commit a million transactions while every part is restarted, and compare all checksums
     Smoke(smoke::SmokeArgs),
-    /// What the smoke test starts
+    /// Run a client process of the smoke test
     #[command(hide = true)]
     SmokeClient(ClientArgs),
 }
@@ -73,11 +73,11 @@ pub struct BankArgs {
     #[arg(long, value_name = "N", default_value_t = 400, value_parser = clap::value_parser!(u64).range(2..))]
     accounts: u64,
 
-    /// Operations under way at once in each service
+    /// Operations in flight in each service
     #[arg(long, value_name = "N", default_value_t = 32, value_parser = clap::value_parser!(u32).range(1..=1024))]
     in_flight: u32,
 
-    /// Where the cluster's record is kept
+    /// Where to store the cluster metadata
     #[arg(long, value_enum, value_name = "KIND", default_value_t = Coordinator::Embedded)]
     coordinator: Coordinator,
 
@@ -112,7 +112,7 @@ async fn run_bank(args: BankArgs) -> anyhow::Result<Exit> {
         );
     }
     let directory = working_directory(args.data.as_ref())
-        .context("could not make a directory for the demo's data; choose with --data")?;
+        .context("could not create a directory for the demo's data; choose with --data")?;
     let outcome = carry_out(&args, ledger.as_ref(), &directory).await;
     if !matches!(outcome, Ok(Exit::Success)) {
         keep(directory);

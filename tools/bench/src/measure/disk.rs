@@ -1,4 +1,4 @@
-//! Measures the file system's own speed, the least cost of any durable append.
+//! Measures the latency of a write and sync on the file system, the lower bound for a durable append.
 
 use std::fs::OpenOptions;
 use std::io::{self, Seek, SeekFrom, Write};

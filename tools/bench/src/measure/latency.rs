@@ -30,7 +30,7 @@ impl Latencies {
     /// None yet.
     pub fn new() -> Self {
         let longest = LONGEST.as_nanos() as u64;
-        let histogram = Histogram::new_with_bounds(1, longest, 3).expect("the bounds are sound");
+        let histogram = Histogram::new_with_bounds(1, longest, 3).expect("the bounds are valid");
         Self { histogram }
     }
 

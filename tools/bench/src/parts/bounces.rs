@@ -1,4 +1,4 @@
-//! Takes parts away and brings them back.
+//! Takes the processes of a test down and brings them back, in a seeded random order.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::Parts;
 const SHORTEST_ABSENCE: Duration = Duration::from_millis(20);
 const LONGEST_ABSENCE: Duration = Duration::from_millis(1500);
 
-/// Takes parts away and brings them back, at random from a seed.
+/// Takes processes down and brings them back, in a seeded random order.
 #[derive(Debug)]
 pub struct Bounces {
     random: Random,

@@ -1,4 +1,4 @@
-//! The process of a client, which is started once more after each end.
+//! Runs a client process of the self-checking load, and restarts it after it has stopped.
 
 use std::fmt;
 use std::fs::File;
@@ -47,7 +47,7 @@ impl fmt::Debug for ClientProcess {
 }
 
 impl ClientProcess {
-    /// One that does not run yet.
+    /// One that is not running yet.
     pub(super) fn new(
         program: ClientProgram,
         directory: &Path,
@@ -136,7 +136,7 @@ impl ClientProcess {
 
     pub(super) async fn tell_to_stop(&mut self) -> anyhow::Result<()> {
         let stdin = self.running.as_mut().and_then(|(child, _)| child.stdin.as_mut());
-        let stdin = stdin.with_context(|| format!("client {} does not run", self.number))?;
+        let stdin = stdin.with_context(|| format!("client {} is not running", self.number))?;
         let written = stdin.write_all(b"stop\n").await;
         written.with_context(|| format!("could not tell client {} to stop", self.number))
     }
@@ -149,7 +149,7 @@ impl ClientProcess {
         let Some((mut child, hearing)) = self.running.take() else { return Ok(()) };
         let ended = timeout(PATIENCE, child.wait()).await;
         let status = ended
-            .with_context(|| self.failure(format_args!("does not end, at {:?}", self.total())))??;
+            .with_context(|| self.failure(format_args!("did not stop, at {:?}", self.total())))??;
         if !status.success() {
             bail!(self.failure(format_args!("failed, {status}")));
         }

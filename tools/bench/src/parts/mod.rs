@@ -1,5 +1,5 @@
-//! Everything that takes part in a checked load over real processes, each of which can be taken away and brought
-//! back: nodes, clients, and a server of another kind.
+//! The processes ("parts") of a self-checking load, each of which can be stopped and restarted: nodes, clients, and an
+//! external coordinator or database.
 
 mod bounces;
 mod client;
@@ -24,10 +24,10 @@ const CLIENTS: u32 = 2;
 /// How often it is looked whether all clients have stopped.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// A server that is no node.
+/// An external server: a coordinator or a database.
 #[derive(Debug)]
 pub enum Outside {
-    /// It keeps the cluster's record.
+    /// Stores the cluster metadata.
     Coordinator(CoordinatorServer),
     /// Clients apply the log to it.
     Database(Server),
@@ -137,14 +137,14 @@ impl Parts {
             }
             anyhow::Ok(())
         };
-        timeout(PATIENCE, stopping).await.context("a client goes on submitting")??;
+        timeout(PATIENCE, stopping).await.context("a client did not stop submitting")??;
         for client in &mut self.clients {
             client.ask_to_end();
         }
         for client in &mut self.clients {
             client.ended().await?;
             if !client.total().finished {
-                bail!("client {} did not come to its end", client.number);
+                bail!("client {} did not finish", client.number);
             }
         }
         Ok(())

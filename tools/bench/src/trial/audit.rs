@@ -1,4 +1,4 @@
-//! Audits a trial after the work: collects what everyone ended up with, and checks it.
+//! Collects the final state of a bank run's databases and replicas, and checks it.
 
 use std::collections::BTreeMap;
 

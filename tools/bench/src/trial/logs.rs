@@ -1,5 +1,5 @@
-//! Reads the log that a stopped node has on its disk, from journal entries alone. None of the code
-//! that decides in a running node takes part, so it can't hide its mistakes.
+//! Reads a stopped node's logs directly from its journal entries. It bypasses the node's own logic, so that a bug there
+//! cannot hide itself.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
@@ -18,7 +18,7 @@ use waltz_runtime_tokio::FileDisk;
 use super::contents::Contents;
 use crate::checked::Prefix;
 
-/// A replica's log in short.
+/// A summary of a replica's log, for comparing replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Digest {
     /// How far it was read.
@@ -63,7 +63,7 @@ pub(super) fn digests(
     Ok(digests)
 }
 
-/// Where the records of one log are; each piece reaches up to the next one's first id.
+/// The locations of one log's records. Each extent ends where the next one starts.
 #[derive(Debug, Default)]
 struct Log {
     pieces: Vec<Extent>,

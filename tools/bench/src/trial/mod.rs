@@ -1,4 +1,4 @@
-//! A bank at work over a cluster of real processes, and the verdict on everything it left behind.
+//! Runs the bank workload on a cluster of real processes and audits the result (a "trial").
 //!
 //! ```text
 //!   operations ─▶ service 1..n ─▶ cluster (child processes) ─▶ every service, and one more client
@@ -6,7 +6,7 @@
 //!                                                                 audit ◀── all of it
 //! ```
 //!
-//! The caller does its worst to the cluster meanwhile.
+//! The caller injects faults meanwhile.
 
 mod audit;
 mod contents;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The longest operation after each of several moments: one that was under way then, or that began before
+/// The longest operation after each of several moments: one that was in flight then, or that began before
 /// the next moment. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct Pauses(Arc<Mutex<Vec<(Instant, Duration)>>>);

@@ -1,4 +1,4 @@
-//! Checks the replicas at the end of a run: all are there, and all are alike.
+//! Checks at the end of a run that all replicas have caught up and are identical.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The report at the end of a trial.
+//! The final report of a bank run: throughput, kills and check results.
 
 use std::time::Duration;
 

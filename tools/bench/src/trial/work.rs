@@ -1,4 +1,4 @@
-//! The bank's services at work.
+//! Connects the bank's services and submits their operations.
 
 use std::collections::VecDeque;
 use std::io::IsTerminal;
@@ -20,7 +20,7 @@ use crate::measure::latency::Latencies;
 /// What every account opens with, for transfers.
 const OPENING_CENTS: i64 = 100_000;
 
-/// What is to be done, and by whom.
+/// The operations of a bank run, and the services that submit them.
 #[derive(Debug)]
 pub struct Plan<'a> {
     /// The ledger to play, if not transfers.
@@ -60,12 +60,12 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Who does the work, and how fast.
+/// The number, concurrency and rate of the bank's services.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Crew {
     /// Service instances that share one database.
     pub services: u32,
-    /// Operations under way at once, in each of them.
+    /// Operations in flight, in each of them.
     pub in_flight: u32,
     /// The work is spread over at least so long.
     pub lasting: Duration,
@@ -156,7 +156,7 @@ impl Bank {
     pub async fn settle(&self) -> anyhow::Result<()> {
         for service in self.services.iter().chain([&self.consumer]) {
             let settled = service.client().flush().await;
-            settled.context("a service did not come to the end of the log")?;
+            settled.context("a service did not reach the end of the log")?;
         }
         Ok(())
     }
@@ -203,7 +203,7 @@ async fn listen(
                 }
             }
             Err(_) => {
-                bail!("nothing ended for {} s; the cluster stands still", PATIENCE.as_secs());
+                bail!("no operation completed for {} s; the cluster stalled", PATIENCE.as_secs());
             }
         }
     }

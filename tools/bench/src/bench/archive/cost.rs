@@ -37,10 +37,10 @@ const HOURS_PER_MONTH: f64 = 730.0;
 
 #[derive(Debug, Args)]
 pub(super) struct CostArgs {
-    /// Count the requests of a trickle into this many partitions; 0 leaves that out
+    /// Count object store requests under a light load on this many partitions; 0 skips this step
     #[arg(long, value_name = "N", default_value_t = 1000)]
     trickle: u32,
-    /// The archive.lag during the trickle, which takes 13 times as long
+    /// The archive.lag for --trickle; that step runs for 13 times this duration
     #[arg(long, value_name = "TIME", default_value = "4s", value_parser = parse_duration)]
     trickle_lag: Duration,
 }

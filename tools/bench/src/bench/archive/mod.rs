@@ -1,6 +1,7 @@
-//! `waltz bench archive`: one node with a small journal takes a long history of JSON. A new client reads all of it
-//! back from the archive, and then single old records. A second node may restore it. `cost.rs` counts the requests of a
-//! trickle.
+//! `waltz bench archive`: measures writing and reading a log that is much larger than the node's journal.
+//!
+//! One node archives a long log of JSON records. A new client reads all of it back, and then single old records.
+//! Optionally a second node restores it. `cost.rs` counts object store requests under a light load.
 
 mod cost;
 
@@ -31,7 +32,7 @@ use crate::working_directory;
 
 const PARTITION: PartitionId = PartitionId(0);
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Appends of so many bytes are under way.
+/// The number of bytes in flight.
 const IN_FLIGHT_BYTES: usize = 2 << 20;
 /// Appends wait for the archive after each such part of what the node keeps.
 const STEPS: u64 = 8;
@@ -44,7 +45,7 @@ pub struct ArchiveBench {
     #[arg(long, value_name = "SIZE", default_value = "4G", value_parser = parse_bytes)]
     history: u64,
 
-    /// What the node's journal may take
+    /// Size limit for the log in the node's journal
     #[arg(long, value_name = "SIZE", default_value = "900M", value_parser = parse_bytes)]
     keep: u64,
 
@@ -56,7 +57,7 @@ pub struct ArchiveBench {
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 
-    /// Where the archive is made, and removed in the end [default: the current directory]
+    /// Where to create the temporary archive [default: the current directory]
     #[arg(long, value_name = "DIR")]
     store: Option<PathBuf>,
 
@@ -94,9 +95,9 @@ pub(super) fn settings(directory: &Path, keep: u64) -> Vec<String> {
 
 pub(super) async fn run(args: ArchiveBench) -> anyhow::Result<Exit> {
     let data = working_directory(args.data.as_ref())
-        .context("could not make a directory for the node's data; choose with --data")?;
+        .context("could not create a directory for the node's data; choose with --data")?;
     let store = working_directory(args.store.as_ref())
-        .context("could not make a directory for the archive; choose with --store")?;
+        .context("could not create a directory for the archive; choose with --store")?;
     let program = std::env::current_exe().context("could not find this program")?;
     let plan = ClusterPlan {
         nodes: 1,
@@ -232,7 +233,8 @@ impl GeneratedLog {
             let (id, began) = (random.bits() % self.records.div_ceil(2), Instant::now());
             let options = FeedOptions::new().credit_bytes(1);
             let mut feed = client.feed_with(PARTITION, Mark::before(TransactionId(id)), options);
-            let transaction = feed.next().await.context("a feed has ended at once")??;
+            let transaction =
+                feed.next().await.context("the feed ended without a transaction")??;
             latencies.record(began.elapsed());
             ensure!(
                 transaction.loaded_bytes() == Some(&self.payloads.of(id)),
@@ -252,7 +254,7 @@ pub(super) async fn archived(client: &Client) -> anyhow::Result<u64> {
 async fn until_archived(client: &Client, records: u64) -> anyhow::Result<()> {
     let deadline = Instant::now() + PATIENCE;
     while archived(client).await? < records {
-        ensure!(Instant::now() < deadline, "the archive has not got {records} records in time");
+        ensure!(Instant::now() < deadline, "the archive did not receive {records} records in time");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     Ok(())

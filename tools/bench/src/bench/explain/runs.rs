@@ -1,7 +1,7 @@
-//! The ways of runs through the nodes, found in what these have recorded.
+//! Extracts from flight recordings how long each run (batch of records) spent in each stage.
 //!
-//! Each figure is a time within one node, so no two clocks are compared. A run is known by its first record, which
-//! has waited longest.
+//! Each duration is measured within one node, so clocks are never compared. A run is identified by its first record,
+//! which has waited longest.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -10,7 +10,7 @@ use waltz_client::{AppendRequest, Client, PartitionId};
 
 use super::{ASIDE, PATIENCE};
 
-/// The client at work.
+/// A client that appends in the background.
 #[derive(Debug)]
 pub struct Appender {
     running: JoinHandle<Outcome>,
@@ -19,7 +19,7 @@ pub struct Appender {
     answered: watch::Receiver<Instant>,
 }
 
-/// What it saw.
+/// The appender's measurements.
 #[derive(Debug, Clone, Copy)]
 pub struct Outcome {
     /// The longest time between two answers.

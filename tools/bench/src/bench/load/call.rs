@@ -10,7 +10,7 @@ use waltz_client::{
     PartitionLocalLock, Submission, SubmitError, TransactionBuilder, TransactionContext,
 };
 
-/// A call under way.
+/// A call in flight.
 pub(super) enum Call {
     Append(Append),
     Submission(Submission),

@@ -1,4 +1,4 @@
-//! The pace of a load: its calls begin at a rate, whatever becomes of those before.
+//! Schedules calls at a fixed rate, whether or not earlier calls have completed.
 
 use std::num::NonZeroU32;
 use std::time::{Duration, Instant};

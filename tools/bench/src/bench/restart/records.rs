@@ -1,4 +1,4 @@
-//! The records of the journal that is opened: runs that are all alike.
+//! Generates the uniform batches of records that fill the journal for `waltz bench restart`.
 
 use anyhow::{Context, ensure};
 use bytes::{Bytes, BytesMut};

@@ -1,4 +1,5 @@
-//! A storage node without a network: the machine that keeps replicas, and its journal on files.
+//! Writes and reopens the journal for `waltz bench restart`, using the storage state machine on real files without a
+//! network.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -214,7 +215,7 @@ impl Writer {
                 Effect::ReplayFrom { segment } => self.journal.replay_from(segment),
                 Effect::Release { below } => {
                     for released in self.journal.release(below)? {
-                        released.remove(&mut self.disk).context("could not give space back")?;
+                        released.remove(&mut self.disk).context("could not reclaim disk space")?;
                     }
                     self.reader.release(below);
                 }

@@ -1,5 +1,4 @@
-//! What a client of the smoke test has read, in a file: the counters, a mark of each partition, and the checksum up
-//! to that mark.
+//! A smoke test client's applied state, stored in a file: the counters, and each partition's mark and checksum.
 
 use std::collections::BTreeMap;
 use std::fs::File;

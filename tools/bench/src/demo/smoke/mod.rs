@@ -1,4 +1,4 @@
-//! `waltz demo smoke`: runs a great many transactions, while every part of the cluster is bounced.
+//! `waltz demo smoke`: commits many transactions while every process of the cluster is restarted ("bounced").
 //!
 //! ```text
 //!   client 1 ─┐      ┌─ server 1..3 ─┐      ┌─ storage 1..3
@@ -55,7 +55,7 @@ pub struct SmokeArgs {
     #[arg(long, value_name = "N", default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..=256))]
     partitions: u32,
 
-    /// Where the cluster's record is kept; embedded: on a node of its own
+    /// Where to store the cluster metadata; embedded uses a dedicated node
     #[arg(long, value_enum, value_name = "KIND", default_value_t = Coordinator::Embedded)]
     coordinator: Coordinator,
 
@@ -74,7 +74,7 @@ pub struct SmokeArgs {
 /// When it can't be carried out; what must hold and does not is in the report.
 pub(super) async fn run(args: SmokeArgs) -> anyhow::Result<Exit> {
     let directory = working_directory(args.data.as_ref())
-        .context("could not make a directory for the test's data; choose with --data")?;
+        .context("could not create a directory for the test's data; choose with --data")?;
     let seed = args.seed.unwrap_or_else(|| TokioRuntime::current().random());
     let coordinator = args.coordinator.start().await?;
     let program = std::env::current_exe().context("could not find this program")?;

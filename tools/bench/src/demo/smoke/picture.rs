@@ -1,4 +1,4 @@
-//! A live status line: it shows who is up, and how far everybody is.
+//! The smoke test's live status line: which processes are up, and the progress so far.
 
 use std::fmt::Write as _;
 use std::io::IsTerminal;
@@ -76,7 +76,7 @@ fn describe(parts: &Parts, bounces: &Bounces, committed: u64) -> String {
     let bounced: u64 = bounces.counts().iter().sum();
     let _ = write!(
         line,
-        "| committed {committed} told {written} read {} retries {retries} | bounced {bounced}",
+        "| committed {committed} acked {written} read {} retries {retries} | bounced {bounced}",
         sum(read)
     );
     line

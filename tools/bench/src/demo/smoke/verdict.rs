@@ -1,5 +1,4 @@
-//! The verdict of the smoke test: everybody has the same log, and nothing that was promised is
-//! missing.
+//! The smoke test's final checks: all replicas and clients have the same log, with every acknowledged transaction.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -68,15 +67,14 @@ impl Verdict {
         let marks = logs.iter().map(|(partition, log)| (*partition, mark(log))).collect();
         let (digests, unlike) = compare_logs(&parts.cluster, &sets, &marks);
         let mut told = 0;
-        let endings =
-            read_all(&parts.directory).context("could not read what clients were told")?;
+        let endings = read_all(&parts.directory).context("could not read the clients' outcomes")?;
         for (name, end) in endings {
             told += u64::from(matches!(end, Told::Committed(_)));
             ledger.told(name, end);
         }
         let Findings { mut unsound, untrue, foreign, .. } = ledger.close();
         if foreign > 0 {
-            unsound.push(format!("{foreign} transactions are there that nobody submitted"));
+            unsound.push(format!("{foreign} transactions in the log were never submitted"));
         }
         let transactions = logs.values().map(|log| log.transactions).sum();
         let few = format!("{transactions} transactions of {wanted}");
@@ -128,7 +126,7 @@ impl Verdict {
     fn print_tables(&self, output: &mut Output) -> std::io::Result<()> {
         let Self { transactions, told, retries, failed, seed, .. } = self;
         output.line(format_args!(
-            "{transactions} transactions in {:.1} s, {:.0}/s (seed {seed}); clients were told of \
+            "{transactions} transactions in {:.1} s, {:.0}/s (seed {seed}); acknowledged \
              {told}, retried {retries}, failed {failed}",
             self.seconds, self.transactions_per_second
         ))?;
