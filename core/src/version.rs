@@ -5,11 +5,11 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// A version of the wire protocol. [`Message::since`](crate::wire::Message::since) says which messages
-/// each of them has.
+/// A version of the wire protocol. [`Message::since`](crate::wire::Message::since) returns the version that introduced
+/// a message.
 ///
-/// Every connection agrees on one, so that two releases work side by side. A cluster is upgraded node by
-/// node, each held back at first (`NodeConfig::newest`), so that the former release can still come back.
+/// Each connection negotiates a version, so that different releases work together. In a rolling upgrade, each node is
+/// first held at the old version (`NodeConfig::newest`), so that a rollback stays possible.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version(pub u16);
 
@@ -17,46 +17,45 @@ pub struct Version(pub u16);
 impl Version {
     /// Sessions, appends, feeds and the coordinator.
     pub const FIRST: Self = Self(1);
-    /// Also changed replica sets, trims and repairs.
+    /// Adds replica set changes, trims and repairs.
     pub const UPKEEP: Self = Self(2);
-    /// Also what operates a cluster of many machines.
+    /// Adds admin operations for clusters of many machines.
     pub const OPERATIONS: Self = Self(3);
-    /// Also what says that disks have no room.
+    /// Adds reports of full disks.
     pub const SPACE: Self = Self(4);
 }
 
 impl Version {
-    /// What the first release speaks.
+    /// The protocol version of 0.1.0 (01b2313).
     pub const RELEASED: Self = Self(5);
-    /// The name that the first release has for it.
+    /// The name of [`Self::RELEASED`] in 0.1.0 (01b2313).
     pub const LONG: Self = Self::RELEASED;
-    /// Also which log a mark is of, when records were committed, and records of every length.
+    /// Adds log identities for marks, commit timestamps, and records of every length.
     pub const HISTORY: Self = Self(6);
-    /// Also who keeps the cluster's record and coordinates: any node may.
+    /// Adds the metadata quorum, in which any node can become the coordinator.
     pub const COUNCIL: Self = Self(7);
-    /// Also named logs.
+    /// Adds named logs.
     pub const LOGS: Self = Self(8);
-    /// Also records with labels.
+    /// Adds records with labels.
     pub const LABELS: Self = Self(9);
-    /// Also records in bundles.
+    /// Adds records in bundles.
     pub const BUNDLES: Self = Self(10);
-    /// Also the identities of logs that were recovered by force, and of archives, and the terms on which
-    /// logs are kept.
+    /// Adds retention holds, and identities for archives and for logs that were recovered by force.
     pub const IDENTITIES: Self = Self(11);
-    /// Also which release a node runs, and who keeps the cluster's record, for operators; and trims of
-    /// replicas that have not joined.
+    /// Adds the query for a node's release and the voters, and trims of replicas that have not joined.
     pub const STANDING: Self = Self(12);
-    /// Also searches by locks and events, records with conditions, a node's last hour, and copies of archives.
+    /// Adds searches by locks and events, append conditions, a node's trend of the last hour, and restores from
+    /// archives.
     pub const QUERIES: Self = Self(13);
-    /// Also retention holds that belong to the nodes, apart from the consumers of applications; staging logs, sealed
+    /// Adds retention holds that belong to the nodes, apart from the consumers of applications; staging logs, sealed
     /// clusters, and archives with batches.
     pub const HOLDS: Self = Self(14);
     /// The oldest version this program speaks.
     pub const OLDEST: Self = Self::RELEASED;
-    /// The newest.
+    /// The newest version this program speaks.
     pub const NEWEST: Self = Self::HOLDS;
 
-    /// Whether this program speaks it.
+    /// Whether this program supports the version.
     pub fn is_spoken(self) -> bool {
         (Self::OLDEST..=Self::NEWEST).contains(&self)
     }

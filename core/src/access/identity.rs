@@ -1,4 +1,4 @@
-//! The identity that a certificate proves.
+//! A peer's identity for access control: the names in its verified TLS certificate.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! The logs that a rule of access is about.
+//! Log name patterns, such as `payments.*`, which select the logs that an access rule or a rate limit applies to.
 
 use std::fmt;
 use std::str::FromStr;
@@ -18,10 +18,10 @@ use thiserror::Error;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPattern(String);
 
-/// A text is no such pattern.
+/// The text is not a valid log pattern.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error(
-    "{0:?} names no logs: write a log's name, how several begin, such as payments.*, or * for all"
+    "{0:?} is not a log pattern: use a log name, a prefix such as payments.*, or * for all logs"
 )]
 pub struct NotALogPattern(String);
 

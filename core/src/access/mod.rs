@@ -1,12 +1,11 @@
-//! Access control: who is at the other end of a connection, and what they may do.
+//! Authentication and role-based authorization of clients and nodes.
 //!
-//! A peer is known by the names in its certificate, which the runtime has verified, or by a token.
-//! Rules give roles to names, to tokens, and perhaps to everyone. Without any rule everyone may do
-//! everything; with one, nobody may do what no rule allows. Readers and writers may be such of some logs
-//! only.
+//! A peer is identified by the names in its TLS certificate, which the runtime has verified, or by a token. Rules grant
+//! roles to names, to tokens or to everyone. Without rules, everything is allowed; once there is a rule, access is
+//! denied by default. The reader and writer roles can be limited to some logs.
 //!
-//! A node checks each message once, where it comes in. If the sender lacks the role for a request,
-//! only that request is refused: a reader that tries to append still reads.
+//! A node checks each message once, on receipt. If the sender lacks the role for a request, only that request is
+//! refused: a reader that tries to append can still read.
 
 mod identity;
 mod logs;

@@ -1,9 +1,8 @@
-//! Limits rates, with token buckets that are told the time.
+//! Token buckets for rate limiting. The caller supplies the current time.
 //!
-//! A bucket holds the tokens of one second, and fills at the same rate. A sender that finds a token
-//! in it may go on, and pays in full afterwards. So a frame longer than the whole bucket passes,
-//! too, and the next one waits until the debt is paid. Between two starts, then, no more passes
-//! than the rate times (the time between them and one second), without the frame that starts last.
+//! A bucket holds one second's worth of tokens. A sender may proceed if at least one token is left, and is then charged
+//! in full, which can put the bucket into debt. So a frame larger than the bucket still passes, and the next frame
+//! waits until the debt is repaid. In `t` seconds at most `rate * (t + 1)` tokens pass, not counting the last frame.
 
 use std::num::NonZeroU64;
 
@@ -67,7 +66,7 @@ impl TokenBucket {
     }
 }
 
-/// How fast a connection may bring something; what is none is not bounded.
+/// The rate limits of a connection's inbound traffic. `None` means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Rates {
     /// Bytes of frames a second.
@@ -76,7 +75,7 @@ pub struct Rates {
     pub frames_per_second: Option<NonZeroU64>,
 }
 
-/// What a connection may bring now, by its rates.
+/// The rate limiter of one connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Meter {
     bytes: Option<TokenBucket>,

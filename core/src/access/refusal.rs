@@ -5,26 +5,28 @@ use thiserror::Error;
 
 use super::Role;
 
-/// Why somebody may not do something.
+/// Why access was denied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum AccessRefusal {
-    /// No rule is about it.
+    /// No access rule matches the peer.
     #[error(
-        "this node gives no role to whoever asks; present a certificate with a name that has one, or a token"
+        "this node gives no role to this client; present a token, or a certificate whose name \
+         has a role"
     )]
     Unknown,
-    /// No rule is about its token.
+    /// No access rule matches the peer's token.
     #[error("this node gives no role to this token; ask its operator for another")]
     Token,
-    /// Its role is not enough.
-    #[error("this takes the role {needed}; ask the node's operator for it")]
+    /// The peer lacks the required role.
+    #[error("this requires the role {needed}; ask the node's operator for it")]
     Role {
-        /// What it takes.
+        /// The required role.
         needed: Role,
     },
-    /// It says that it is a node, and its certificate does not.
+    /// The peer connected as a node, but its certificate does not have the node role.
     #[error(
-        "only who has a certificate with the role node may speak as a node; name it in the access rules"
+        "connecting as a node requires a certificate with the role node; add its name to the \
+         access rules"
     )]
     NotANode,
 }

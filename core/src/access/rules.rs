@@ -1,4 +1,4 @@
-//! The rules of access: they give roles to names and tokens.
+//! Access rules, which grant roles to certificate names and tokens, and the rights that result for a peer.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,21 +8,21 @@ use thiserror::Error;
 
 use super::{Identity, LogPattern, TokenHash};
 
-/// What somebody may do. Of the first three each includes those before.
+/// A set of permissions. `Admin` includes `Writer`, which includes `Reader`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Role {
-    /// Reads the log, and asks how the cluster is.
+    /// May read logs and query the cluster's status.
     Reader,
-    /// Appends to it, and registers consumers.
+    /// May also append and register consumers.
     Writer,
-    /// Operates the cluster.
+    /// May also send all admin requests.
     Admin,
-    /// Is a node of the cluster: asks replicas and the coordinator. It includes no other.
+    /// May send requests to replicas and the coordinator, as a node of the cluster. Includes no other role.
     Node,
 }
 
 impl Role {
-    /// All of them.
+    /// All roles.
     pub const ALL: [Self; 4] = [Self::Reader, Self::Writer, Self::Admin, Self::Node];
 }
 
@@ -42,12 +42,13 @@ impl FromStr for Role {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let named = Self::ALL.into_iter().find(|role| role.to_string().eq_ignore_ascii_case(text));
-        named
-            .ok_or_else(|| format!("{text:?} is no role; there are reader, writer, admin and node"))
+        named.ok_or_else(|| {
+            format!("{text:?} is not a role; the roles are reader, writer, admin and node")
+        })
     }
 }
 
-/// Whom a rule is about.
+/// The principal to which a rule grants a role.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Bearer {
     /// Whose certificate has this name.
@@ -200,9 +201,11 @@ impl Rule {
     }
 }
 
-/// A role can't be had in some logs only.
+/// The role applies to the whole cluster and can't be limited to some logs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("the role {0} is for the whole cluster; in some logs only, there are reader and writer")]
+#[error(
+    "the role {0} is for the whole cluster; only reader and writer can be limited to some logs"
+)]
 pub struct NotByLog(Role);
 
 /// What one peer may do; by default nothing.

@@ -1,4 +1,4 @@
-//! Tokens of clients. Nodes know them by their hashes only.
+//! SHA-256 hashes of client tokens, with constant-time comparison. Nodes store only the hashes.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,7 +19,7 @@ use thiserror::Error;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenHash([u8; 32]);
 
-/// A text is no token's hash.
+/// The text is not a valid token hash.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("write a token's hash as the 64 hexadecimal digits of its SHA-256")]
 pub struct NotATokenHash;

@@ -1,16 +1,15 @@
-//! The controller: it creates the partitions and assigns them to servers. It runs in the agent of
-//! the coordinator's node, or in that of the elected node.
+//! The controller, which creates partitions and assigns them to servers. It runs in the agent of the node that hosts
+//! the coordinator or, with an external coordinator, of an elected node.
 //!
-//! It decides from the mirror alone and in phases: the cluster's figures, then the partitions, then
-//! the assignments. Its proposals are written by compare-and-set, so it keeps no state that matters
-//! and may start over at any time.
+//! It plans from the cached metadata alone, in phases: the cluster's partition count and replication factor, then the
+//! partitions, then the assignments. It writes by compare-and-set and has no essential state, so it can restart at any
+//! time.
 //!
-//! A partition whose server is gone gets another one at once: the server's lease has run out, and
-//! that was grace enough. Moving partitions between live servers waits until the set of servers has
-//! been the same for a while, so that a node that comes and goes does not move them twice.
+//! A partition whose server's lease has expired is reassigned immediately. Partitions move between live servers only
+//! after the set of servers has been stable for a while, so that a flapping node does not move them twice.
 //!
-//! Replicas on missing disks are replaced by rules of their own (`healing.rs`), partitions that were made with
-//! too few get more (`growth.rs`), and those of one process are evened out among its shards (`leveling.rs`).
+//! The controller also replaces replicas on missing disks (`placement/healing.rs`), adds replicas to partitions that
+//! were created with too few (`placement/growth.rs`), and balances the shards of a process (`placement/leveling.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -46,7 +45,7 @@ pub const USUAL_REPLICAS: u32 = 3;
 /// than they wait until they dial a node again.
 const HOLD_OFF: Duration = Duration::from_millis(250);
 
-/// Whether a node's agent controls.
+/// When a node's agent runs the controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Control {
     /// It does while its node [coordinates](super::Agent::host).
@@ -71,7 +70,7 @@ pub struct ControllerConfig {
     further: usize,
 }
 
-/// No such cluster can be.
+/// The partition count or replication factor is out of range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum ControllerConfigError {
     /// Too many partitions, or none.
@@ -182,9 +181,8 @@ impl Controller {
         [self.settles_at, self.holds_off_until, freed_at, healing].into_iter().flatten().min()
     }
 
-    /// Plans what to write now, given that nothing it proposed before is under way. Replicas are
-    /// replaced on other nodes when their disk has been missing for `heal_after`; without that,
-    /// none is replaced.
+    /// Plans what to write now, given that nothing it proposed before is in flight. Replicas are replaced on other
+    /// nodes when their disk has been missing for `heal_after`; without that, none is replaced.
     pub(super) fn plan(
         &mut self,
         cx: &mut Context<'_>,
@@ -295,9 +293,9 @@ impl Controller {
         if let Some((node, _)) = directory.facts.storages.iter().find(|(_, record)| record.used) {
             if !std::mem::replace(&mut self.reported, true) {
                 let text = format!(
-                    "the disk of {node} belongs to a cluster that this coordinator does not know: it lost \
-                     what it knew. No other is made; give this node its journal back, or have an \
-                     operator restore the cluster"
+                    "the disk of {node} belongs to a cluster that this coordinator does not \
+                     know: the cluster metadata was lost. No new cluster is created; put this \
+                     node's journal back, or restore the cluster"
                 );
                 cx.report(Level::Error, None, text);
             }
@@ -323,7 +321,8 @@ impl Controller {
         let is_other = has_others || cluster.partitions < configured.partitions;
         if is_other && !std::mem::replace(&mut self.reported, true) {
             let text = format!(
-                "configured are {} partitions of {} replicas; the cluster was bootstrapped with {} of {}, which stand",
+                "ignoring the configured {} partitions of {} replicas: the cluster was \
+                 bootstrapped with {} of {}",
                 configured.partitions, configured.replicas, cluster.partitions, cluster.replicas,
             );
             cx.report(Level::Warning, None, text);
@@ -360,7 +359,9 @@ fn grow(cx: &mut Context<'_>, directory: &Directory, processes: &Processes) -> O
         Step::End(partition) => Some(Write::Delete(Name::Growth(partition))),
         Step::Grow(partition, wanted) => {
             let nodes = listed(wanted.nodes());
-            let text = format!("there are nodes for more replicas: it gets them on {nodes}");
+            let text = format!(
+                "enough nodes are available for more replicas: placing the partition on {nodes}"
+            );
             cx.report(Level::Info, Some(partition), text);
             Some(Write::Set(healing::target(partition, wanted)))
         }

@@ -1,18 +1,18 @@
-//! The cluster's record: who is in the cluster and who serves what, as a typed schema over the
-//! coordinator's keys. `schema.rs` declares them all.
+//! Cluster management: which nodes and logs exist, where replicas are stored, and which node serves each partition.
+//! This cluster metadata is stored in the coordinator, a key-value store with leases and watches.
 //!
-//! Every node has an [`Agent`]: it registers the node, keeps its lease alive, mirrors the keys in a
-//! [`Directory`] and numbers the node's sessions. One of them also controls: it creates the partitions and
-//! assigns them by [`assign`]. Where a node coordinates, its own agent controls. With a coordinator
-//! outside of the cluster, the nodes elect the controller, and its key lives by the lease of its
-//! node.
+//! - `metadata/`: the schema of the keys, each node's cached copy ([`Directory`]), and changes to one key ([`Edit`]).
+//! - `agent/`: the [`Agent`] of each node, which registers the node, renews its lease, updates the cache, chooses
+//!   session epochs, and retries edits until they are written.
+//! - `controller.rs`: creates partitions and assigns them to servers. It runs in one agent: that of the node that hosts
+//!   the coordinator or, with etcd or ZooKeeper, that of the node that holds the leased controller key.
+//! - `placement/`: the policies that choose servers ([`assign`]), disks for replicas, and voters.
+//! - `admin/`: admin requests, their validation, and their translation into edits.
+//! - `retention/`: the consumers and retention holds that block trimming.
 //!
-//! A change that operators or servers want recorded is an [`Edit`]: any agent takes it, and tries
-//! until it is written. The recorded replica sets are hints: the set that counts is in the log.
-//!
-//! All of it is written by compare-and-set, so two controllers at once, or a request of a former
-//! life that arrives late, can't do harm. While the coordinator is away the directory stays as it
-//! was: stale, and used. No safety rests on any of it.
+//! Every write is a compare-and-set, so two concurrent controllers, or a delayed request from before a restart, do no
+//! harm. While the coordinator is unavailable, nodes continue with their stale cache. The safety of replication does
+//! not depend on the metadata: its replica sets are hints, and the authoritative set is in the partition's log.
 
 mod admin;
 mod agent;

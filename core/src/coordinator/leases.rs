@@ -1,4 +1,4 @@
-//! The leases by which the coordinator tells who is alive, as far as it can know.
+//! Tracks the expiry of leases, which the embedded coordinator uses to decide which nodes are alive.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

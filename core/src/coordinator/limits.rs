@@ -1,5 +1,5 @@
-//! The coordinator's limits: its whole state must fit one snapshot message, and that one frame's
-//! payload.
+//! The coordinator's limits on keys, values, watches and leases. Its whole state must fit one snapshot message, which
+//! must fit one frame.
 
 use crate::coordinator::{CoordinatorRefusal, Key, ToCoordinator};
 

@@ -1,4 +1,5 @@
-//! The coordinator's machine: decides requests, has changes recorded, tells watchers.
+//! The state machine of the embedded coordinator. It executes requests, emits changes for its caller to persist, and
+//! holds back replies and watch events until those changes are durable.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -22,8 +23,8 @@ type Replies = Vec<(Caller, FromCoordinator)>;
 /// For how many answers there is always room; what a burst took beside is given back.
 const KEPT_ANSWERS: usize = 256;
 
-/// The coordinator that one node hosts. Whoever has it keeps its [changes](Self::take_changes) and says
-/// what [is recorded](Self::on_recorded).
+/// The embedded coordinator's state machine. The caller persists its [changes](Self::take_changes) and reports when
+/// they [are durable](Self::on_recorded).
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Coordinator {
     /// The last change decided.

@@ -97,12 +97,12 @@ pub enum CoordinatorRefusal {
     /// The key or prefix.
     #[error("the key is longer than {limit} bytes")]
     KeyLength {
-        /// The longest there may be, in bytes.
+        /// The maximum length in bytes.
         limit: u32,
     },
     #[error("the value is longer than {limit} bytes")]
     ValueLength {
-        /// The longest there may be, in bytes.
+        /// The maximum length in bytes.
         limit: u32,
     },
     /// All keys and values together: they must fit one snapshot.

@@ -1,15 +1,15 @@
-//! The embedded coordinator: versioned values with compare-and-set, leases, watches.
+//! The embedded coordinator: a key-value store like etcd, with revisions, compare-and-set, leases and watches.
 //!
-//! Its state is a fold over the [`Change`]s in the log of the cluster's record, which the node that
-//! coordinates writes ([`council`](crate::metadata_quorum)). A request is decided at once
-//! against everything decided before it; its answer and the events for watchers leave only when all
-//! of that is durable. So nobody ever sees a value that a crash could take back.
+//! Its state is built by replaying the [`Change`]s in the metadata log, which the [metadata
+//! quorum](crate::metadata_quorum) replicates. A request is executed immediately against the newest state, but its
+//! reply and watch events are sent only when that state is durable. So no caller sees a value that a crash could undo.
 //!
-//! Leases are not recorded: only the keys tied to them are. The next node that coordinates does not
-//! know who is alive, so it gives every lease that its state names a full grace period. Only time or its
-//! holder ends a lease; a lost connection never does.
+//! Leases are not persisted, only the keys attached to them. A new coordinator does not know which nodes are alive, so
+//! it gives the lease of every such key a full grace period. A lease ends when it expires or is released, never because
+//! a connection broke.
 //!
-//! No safety rests on it: a wiped, forked or set-back coordinator costs liveness only.
+//! The safety of replication does not depend on the coordinator: wiping, forking or rolling it back affects only
+//! liveness.
 
 mod change;
 mod leases;

@@ -1,4 +1,4 @@
-//! Tests the coordinator alone; the test itself plays the journal that records its changes.
+//! Tests the coordinator in isolation. The tests stand in for the journal that persists its changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tells operators that no node coordinates the cluster.
+//! Logs when this node can't find a coordinator, for example because most voters are down, and when it finds one again.
 
 use std::time::Duration;
 
@@ -34,13 +34,14 @@ impl MetadataQuorum {
                 listed(self.search.known())
             ),
             Some(seats) => format!(
-                "nobody coordinates the cluster: its record is kept by {}, and a majority of them has to \
-                 be up; until then partitions are served as before, and nothing can be changed",
+                "the cluster has no coordinator: a majority of the metadata voters ({}) must \
+                 be running; until then partitions are served as before, but the cluster \
+                 metadata can't change",
                 listed(seats.replicas().nodes())
             ),
             None => format!(
-                "no node is found that knows the cluster, asked at {}: start one there, or name others with \
-                 --coordinator; until then this node serves nothing",
+                "found no node that knows the cluster at {}: start one there, or pass other \
+                 addresses with --coordinator; until then this node serves nothing",
                 listed(self.search.known())
             ),
         };
@@ -50,7 +51,7 @@ impl MetadataQuorum {
     /// Somebody coordinates.
     pub(super) fn end_absence(&mut self, cx: &mut Context<'_>) {
         if std::mem::take(&mut self.absence).is_told {
-            cx.report(Level::Info, None, "the cluster is coordinated again".to_owned());
+            cx.report(Level::Info, None, "the cluster has a coordinator again".to_owned());
         }
     }
 }

@@ -1,9 +1,8 @@
-//! The search for the node that coordinates.
+//! Leader discovery: finds the node that hosts the coordinator.
 //!
-//! A node asks the others one by one: first the one that it was pointed to, then the record's
-//! members, then its configured addresses. A node that does not answer soon is passed over, and has
-//! longer in the next round. A round is over when all of them were asked in vain. If nobody in it
-//! knew of a coordinator either, there may be none.
+//! A node asks one address at a time: first the one it was redirected to, then the voters, then its configured seeds.
+//! An address that times out is skipped, and the timeout grows in the next round. If no node in a whole round knows of
+//! a coordinator, the quorum may be leaderless.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,7 +31,7 @@ pub(super) struct Search {
     own: Address,
     /// Whom it was configured to ask.
     seeds: Vec<Address>,
-    /// Where the record's members listen.
+    /// Where the voters listen.
     members: Vec<Address>,
     /// Who is asked, or was found.
     target: Option<Address>,
@@ -81,7 +80,7 @@ impl Search {
         }
     }
 
-    /// Where the record's members listen now.
+    /// Where the voters listen now.
     pub(super) fn set_members<'a>(&mut self, addresses: impl Iterator<Item = &'a Address>) {
         self.members = addresses.cloned().collect();
     }

@@ -1,16 +1,16 @@
-//! The entries of the record's log, and the fold over them.
+//! The entry format of the metadata log, and the replay that rebuilds the coordinator's state from it.
 //!
 //! ```text
 //!  … changes │ part 0 │ part 1 │ … │ last part │ changes …
 //!              └────── a snapshot ───────────┘
 //! ```
 //!
-//! The log begins with a snapshot; everything before a later one is trimmed. The parts of a
-//! snapshot are appended together. One that was cut short by the end of its session counts for
-//! nothing. Another snapshot follows when the changes take more than 1 MiB and more than twice the state.
+//! The log starts with a snapshot, and everything before a later snapshot is trimmed. The parts of a snapshot are
+//! appended together; a snapshot left incomplete by the end of its session is ignored. A new snapshot is written when
+//! the changes exceed both 1 MiB and twice the size of the state.
 //!
-//! An entry is the data of a record without locks, with header 0 and client 0: a version byte, 1, and an
-//! `Entry` in postcard encoding.
+//! An entry is the data of a record without locks, with header 0 and client 0: a version byte, 1, and an `Entry` in
+//! postcard encoding.
 
 use std::collections::BTreeMap;
 

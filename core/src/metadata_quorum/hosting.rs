@@ -1,4 +1,5 @@
-//! A council whose node coordinates: it has requests decided, and keeps the decisions.
+//! The work of the metadata quorum's leader: it passes requests to the coordinator, persists the resulting changes,
+//! changes the set of voters, and creates the metadata log of a new cluster.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -19,7 +20,7 @@ use crate::text::lists::listed;
 use crate::time::Time;
 use crate::wire::{FromCoordinator, ToCoordinator, Version};
 
-/// How long a member may be away before another node takes its seat, where there is one.
+/// How long a voter may be down before another node, if available, replaces it.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A coordinator, and where its changes go.
@@ -29,7 +30,7 @@ pub(super) struct Hosting {
     ledger: Ledger,
     /// Members that are not live, and since when.
     absent: BTreeMap<NodeId, Time>,
-    /// When one of them was away for so long that another node should take its seat.
+    /// When the next absent voter is due to be replaced.
     reviews_at: Option<Time>,
     /// The members when it was last told who they are, or when this node began.
     told: Option<ReplicaSet>,
@@ -142,8 +143,7 @@ impl MetadataQuorum {
         }
     }
 
-    /// The cluster is another: the record's members should be, too, or listen elsewhere. Nobody waits for those
-    /// that were `removed`.
+    /// Updates the voters and their addresses after a change of the cluster. `removed` nodes are not waited for.
     pub fn arrange(
         &mut self,
         cx: &mut Context<'_>,
@@ -158,7 +158,7 @@ impl MetadataQuorum {
         };
         let located = seats.clone().located(|node| directory.address(node).cloned());
         let current = sequencer.set().replicas.clone();
-        // Operators stop a node once they read who keeps the record. So that is told when the record has it.
+        // Operators stop a node once they read this line, so it is logged only when the metadata has the new voters.
         let is_recorded =
             directory.council().is_some_and(|it| it.version == sequencer.set().version);
         let told = hosting.told.get_or_insert_with(|| current.clone()).clone();
@@ -182,14 +182,14 @@ impl MetadataQuorum {
             && is_recorded
         {
             let nodes: BTreeSet<_> = current.nodes().map(|node| node.0).collect();
-            let text = format!("nodes {} keep the cluster's record from now on", listed(nodes));
+            let text = format!("the metadata voters are now nodes {}", listed(nodes));
             cx.report(Level::Info, None, text);
             hosting.told = Some(current);
         }
     }
 
-    /// Coordinates where there is no cluster yet, or goes on with the record that a former version
-    /// kept in this node's journal.
+    /// Coordinates where there is no cluster yet, or goes on with the metadata that an older version kept in this
+    /// node's journal.
     pub(super) fn found(&mut self, cx: &mut Context<'_>, out: &mut MetadataQuorumOutputs) {
         let former = self.former();
         let is_held_back = self.config.newest < Version::COUNCIL;
@@ -206,9 +206,9 @@ impl MetadataQuorum {
         }
     }
 
-    /// Begins the record of a new cluster: a log, of which this node has the only replica at first.
-    /// What was decided before becomes the log's first snapshot. Where the record was lost with this node's
-    /// disk, the other nodes know the cluster by it: the new log goes by the same id.
+    /// Creates the metadata log of a new cluster, with this node as the only voter. The state so far becomes the first
+    /// snapshot. If the previous log was lost with this node's disk, its id is reused, because other nodes identify the
+    /// cluster by it.
     fn begin_record(&mut self, cx: &mut Context<'_>, out: &mut MetadataQuorumOutputs) {
         let (log, version) = match &self.lost {
             Some(lost) => (lost.log, lost.version.next()),
@@ -219,7 +219,7 @@ impl MetadataQuorum {
         let (sequencer, run_bytes) =
             (self.sequence(cx, log, set.clone()), self.config.sequencer.run_bytes);
         let Role::Hosting(hosting) = &mut self.role else {
-            unreachable!("who begins a record hosts the coordinator");
+            unreachable!("the node that creates the metadata log hosts the coordinator");
         };
         hosting.ledger = Ledger::Log(Box::new(RecordLog::new(sequencer, false, run_bytes)));
         let own = self.config.address.clone();
@@ -291,7 +291,7 @@ impl MetadataQuorum {
         out: &mut MetadataQuorumOutputs,
     ) {
         if self.is_hosting() {
-            let text = format!("coordinates the cluster no more: {reason}");
+            let text = format!("stopped coordinating the cluster: {reason}");
             cx.report(Level::Warning, None, text);
         }
         self.resign(out);
@@ -355,7 +355,7 @@ impl MetadataQuorum {
         }
     }
 
-    /// The log has all that this node's journal held of the record: that counts no more.
+    /// The log has all that this node's journal held of the metadata: that counts no more.
     fn seal_notes(&mut self, cx: &mut Context<'_>) {
         if let Some(former) = self.former().filter(|_| self.config.writes) {
             for key in former.entries.into_keys() {
@@ -365,7 +365,7 @@ impl MetadataQuorum {
         }
     }
 
-    /// The record's replica set is this one from now on.
+    /// The set of voters is this one from now on.
     pub(super) fn on_set_committed(
         &mut self,
         cx: &mut Context<'_>,
@@ -382,7 +382,7 @@ impl MetadataQuorum {
         self.publish(cx, seats, out);
     }
 
-    /// Has the record say who keeps it, and where.
+    /// Writes the voters and their addresses to the metadata.
     fn publish(&mut self, cx: &mut Context<'_>, seats: Voters, out: &mut MetadataQuorumOutputs) {
         let value = MetadataEntry::Council(seats.clone()).value();
         self.take_seats(cx, seats);

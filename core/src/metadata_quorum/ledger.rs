@@ -1,4 +1,5 @@
-//! The ledger, where a hosted coordinator keeps its changes.
+//! Persists the embedded coordinator's changes and snapshots in the replicated metadata log. A node held at an old
+//! protocol version uses its local journal instead, and nothing is persisted before a cluster exists.
 
 use std::collections::VecDeque;
 
@@ -24,7 +25,7 @@ const PART_BYTES: usize = 64 << 10;
 pub(super) enum Ledger {
     /// Nowhere: there is no cluster yet, and nodes say again what they have said of themselves.
     Memory,
-    /// This node's journal alone, as former versions have it: the node is held back to one of them.
+    /// This node's journal alone, as older versions have it: the node is held back to one of them.
     Journal {
         /// Changes that are on their way to the disk.
         awaited: VecDeque<(Ticket, Revision)>,
@@ -32,7 +33,7 @@ pub(super) enum Ledger {
     Log(Box<RecordLog>),
 }
 
-/// The record's log, as the node writes it that coordinates.
+/// The metadata log, as the coordinator's node writes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RecordLog {
     pub(super) sequencer: Sequencer,

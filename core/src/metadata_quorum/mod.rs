@@ -1,9 +1,8 @@
-//! The council: the nodes that keep the cluster's record, and the one among them that coordinates.
+//! The metadata quorum: replicates the cluster metadata and elects the coordinator, like Kafka's controller quorum.
 //!
-//! The record is a log like those of partitions (`PartitionId::RECORD`), with replicas on one,
-//! three or five nodes, its members. The node that has opened the highest session over them hosts
-//! the [`Coordinator`]: it folds the log, and appends what it decides. So nothing else has to be
-//! agreed on, and no node matters more than others.
+//! The metadata is a log (`PartitionId::RECORD`) with replicas on one, three or five nodes, the voters. It uses the
+//! same replication protocol as any partition, so there is no second consensus protocol and no special node. The node
+//! that has opened the highest session hosts the [`Coordinator`]: it replays the log and appends new changes.
 //!
 //! ```text
 //!               nobody coordinates           a quorum joins       the log is read
@@ -13,13 +12,11 @@
 //!     └────────────────────── the session is over ────────────┴───────────────────────┘
 //! ```
 //!
-//! Every node has one, whether it is a member or not, and uses it to find the coordinator. A member
-//! opens a session only when everyone it can reach knows of no coordinator. Two that do so at once
-//! cost a moment: the higher session goes on.
+//! Every node runs this state machine, voter or not, and uses it to find the coordinator. A voter opens a session only
+//! if no reachable node knows of a coordinator. If two voters do so at once, the higher session wins.
 //!
-//! Before there is a cluster, the node that was told to found one coordinates in memory. A node
-//! whose disk is empty may have been a member before: it founds nothing once another node tells it
-//! who keeps the record.
+//! Before a cluster exists, the node configured to bootstrap it runs the coordinator in memory. A node with an empty
+//! disk may have been a voter before, so it does not bootstrap once another node has told it of existing voters.
 
 mod absence;
 mod discovery;
@@ -66,12 +63,12 @@ use crate::wire::{FromCoordinator, Version};
 /// has usually opened one by then.
 const TURN: Duration = Duration::from_millis(100);
 
-/// The configuration of a node's council.
+/// The configuration of a node's metadata quorum.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetadataQuorumConfig {
     /// The node and its disk.
     pub member: Member,
-    /// Where it listens.
+    /// The node's address.
     pub address: Address,
     /// Whom to ask for the coordinator when nobody else is known.
     pub seeds: Vec<Address>,
@@ -87,7 +84,7 @@ pub struct MetadataQuorumConfig {
     pub planted: Planted,
 }
 
-/// An output of a council for its node, beside letters to replicas of the record.
+/// An output of the metadata quorum for its node, other than messages to replicas of the metadata log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MetadataQuorumOutput {
     /// Answer whoever took this node for the coordinator.
@@ -121,12 +118,12 @@ enum Role {
     Hosting(Box<Hosting>),
 }
 
-/// One node's part in keeping the cluster's record.
+/// A node's state machine for finding, electing and hosting the coordinator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetadataQuorum {
     config: MetadataQuorumConfig,
     role: Role,
-    /// Who keeps the record, as far as this node knows.
+    /// The voters, as far as this node knows.
     seats: Option<Voters>,
     search: Search,
     absence: Absence,
@@ -138,23 +135,23 @@ pub struct MetadataQuorum {
     survivors: Option<BTreeSet<NodeId>>,
     /// The highest epoch that a session is known to have.
     highest: Option<Epoch>,
-    /// The record that this node alone kept, and has lost with its disk: what it founds is the same cluster.
+    /// Set if this node was the only voter and lost its disk. The cluster that it creates then has the same identity.
     lost: Option<Voters>,
-    /// Where nodes listen that have said so. They may be members that the record does not name yet.
+    /// Where nodes listen that have said so. They may be members that the metadata does not name yet.
     addresses: BTreeMap<NodeId, Address>,
     /// Which nodes can be asked, and in which version.
     reachable: BTreeMap<NodeId, Version>,
-    /// What this node's journal keeps for itself: who keeps the record, its disk's stamps, and, where a former
-    /// version was the only coordinator, the record as it was then.
+    /// Node-local state in the journal: the voters, the disk generations, and any cluster metadata that an older
+    /// version stored there as the only coordinator.
     notes: Coordinator,
-    /// Which logs the record had when this node saw them last, as noted there.
+    /// The on-disk copy of the metadata, as stored in `notes`.
     recollection: Option<MetadataCopy>,
     /// Whether a node has answered this one's search for the coordinator since it started.
     is_answered: bool,
 }
 
 impl MetadataQuorum {
-    /// The council of a node whose journal holds these notes, and this replica of the record.
+    /// The metadata quorum of a node whose journal holds these notes, and this replica of the metadata.
     pub fn new(
         config: MetadataQuorumConfig,
         notes: Coordinator,
@@ -194,8 +191,8 @@ impl MetadataQuorum {
     pub fn start(&mut self, cx: &mut Context<'_>, out: &mut MetadataQuorumOutputs) {
         let founds = self.config.founds && self.seats.is_none();
         if founds && !self.config.writes {
-            let text = "nothing can be written to a suspect journal: this node can't coordinate \
-                        before it has a new one";
+            let text = "the journal is suspect and can't be written: this node can't be the coordinator \
+             until it has a new journal";
             cx.report(Level::Error, None, text.to_owned());
         }
         match founds && self.config.writes {
@@ -225,12 +222,12 @@ impl MetadataQuorum {
         }
     }
 
-    /// Who keeps the record, as far as this node knows.
+    /// The voters, as far as this node knows.
     pub fn seats(&self) -> Option<&Voters> {
         self.seats.as_ref()
     }
 
-    /// The nodes to keep connections to for the record's sake.
+    /// The nodes that the metadata quorum needs connections to.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         let members = self.seats.iter().flat_map(|seats| &seats.members);
         let sequencer = self.sequencer().into_iter().flat_map(Sequencer::nodes);
@@ -309,8 +306,7 @@ impl MetadataQuorum {
         self.take_step(cx, step, out);
     }
 
-    /// The record that this node follows says who keeps it. That record may be one that this node has
-    /// stopped to follow a moment ago, because others told it of later seats.
+    /// Handles the list of voters in the metadata. It may be outdated, if other nodes have just reported newer voters.
     pub fn on_recorded_seats(&mut self, cx: &mut Context<'_>, seats: &Voters) {
         let is_known = |own: &Voters| own == seats || own.follow(seats);
         if !self.is_hosting() && !self.seats.as_ref().is_some_and(is_known) {
@@ -344,7 +340,7 @@ impl MetadataQuorum {
         self.search.set_members(all.iter());
     }
 
-    /// Another node says who keeps the record, which this one may have missed or never known.
+    /// Another node says who the voters are, which this one may have missed or never known.
     pub fn on_told_seats(
         &mut self,
         cx: &mut Context<'_>,
@@ -371,19 +367,20 @@ impl MetadataQuorum {
         };
         self.take_seats(cx, news);
         if is_given_up && self.is_hosting() {
-            let text = "an operator has recovered the cluster's record by force without the nodes that this \
-                        one coordinates with: they follow the recovered record from now on. What they took \
-                        since then for partitions that were recovered as well is on their disks only";
+            let text = "an operator has recovered the cluster metadata by force without this node's \
+             metadata quorum, whose nodes now follow the recovered metadata. Transactions \
+             that they accepted in the meantime, in partitions that were also recovered, \
+             exist only on their disks";
             cx.report(Level::Error, None, text.to_owned());
             self.resign(out);
         }
         if is_founding {
-            let text = "this node's disk is empty, and others know it as a part of their cluster: it \
-                        founds no other one";
+            let text = "this node's disk is empty, but other nodes know it as a member of their cluster: \
+             it will not create a new cluster";
             cx.report(Level::Warning, None, text.to_owned());
             self.resign(out);
         }
-        // Whoever is asked now may coordinate: it need not keep the record itself.
+        // The node being asked may be the coordinator even if it is not a voter.
         if !self.search.is_asking() && self.search.found().is_none() {
             self.seek(cx, out);
         }
@@ -445,7 +442,10 @@ impl MetadataQuorum {
     pub fn assert_sound(&self) {
         self.coordinator().into_iter().for_each(Coordinator::assert_sound);
         self.sequencer().into_iter().for_each(Sequencer::assert_sound);
-        assert!(!self.is_hosting() || !self.is_seeking(), "who coordinates looks for nobody");
+        assert!(
+            !self.is_hosting() || !self.is_seeking(),
+            "the coordinator does not search for a coordinator"
+        );
     }
 
     /// Begins to look for whoever coordinates.
@@ -474,7 +474,7 @@ impl MetadataQuorum {
                     && self.stands_at.is_none()
                     && !self.awaits_seed()
                 {
-                    // Who would be alone in the council waits for nobody.
+                    // A sole voter does not wait.
                     let others = self.seats.iter().any(|seats| seats.members.len() > 1);
                     let pause = TURN * rank as u32 + cx.random.between(Duration::ZERO, TURN / 4);
                     let stands_at = if others { cx.now + pause } else { cx.now };
@@ -484,7 +484,7 @@ impl MetadataQuorum {
         }
     }
 
-    /// Keeps in mind who keeps the record, beyond this life of the node.
+    /// Keeps in mind who the voters are, beyond this life of the node.
     fn take_seats(&mut self, cx: &mut Context<'_>, seats: Voters) {
         if self.config.writes {
             let value = MetadataEntry::Council(seats.clone()).value();

@@ -1,13 +1,12 @@
-//! The notes that a node's journal keeps beside its replicas: who keeps the record, the disk's stamps, and which
-//! logs the record had.
+//! Node-local state in the journal: the list of voters, the disk generations, and the on-disk copy of the metadata.
 //!
-//! They are coordinator's changes in the journal, with the keys `council`, `stamps` and `recollection`. `council` has
-//! the addresses of the nodes that keep the record, so a node finds the cluster even if the address that it was
-//! started with is a lost node's.
+//! These are stored as coordinator changes under the keys `council`, `stamps` and `recollection`. The first includes
+//! the voters' addresses, so a node finds its cluster even if its configured seed node is gone.
 //!
-//! The first release kept the whole record in one node's journal. A newer program copies it into the record's log as
-//! the first snapshot, and deletes it here once that is committed. If it is interrupted, one of the two is whole, and
-//! the next start goes on with it. A node that is held back to an older version keeps the record here.
+//! Version 0.1.0 (01b2313) stored all cluster metadata in one node's journal. Newer versions copy it into the metadata
+//! log as the first snapshot, and delete the local entries once that is committed. After an interruption one of the two
+//! copies is complete, and the next start continues from it. A node held at an older protocol version leaves the
+//! metadata in its journal.
 
 use bytes::Bytes;
 
@@ -18,35 +17,35 @@ use crate::coordinator::{Coordinator, Snapshot};
 use crate::io::Context;
 use crate::journal::{self, EntryHead};
 
-/// Where a node's journal notes its disk's stamps.
+/// The journal key of the disk generations.
 const STAMPS: &str = "stamps";
-/// Where it notes which logs the record has.
+/// The journal key of the on-disk copy of the metadata.
 const RECOLLECTION: &str = "recollection";
 
-/// The stamps that a node's journal has noted. None if a later program wrote them.
+/// The disk generations that a node's journal has noted. None if a later program wrote them.
 pub fn noted_stamps(notes: &Coordinator) -> Option<Vec<DiskGeneration>> {
     notes.value(STAMPS).map_or(Some(Vec::new()), |entry| postcard::from_bytes(&entry.value).ok())
 }
 
-/// Which logs the record had when this node saw them last, as its journal has noted.
+/// Reads the on-disk copy of the metadata from the journal's state.
 pub(crate) fn noted_recollection(notes: &Coordinator) -> Option<MetadataCopy> {
     postcard::from_bytes(&notes.value(RECOLLECTION)?.value).ok()
 }
 
 impl MetadataQuorum {
-    /// Notes these stamps instead of others. They are durable when all is that the journal was given.
+    /// Replaces the stored disk generations. They are durable once all journal writes so far are.
     pub fn note_stamps(&mut self, cx: &mut Context<'_>, stamps: &[DiskGeneration]) {
         let value = encoding::encoded(stamps);
         self.notes.put(STAMPS.to_owned(), Some(value.into()));
         self.write_notes(cx);
     }
 
-    /// Which logs the record had when this node saw them last.
+    /// Returns the on-disk copy of the metadata.
     pub fn recollection(&self) -> Option<&MetadataCopy> {
         self.recollection.as_ref()
     }
 
-    /// Notes which logs the record has now.
+    /// Replaces the on-disk copy of the metadata.
     pub fn remember(&mut self, cx: &mut Context<'_>, recollection: MetadataCopy) {
         if self.config.writes {
             let value = encoding::encoded(&recollection);
@@ -65,7 +64,7 @@ impl MetadataQuorum {
         self.notes.on_recorded(self.notes.revision(), &mut Vec::new());
     }
 
-    /// The record as a former version has left it in this node's journal.
+    /// The metadata as an older version has left it in this node's journal.
     pub(super) fn former(&self) -> Option<Snapshot> {
         let mut snapshot = self.notes.snapshot();
         snapshot.entries.remove(&Name::Council.key());

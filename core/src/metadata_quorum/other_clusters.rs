@@ -1,12 +1,11 @@
-//! Meetings with nodes of another cluster.
+//! Detects nodes that belong to another cluster, and decides whether to ignore them or to stop.
 //!
-//! The cluster's record is a log of its own, and this log's id is the cluster's identity. Every node has
-//! it on its disk, tells it when it meets another one, and follows no other cluster's record. So a
-//! cluster goes on whatever answers at one of its nodes' addresses.
+//! The id of the metadata log identifies a cluster. Every node stores it, sends it to its peers, and rejects metadata
+//! with another id. So a cluster is unaffected if a node of another cluster appears at one of its addresses.
 //!
-//! A node that keeps its record alone stops where it was told to join the other cluster, or where that
-//! one counts it among its members: it was started with the wrong directory, or with an empty one that
-//! it made a new cluster in.
+//! A node that is its cluster's only voter stops if it was configured to join the other cluster, or if that cluster
+//! lists it as a voter. It was then started with the wrong data directory, or has bootstrapped a new cluster in an
+//! empty one.
 
 use super::{MetadataQuorum, MetadataQuorumOutput, MetadataQuorumOutputs};
 use crate::cluster::{MetadataEntry, Name, Voters};
@@ -15,14 +14,14 @@ use crate::id::SetVersion;
 use crate::io::address::Address;
 use crate::planted::PlantedBug;
 
-/// Who keeps a record, as the record itself says.
+/// Returns the voters in a snapshot of the metadata.
 pub fn seats_in(entries: &[(Key, Versioned)]) -> Option<Voters> {
     let key = Name::Council.key();
     let (_, versioned) = entries.iter().find(|(name, _)| *name == key)?;
     seats_of(versioned)
 }
 
-/// Who keeps a record, as this value of its key `council` says.
+/// Decodes the voters from a value of the key `council`.
 pub(super) fn seats_of(value: &Versioned) -> Option<Voters> {
     match MetadataEntry::decode(Name::Council, &value.value) {
         Ok(MetadataEntry::Council(seats)) => Some(seats),
@@ -31,7 +30,7 @@ pub(super) fn seats_of(value: &Versioned) -> Option<Voters> {
 }
 
 impl MetadataQuorum {
-    /// Whether a record is another cluster's than the one that this node's disk belongs to.
+    /// Whether these voters belong to a different cluster than this node's disk.
     pub fn is_strange(&self, seats: &Voters) -> bool {
         let knows_another = self.seats.as_ref().is_some_and(|own| own.log != seats.log);
         knows_another && !self.is_founding() && !self.config.planted.has(PlantedBug::JoinStrangers)
@@ -58,7 +57,7 @@ impl MetadataQuorum {
         out: &mut MetadataQuorumOutputs,
     ) {
         let Some(own) = &self.seats else { return };
-        assert_ne!(own.log, seats.log, "a stranger has another record");
+        assert_ne!(own.log, seats.log, "a node of another cluster has a different metadata log");
         let (member, ours, theirs) = (self.config.member, own.log, seats.log);
         let is_counted = seats.members.iter().any(|seat| {
             let listens_here = seat.address.as_ref().is_none_or(|at| *at == self.config.address);
@@ -66,21 +65,22 @@ impl MetadataQuorum {
         });
         let reason = match self.keeps_record_alone() {
             true if is_counted => format!(
-                "{} was a member of cluster {theirs}, which the node at {address} belongs to, and has made \
-                 a new cluster, {ours}, in an empty data directory: empty it again and start this node with \
-                 --coordinator {address}",
+                "{} was a member of cluster {theirs}, which the node at {address} belongs to, \
+                 and has created a new cluster, {ours}, in an empty data directory: empty it \
+                 again and start this node with --coordinator {address}",
                 member.node
             ),
             true if is_wanted => format!(
-                "the data directory belongs to cluster {ours}, and the node at {address}, which this one was \
-                 told to join, to cluster {theirs}: start this node with an empty data directory to join \
-                 that cluster, or without --coordinator to go on with its own"
+                "the data directory belongs to cluster {ours}, but the node at {address}, \
+                 which this node was told to join, belongs to cluster {theirs}: start this \
+                 node with an empty data directory to join that cluster, or without \
+                 --coordinator to continue with its own"
             ),
             _ => {
                 let text = format!(
-                    "the node at {address} belongs to another cluster of this name, {theirs}: this one \
-                     goes on without it; if that node is to be a part of it, start it with an empty data \
-                     directory and --coordinator {}",
+                    "the node at {address} belongs to another cluster of this name, {theirs}, \
+                     and is ignored; to add that node to this cluster, start it with an empty \
+                     data directory and --coordinator {}",
                     self.config.address
                 );
                 return out.push(MetadataQuorumOutput::Complain(text));
@@ -98,7 +98,7 @@ impl MetadataQuorum {
         joins_others && was_always_alone && self.keeps_record_alone() && !self.is_answered
     }
 
-    /// Whether the record is on this node's disk and on no other.
+    /// Whether the metadata is on this node's disk and on no other.
     fn keeps_record_alone(&self) -> bool {
         let member = self.config.member;
         self.seats.as_ref().is_some_and(|own| own.members.iter().all(|one| one.member == member))

@@ -1,5 +1,5 @@
-//! Recoveries of the record by force, when most of those who keep it are lost for good, and what becomes of those
-//! that were given up.
+//! Unsafe recovery of the cluster metadata after a majority of the voters is permanently lost. Also recognizes a set of
+//! voters that such a recovery has superseded.
 
 use std::collections::BTreeSet;
 
@@ -10,37 +10,37 @@ use crate::io::Context;
 use crate::sequencer::Sequencer;
 use crate::wire::OperatorRefusal;
 
-/// The refusal of a recovery of the record that nothing is wrong with.
+/// The refusal to recover metadata that still has a majority of its voters.
 pub fn needless() -> OperatorRefusal {
-    let reason = "a majority of the nodes that keep the cluster's record is left: it needs no recovery, and \
-                  goes on when they run";
+    let reason = "a majority of the metadata voters is left: the cluster metadata needs no recovery, and \
+     is available when they run";
     OperatorRefusal::Refused { reason: reason.to_owned() }
 }
 
-/// The refusal of a recovery of the record where the nodes do not keep it.
+/// The refusal to recover metadata that is stored in an external coordinator.
 pub fn kept_outside() -> OperatorRefusal {
-    let reason = "the nodes do not keep the cluster's record: bring the coordinator back that does, or restore \
-                  the record if that has lost everything";
+    let reason = "the cluster metadata is stored in an external coordinator: bring that coordinator back, \
+     or restore the metadata if it was lost";
     OperatorRefusal::Refused { reason: reason.to_owned() }
 }
 
 impl MetadataQuorum {
-    /// Whether the record was recovered by force since it was what this node knows.
+    /// Whether the metadata was recovered by force since it was what this node knows.
     pub(super) fn is_given_up(&self, seats: &Voters) -> bool {
         let is_behind =
             |own: &Voters| own.log == seats.log && own.version.fork() < seats.version.fork();
         self.seats.as_ref().is_some_and(is_behind)
     }
 
-    /// Whether this node knows that the record was recovered by force, and whoever says this does not.
+    /// Whether this node knows that the metadata was recovered by force, and whoever says this does not.
     pub fn knows_better(&self, seats: &Voters) -> bool {
         let is_ahead =
             |own: &Voters| own.log == seats.log && own.version.fork() > seats.version.fork();
         self.seats.as_ref().is_some_and(is_ahead)
     }
 
-    /// An operator has lost nodes for good: goes on with the record as the survivors have it. With
-    /// `lost`, only if every other member is among these or the survivors.
+    /// An operator has lost nodes for good: goes on with the metadata as the survivors have it. With `lost`, only if
+    /// every other member is among these or the survivors.
     ///
     /// # Errors
     /// When this node is no member that survived.
@@ -72,7 +72,7 @@ impl MetadataQuorum {
         Ok(())
     }
 
-    /// Whether this node coordinates, and a majority of those that keep the record is at hand.
+    /// Whether this node is the coordinator and reaches a majority of the voters.
     pub fn has_quorum(&self) -> bool {
         let Role::Hosting(hosting) = &self.role else { return false };
         hosting.sequencer().is_none_or(Sequencer::has_quorum)

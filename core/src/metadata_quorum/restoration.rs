@@ -1,9 +1,8 @@
-//! Restores the record of a cluster from what its nodes' disks keep.
+//! Rebuilds lost cluster metadata from the replicas that the nodes report.
 //!
-//! Nothing is restored on the word of a minority: for each partition a majority of the newest
-//! replica set has to have answered, on the disks that the set names, and all nodes that keep the
-//! partition have to name one creation. The restored record only says whom a new session asks
-//! first. As ever, the replicas decide which log counts.
+//! For each partition, a majority of the newest replica set must have answered with the disks that the set names, and
+//! all replicas must have the same creation id. The restored metadata only tells a new session which replicas to
+//! contact first. The replicas still determine the contents of the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +16,7 @@ use crate::text::lists;
 use crate::text::lists::number;
 use crate::wire::{NodeInspection, PartitionStatus, ReplicaInspection};
 
-/// A cluster that can be restored.
+/// The cluster metadata as reconstructed from the nodes' replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restoration {
     /// How many replicas new partitions get: as many as most partitions have. A cluster that is too small for
@@ -40,8 +39,8 @@ pub enum RestorationError {
     },
     /// Some node has not heard of the last deletion or restoration yet.
     #[error(
-        "node {knowing} knows a cluster, and node {other} knows none; try again, and if that stays so, \
-         see whether both reach the coordinator",
+        "node {knowing} knows a cluster, but node {other} knows none; try again, and if this \
+         persists, check that both reach the coordinator",
         knowing = knowing.0, other = other.0
     )]
     Disputed {
@@ -51,17 +50,17 @@ pub enum RestorationError {
         other: NodeId,
     },
     /// No disk keeps anything.
-    #[error("no node that answered keeps a replica; start the storage nodes first")]
+    #[error("no node that answered stores a replica; start the storage nodes first")]
     Nothing,
     /// Nobody keeps a partition that there must have been.
     #[error(
-        "no node that answered keeps partition {partition}; start the nodes that do", partition = number(*.0)
+        "no node that answered stores partition {partition}; start the nodes that do", partition = number(*.0)
     )]
     Missing(PartitionId),
     /// Replicas of two partitions that have one number.
     #[error(
-        "partition {partition}: nodes {one} and {other} keep different logs; \
-         stop the node that belongs to another cluster",
+        "partition {partition}: nodes {one} and {other} store different logs; stop the node \
+         that belongs to another cluster",
         partition = number(*partition), one = one.0, other = other.0
     )]
     Creations {
@@ -74,8 +73,8 @@ pub enum RestorationError {
     },
     /// Too few members of the newest set have answered.
     #[error(
-        "partition {partition}: of its replicas on nodes {members} only {answered} answered with \
-         sound disks; start the others first",
+        "partition {partition}: of its replicas on nodes {members} only {answered} answered \
+         with intact disks; start the others first",
         partition = number(*partition)
     )]
     NoMajority {
@@ -98,7 +97,7 @@ struct LocatedReplica<'a> {
     replica: &'a ReplicaInspection,
 }
 
-/// Puts the record of a deleted cluster together, without the logs that nodes remember as deleted.
+/// Puts the metadata of a deleted cluster together, without the logs that nodes remember as deleted.
 ///
 /// # Errors
 /// When there is nothing to restore, or too little is known.
@@ -150,11 +149,11 @@ pub fn restoration(
     Ok(Restoration { replicas, partitions })
 }
 
-/// The partitions that disks keep and the record lacks, or has with older replicas; and why others that it
-/// lacks can't be told.
+/// The partitions that disks keep and the metadata lacks, or has with older replicas; and why others that it lacks
+/// can't be told.
 ///
-/// `recorded` has the newest set of each partition that the record knows, and `served` how their servers see
-/// them: a set that is on its way may never be committed, and its server has it recorded when it is.
+/// `recorded` has the newest set of each partition that the metadata knows, and `served` how their servers see them: a
+/// set that is on its way may never be committed, and its server has it recorded when it is.
 pub fn lacking(
     inspections: &[NodeInspection],
     recollection: &MetadataCopy,

@@ -1,4 +1,5 @@
-//! A member's session over the record's log: the member opens it, reads the log, and coordinates then.
+//! How a voter becomes the coordinator: it opens a session on the metadata log, replays the log, and then handles the
+//! session's replication events.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use crate::sequencer::{Driver, Sequencer, SequencerOutput, SequencerOutputs};
 const READ_BYTES: u32 = 1 << 20;
 
 impl MetadataQuorum {
-    /// Opens a session over the record's members, or by force over those that an operator has left.
+    /// Opens a session over the voters, or by force over those that an operator has left.
     pub(super) fn stand(&mut self, cx: &mut Context<'_>, out: &mut MetadataQuorumOutputs) {
         let Some(seats) = &self.seats else { return };
         let (log, hint) = (seats.log, SetChange::initial(seats.version, seats.replicas()));
@@ -94,7 +95,7 @@ impl MetadataQuorum {
         let Role::Loading { fold, .. } = &mut self.role else { return };
         let taken = run.records().try_for_each(|record| fold.take(record.data()));
         match taken {
-            Err(error) => self.give_up(cx, &format!("it holds {error}"), out),
+            Err(error) => self.give_up(cx, &format!("the metadata log contains {error}"), out),
             Ok(()) if done => self.read_on(cx, Some(run.last()), next, out),
             Ok(()) => {}
         }
@@ -144,14 +145,14 @@ impl Driver for MetadataQuorum {
         match output {
             SequencerOutput::Reach { node } => out.push(MetadataQuorumOutput::Reach { node }),
             SequencerOutput::Notice(text) => {
-                cx.report(Level::Warning, None, format!("the cluster's record: {text}"));
+                cx.report(Level::Warning, None, format!("cluster metadata: {text}"));
             }
             SequencerOutput::Opened { .. } => self.on_opened(cx, next, out),
             SequencerOutput::Records { run, done, .. } => {
                 self.on_records(cx, &run, done, next, out)
             }
             SequencerOutput::ReadFailed { reason, .. } => {
-                self.give_up(cx, &format!("it can't be read: {reason}"), out);
+                self.give_up(cx, &format!("the metadata log can't be read: {reason}"), out);
             }
             SequencerOutput::Committed(run) => self.on_committed(cx, &run, next, out),
             SequencerOutput::SetCommitted(change) => self.on_set_committed(cx, &change, out),
@@ -163,7 +164,7 @@ impl Driver for MetadataQuorum {
                     self.stands_at = Some(cx.now + cx.random.between(TURN / 4, TURN));
                 }
             }
-            // Nobody outside follows the record's log.
+            // Nobody outside follows the metadata log.
             SequencerOutput::Forked(_)
             | SequencerOutput::Confirmed { .. }
             | SequencerOutput::Searched { .. }

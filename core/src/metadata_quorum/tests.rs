@@ -1,4 +1,4 @@
-//! Tests the council alone: the contents of its log, and whom it asks.
+//! Tests parts of the metadata quorum in isolation: the entries of its log, and leader discovery.
 
 use bytes::Bytes;
 

@@ -1,5 +1,5 @@
-//! Checks the requests of clients against their rights. What operators ask for, and what somebody may not
-//! ask for, leaves a line that begins with `audit:` and says who asked, and from where.
+//! Authorizes client requests and writes the audit log. Admin requests and denied requests produce a log line that
+//! starts with `audit:` and contains the client's identity and address.
 
 use bytes::Bytes;
 
@@ -35,7 +35,7 @@ impl Body {
                 && !self.is_routine(conn, request)
             {
                 let (who, wish) = (self.links.shown(conn), request.told(&self.names));
-                let text = format!("audit: {who} asks for {wish}");
+                let text = format!("audit: {who} asks to {wish}");
                 cx.report(Level::Info, request.partition(), text);
             }
             return Some(request);
@@ -47,10 +47,10 @@ impl Body {
         let mut replies = Vec::new();
         let asked = match &request {
             ClientRequest::Append { partition, .. } => {
-                format!("appending to partition {}", self.names.partition(*partition))
+                format!("append to partition {}", self.names.partition(*partition))
             }
             ClientRequest::Operate { request, .. } => request.told(&self.names),
-            _ => "what it asked for".to_owned(),
+            _ => "make this request".to_owned(),
         };
         match request {
             ClientRequest::Append { partition, mount, .. } if rights.is_client() => {
@@ -69,7 +69,8 @@ impl Body {
             self.with_links(|links, events| links.turn_away(cx, conn, refusal, events));
             return None;
         }
-        let text = format!("audit: refused {} {asked}: {refusal}", self.links.shown(conn));
+        let text =
+            format!("audit: refused {} permission to {asked}: {refusal}", self.links.shown(conn));
         cx.report(Level::Warning, None, text);
         for reply in replies {
             self.links.send(cx, conn, &reply);

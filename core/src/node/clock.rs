@@ -1,16 +1,14 @@
-//! The time in the world, by this node's own clock and by those of the nodes that it is connected
-//! to.
+//! Estimates wall-clock time from this node's clock and the clocks of connected nodes.
 //!
-//! People and batteries set clocks wrong. One that stands alone is not believed: the time is that
-//! of the clock in the middle, and of two that disagree the earlier one. A clock that shows a year
-//! before this program was written was never set, and counts for nothing.
+//! To tolerate a wrong clock, the estimate is the median, or the earlier of two clocks. A clock that shows a year
+//! before 2025 was never set and is ignored.
 //!
-//! A message makes a clock seem late by as long as it took. So another clock is only known to lie within a range, and
-//! counts as showing what is nearest to this node's own there. A round trip bounds the range when two nodes meet. Later
-//! the fastest of the last few messages does, so clocks that agree give times that differ by that one's delay at most.
-//! A restore to a moment relies on that.
+//! Network delay makes a remote clock appear late, so its time is known only within a range. The point of that range
+//! nearest to the local clock is used. The handshake's round trip bounds the range at first, and later the fastest of
+//! the last few messages does. So the estimates of nodes with synchronized clocks differ by at most that message's
+//! delay. Point-in-time restores rely on this.
 //!
-//! This time is stamped on records, and tells how old they are. No promise of the log rests on it.
+//! The estimate is used for the timestamps and ages of records. The log's guarantees do not depend on it.
 
 use std::collections::BTreeMap;
 

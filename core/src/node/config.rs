@@ -69,20 +69,20 @@ pub struct NodeConfig {
     pub lease: Duration,
     /// Partitions it should serve rather than others.
     pub preferred: BTreeSet<PartitionId>,
-    /// Where it stands, and how much it can keep.
+    /// The node's region, zone and disk capacity.
     pub locality: Locality,
     /// While this node controls: how long a disk may be missing until its replicas are made anew on other
     /// nodes. Without it, nothing is replaced but by command, not even on a node that is back with an
     /// empty disk.
     pub heal_after: Option<Duration>,
-    /// Whether the node writes the partitions that it serves to the archive. It trims nothing of a partition by
-    /// age, size or consumers before the archive is registered there, whatever the cluster's record says.
+    /// Whether the node writes the partitions that it serves to the archive. It trims nothing of a partition by age,
+    /// size or consumers before the archive is registered there, whatever the cluster metadata says.
     pub archives: bool,
     /// The bytes of records that a disk is to keep of all partitions together. They get equal shares, by which
     /// those are trimmed whose logs name no size.
     pub kept_bytes: Option<u64>,
-    /// The newest version of the protocol to speak, one [that is spoken](Version::is_spoken). It
-    /// is held back while a cluster is upgraded, so that the former release can still come back.
+    /// The newest version of the protocol to speak, one [that is spoken](Version::is_spoken). It is held back while a
+    /// cluster is upgraded, so that the older version can still come back.
     pub newest: Version,
     /// Whether an admin may have the node restarted with the newest version, because no setting holds it back.
     pub awaits_upgrade: bool,
@@ -149,8 +149,8 @@ impl NodeConfig {
         }
     }
 
-    /// How new segments of its journal are written: as a former release reads them, while it is held back
-    /// to a version of the protocol that such a release speaks.
+    /// How new segments of its journal are written: as an older version reads them, while it is held back to a version
+    /// of the protocol that such a release speaks.
     pub fn journal_version(&self) -> HeaderVersion {
         HeaderVersion::of_protocol(self.newest)
     }

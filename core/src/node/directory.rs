@@ -1,5 +1,5 @@
-//! Follows changes of the cluster and of what operators want of it: adapts the node's connections,
-//! the partitions that it serves, and their instructions.
+//! Applies changes of the cluster metadata to a node: updates its connections, starts and stops serving partitions, and
+//! passes new settings to the partitions that it serves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -99,7 +99,7 @@ impl Body {
         }
     }
 
-    /// Tells a partition's server what the cluster's record says of it.
+    /// Tells a partition's server what the cluster metadata says of it.
     pub(super) fn pass_instructions(&mut self, cx: &mut Context<'_>, partition: PartitionId) {
         let directory = self.agent.directory();
         let Some(hint) = directory.partition(partition).map(hint) else {
@@ -227,9 +227,10 @@ impl Body {
         let gone: BTreeSet<_> = gone.collect();
         for (partition, member) in gone.difference(&self.replaced) {
             let text = format!(
-                "{node} has come back with another disk: its replica is gone and counts for \
-                 nothing until it is made anew. The cluster does that by itself where a majority is \
-                 there without it; otherwise put the old disk back",
+                "{node} has come back with another disk: its replica is lost and does not \
+                 count towards a quorum until it is rebuilt. The cluster rebuilds it \
+                 automatically if a majority of the replicas is available; otherwise put the \
+                 old disk back",
                 node = member.node
             );
             cx.report(Level::Error, Some(*partition), text);

@@ -1,5 +1,5 @@
-//! The stamps of a node's disk: they are written to the disk, and replicas wait until the record
-//! knows the newest one.
+//! The node's part in detecting a rolled-back disk: it writes disk generations to the journal, and resumes waiting
+//! replica requests once the agent has checked the disk against the cluster metadata.
 
 use super::Body;
 use crate::cluster::{AgentEvent, DiskGeneration};
@@ -25,7 +25,7 @@ impl Body {
         self.stamped_at = Some(cx.tickets.appended);
     }
 
-    /// Everything up to a ticket is durable: stamps may be, too.
+    /// Everything up to a ticket is durable: disk generations may be, too.
     pub(super) fn on_stamps_durable(&mut self, up_to: Ticket) {
         if self.stamped_at.take_if(|ticket| *ticket <= up_to).is_some() {
             self.agent.on_stamped();

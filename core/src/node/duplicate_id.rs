@@ -1,4 +1,4 @@
-//! Refuses a second process with this node's number.
+//! Probes another process that has registered with this node's id, and stops this process if it is the duplicate.
 
 use bytes::Bytes;
 
@@ -15,8 +15,7 @@ impl Body {
         }
     }
 
-    /// Somebody answers with this node's number: it is to say where it listens, which a former release
-    /// can't.
+    /// Somebody answers with this node's number: it is to say where it listens, which an older version can't.
     pub(super) fn on_namesake_reached(&mut self, cx: &mut Context<'_>, version: Version) {
         let introduction = self.introduction();
         match introduction.since() <= version {
@@ -42,8 +41,8 @@ impl Body {
             return;
         }
         let text = format!(
-            "{node} runs already, at {address}, and this process, at {own}, has the same number: give \
-             each node a number of its own (--node)"
+            "{node} is already running at {address}, and this process, at {own}, has the same \
+             id: give each node its own id (--node)"
         );
         if self.agent.was_registered() {
             // It takes the number back when the other one is gone.

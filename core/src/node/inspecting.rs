@@ -1,4 +1,5 @@
-//! The node's answers to an operator's tools.
+//! Builds the replies to inspection requests from admin tools: this node's view of the cluster metadata, its replicas,
+//! its release and the voters.
 
 use super::Body;
 use crate::cluster::{Voters, seating};
@@ -7,7 +8,7 @@ use crate::storage::Replica;
 use crate::wire::{NodeInfo, NodeInspection, NodeRegistration, ReplicaInspection};
 
 impl Body {
-    /// The cluster's record as this node knows it, and the replicas that it keeps.
+    /// The cluster metadata as this node knows it, and the replicas that it keeps.
     pub(super) fn inspection(&self) -> NodeInspection {
         let directory = self.agent.directory();
         let disk = self.storage.identity().filter(|_| self.config.roles.storage);
@@ -29,14 +30,14 @@ impl Body {
         }
     }
 
-    /// This node's release, and where the cluster's record is and goes.
+    /// Returns this node's release, and the current and next voters.
     pub(super) fn standing(&self) -> NodeInfo {
         let directory = self.agent.directory();
         let current = directory.council().map(Voters::replicas);
         let next = current.as_ref().filter(|_| self.may_move_record());
         let next = next.and_then(|current| seating(directory, current, &self.removed_keepers()));
         // A node that has started without a metadata quorum knows the voters only from its disk. If that disk is a new
-        // one, the node's former seat is left out.
+        // one, the voter with the node's old disk is left out.
         let on_disk = self.council.seats().map(|seats| {
             let is_former =
                 |one: &Member| self.is_here(one.node) && self.storage.identity() != Some(*one);

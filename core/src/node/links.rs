@@ -1,12 +1,11 @@
-//! A node's connections: the links know who is at the other end, and whether it is still there.
+//! A node's connections to clients and other nodes: peer identity, keepalives, and sending and receiving messages.
 //!
-//! The dialler asks (server to replica, agent to coordinator), the side that accepted answers: two
-//! nodes that ask each other have two connections, and losing one does not end the work on the
-//! other. A dialled connection that ends is dialled again after a jittered pause. An idle
-//! connection is pinged; a silent one is closed, so that a cut is noticed even when the network
-//! says nothing.
+//! The dialling side sends requests (server to replica, agent to coordinator) and the accepting side replies. Two nodes
+//! that both send requests therefore have two independent connections. A broken outbound connection is redialled after
+//! a jittered backoff. Idle connections are pinged and silent ones are closed, which detects a network partition even
+//! without a socket error.
 //!
-//! The links send and accept only messages that the version agreed on with a peer has.
+//! A connection sends and accepts only the messages of its negotiated protocol version.
 
 mod access;
 mod clocks;
@@ -78,7 +77,7 @@ pub(super) enum LinkEvent {
     Message(Origin, Message, Bytes),
 }
 
-/// How connections are kept.
+/// The timeouts, reconnect backoff and client limit of a node's connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkConfig {
     /// Silence after which a ping is sent. Other nodes are pinged and missed sooner, in proportion to it.
@@ -356,7 +355,7 @@ impl Links {
         let message = named.as_ref().unwrap_or(&message);
         let frame = message.framed(payload).unwrap_or_else(|error| {
             // Whoever is told this closes the connection.
-            cx.report(Level::Error, None, format!("a peer can't be told something: {error}"));
+            cx.report(Level::Error, None, format!("can't send a message to a peer: {error}"));
             let (oldest, newest) = (Version::OLDEST, self.newest);
             Message::Refused(Refusal::Version { oldest, newest }).frame()
         });

@@ -1,5 +1,5 @@
-//! The rates of logs: how fast everybody together may append to one. Each node lets a log have as much of its
-//! rate as it serves of the log's partitions, so that nodes need not ask each other.
+//! Cluster-wide limits on the append rate of each log. A node enforces a share of the limit in proportion to the log's
+//! partitions that it serves, so nodes need not coordinate.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -14,7 +14,7 @@ use crate::id::{LogId, PartitionId};
 use crate::record::parse;
 use crate::time::Time;
 
-/// How fast each log that the pattern has may be appended to.
+/// The append rate limit of each log that matches a pattern.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogRate {
     /// Which logs.

@@ -1,4 +1,5 @@
-//! The cluster's logs, as a node's clients and disk have to do with them.
+//! A node's handling of named logs: binds client connections to a log, notifies clients of changes, passes deletions
+//! and quotas to the storage, and updates the on-disk copy of the metadata.
 
 use std::collections::BTreeMap;
 
@@ -71,7 +72,7 @@ impl Body {
         }
     }
 
-    /// Notes on the disk which logs there are, should the record be lost.
+    /// Notes on the disk which logs there are, should the metadata be lost.
     pub(super) fn remember_logs(&mut self, cx: &mut Context<'_>) {
         let known = self.council.recollection();
         if known.is_some_and(|known| self.agent.repeat_lost_renames(known)) {
@@ -118,11 +119,11 @@ impl Body {
         self.compare_sets(cx);
     }
 
-    /// Tells the storage which partitions the record has on other disks.
+    /// Tells the storage which partitions the metadata has on other disks.
     fn compare_sets(&mut self, cx: &Context<'_>) {
         let Some(member) = self.storage.identity() else { return };
         if self.config.newest < Version::QUERIES {
-            // A former release, to which the node may go back, takes no replica anew that it has.
+            // An older version, to which the node may go back, takes no replica anew that it has.
             return;
         }
         let directory = self.agent.directory();

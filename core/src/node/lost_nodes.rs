@@ -1,4 +1,4 @@
-//! Takes over from a server that is gone, and reports how that ended.
+//! Takes over the partitions of a failed node, and logs the failure with the duration of the failover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,7 +64,7 @@ impl Body {
         }
     }
 
-    /// Takes over what this node is the heir of, and tells of lost nodes that leave it nothing.
+    /// Takes over the partitions for which this node is the failover candidate, and logs failures that leave it none.
     pub(super) fn take_over(&mut self, cx: &mut Context<'_>) {
         for (partition, former) in self.agent.inherit() {
             if let Some(takeover) = self.takeovers.0.get_mut(&former) {

@@ -1,4 +1,4 @@
-//! The measurements of a node, and whether the cluster needs what it keeps.
+//! Collects a node's metrics and its trend of the last hour, and determines whether the cluster still needs the node.
 
 use super::{Body, Node};
 use crate::cluster::{MissingReplicas, Scope};
@@ -14,8 +14,8 @@ impl Node {
         self.body.measure(now)
     }
 
-    /// Whether the cluster can do without what this node keeps: the coordinator is at hand, and the record
-    /// names the node for no replica, nor for anything to serve. It goes over all partitions.
+    /// Whether the cluster can do without what this node keeps: the coordinator is at hand, and the metadata names the
+    /// node for no replica, nor for anything to serve. It goes over all partitions.
     pub fn is_spare(&self) -> bool {
         let Body { agent, config, partitions, .. } = &self.body;
         let directory = agent.directory();

@@ -1,5 +1,5 @@
-//! The node's services to its council: it carries the council's messages, connects it to members,
-//! and lets the agent ask the coordinating node.
+//! Connects the metadata quorum's state machine to the rest of the node: routes its messages, dials voters, and
+//! connects the agent to the current coordinator.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::metadata_quorum::{
 use crate::wire::{FromCoordinator, Message, OperatorRefusal, OperatorRequest, Version};
 
 impl Body {
-    /// Whether the nodes keep the cluster's record themselves.
+    /// Whether the nodes keep the cluster metadata themselves.
     pub(super) fn has_council(&self) -> bool {
         !matches!(self.config.coordinator, CoordinatorAt::Outside { .. })
     }
@@ -68,7 +68,7 @@ impl Body {
         }
     }
 
-    /// The record's members are those that the directory's nodes make the best of.
+    /// Chooses the best voters among the known nodes.
     pub(super) fn arrange_council(&mut self, cx: &mut Context<'_>) {
         let (may_move, removed) = (self.may_move_record(), self.removed_keepers());
         let directory = self.agent.directory().clone();
@@ -80,7 +80,7 @@ impl Body {
         });
     }
 
-    /// The record is spread over other nodes once all of those can ask for the coordinator wherever it is. Until
+    /// The metadata is spread over other nodes once all of those can ask for the coordinator wherever it is. Until
     /// there is a cluster, only this node may know how many partitions it is to have.
     pub(super) fn may_move_record(&self) -> bool {
         let newest = self.config.newest;
@@ -88,7 +88,7 @@ impl Body {
         oldest >= Version::COUNCIL && self.agent.directory().cluster().is_some()
     }
 
-    /// The record's members that an operator has removed for good. A record that is not read yet tells of none.
+    /// The voters that an operator has removed for good. Metadata that is not read yet tells of none.
     pub(super) fn removed_keepers(&self) -> BTreeSet<NodeId> {
         let directory = self.agent.directory();
         let (seats, known) =
@@ -113,7 +113,7 @@ impl Body {
                 let Some(address) = self.council.asked().cloned() else { return };
                 return self.on_strange_answer(cx, Peer::Coordinator, &address, &seats);
             }
-            // Whose record it is shows in the snapshot.
+            // The snapshot will show which cluster this coordinator belongs to.
             FromCoordinator::Alive { .. } if !self.agent.is_synced() => {
                 self.council.on_answering(cx.now);
                 return self.tasks.push_back(Task::FromCoordinator(message));
@@ -127,8 +127,8 @@ impl Body {
         self.with_council(cx, |council, cx, out| council.on_elsewhere(cx, address, out));
     }
 
-    /// Says to a node whose connection has come up where this one listens, and who keeps the record: its
-    /// disk may be an empty one that knows nothing of the cluster.
+    /// Says to a node whose connection has come up where this one listens, and who the voters are: its disk may be an
+    /// empty one that knows nothing of the cluster.
     pub(super) fn introduce(&mut self, cx: &mut Context<'_>, peer: Peer) {
         if self.has_council() {
             self.links.send_to(cx, peer, &self.introduction(), Bytes::new());
@@ -190,20 +190,20 @@ impl Body {
         }
     }
 
-    /// Where this node listens, and who keeps the record, if it knows.
+    /// Where this node listens, and who the voters are, if it knows.
     pub(super) fn introduction(&self) -> Message {
         let (node, address) = (self.config.node, self.config.address.clone());
         Message::Council { node, address, seats: self.council.seats().cloned() }
     }
 
-    /// An operator says that nodes are lost for good. If the record's majority is among them, and nobody
-    /// coordinates for that reason, the record goes on with those that are left.
+    /// Handles an operator's statement that nodes are permanently lost. If they include a majority of the voters, so
+    /// that there is no coordinator, recovers the metadata from the survivors.
     pub(super) fn recover_record(
         &mut self,
         cx: &mut Context<'_>,
         request: &OperatorRequest,
     ) -> Result<(), OperatorRefusal> {
-        // Shards are lost and survive together, and the first one keeps the record.
+        // Shards fail together, and only the first shard is a voter.
         let first_shard = |node| self.agent.directory().processes().of(node);
         let (survivors, lost) = match request {
             OperatorRequest::RecoverCluster { survivors } => (survivors, None),
@@ -231,7 +231,7 @@ impl Body {
         result
     }
 
-    /// Another node says where it listens, and who keeps the record.
+    /// Another node says where it listens, and who the voters are.
     pub(super) fn on_introduced(
         &mut self,
         cx: &mut Context<'_>,

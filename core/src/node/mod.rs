@@ -1,4 +1,5 @@
-//! A node: one machine composed of the roles it has.
+//! The top-level state machine of a node, which routes inputs between its connections, partition servers, replicas,
+//! agent and coordinator.
 //!
 //! ```text
 //!            ┌──────────────────────── Node ───────────────────────┐
@@ -8,8 +9,8 @@
 //!            └─────────────────────────────────────────────────────┘
 //! ```
 //!
-//! Messages between roles of one node are delivered inside the same step, through a queue of
-//! tasks; between nodes they are frames. It decides nothing itself: it routes.
+//! Messages within a node are delivered in the same step, through a task queue. Messages between nodes are frames. The
+//! components make the protocol decisions.
 
 mod access;
 mod clients;
@@ -72,7 +73,7 @@ use crate::wire::{ClusterView, ToReplica, Version};
 /// For how many tasks there is room between turns; what a burst took beside is given back.
 const KEPT_TASKS: usize = 256;
 
-/// One process of the cluster.
+/// The state machine of one node. A process runs one per shard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
     random: Random,
@@ -115,7 +116,7 @@ struct Body {
     returned: Returned,
     /// Who asks replicas here while it is not known whether the disk was set back.
     waiting: BTreeMap<(Caller, PartitionId), (ToReplica, Bytes)>,
-    /// The last entry with stamps, until it is durable.
+    /// The last entry with disk generations, until it is durable.
     stamped_at: Option<Ticket>,
     timers: Timers,
     tasks: VecDeque<Task>,
@@ -136,7 +137,7 @@ impl Node {
             CoordinatorAt::Remote(_) => Control::Hosting { bootstrap: None },
             CoordinatorAt::Outside { bootstrap } => Control::Elected { bootstrap },
         };
-        // A former version knows no stamps.
+        // An older version knows no disk generations.
         let takes_stamps = config.newest >= Version::COUNCIL;
         let stamps = takes_stamps.then(|| noted_stamps(&coordinator)).flatten();
         let agent = AgentConfig {
@@ -428,7 +429,7 @@ impl Body {
         self.tasks.extend(events.into_iter().map(Task::Link));
     }
 
-    /// Keeps a connection to a node that listens here as far as the record tells, or where it has said itself.
+    /// Keeps a connection to a node that listens here as far as the metadata tells, or where it has said itself.
     fn want_node(&mut self, cx: &mut Context<'_>, node: NodeId, recorded: &Address) {
         self.want(cx, Peer::Node(node), recorded);
         if let Some(told) = self.council.told_address(node).cloned() {

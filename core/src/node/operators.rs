@@ -1,4 +1,5 @@
-//! Handles operators' requests: this node's agent has them recorded, whoever serves the partition.
+//! Executes admin requests: translates each into metadata edits, submits them step by step through this node's agent,
+//! and replies with the result. The node need not serve the affected partition.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

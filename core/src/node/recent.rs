@@ -1,8 +1,7 @@
-//! Bounds the memory that the newest committed records of all partitions served here take together.
+//! A node-wide memory limit for the partitions' caches of recently committed records.
 //!
-//! Each partition bounds its own records, but very many partitions together would take too much.
-//! Over the node's bound, the partition that has committed nothing for the longest time forgets its
-//! records. Clients that still want them get them from the storage.
+//! Each partition limits its own cache, but many partitions together could still use too much. Above the node's limit,
+//! the partition with the oldest last commit drops its cache. Clients then get those records from the storage.
 
 use std::collections::{BTreeMap, BTreeSet};
 

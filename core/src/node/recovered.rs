@@ -1,4 +1,4 @@
-//! A node's durable state while it is folded from its journal.
+//! The state that a node rebuilds by replaying its journal at startup.
 
 use crate::coordinator::Coordinator;
 use crate::journal::{Damage, Fold, FoundEntry};

@@ -1,4 +1,5 @@
-//! Passes on what servers ask the replicas on this node's disk, and what these answer.
+//! Routes requests from partition servers to this node's replicas, and the replies back. Requests that need a vote wait
+//! until the disk has been checked for a rollback.
 
 use bytes::Bytes;
 
@@ -10,8 +11,8 @@ use crate::storage::StorageReply;
 use crate::wire::{Message, ToReplica};
 
 impl Body {
-    /// Asks a replica kept here, or has whoever asks wait until it is known whether the disk was set back.
-    /// Records are given in any case, and the record's replica has nobody to wait for.
+    /// Passes a request to a local replica, or queues it until the disk has been checked for a rollback. Reads and
+    /// requests to the replica of the metadata log never wait.
     pub(super) fn ask_replica(
         &mut self,
         cx: &mut Context<'_>,

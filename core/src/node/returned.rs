@@ -1,7 +1,7 @@
-//! The replicas that a node has come back with: what they missed meanwhile, it has to copy before
-//! others can do without the next node.
+//! Tracks which replicas of a restarted node are still catching up. In a rolling restart, they must finish before the
+//! next node is stopped.
 //!
-//! What is moved to a node later does not matter here. It is copied while others keep it.
+//! Replicas that are moved to the node later do not count, because other nodes store them during the copy.
 
 use std::collections::BTreeSet;
 

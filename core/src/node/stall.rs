@@ -1,5 +1,4 @@
-//! Reports partitions that stand still because too few of their replicas are reached: once for all
-//! of them.
+//! Logs which partitions are stalled because no majority of their replicas is reachable, in one line for all of them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Posts the letters of a node's machines, and delivers what its roles say to each other.
+//! A node's task queue: delivers messages between the node's components, and sends their outbound messages.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -104,7 +104,7 @@ impl Body {
         self.hear_partition(cx, partition, outputs);
     }
 
-    /// Posts a partition's letters; what it wants of this node waits for its turn.
+    /// Posts a partition's outbound messages; what it wants of this node waits for its turn.
     pub(super) fn hear_partition(
         &mut self,
         cx: &mut Context<'_>,
@@ -117,8 +117,8 @@ impl Body {
         self.tasks.extend(news.map(|output| Task::Partition(partition, output)));
     }
 
-    /// Posts letters. No machine is told anything meanwhile, so that letters leave in the order in which
-    /// they were written.
+    /// Posts outbound messages. No machine is told anything meanwhile, so that outbound messages leave in the order in
+    /// which they were written.
     pub(super) fn post(&mut self, cx: &mut Context<'_>, letters: Vec<OutboundMessage>) {
         for letter in letters {
             match letter {

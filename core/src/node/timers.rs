@@ -1,4 +1,4 @@
-//! The one table of a node's deadlines. Only the next deadline becomes an effect.
+//! The deadlines of all components of a node. Only the earliest is passed to the runtime as a timer.
 
 use std::collections::{BTreeMap, BTreeSet};
 

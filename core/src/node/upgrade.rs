@@ -57,7 +57,11 @@ impl Body {
                 "its release has no protocol version {to}: install the new release there"
             ))
         } else if !self.config.awaits_upgrade {
-            refused("it was started with --protocol-version (node.protocol_version): restart it without".to_owned())
+            refused(
+                "it was started with --protocol-version (node.protocol_version): restart it \
+             without that setting"
+                    .to_owned(),
+            )
         } else {
             Ok(())
         };

@@ -20,17 +20,16 @@
 //!   │───────────────────────────▶│─────────────────────────────▶│ when idle
 //! ```
 //!
-//! The feed is the only answer to a committed append: the client finds its own ReqId in it. Earlier attempts of
-//! the same mount that have not come by then are lost. The feed is sent on credit, and a server sends at most one
-//! record more than it has credit for.
+//! A committed append has no separate acknowledgement: the client finds its own ReqId in the feed. Earlier attempts of
+//! the same mount that have not appeared by then are lost. The feed uses credit-based flow control, and a server
+//! exceeds its credit by at most one record.
 //!
-//! A partition is numbered within the log that the connection uses: `default` until `UseLog` names another one. A
-//! client that was told a log's id names it in later `UseLog`s, so that it never takes a new log of the same name
-//! for its own. A node sends `Log` again when the log is deleted or, if the client wants it only while it has this
-//! name, renamed.
+//! Partition numbers are relative to the connection's log, which is `default` until `UseLog` selects another. A client
+//! that knows its log's id includes it in later `UseLog`s, so that it never switches to a new log of the same name. A
+//! node sends `Log` again when the log is deleted, or renamed if the client requires the name.
 //!
-//! `Operate` is answered once the request is recorded, and `Status` shows how far it is. `ForgetNode` and
-//! `RestoreCluster` change several keys, and may be asked again after an interruption.
+//! `Operate` is answered once the request is in the cluster metadata, and `Status` shows its progress. `ForgetNode` and
+//! `RestoreCluster` change several keys, and can be repeated after an interruption.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -48,7 +47,7 @@ use crate::wire::{
     OperatorRefusal, OperatorRequest,
 };
 
-/// A client asks.
+/// A request from a client to a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClientRequest {
     /// Which partitions are there, and whose are they? Answered by `Cluster`, now and whenever it
@@ -184,22 +183,22 @@ pub enum ClientRequest {
         /// Numbers the call.
         call: u64,
     },
-    /// On which terms logs are kept. Answered by `RetentionHolds`.
+    /// Requests the retention holds. Answered by `Terms`.
     Terms {
         /// Numbers the call.
         call: u64,
     },
-    /// What this node's disk remembers of the record's logs. Answered by `MetadataCopy`.
+    /// Requests the node's on-disk copy of the metadata. Answered by `Recollection`.
     Recollect {
         /// Numbers the call.
         call: u64,
     },
-    /// Which release this node runs, and who keeps the cluster's record. Answered by `Standing`.
+    /// Which release this node runs, and who the voters are. Answered by `Standing`.
     Standing {
         /// Numbers the call.
         call: u64,
     },
-    /// The first page of a search. Answered by `SearchPage` or `FetchRefused`.
+    /// The first page of a search. Answered by `Found` or `FetchRefused`.
     Search {
         /// The partition.
         partition: PartitionId,
@@ -231,7 +230,7 @@ pub enum FeedMode {
     Records,
 }
 
-/// A server answers a client, or feeds it.
+/// A reply or feed message from a node to a client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServerReply {
     /// The cluster as this node knows it.
@@ -291,8 +290,8 @@ pub enum ServerReply {
         id: TransactionId,
         /// The lock that caused it.
         lock: LockId,
-        /// Whether `id` changed the lock for certain. When not, the mark was below the lock
-        /// table's window and the refusal is a precaution.
+        /// Whether `id` changed the lock for certain. When not, the mark was below the lock table's window and the
+        /// refusal may be a false positive.
         exact: bool,
     },
     /// These records are not in the log and never will be.
@@ -334,7 +333,7 @@ pub enum ServerReply {
         /// The node.
         status: NodeStatus,
     },
-    /// What became of an operator's wish.
+    /// The result of an admin request.
     Operated {
         /// The call.
         call: u64,
@@ -392,21 +391,21 @@ pub enum ServerReply {
         /// The hottest ones first, each with its partition.
         locks: Vec<(PartitionId, HotLock)>,
     },
-    /// On which terms logs are kept.
+    /// The retention holds.
     Terms {
         /// The call.
         call: u64,
         /// Those of all logs.
         terms: RetentionHolds,
     },
-    /// What a node's disk remembers of the record's logs.
+    /// The node's on-disk copy of the metadata.
     Recollection {
         /// The call.
         call: u64,
         /// That.
         recollection: MetadataCopy,
     },
-    /// Which release a node runs, and who keeps the cluster's record.
+    /// Which release a node runs, and who the voters are.
     Standing {
         /// The call.
         call: u64,
@@ -478,7 +477,7 @@ pub enum MountRefusal {
     #[error("unmounted")]
     Asked,
     /// As many clients are mounted as this partition takes.
-    #[error("the partition has as many mounts as it takes; try again later")]
+    #[error("the partition has reached its limit of mounts; try again later")]
     Busy,
     /// The client's mark is of another log than the partition's.
     #[error("the client's database follows log {client}, and this is log {log}")]
@@ -490,7 +489,7 @@ pub enum MountRefusal {
     },
     /// The client's mark is of what the partition's log was before a recovery by force.
     #[error(
-        "the client's database follows log {client}, which goes on as log {log} after {shared}"
+        "the client's database follows log {client}, which continues as log {log} after {shared}"
     )]
     Forked {
         /// The one that the client has named.
@@ -505,17 +504,19 @@ pub enum MountRefusal {
 /// Why appended records were refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum AppendRefusal {
-    /// The mount or the session it names is not the one that counts.
+    /// The append names an outdated mount or session.
     #[error("the mount or session is not the current one")]
     Stale,
     /// The server does not take this record, and sending it again won't help: it is
     /// [over a limit](Self::is_over_limit), the cluster is a read-only copy, or a node has to be upgraded first.
     #[error("{}{}", if self.is_over_limit() { "record over the limit: " } else { "" }, .0)]
     Limit(String),
-    /// Too much is under way, or the log is appended to faster than it may be; send it again later.
-    #[error("too many appends are under way in this partition, or its log is at its rate")]
+    /// Too many appends are in flight, or the log has reached its rate limit. Retry later.
+    #[error(
+        "too many appends are in flight in this partition, or its log has reached its rate limit"
+    )]
     Busy,
-    /// It was computed at a mark that the log has not come to: nobody can have seen that much.
+    /// The record was computed at a mark beyond the end of the log.
     #[error("it was computed at {computed_at}, and the log ends at {log}")]
     Ahead {
         /// The mark that the record names.
@@ -523,14 +524,14 @@ pub enum AppendRefusal {
         /// The last committed transaction.
         log: Mark,
     },
-    /// Who sent it may not append.
+    /// The client is not allowed to append.
     #[error("access denied: {0}")]
     Access(AccessRefusal),
-    /// Too few of the partition's disks have room, or let it have more. Reads and trims go on, and so do appends once
-    /// there is room again.
+    /// Too many of the partition's replicas have full disks or are over the quota. Reads and trims continue, and
+    /// appends resume when space is available.
     #[error(
-        "the disks of the partition's replicas are full, or it has come to its quota; trim, or \
-         allow it more space"
+        "the disks of the partition's replicas are full, or it has reached its quota; trim, \
+         or allow it more space"
     )]
     Full,
 }
@@ -550,7 +551,7 @@ impl AppendRefusal {
     }
 }
 
-/// Why a record or a mark could not be had.
+/// Why a record or the high-water mark could not be fetched.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize, Error)]
 pub enum FetchRefusal {
     /// This node does not serve the partition.

@@ -1,4 +1,4 @@
-//! Frames.
+//! The framing of the wire protocol.
 //!
 //! ```text
 //!  0  head length     u32  at most 1 MiB unless configured         little-endian throughout
@@ -8,10 +8,9 @@
 //!  …  payload         records end to end, or nothing
 //! ```
 //!
-//! Both lengths are checked before anything is allocated, and the checksum before the head is decoded. It does
-//! not cover the payload, whose records and bundles carry their own: the client makes them, the server renews
-//! them when it puts in the ids, and every receiver verifies them. A frame that breaks a rule ends its own
-//! connection and no other.
+//! Both lengths are checked before anything is allocated, and the checksum before the head is decoded. The checksum
+//! does not cover the payload, whose records and bundles have their own: the client computes them, the server updates
+//! them when it assigns ids, and every receiver verifies them. An invalid frame closes only its own connection.
 
 use std::fmt;
 

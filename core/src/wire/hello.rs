@@ -1,19 +1,19 @@
-//! The hello that opens a connection: the dialler says who it is, and the other side agrees on a version.
+//! The handshake messages: the dialler identifies itself, and the acceptor chooses the protocol version.
 //!
 //! ```text
 //! dialler ── Hello {oldest, newest, cluster, who} ─────────────────────────▶ acceptor
 //!         ◀── Welcome {version, cluster, node}, or Refused {reason} and the end ──
 //! ```
 //!
-//! Hellos are the same in all versions. The dialler asks and the acceptor answers, so two nodes that serve and
-//! store for each other have a connection in each direction. A side sends `Ping` on a quiet connection and
-//! closes a silent one: a node after 2.5 s, a client after 3 s.
+//! `Hello` is the same in all versions. The dialler sends requests and the acceptor replies, so two nodes that
+//! replicate to each other have a connection in each direction. Each side sends `Ping` on an idle connection and closes
+//! a silent one: a node after 2.5 s, a client after 3 s.
 //!
-//! A node that has dialled another one then says `MetadataQuorum`: where it listens, and who keeps the cluster's record.
-//! So a node with an empty disk learns that it belongs to a cluster. A node answers with its own `MetadataQuorum` if it
-//! is told its own number, the seats of another cluster, or seats from before a recovery by force. A node that
-//! finds its number registered by another process asks that process in the same way. If it answers from
-//! another address, the later process ends.
+//! A node that has dialled another node then sends `Message::Council`, with its address and the voters of the metadata
+//! quorum. This tells a node with an empty disk that it belongs to a cluster. The receiver replies with the same
+//! message if it sees its own node id, the voters of another cluster, or voters from before a recovery by force. A node
+//! that finds its id registered by another process probes that process in the same way. If the reply names another
+//! address, the later process stops.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -55,7 +55,7 @@ pub struct Welcome {
     pub node: NodeId,
 }
 
-/// Why a hello was not accepted.
+/// Why a node refused or closed a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum Refusal {
     /// The two share no protocol version.
@@ -65,31 +65,30 @@ pub enum Refusal {
     Version {
         /// The oldest version the refusing side speaks.
         oldest: Version,
-        /// The newest.
+        /// The newest version the refusing side speaks.
         newest: Version,
     },
     /// The dialler belongs to another cluster.
     #[error("this node belongs to cluster {0}; check the address and the cluster name")]
     Cluster(ClusterKey),
-    /// The dialler said or asked something that its role or the protocol does not allow.
+    /// The dialler sent a message that its role or the protocol does not allow.
     #[error("the connection broke the protocol")]
     Protocol,
-    /// The dialler may not do what it said or asked.
+    /// The dialler was denied access.
     #[error("access denied: {0}")]
     Access(AccessRefusal),
-    /// The node has as many clients as it takes. Who does not know this reason takes the connection for
-    /// broken, which comes to the same.
+    /// The node has reached its client limit. Older clients treat this as a broken connection, with the same effect.
     #[error(
-        "this node has {most} clients, as many as it takes; try again later, or raise its limits"
+        "this node has {most} clients, which is its limit; try again later, or raise the limit"
     )]
     Full {
-        /// How many it takes.
+        /// The client limit.
         most: u32,
     },
 }
 
 impl Refusal {
-    /// Whether whoever is refused may be let in when it tries again.
+    /// Whether the refusal is temporary, so that a retry may succeed.
     pub fn passes(&self) -> bool {
         matches!(self, Self::Full { .. })
     }

@@ -1,8 +1,7 @@
-//! The inspection of one node by an operator's tools: the cluster's record as the node knows it,
-//! and the replicas that it keeps.
+//! The replies to inspection requests from admin tools: a node's view of the cluster metadata, and its replicas.
 //!
-//! It fits one long message, even with the most partitions and replicas that there may be, and more
-//! than a hundred nodes.
+//! An inspection fits one long message, even with the maximum numbers of partitions and replicas and over a hundred
+//! nodes.
 
 use std::collections::BTreeSet;
 
@@ -15,18 +14,18 @@ use crate::id::{
 };
 use crate::io::address::Address;
 
-/// What a node knows of its cluster, and what it keeps.
+/// A node's view of the cluster metadata, and the state of its replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeInspection {
     /// The node.
     pub node: NodeId,
-    /// Its disk, if it keeps replicas.
+    /// The node's disk, if it stores replicas.
     pub storage: Option<StorageId>,
-    /// Whether its journal lost entries: its replicas give sound records and nothing else.
+    /// Whether the node's journal has lost entries. Its replicas then serve valid records, but do not vote.
     pub suspect: bool,
     /// Whether it reaches the coordinator now.
     pub coordinator: bool,
-    /// The cluster's figures; `None`: the coordinator knows no cluster, or was never reached.
+    /// The partition count and replication factor. `None` if the coordinator has no cluster or was never reached.
     pub cluster: Option<Cluster>,
     /// The node that assigns partitions, if this one knows it.
     pub controller: Option<NodeId>,
@@ -34,21 +33,21 @@ pub struct NodeInspection {
     pub nodes: Vec<NodeRegistration>,
     /// The partitions that an operator wants served in a region, ascending.
     pub regions: Vec<(PartitionId, String)>,
-    /// The highest generation of each partition that this node has seen since it started,
-    /// ascending. It outlives what the coordinator knows.
+    /// The highest generation of each partition that this node has seen since it started, ascending by partition. It
+    /// survives a loss of the cluster metadata.
     pub generations: Vec<(PartitionId, Generation)>,
     /// The replicas on its disk, ascending by partition.
     pub replicas: Vec<ReplicaInspection>,
 }
 
-/// Which release a node runs, and who keeps the cluster's record as far as it knows.
+/// A node's release, and the voters of the metadata quorum as that node knows them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeInfo {
     /// The version of its program, such as `0.1.1`.
     pub release: String,
-    /// The nodes that keep the record; none where etcd or ZooKeeper does.
+    /// The voters. Empty if etcd or ZooKeeper stores the metadata.
     pub keepers: BTreeSet<NodeId>,
-    /// The nodes that the record moves to, while it does. It may move to another disk of the same node.
+    /// The target voters during a membership change, which may also just replace the disk of one node.
     pub next_keepers: Option<BTreeSet<NodeId>>,
 }
 
@@ -57,26 +56,26 @@ pub struct NodeInfo {
 pub struct NodeRegistration {
     /// The node.
     pub node: NodeId,
-    /// Where it listens, or last did.
+    /// The node's current or last known address.
     pub address: Option<Address>,
     /// Whether its lease is alive.
     pub live: bool,
     /// Whether it serves partitions; false while it is not live.
     pub server: bool,
-    /// The disk that it registered, if it keeps replicas.
+    /// The disk that the node registered, if it stores replicas.
     pub storage: Option<StorageId>,
     /// Whether that disk belongs to a cluster that was formed.
     pub used: bool,
-    /// Where it stands, and how much it can keep.
+    /// The node's region, zone and disk capacity.
     pub locality: Locality,
-    /// What operators want of it.
+    /// The node's admin settings.
     pub operations: Operations,
-    /// The partitions that it prefers by itself; none while it is not live.
+    /// The preferred partitions in the node's own configuration. Empty while it is not live.
     pub preferred: BTreeSet<PartitionId>,
 }
 
 impl NodeRegistration {
-    /// The node as replicas may be placed on it, if it has a disk.
+    /// Returns the node as an input for replica placement, if it has a disk.
     pub fn placement(&self) -> Option<PlacementStorage> {
         let member = Member { node: self.node, storage: self.storage? };
         let (locality, drained) = (self.locality.clone(), self.operations.storage_drained);
@@ -89,9 +88,9 @@ impl NodeRegistration {
 pub struct ReplicaInspection {
     /// The partition.
     pub partition: PartitionId,
-    /// The creation that it answers for.
+    /// The creation id of the partition that the replica belongs to.
     pub creation: CreationId,
-    /// Every lower session is refused; `None` before the first was promised.
+    /// The highest session that the replica has promised, if any. It refuses all lower sessions.
     pub promise: Option<SessionId>,
     /// The last session that it joined.
     pub normal: Option<SessionId>,
@@ -103,9 +102,9 @@ pub struct ReplicaInspection {
     pub low_water: Mark,
     /// The version of the newest replica set in its log, committed or not.
     pub version: SetVersion,
-    /// That set.
+    /// The members of that replica set.
     pub members: ReplicaSet,
-    /// How many of its records it is known to be unable to read.
+    /// The number of records known to be unreadable.
     pub damaged: u64,
 }
 

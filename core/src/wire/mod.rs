@@ -1,20 +1,19 @@
-//! The wire protocol: frames, the hello that opens a connection, and the messages. Clients, servers,
-//! replicas and the embedded coordinator speak it over ordered byte streams.
+//! The wire protocol: frames, the handshake and all messages. Clients, servers, replicas and the embedded coordinator
+//! use it over ordered byte streams.
 //!
-//! A frame is a small head (postcard) and a payload (records, never copied to be framed). A message of more
-//! than 4 KiB, such as the description of a whole cluster, is a payload itself ([`Message::Long`]). Only nodes
-//! and clients with the role admin may send one, so that nobody unknown can have a node hold much.
+//! A frame has a small head (postcard) and a payload (records, framed without copying). A message over 4 KiB, such as
+//! the description of a whole cluster, is sent as a payload ([`Message::Long`]). Only nodes and admins may send one,
+//! which limits the memory that an unknown peer can make a node use.
 //!
 //! | module | messages |
 //! |---|---|
-//! | `hello` | a connection opens, and both sides agree on a version |
-//! | `client` | an append, a mount, a feed |
-//! | `replica` | a session opens, copies and replicates |
+//! | `hello` | handshake and version negotiation |
+//! | `client` | appends, mounts and feeds |
+//! | `replica` | opening a session, catch-up and replication |
 //!
-//! The coordinator and the cluster's record define what is said to them; here is how it travels.
+//! Coordinator messages and admin requests are defined in `coordinator` and `cluster`; this module only carries them.
 //!
-//! `versions` says which version of the protocol brought each, and puts what a peer does not know to it in
-//! older words.
+//! `versions` lists the protocol version that introduced each message, and downgrades messages for older peers.
 
 mod client;
 mod frame;
@@ -93,14 +92,14 @@ pub enum Message {
         /// What it shows.
         time: WallTime,
     },
-    /// Where the node listens that dialled, and who keeps the cluster's record, if it knows. Who is dialled
-    /// by a node of its own number answers the same of itself.
+    /// The dialling node's address and, if it knows them, the voters. A receiver with the same node id replies with its
+    /// own.
     Council {
         /// Who says so.
         node: NodeId,
-        /// Where it listens.
+        /// The node's address.
         address: Address,
-        /// Who keeps the record.
+        /// The voters.
         seats: Option<Voters>,
     },
     /// How long has the node that accepted the connection not heard this one?
@@ -156,13 +155,13 @@ pub enum MessageError {
     },
 }
 
-/// No frame takes a message.
+/// A message is too long for a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("message of {bytes} bytes, and a frame takes {limit}")]
+#[error("message of {bytes} bytes is over the frame limit of {limit}")]
 pub struct TooLong {
-    /// How long it is.
+    /// The message's length in bytes.
     pub bytes: usize,
-    /// The longest that there may be.
+    /// The maximum length in bytes.
     pub limit: u32,
     /// The newest version that this program speaks: no older one takes longer messages.
     pub agreed: Version,

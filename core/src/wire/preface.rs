@@ -1,7 +1,7 @@
-//! The preface of a connection to a further shard of a process: `shard` and its number in three digits.
-//! It comes first, in the clear even where TLS follows. A connection without one is to the first shard.
+//! The preface that routes a connection to one shard of a process: `shard` and a three-digit number. It is sent first,
+//! in plain text even if TLS follows. A connection without a preface goes to the first shard.
 //!
-//! No frame begins like that, as its head would be too long, and no record of TLS.
+//! The preface can't be mistaken for a TLS record, or for a frame, whose head would be too long.
 
 /// The length of a preface.
 pub const PREFACE_BYTES: usize = 8;

@@ -1,6 +1,6 @@
-//! The messages between a partition's server and its replicas.
+//! The replication messages between a partition's server and its replicas.
 //!
-//! A server opens a session over the replicas. Each of them ends a step by making it durable:
+//! A server first opens a session, which is a view change. A replica makes each step durable before it replies:
 //!
 //! ```text
 //! server                                       each replica
@@ -16,9 +16,9 @@
 //!   │ … a quorum has joined: appends are taken …
 //! ```
 //!
-//! From the moment that a replica receives `Open`, it acknowledges nothing of a lower session. The records to copy
-//! come from the replica whose log was chosen, or from one that has joined (`Read`). After an answer `OutOfPlace`
-//! the server asks again, after a rest. On a new connection within the same session it sends `Resume`.
+//! `Open` fences lower sessions: once a replica has received it, it acknowledges none of their requests. The server
+//! reads the records to copy (`Read`) from the replica whose log was chosen, or from a joined replica. After
+//! `OutOfPlace` it retries with a delay. After a reconnect within the same session it sends `Resume`.
 
 use serde::{Deserialize, Serialize};
 
@@ -32,7 +32,7 @@ use crate::query::Search;
 /// The most damaged ranges named at once.
 pub const MAX_RANGES: usize = 64;
 
-/// A server asks something of one replica.
+/// A request from a partition's server to one replica.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ToReplica {
     pub partition: PartitionId,
@@ -134,8 +134,7 @@ pub enum ReplicaRequest {
     },
     /// Keep an index of the log's locks and events, as searches may come. Not answered.
     Index,
-    /// The first page of a search in durable records. Sent to joined replicas; answered by `SearchPage` or
-    /// `ReadFailed`.
+    /// The first page of a search in durable records. Sent to joined replicas; answered by `Found` or `ReadFailed`.
     Search {
         /// Numbers the request, among the reads.
         request: u64,
@@ -163,7 +162,7 @@ impl ReplicaRequest {
     }
 }
 
-/// A replica says something to the server of a session.
+/// A message from a replica to the server of a session.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct FromReplica {
     pub partition: PartitionId,
@@ -191,8 +190,7 @@ pub enum ReplicaAnswer {
     Fenced { promise: SessionId },
     /// This node is no replica of that creation of the partition.
     Unknown,
-    /// This node lost part of its journal and can't tell what it had promised: it gives sound
-    /// records and nothing else.
+    /// This node lost part of its journal and can't tell what it had promised: it gives valid records and nothing else.
     Suspect {
         /// The last record that it can still name.
         last: Mark,
@@ -242,12 +240,12 @@ pub enum ReplicaAnswer {
     /// The records could not be read; nothing more comes of the request.
     ReadFailed {
         request: u64,
-        /// Why, for people.
+        /// A human-readable reason.
         reason: String,
     },
     /// The request does not fit the replica's state; the server should open it again.
     OutOfPlace {
-        /// Why, for people.
+        /// A human-readable reason.
         reason: String,
     },
     /// The change is durable.

@@ -1,4 +1,4 @@
-//! The role that each request of a client takes.
+//! Maps each client request to the role that it requires.
 
 use super::{ClientRequest, OperatorRequest};
 use crate::access::Role;

@@ -1,4 +1,4 @@
-//! Partitions as a client of a log names them, and as the cluster does.
+//! Translates partitions in client messages between numbers within the client's log and cluster-wide partition ids.
 
 use super::{ClientRequest, ServerReply};
 use crate::cluster::Scope;

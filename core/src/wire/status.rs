@@ -1,4 +1,4 @@
-//! The status of nodes, partitions, replicas and consumers, for people.
+//! The status of nodes, partitions, replicas and consumers, as nodes report it to clients and admin tools.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::id::{
 use crate::log::lineage::Lineage;
 use crate::wire::ClusterView;
 
-/// How one node is.
+/// The status of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     /// The node.
@@ -39,11 +39,11 @@ pub struct PartitionStatus {
     pub start: Mark,
     /// The version of the newest replica set, committed or not.
     pub version: SetVersion,
-    /// That set.
+    /// The members of that replica set.
     pub members: ReplicaSet,
-    /// The replicas that an operator wants, if one has said so.
+    /// The replica set that the partition should move to, if one was requested.
     pub target: Option<ReplicaSet>,
-    /// The replicas that the session deals with: of the set, and those that are to be added.
+    /// The members of the replica set, and the replicas that are being added.
     pub replicas: Vec<ReplicaStatus>,
     /// The registered consumers and what each has applied, ascending by name.
     pub consumers: Vec<(String, Mark)>,
@@ -64,7 +64,7 @@ pub struct ReplicaStatus {
     pub last: Mark,
     /// Up to here it knows its log to be committed, as far as the server knows.
     pub low_water: Mark,
-    /// How many records it is known to be unable to read.
+    /// The number of records known to be unreadable.
     pub damaged: u64,
     /// Whether its node has registered with another disk than the newest replica set names.
     pub wiped: bool,
@@ -77,10 +77,10 @@ pub struct ConsumerStatus {
     pub partition: PartitionId,
     /// The consumer's name.
     pub name: String,
-    /// What it has applied.
+    /// The mark up to which the consumer has applied the log.
     pub applied: Mark,
-    /// The log that it follows, if that is not the partition's. It has applied nothing of this one, unless this is
-    /// what that log was recovered as: then it has applied what both have in common.
+    /// The log that the consumer's mark refers to, if that is not the partition's log. If the partition's log was
+    /// recovered from it, the mark counts for their common prefix. Otherwise the consumer has applied nothing.
     pub other_log: Option<CreationId>,
     /// How far it is behind.
     pub lag: ConsumerLag,
@@ -91,21 +91,22 @@ pub struct ConsumerStatus {
 pub struct ConsumerLag {
     /// How many committed transactions it has not applied.
     pub transactions: u64,
-    /// How long ago the oldest of them was committed, of those that the log still has; zero when there
-    /// is none. `None`: nobody knows, as with transactions from before there were times.
+    /// The age of the oldest retained transaction that the consumer has not applied, or zero if there is none. `None`
+    /// if unknown, as for transactions without timestamps.
     pub age: Option<Duration>,
 }
 
-/// What a console shows of a node beside its status.
+/// A node's recent activity and console address, for the browser console.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeTrend {
-    /// What its partitions did in the last hour, the oldest step first. A client of one log gets none.
+    /// The activity of the node's partitions in the last hour, oldest first. Empty for a client that is bound to one
+    /// log.
     pub steps: Vec<TrendStep>,
-    /// Where its own console is, if it has one: host and port.
+    /// The host and port of the node's console, if it has one.
     pub console: Option<String>,
 }
 
-/// The names that the logs of partitions have had, as one node knows them.
+/// The current and earlier identities of the partitions' logs, as one node knows them.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Lineages {
     /// The archive that the cluster is being copied from. Meanwhile it takes no appends.

@@ -1,9 +1,9 @@
-//! The versions of the protocol, at the door: which of them brought each message, and what a peer is told that
-//! speaks an older one. Everything else knows today's messages alone.
+//! Protocol compatibility: the version that introduced each message, and how messages are downgraded for older peers.
+//! This happens at the connection, so other code handles only current messages.
 //!
-//! Invariant: the messages of a version stay as they are. A new version adds messages, at the end of their kind,
-//! which are named here. A peer that sends a newer message than the agreed version has is told `Refused`, and its
-//! connection is closed. The one exception is [`OperatorRequest::Upgrade`], which a node accepts in every version.
+//! Invariant: the messages of a version never change. A new version appends variants to the enums and lists them here.
+//! A peer that sends a message newer than the negotiated version gets `Refused` and is disconnected. The one exception
+//! is [`OperatorRequest::Upgrade`], which a node accepts in every version.
 
 use std::borrow::Cow;
 

@@ -22,6 +22,6 @@ fn who_reads_some_logs_sees_nothing_of_the_cluster() {
         rig.ask(0, conn, request, Bytes::new());
         assert!(matches!(rig.heard[..], [(ServerReply::Denied { .. }, _)]), "{:?}", rig.heard);
     }
-    let refused = "audit: refused somebody unnamed cluster: deleted: this takes the role admin";
+    let refused = "audit: refused an anonymous peer permission to delete the cluster: this requires the role admin";
     assert!(rig.reports.iter().any(|text| text.starts_with(refused)), "{:?}", rig.reports);
 }

@@ -1,4 +1,4 @@
-//! Tests that bundles of records go to nobody who does not know them.
+//! Tests that record bundles are never sent to peers whose protocol version lacks them.
 
 use std::time::Duration;
 

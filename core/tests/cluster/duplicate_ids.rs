@@ -1,5 +1,4 @@
-//! Tests two processes with one number: the later one is refused, and a process that is alone never
-//! is.
+//! Tests duplicate node ids: the later process is refused, and a process without a duplicate never is.
 
 use std::time::Duration;
 
@@ -40,7 +39,10 @@ fn a_second_process_with_a_number_that_runs_is_refused() {
     rig.run(SOON);
     assert!(!rig.is_running(3), "{:?}", rig.reports);
     assert!(
-        is_told(&rig, "node 2 runs already, at node-1, and this process, at node-3, has the same"),
+        is_told(
+            &rig,
+            "node 2 is already running at node-1, and this process, at node-3, has the same"
+        ),
         "{:?}",
         rig.reports
     );

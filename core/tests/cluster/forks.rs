@@ -1,4 +1,4 @@
-//! Tests what becomes of those who follow a log that is recovered by force.
+//! Tests how clients and consumers are treated after a recovery by force has forked their log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -207,7 +207,7 @@ fn a_consumer_of_the_former_log_holds_back_what_it_can_not_have_applied() {
     let conn = rig.dial(owner);
     rig.ask(owner, conn, ClientRequest::Operate { call, request }, Bytes::new());
     recover(&mut rig);
-    // The cluster's record was recovered, too: nothing is trimmed until somebody has looked at the settings.
+    // The cluster metadata was recovered, too: nothing is trimmed until somebody has looked at the settings.
     let confirm = HoldsChange::Confirm { log: LogId::DEFAULT };
     assert_eq!(rig.operate(0, OperatorRequest::ChangeTerms { change: confirm }), Ok(()));
     assert_eq!(rig.partition().consumers, [("audit".to_owned(), mark(49))]);

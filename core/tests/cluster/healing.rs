@@ -66,7 +66,7 @@ fn a_drained_node_gives_up_its_seat_in_the_council() {
     let mut rig = Rig::with(4, 1, |_| {});
     rig.run(Duration::from_secs(5));
     let has_moved = |rig: &Rig| {
-        let text = "nodes 1, 3 and 4 keep the cluster's record from now on";
+        let text = "the metadata voters are now nodes 1, 3 and 4";
         rig.reports.iter().any(|report| report == text)
     };
     assert!(!has_moved(&rig));

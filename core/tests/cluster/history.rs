@@ -1,5 +1,4 @@
-//! Tests the times at which records were committed: by whose clock, for whom, and what depends on
-//! them.
+//! Tests commit timestamps: which clock they come from, which clients receive them, and what depends on them.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Tests records with labels: who keeps them, and who is fed without them.
+//! Tests that replicas store the labels of records, and that older clients receive the records without labels.
 
 use bytes::Bytes;
 use waltz_core::id::{Mark, MountId};

@@ -1,4 +1,4 @@
-//! Tests a log that is appended to faster than it may be.
+//! Tests the append rate limit of a log.
 
 use std::num::NonZeroU64;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tests named logs where a node does not know them, or the cluster no longer does.
+//! Tests named logs that a node does not know, or that the cluster no longer knows.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! Tests whole nodes, joined by a perfect network and perfect disks, in one thread: the shortest
-//! way through everything.
+//! Integration tests of whole nodes in one thread, with a fault-free network and disks.
 
 mod access;
 mod appends;

@@ -1,4 +1,4 @@
-//! Tests nodes that come back at other addresses than the cluster's record has.
+//! Tests nodes that restart at addresses other than those in the cluster metadata.
 
 use std::time::Duration;
 

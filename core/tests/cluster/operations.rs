@@ -1,5 +1,4 @@
-//! Tests operators' work on whole clusters: they look, drain, enlarge, and restore a lost
-//! coordinator.
+//! Tests cluster-wide admin operations: inspecting, draining, adding partitions, and restoring lost metadata.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -81,8 +80,8 @@ fn a_cluster_grows_far() {
     assert_eq!(rig.inspect(1).generations.len(), partitions as usize);
 }
 
-/// The only node that keeps the cluster's record is lost with its disk. From what the others keep an
-/// operator gives the cluster back, which makes the replica anew that is gone.
+/// The only voter is lost with its disk. An operator restores the cluster from the other disks, and the lost replica is
+/// rebuilt.
 #[test]
 fn a_lost_coordinator_is_made_good_from_what_disks_know() {
     let mut rig = Rig::with(3, 3, |config| config.newest = Version::HISTORY);

@@ -1,4 +1,4 @@
-//! Tests operators' requests in whole clusters: other replicas, trimming, consumers, recoveries.
+//! Tests admin requests on whole clusters: replica moves, trimming, consumers and recovery by force.
 
 use std::time::Duration;
 
@@ -60,7 +60,8 @@ fn replicas_move_to_other_nodes_and_nobody_notices() {
     let client = Mounted::new(&mut rig);
     client.grow(&mut rig, 0, 100);
     assert_eq!(rig.operate(3, set_replicas(&[1, 4, 5])), Ok(()), "any node takes it");
-    let audited = "audit: somebody unnamed asks for partition 0: replicas on nodes 1,4,5";
+    let audited =
+        "audit: an anonymous peer asks to place the replicas of partition 0 on nodes 1,4,5";
     assert!(rig.reports.iter().any(|text| text == audited), "{:?}", rig.reports);
     client.grow(&mut rig, 100, 100);
     run_until_settled(&mut rig, &[1, 4, 5]);
@@ -202,7 +203,7 @@ fn consumers_are_not_overtaken_and_outlive_their_server() {
     assert_eq!(rig.partition().start, mark(120));
 }
 
-/// A log that is trimmed as soon as it can be, but for its terms.
+/// A log that is trimmed as soon as it can be, but for its retention holds.
 #[test]
 fn a_log_is_kept_as_its_terms_say() {
     let mut rig = Rig::with(3, 3, |config| config.partition.retention.bytes = Some(1));

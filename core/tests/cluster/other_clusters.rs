@@ -1,4 +1,4 @@
-//! Tests meetings of nodes that know different records: those of two clusters, and those of one cluster
+//! Tests connections between nodes with different metadata logs: nodes of two clusters, and nodes of one cluster from
 //! before and after a recovery by force.
 
 use std::time::Duration;
@@ -12,14 +12,14 @@ use waltz_core::wire::OperatorRequest;
 use crate::operators::{run_until_settled, set_replicas};
 use crate::rig::Rig;
 
-/// A cluster is formed, and has spread its record.
+/// A cluster is formed, and has spread its metadata.
 const FORMED: Duration = Duration::from_secs(5);
 
-/// Three nodes, each with the record, of which one made the cluster for itself alone.
+/// Three voters, one of which first created the cluster alone.
 fn formed(planted: Planted) -> Rig {
     let mut rig = Rig::with(3, 1, |config| config.planted = planted);
     rig.run(FORMED);
-    assert!(is_told(&rig, "nodes 1, 2 and 3 keep the cluster's record"), "{:?}", rig.reports);
+    assert!(is_told(&rig, "the metadata voters are now nodes 1, 2 and 3"), "{:?}", rig.reports);
     rig
 }
 
@@ -97,14 +97,14 @@ fn nodes_that_were_given_up_follow_the_recovered_record() {
     create(&mut rig, 0, "orders").expect("it is new");
     rig.kill(0);
 
-    // They are a majority of those that kept the record before.
+    // They are a majority of the previous voters.
     rig.restart(1);
     rig.restart(2);
     rig.run(FORMED);
     create(&mut rig, 1, "other").expect("they know no better");
     rig.restart(0);
     rig.run(FORMED);
-    assert!(is_told(&rig, "recovered the cluster's record by force without"), "{:?}", rig.reports);
+    assert!(is_told(&rig, "recovered the cluster metadata by force without"), "{:?}", rig.reports);
     for index in 0..3 {
         let exists = OperatorRefusal::LogExists { name: "orders".to_owned() };
         assert_eq!(create(&mut rig, index, "orders"), Err(exists), "{:?}", rig.reports);
@@ -153,7 +153,7 @@ fn nodes_that_were_given_up_do_not_coordinate_once_they_are_told() {
         rig.kill(0);
         rig.kill(3);
 
-        // The fourth node never kept the record, and knows who does now.
+        // The fourth node was never a voter, and knows the current voters.
         rig.restart(1);
         rig.restart(2);
         rig.run(pause);

@@ -1,4 +1,4 @@
-//! The rig of these tests: the nodes, what joins them, and a client.
+//! The test harness: nodes, an in-memory network, and a client.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -1,5 +1,4 @@
-//! Tests takeovers: when a server is gone, another node takes over by itself, and the record hears
-//! of it.
+//! Tests failover: another node takes over from a failed server on its own, and then updates the cluster metadata.
 
 use std::time::Duration;
 
@@ -83,7 +82,7 @@ fn a_lost_majority_is_told_once_and_dead_nodes_are_not_called_live() {
     rig.run(LONG);
     let stands = "partition 0 can't take appends without node 1 and node 2";
     assert_eq!(told(&rig, stands), 1, "{:?}", rig.reports);
-    assert_eq!(told(&rig, "nobody coordinates the cluster"), 1, "{:?}", rig.reports);
+    assert_eq!(told(&rig, "the cluster has no coordinator"), 1, "{:?}", rig.reports);
 }
 
 #[test]

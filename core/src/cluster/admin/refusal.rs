@@ -1,4 +1,4 @@
-//! The reasons for which a cluster refuses an operator's request.
+//! The errors with which a cluster refuses an admin request.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -10,44 +10,44 @@ use crate::version::Version;
 fn too_many_logs(most: u32) -> String {
     match LogId(most) {
         LogId::LAST => format!(
-            "the cluster has used all {most} numbers of logs, and deleted logs keep theirs: \
-             trim and rename a log that it has, or make another cluster"
+            "the cluster has used all {most} log ids, and the ids of deleted logs are not \
+             reused: trim and rename an existing log, or create another cluster"
         ),
         _ => format!(
-            "the cluster has {most} logs, as many as it can have: delete one that is not needed"
+            "the cluster has reached its limit of {most} logs: delete one that is not needed"
         ),
     }
 }
 
-/// Why an operator's wish is not granted.
+/// Why an admin request was refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum OperatorRefusal {
     /// There is no such partition.
     #[error("the cluster has no partition {partition}", partition = number(*partition))]
     UnknownPartition {
-        /// What was named.
+        /// The requested partition.
         partition: PartitionId,
     },
     /// There is no such node.
     #[error("the cluster has no {node}")]
     UnknownNode {
-        /// What was named.
+        /// The requested node.
         node: NodeId,
     },
-    /// The node keeps no logs.
-    #[error("{node} has no disk for replicas; only nodes with the storage role have")]
+    /// The node does not have the storage role.
+    #[error("{node} has no disk for replicas; choose a node with the storage role")]
     NoDisk {
         /// The node.
         node: NodeId,
     },
-    /// A new replica, or one to recover with, would be on a node that is down.
+    /// A node chosen for a new replica, or as a survivor, is down.
     #[error("{node} is not running")]
     NotLive {
         /// The node.
         node: NodeId,
     },
     /// A node was named twice.
-    #[error("{node} is named twice; a node keeps one replica of a partition")]
+    #[error("{node} is named twice; a node stores at most one replica of a partition")]
     Repeated {
         /// The node.
         node: NodeId,
@@ -58,100 +58,102 @@ pub enum OperatorRefusal {
     /// More nodes were named than a partition may have replicas.
     #[error("a partition can have 1 to {most} replicas, not {count}")]
     TooManyReplicas {
-        /// How many were named.
+        /// The requested number of replicas.
         count: u32,
-        /// How many there may be.
+        /// The maximum.
         most: u32,
     },
-    /// It is so already.
+    /// The request would change nothing.
     #[error("the partition's replicas are on these nodes already")]
     Unchanged,
-    /// A survivor has no replica to survive with.
-    #[error("{node} keeps no replica of the partition, or not with the disk that it has now")]
+    /// A node named as a survivor has no replica on its current disk.
+    #[error("{node} has no replica of the partition on its current disk")]
     NoReplica {
         /// The node.
         node: NodeId,
     },
     /// The replica set has changed since the operator looked.
-    #[error("the replica set has changed since, to {newest}; look again")]
+    #[error("the replica set has changed to {newest} in the meantime; check it and try again")]
     Outdated {
-        /// The newest one known.
+        /// The newest known version of the replica set.
         newest: SetVersion,
     },
-    /// Another node serves the partition, or nobody does now.
+    /// This node does not serve the partition.
     #[error("this node does not serve the partition")]
     NotOwner,
-    /// What is to be trimmed is not committed.
+    /// The mark to trim up to is not committed.
     #[error("the log ends at {committed}: nothing after that can be trimmed")]
     BeyondLog {
         /// The high-water mark.
         committed: Mark,
     },
     /// The name is empty or too long.
-    #[error("a consumer's name has 1 to {most} bytes")]
+    #[error("a consumer's name must have 1 to {most} bytes")]
     ConsumerName {
-        /// The longest there may be, in bytes.
+        /// The maximum length in bytes.
         most: u32,
     },
-    /// As many consumers are registered as may be.
-    #[error("{most} consumers are registered already; remove one that is gone")]
+    /// The limit of registered consumers is reached.
+    #[error("{most} consumers are registered already; remove one that is no longer used")]
     TooManyConsumers {
-        /// How many there may be.
+        /// The maximum.
         most: u32,
     },
     /// There is no such consumer.
     #[error("no consumer {name:?} is registered")]
     UnknownConsumer {
-        /// What was named.
+        /// The requested name.
         name: String,
     },
-    /// The coordinator did not record it in time; perhaps it did, and the answer got lost.
-    #[error("the coordinator did not answer in time; look whether it was recorded, or try again")]
+    /// The coordinator did not confirm the write in time. The request may still have taken effect.
+    #[error(
+        "the coordinator did not answer in time; check whether the request took effect, or try again"
+    )]
     NoCoordinator,
-    /// Whoever had to record it, or to carry it out, did not.
+    /// The request was refused for a reason that has no variant of its own.
     #[error("the request was refused: {reason}")]
     Refused {
-        /// Why, for people.
+        /// A human-readable reason.
         reason: String,
     },
-    /// Too many wishes wait to be recorded.
+    /// Too many admin requests are waiting for the coordinator.
     #[error("too many requests wait for the coordinator; try again later")]
     Busy,
     /// There is no cluster yet.
     #[error("the coordinator knows no cluster: create one, or restore the one it has lost")]
     NoCluster,
     /// There is a cluster already.
-    #[error("the coordinator knows a cluster already, of {partitions} partitions")]
+    #[error("a cluster with {partitions} partitions already exists")]
     ClusterExists {
         /// How many partitions it has.
         partitions: u32,
     },
-    /// A cluster can't have so many partitions.
+    /// The partition count is out of range.
     #[error("a cluster can have 1 to {most} partitions, not {count}")]
     PartitionCount {
-        /// How many were asked for.
+        /// The requested number of partitions.
         count: u32,
-        /// How many there may be.
+        /// The maximum.
         most: u32,
     },
-    /// Partitions are added, never taken away.
+    /// The partition count can only increase.
     #[error(
         "there are {now} partitions already, and none can be removed: ask for more than {now}, not {count}"
     )]
     NotMorePartitions {
-        /// How many were asked for.
+        /// The requested number of partitions.
         count: u32,
-        /// How many there are.
+        /// The current number of partitions.
         now: u32,
     },
-    /// There are too few disks for a cluster.
+    /// Too few storage nodes are running for the replication factor.
     #[error(
         "{needed} replicas need {needed} storage nodes, and {registered} are running: start more"
     )]
     TooFewStorages {
-        /// How many run.
+        /// The number of running storage nodes.
         registered: u32,
-        /// How many are needed.
+        /// The required number.
         needed: u32,
     },
     /// A disk that would be part of a new cluster belongs to another one.
@@ -166,7 +168,7 @@ pub enum OperatorRefusal {
     /// No node can serve.
     #[error("no node with the server role is running")]
     NoServer,
-    /// The partitions told are not all there are, each once, with sound replica sets.
+    /// The request omits or repeats a partition, or contains an invalid replica set.
     #[error(
         "partition {partition} is missing, is named twice, or has no valid replica set",
         partition = number(*partition)
@@ -175,15 +177,15 @@ pub enum OperatorRefusal {
         /// The first such partition.
         partition: PartitionId,
     },
-    /// A node that is to be forgotten runs.
+    /// The node can't be forgotten because it is running.
     #[error("{node} is running; stop it first")]
     StillLive {
         /// The node.
         node: NodeId,
     },
-    /// A node that is to be forgotten has, or is to have, a replica.
+    /// The node can't be forgotten because it is in a current or target replica set.
     #[error(
-        "{node} is named for a replica of partition {partition}; move that away first",
+        "{node} is assigned a replica of partition {partition}; move that replica first",
         partition = number(*partition)
     )]
     StillNamed {
@@ -193,22 +195,22 @@ pub enum OperatorRefusal {
         partition: PartitionId,
     },
     /// A region's name is empty or too long.
-    #[error("a region's name has 1 to {most} bytes")]
+    #[error("a region's name must have 1 to {most} bytes")]
     RegionName {
-        /// The longest there may be, in bytes.
+        /// The maximum length in bytes.
         most: u32,
     },
-    /// There would be more partitions than somebody who is connected can be told of.
+    /// The protocol version of a connected node or client does not support this many partitions.
     #[error(
-        "{count} partitions take version {needed} of the protocol, and a node or client that is \
-         connected speaks {spoken}: upgrade it first"
+        "{count} partitions require version {needed} of the protocol, but a connected node or \
+         client speaks {spoken}: upgrade it first"
     )]
     TooOld {
         /// How many partitions there would be.
         count: u32,
-        /// What that takes.
+        /// The required protocol version.
         needed: Version,
-        /// What is spoken.
+        /// The peer's protocol version.
         spoken: Version,
     },
     /// A consumer can't have applied what is not committed.
@@ -217,31 +219,32 @@ pub enum OperatorRefusal {
         /// The high-water mark.
         committed: Mark,
     },
-    /// A consumer's mark is of another log than the partition's.
-    #[error("the mark is of log {client}, and this is log {log}")]
+    /// The consumer's mark refers to a log with a different identity.
+    #[error("the mark refers to log {client}, but this is log {log}")]
     OtherLog {
-        /// The log that the mark is of.
+        /// The identity of the log that the mark refers to.
         client: CreationId,
-        /// The partition's.
+        /// The identity of the partition's log.
         log: CreationId,
     },
-    /// A consumer is elsewhere, and was not to be set back from there.
+    /// The request would move the consumer back, and `back_from` does not match its current mark.
     #[error(
         "the consumer is at {applied}{} already, and was not set back",
         of_log(.log)
     )]
     ConsumerAt {
-        /// What it has applied.
+        /// The consumer's current mark.
         applied: Mark,
-        /// The log that this is a mark of, if it is another one than the partition's.
+        /// The log that `applied` refers to, if that is not the partition's log.
         log: Option<CreationId>,
     },
-    /// No log can be called that.
+    /// The log name is invalid.
     #[error(
-        "a log's name has 1 to {most} letters, digits, dots, hyphens and underscores, and is not \"default\", \".\" or \"..\": no path can name those two"
+        "a log's name must have 1 to {most} letters, digits, dots, hyphens and underscores, \
+         and must not be \"default\", \".\" or \"..\""
     )]
     LogName {
-        /// The longest there may be, in bytes.
+        /// The maximum length in bytes.
         most: u32,
     },
     /// There is a log of this name.
@@ -252,7 +255,8 @@ pub enum OperatorRefusal {
     },
     /// Some node may still serve another log under this name.
     #[error(
-        "{name} was another log's name until now, and some node may not know yet: ask again in a few seconds"
+        "{name} was another log's name until recently, and some nodes may still use it: try \
+         again in a few seconds"
     )]
     FormerLogName {
         /// The name.
@@ -264,46 +268,47 @@ pub enum OperatorRefusal {
         /// The name.
         name: String,
     },
-    /// There are as many logs as may be at a time, or in a cluster's life.
+    /// The limit of existing logs, or of log ids over the cluster's lifetime, is reached.
     #[error("{}", too_many_logs(*most))]
     TooManyLogs {
-        /// How many there may be.
+        /// The maximum.
         most: u32,
     },
-    /// Some node would take the partitions of named logs for those of the log `default`.
+    /// A node's protocol version lacks named logs, so it would mistake their partitions for those of `default`.
     #[error(
-        "named logs take version {needed} of the protocol, and some node speaks {spoken}: upgrade it first"
+        "named logs require version {needed} of the protocol, but a node speaks {spoken}: \
+         upgrade it first"
     )]
     NodeTooOld {
-        /// What they take.
+        /// The required protocol version.
         needed: Version,
-        /// What is spoken.
+        /// The peer's protocol version.
         spoken: Version,
     },
-    /// The log is kept for another archive under this name.
+    /// The retention hold with this name belongs to a different archive.
     #[error(
-        "the log is kept for archive {known} under the name {consumer:?}, and this is another one: mount the \
-         right one, or give this one a name of its own"
+        "the log's retention hold {consumer:?} belongs to archive {known}, but this is a \
+         different archive: mount the right one, or use another consumer name"
     )]
     OtherArchive {
-        /// The name that the archives are registered by as consumers.
+        /// The consumer name of the hold.
         consumer: String,
-        /// The one that is known.
+        /// The archive that the hold belongs to.
         known: ArchiveId,
     },
     /// The cluster is not being copied from an archive, as far as the node knows.
-    #[error("the cluster is no copy of an archive, or has taken over already")]
+    #[error("the cluster is not a copy of an archive, or has taken over already")]
     NoCopy,
-    /// Copied records don't follow the log's last one.
-    #[error("the log ends at {end}, and the copied records don't follow there")]
+    /// The copied records do not start at the end of the log.
+    #[error("the log ends at {end}, and the copied records do not continue from there")]
     CopyElsewhere {
-        /// Where it ends.
+        /// The end of the log.
         end: Mark,
     },
-    /// The log's last record is not the original's.
+    /// The log's last record differs from the original.
     #[error(
-        "transaction {end} of this cluster is not the archive's: somebody has appended here, or the \
-         original was recovered by force. Begin again with empty nodes"
+        "transaction {end} of this cluster differs from the archive: a client has appended \
+         here, or the original was recovered by force. Start again with empty nodes"
     )]
     CopyDiffers {
         /// That record.

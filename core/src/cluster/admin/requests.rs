@@ -1,4 +1,4 @@
-//! The requests of operators, and of a log's consumers, to a cluster.
+//! Admin requests: the changes that operators, consumers and restores can ask of a cluster.
 
 mod display;
 
@@ -8,179 +8,175 @@ use crate::cluster::{CopyStep, HoldsChange, Log, LogChange, MetadataCopy, Partit
 use crate::id::{CreationId, Generation, LogId, Mark, NodeId, PartitionId, SetVersion};
 use crate::version::Version;
 
-/// Something an operator wants. Any node answers but for [`Self::Trim`], [`Self::SetConsumer`] and
-/// [`CopyStep::Records`], which the partition's server does.
+/// An admin request. Any node can handle it, except that [`Self::Trim`], [`Self::SetConsumer`] and
+/// [`CopyStep::Records`] must go to the partition's server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperatorRequest {
-    /// Keep a partition's replicas on exactly these nodes, on the disks that they have now. The
-    /// answer says that the wish is recorded; the partition's server then fulfils it, one replica
-    /// at a time.
+    /// Moves a partition's replicas to exactly these nodes, on their current disks. The reply confirms only that the
+    /// target is stored. The partition's server then moves one replica at a time.
     SetReplicas {
         /// The partition.
         partition: PartitionId,
         /// The nodes.
         nodes: Vec<NodeId>,
     },
-    /// Go on with these replicas alone, although they may lack committed transactions. For when a
-    /// majority is lost for good.
+    /// Unsafe recovery, for when a majority is permanently lost: continues with only these replicas, although they may
+    /// lack committed transactions.
     Recover {
         /// The partition.
         partition: PartitionId,
         /// The nodes whose replicas are left.
         survivors: Vec<NodeId>,
-        /// The newest replica set that the operator has seen: nothing is forced once there is a
-        /// newer one.
+        /// The newest replica set version that the operator has seen. No recovery is forced if a newer one exists.
         version: SetVersion,
     },
-    /// Forget a partition's oldest transactions.
+    /// Removes a partition's oldest transactions.
     Trim {
         /// The partition.
         partition: PartitionId,
-        /// Everything up to here.
+        /// Transactions up to and including this mark are removed.
         start: Mark,
     },
-    /// A consumer has applied a partition's log up to here; a new one is registered. What a
-    /// registered consumer has not applied is not trimmed by age or size.
+    /// Advances a consumer's mark, and registers the consumer if it is new. Trimming by age or size does not remove
+    /// transactions after that mark.
     AdvanceConsumer {
         /// The partition.
         partition: PartitionId,
         /// The consumer's name.
         consumer: String,
-        /// What it has applied.
+        /// The mark up to which the consumer has applied the log.
         mark: Mark,
     },
-    /// Wait for a consumer no more.
+    /// Unregisters a consumer, so that it no longer blocks trimming.
     RemoveConsumer {
         /// The partition.
         partition: PartitionId,
         /// The consumer's name.
         consumer: String,
     },
-    /// Have so many partitions. Those that are there keep their logs; an application that spreads
-    /// its keys over the number of partitions finds them elsewhere from then on.
+    /// Increases the partition count. Existing data does not move, so an application that hashes keys by the partition
+    /// count will map them to different partitions.
     AddPartitions {
-        /// How many there are to be in all; more than now.
+        /// The new total, which must exceed the current count.
         partitions: u32,
     },
-    /// Have a node serve no partitions while another live one can, or as usual again.
+    /// Starts or stops draining a server. A drained node serves no partitions while another live node can.
     DrainServer {
         /// The node.
         node: NodeId,
-        /// Whether it is to be drained.
+        /// Whether to drain the node.
         drained: bool,
     },
-    /// Place no new replicas on a node, or as usual again. Those that are there stay until they
-    /// are moved.
+    /// Starts or stops draining a storage node. A drained node gets no new replicas; its existing replicas stay until
+    /// they are moved.
     DrainStorage {
         /// The node.
         node: NodeId,
-        /// Whether it is to be drained.
+        /// Whether to drain the node.
         drained: bool,
     },
-    /// Have partitions served by a node rather than by others, beside those that it prefers by
-    /// itself; or no longer.
+    /// Sets or clears a node as the preferred server of partitions, in addition to those in its own configuration.
     Prefer {
         /// The node.
         node: NodeId,
-        /// Which.
+        /// The partitions.
         partitions: Vec<PartitionId>,
-        /// Whether it is to be preferred.
+        /// `true` sets the preference, `false` clears it.
         preferred: bool,
     },
-    /// Have a partition served in a region while a live node there can; a node that prefers the
-    /// partition comes first, wherever it is.
+    /// Serves a partition in a region while a live server is available there. A preferred node takes precedence,
+    /// whatever its region.
     PreferRegion {
         /// The partition.
         partition: PartitionId,
         /// The region; `None`: any.
         region: Option<String>,
     },
-    /// Make a cluster, where no node was told to make one. Its disks have to be empty.
+    /// Creates the cluster, if no node is configured to bootstrap it. The disks must be empty.
     CreateCluster {
         /// How many partitions.
         partitions: u32,
-        /// How many replicas each has.
+        /// The replication factor.
         replicas: u32,
     },
-    /// Forget a dead node for good, with all that is recorded of it. It is new when it comes back.
+    /// Removes a stopped node from the cluster metadata. If it returns, it registers as a new node.
     ForgetNode {
         /// The node.
         node: NodeId,
     },
-    /// Give a coordinator that lost everything its cluster back, from what disks know.
+    /// Rebuilds lost cluster metadata from the replicas found on the nodes' disks.
     RestoreCluster {
-        /// How many replicas each partition has when it is created.
+        /// The replication factor of new partitions.
         replicas: u32,
         /// All partitions.
         partitions: Vec<KnownPartition>,
     },
-    /// Say how busy partitions are, instead of what was said before: servers then serve about
-    /// equally much. Partitions that are not named count as idle; with none at all only their number
-    /// counts.
+    /// Replaces the partition loads by which servers are balanced. Omitted partitions count as idle. With an empty
+    /// list, servers are balanced by partition count alone.
     SetLoads {
         /// Each partition's load, in any unit.
         loads: Vec<(PartitionId, u32)>,
     },
-    /// Forget the cluster with all partitions and all that was wanted of nodes. What is on disks stays
-    /// there, and no new cluster is made of them until they are emptied.
+    /// Deletes the cluster, its partitions and the admin settings of its nodes from the metadata. The data stays on the
+    /// disks, which must be emptied before they can form a new cluster.
     DeleteCluster,
-    /// As [`Self::AdvanceConsumer`], held against the log that the mark is to be of: nobody can have
-    /// applied what is not committed, or what another log has.
+    /// Like [`Self::AdvanceConsumer`], but checks that the mark is committed and refers to this log. It can also move
+    /// the consumer back.
     SetConsumer {
         /// The partition.
         partition: PartitionId,
         /// The consumer's name.
         consumer: String,
-        /// What it has applied.
+        /// The mark up to which the consumer has applied the log.
         mark: Mark,
-        /// The log that `mark` is of; `None`: whoever asks does not know.
+        /// The identity of the log that `mark` refers to, if known.
         log: Option<CreationId>,
-        /// Where it is to be set back from; `None`: it only advances.
+        /// To move the consumer back, its current mark. With `None`, the consumer can only advance.
         back_from: Option<Mark>,
     },
-    /// Go on with the cluster's record as these nodes have it, when a majority of those that keep it is
-    /// lost for good. Asked of one of them.
+    /// Recovers the cluster metadata by force after a majority of the voters is permanently lost. Send it to one of the
+    /// survivors.
     RecoverCluster {
-        /// The nodes whose replicas of the record are left.
+        /// The surviving voters.
         survivors: Vec<NodeId>,
     },
-    /// Make a log.
+    /// Creates a named log.
     CreateLog {
         /// The log.
         log: Log,
     },
-    /// Change a log.
+    /// Changes a log's name, partition count or settings.
     AlterLog {
         /// Its name.
         name: String,
-        /// What is to be changed.
+        /// The change.
         change: LogChange,
     },
-    /// Delete a log with all its transactions, for good.
+    /// Permanently deletes a log and all its transactions.
     DeleteLog {
         /// Its name.
         name: String,
-        /// Its number: another one of that name is left alone.
+        /// The log's id, which protects a newer log of the same name.
         id: LogId,
     },
-    /// Give the record back what it lacks and disks know, after it was restored or recovered by force.
+    /// Adds missing logs and partitions from the nodes' disks to metadata that was restored or recovered by force.
     Recall {
-        /// What disks remember of its logs.
+        /// The nodes' on-disk copy of the metadata.
         recollection: MetadataCopy,
-        /// Partitions that it does not know, or not with their newest replicas.
+        /// Partitions that the metadata lacks, or has with an outdated replica set.
         partitions: Vec<KnownPartition>,
     },
-    /// Keep logs on other terms.
+    /// Changes the retention holds.
     ChangeTerms {
-        /// What is to be changed.
+        /// The change.
         change: HoldsChange,
     },
-    /// Copy an archive into the cluster.
+    /// Performs one step of restoring an archive into the cluster.
     Copy {
-        /// The next step of that.
+        /// The step.
         step: CopyStep,
     },
-    /// Refuses all appends from now on, or admits them again. Reads and archiving go on.
+    /// Refuses all appends from now on, or admits them again. Reads and archiving continue.
     Seal {
         /// Whether appends are refused.
         sealed: bool,
@@ -190,27 +186,27 @@ pub enum OperatorRequest {
     Upgrade {
         /// The node, which answers this itself.
         node: NodeId,
-        /// The version that it is to speak at least.
+        /// The minimum protocol version after the restart.
         to: Version,
-        /// Without this, the node only says whether it would restart.
+        /// If `false`, the node only checks whether it could restart.
         restart: bool,
     },
 }
 
-/// A partition as disks know it, when the coordinator lost its record.
+/// A partition's metadata as reconstructed from its replicas, after the cluster metadata was lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownPartition {
     /// The partition.
     pub partition: PartitionId,
-    /// The newest generation that anyone remembers, or the epoch of the highest session promised
-    /// if that is more. Generations and epochs go on far above it.
+    /// The newest generation that any node remembers, or the highest promised epoch if that is greater. New generations
+    /// and epochs start far above it.
     pub generation: Generation,
-    /// Its creation and newest replica set.
+    /// The partition's creation id and newest replica set.
     pub meta: PartitionMeta,
 }
 
 impl OperatorRequest {
-    /// The one partition that it is about, if it is about one.
+    /// Returns the affected partition, if this applies to a single partition.
     pub fn partition(&self) -> Option<PartitionId> {
         match self {
             Self::SetReplicas { partition, .. }
@@ -241,7 +237,7 @@ impl OperatorRequest {
         }
     }
 
-    /// The logs that it names by their numbers, or by those of their partitions.
+    /// Returns the logs that the request refers to by log id or partition id.
     pub fn logs(&self) -> Vec<LogId> {
         match self {
             Self::Prefer { partitions, .. } => partitions.iter().map(|one| one.log()).collect(),
@@ -273,7 +269,7 @@ impl OperatorRequest {
         }
     }
 
-    /// How many partitions the cluster would have, if that would be another number.
+    /// Returns the partition count that the request sets for the cluster, if any.
     pub fn partitions(&self) -> Option<u32> {
         match self {
             Self::AddPartitions { partitions } | Self::CreateCluster { partitions, .. } => {
@@ -284,7 +280,7 @@ impl OperatorRequest {
         }
     }
 
-    /// The partition whose server alone can answer it, if that is so.
+    /// Returns the partition whose server must handle the request, if any.
     pub fn served(&self) -> Option<PartitionId> {
         match self {
             Self::Trim { partition, .. }
@@ -294,7 +290,7 @@ impl OperatorRequest {
         }
     }
 
-    /// The request of a client that sees these partitions, with their ids.
+    /// Translates the partition numbers of a client with this scope into cluster-wide ids.
     #[must_use]
     pub fn within(mut self, scope: Scope) -> Self {
         match &mut self {

@@ -1,4 +1,6 @@
-//! Translates requests of operators, which name nodes, into edits of the record, which name disks.
+//! Validates admin requests and translates them into edits of the cluster metadata.
+//!
+//! Requests name nodes, while replica sets name disks, so each node is resolved to its current disk.
 
 mod cluster;
 mod consumers;
@@ -175,7 +177,7 @@ fn check_wanted(
     }
     let locality = directory.locality(member.node);
     if locality.is_some_and(|locality| locality.capacity == Some(0)) {
-        let reason = format!("{} is about to be left out of its process", member.node);
+        let reason = format!("{} is a shard that is being removed from its process", member.node);
         return Err(OperatorRefusal::Refused { reason });
     }
     check_live(directory, member.node)
@@ -187,7 +189,8 @@ fn check_processes(directory: &Directory, nodes: &[NodeId]) -> Result<(), Operat
         None => Ok(()),
         Some((one, other)) => Err(OperatorRefusal::Refused {
             reason: format!(
-                "{one} and {other} are shards of one process, which keeps one replica of a partition"
+                "{one} and {other} are shards of one process, which stores at most one \
+                 replica of a partition"
             ),
         }),
     }

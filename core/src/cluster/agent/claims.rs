@@ -1,9 +1,9 @@
-//! The agent's part in a takeover: when a server is gone, this node takes over the partitions that
-//! it is the heir of, at once, and has that recorded as soon as the coordinator is at hand.
+//! Failover without waiting for the coordinator. When a server fails, the agent immediately claims the partitions for
+//! which its node is the failover candidate, and writes the claims to the cluster metadata as soon as it can.
 //!
-//! A takeover stands until the record says something as new. Its generation is one above the
-//! record's, and clients are told of it. So a server that finds itself overtaken, while the record
-//! still names it, takes the second generation above the record's.
+//! A claim applies until the metadata has an assignment that is at least as new. Its generation is the recorded one
+//! plus 1, and clients are told of it. So a server that was fenced while the metadata still names it reassigns the
+//! partition to itself with the recorded generation plus 2.
 
 use super::epochs::GivingWay;
 use super::{AT_ONCE, Agent};
@@ -15,8 +15,7 @@ use crate::planted::PlantedBug;
 use crate::time::Time;
 
 impl Agent {
-    /// A node was seen to go. If that is news, whether anybody has to take over from it, as far as is known
-    /// here.
+    /// Notes a node's failure. Unless it was already known, returns whether the node's partitions need a failover.
     pub fn on_lost(&mut self, node: NodeId) -> Option<bool> {
         let directory = &self.mirror.directory;
         let is_served = |one| directory.assignment(one).is_some_and(|(server, _)| server == node);
@@ -40,7 +39,7 @@ impl Agent {
         was_lost
     }
 
-    /// Takes over what this node is the heir of, and tells what and from whom.
+    /// Claims the partitions for which this node is the failover candidate. Returns them with their failed servers.
     pub fn inherit(&mut self) -> Vec<(PartitionId, NodeId)> {
         let directory = &self.mirror.directory;
         if directory.lost.is_empty() || self.namesake().is_some() {
@@ -88,7 +87,7 @@ impl Agent {
         false
     }
 
-    /// The record says something new of who serves a partition.
+    /// Handles a change of a partition's assignment in the metadata.
     pub(super) fn on_recorded(&mut self, partition: PartitionId) {
         self.yielded.remove(&partition);
         if let Some(GivingWay { to, .. }) = self.renewals.remove(&partition) {
@@ -105,7 +104,7 @@ impl Agent {
         }
     }
 
-    /// The whole record came, and may say anything new.
+    /// Handles a full snapshot of the metadata, in which anything may have changed.
     pub(super) fn on_all_recorded(&mut self, former: &Directory) {
         let lost: Vec<_> = self.mirror.directory.lost.keys().copied().collect();
         lost.into_iter().for_each(|node| self.on_node_recorded(node));
@@ -118,7 +117,7 @@ impl Agent {
         }
     }
 
-    /// The record says something new of whether a node is live.
+    /// Handles a change of a node's registration in the metadata.
     pub(super) fn on_node_recorded(&mut self, node: NodeId) {
         let holder = self.mirror.holder(node);
         let Some(lost) = self.mirror.directory.lost.get_mut(&node) else { return };
@@ -132,12 +131,12 @@ impl Agent {
         }
     }
 
-    /// What the record should hear of takeovers, of sessions' epochs, and of who is gone.
+    /// Returns the metadata writes for claims, session epochs and failed nodes.
     pub(super) fn wanted_takeovers(&self) -> Vec<Write> {
         let directory = &self.mirror.directory;
         let claimed =
             directory.claims.iter().map(|(partition, claim)| (*partition, claim.assignment));
-        // Whom others have taken for lost is named by an old record: it takes nothing back.
+        // A node that others have declared failed is named only by stale metadata, so it reclaims nothing.
         let is_live = self.mirror.holder(self.config.node) == Some(self.lease);
         let renews = is_live && !self.planted.has(PlantedBug::GiveWayForEver);
         let renewed = self.renewals.iter().filter(|(_, one)| one.until.is_none() && renews);

@@ -1,27 +1,23 @@
-//! Detection of disks that were set back to an older state, as from a snapshot. Such a disk has
-//! forgotten promises and acknowledgements that others build on; its replicas must not vote.
+//! Detects a disk that was rolled back, for example to a snapshot. Such a disk has lost promises and acknowledgements
+//! that other nodes rely on, so its replicas must not vote.
 //!
-//! A disk has stamps, numbered, of which the cluster's record names the newest. A node writes a
-//! stamp down on its disk before it tells the record, and gives up older ones only when the record
-//! has the new one. So the record names no stamp that is newer than the disk's newest, nor another
-//! one of those numbers that the disk keeps. If it does, the disk has forgotten that stamp, and all
-//! that was done since.
+//! A disk stores numbered disk generations, and the cluster metadata names the newest. A node makes a generation
+//! durable before it writes it to the metadata, and deletes older generations only after that write. So the disk was
+//! rolled back if the metadata names a generation that is newer than the disk's newest, or that differs from the disk's
+//! generation of the same number.
 //!
-//! - After each start a node takes a new stamp, and its replicas promise and acknowledge nothing
-//!   before the record has it. So a disk that was set back to before its last start is always
-//!   noticed.
-//! - While its replicas have something to keep, the node takes a new stamp every minute. So a disk
-//!   that was set back by more than that is noticed, too.
-//! - No sound disk is taken for one that was set back: a record that was itself set back, or is
-//!   read from a node that coordinates no more, only names older stamps.
+//! - A node creates a generation at each start, and its replicas promise and acknowledge nothing until the metadata has
+//!   it. So a rollback to before the last start is always detected.
+//! - While its replicas write, the node creates a generation every minute. So a longer rollback is detected, too.
+//! - There are no false positives: metadata that was itself rolled back, or is read from a deposed coordinator, names
+//!   only older generations.
 //!
-//! The record says of a disk that it has forgotten something, however that was noticed. Its
-//! replicas are then missing like those of a dead node, and new ones go elsewhere. Should the right
-//! disk be put back, it is known by its stamps.
+//! The metadata marks a disk that has lost data as suspect, however the loss was detected. Its replicas then count as
+//! missing, like those of a dead node, and new replicas go elsewhere. If the correct disk is put back, its generations
+//! identify it.
 //!
-//! The record is kept by disks as well. Its own replicas vote without a stamp, since nobody could
-//! say which is the newest before they do. When all disks that knew a stamp are lost or set back
-//! themselves, nobody is left to tell.
+//! The replicas of the metadata log vote without this check, because the newest generation can't be read before they
+//! vote. A rollback goes undetected if every disk that knew the generation is lost or rolled back as well.
 
 use std::time::Duration;
 
@@ -33,13 +29,13 @@ use crate::io::{Context, Level};
 use crate::planted::PlantedBug;
 use crate::time::Time;
 
-/// How long a stamp serves while the disk's replicas have something to keep.
+/// How often a new disk generation is created while the replicas write.
 const RENEW: Duration = Duration::from_secs(60);
 
 /// What is known of this node's disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum DiskStatus {
-    /// The record does not have a stamp of this life.
+    /// The metadata has no disk generation from this run of the node.
     Unknown,
     /// It has forgotten nothing.
     Sound,
@@ -47,12 +43,12 @@ enum DiskStatus {
     Suspect,
 }
 
-/// The stamps of a node's disk.
+/// The generations of a node's disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DiskGenerations {
-    /// Those that are on it, ascending: the last one that the record was seen to name, and all since.
+    /// The generations on the disk, ascending: the last one seen in the metadata, and all later ones.
     kept: Vec<DiskGeneration>,
-    /// Whether the newest of them is durable there. None: it is of a former life.
+    /// Whether the newest generation is durable. `None`: it is from before the last restart.
     is_durable: Option<bool>,
     standing: DiskStatus,
     taken_at: Time,
@@ -60,13 +56,13 @@ pub(super) struct DiskGenerations {
 }
 
 impl DiskGenerations {
-    /// The stamps that a disk has when its node starts, and whether its journal has lost entries.
+    /// The disk generations that a disk has when its node starts, and whether its journal has lost entries.
     pub(super) fn new(kept: Vec<DiskGeneration>, is_suspect: bool) -> Self {
         let standing = if is_suspect { DiskStatus::Suspect } else { DiskStatus::Unknown };
         Self { kept, is_durable: None, standing, taken_at: Time::ZERO, renews_at: None }
     }
 
-    /// Whether the record may name a stamp if the disk has forgotten nothing.
+    /// Whether this generation in the metadata is consistent with a disk that was not rolled back.
     fn may_be_named(&self, recorded: DiskGeneration) -> bool {
         let oldest = self.kept.first();
         oldest.is_some_and(|oldest| recorded.number < oldest.number)
@@ -83,12 +79,12 @@ impl DiskGenerations {
 }
 
 impl Agent {
-    /// Whether the replicas on this node's disk may promise and acknowledge, as far as stamps tell.
+    /// Whether the replicas on this node's disk may promise and acknowledge, as far as disk generations tell.
     pub fn is_disk_known(&self) -> bool {
         self.stamps.as_ref().is_none_or(|stamps| stamps.standing != DiskStatus::Unknown)
     }
 
-    /// The stamps that were to be written down are durable.
+    /// Notes that the disk generations are durable.
     pub fn on_stamped(&mut self) {
         if let Some(stamps) = &mut self.stamps {
             stamps.is_durable = Some(true);
@@ -105,7 +101,7 @@ impl Agent {
         }
     }
 
-    /// Takes a stamp when that is due. What the record is to say of the disk, if it does not.
+    /// Creates a disk generation if one is due. Returns the disk's metadata entry if that needs an update.
     pub(super) fn wanted_disk(
         &mut self,
         cx: &mut Context<'_>,
@@ -119,9 +115,10 @@ impl Agent {
             && !self.planted.has(PlantedBug::TrustSetBack)
         {
             (stamps.standing, stamps.renews_at) = (DiskStatus::Suspect, None);
-            let text = "this node's disk was set back to an older state, as from a snapshot: it has forgotten \
-                        what it promised and acknowledged since. Its replicas give records and count for \
-                        nothing; when the others are whole, start this node with an empty data directory";
+            let text = "this node's disk was rolled back to an older state, for example from a snapshot, \
+             and has lost writes that it acknowledged. Its replicas can be read but do not \
+             count towards a quorum; once the other replicas are complete, start this node \
+             with an empty data directory";
             cx.report(Level::Error, None, text.to_owned());
             events.push(AgentEvent::DiskSetBack);
         }

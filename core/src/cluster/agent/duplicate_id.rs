@@ -1,9 +1,8 @@
-//! The defence against another process with this node's number. Two processes that take turns would
-//! end each other's work for ever, so the later one is refused.
+//! Holds back a node's registration while another process may be running with the same node id. Two such processes
+//! would displace each other forever, so the later one is refused.
 //!
-//! A registration proves little: the one of a node's former life outlives it by some seconds. So
-//! the process that has registered is asked whether it is there, and until that is known this one
-//! neither registers nor serves.
+//! An existing registration proves little, because it outlives a crashed process by a few seconds. So the node probes
+//! the registered address, and neither registers nor serves until it has the result.
 
 use super::Agent;
 use crate::io::address::Address;

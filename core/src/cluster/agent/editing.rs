@@ -1,4 +1,4 @@
-//! The edits of an agent: it has them recorded by the coordinator.
+//! Submits an agent's queued metadata edits to the coordinator, and reports their results and timeouts.
 
 use super::{Agent, AgentEvent, RETRY};
 use crate::cluster::metadata::edit_queue::Folded;
@@ -31,7 +31,7 @@ impl Agent {
         let Some(pending) = self.under_way.end(request) else { return };
         self.paused.insert(pending.write.name(), cx.now + RETRY);
         for edit in pending.edits {
-            let reason = format!("the coordinator does not record it: {reason}");
+            let reason = format!("the coordinator rejected the write: {reason}");
             self.end_edit(edit, Err(OperatorRefusal::Refused { reason }), events);
         }
     }

@@ -1,12 +1,11 @@
-//! The epochs of this node's sessions. It numbers them itself, above all that it knows, and the record hears of it
-//! afterwards: so the next server of the partition knows them, too.
+//! Chooses the epochs (like Raft terms) of this node's sessions. The node picks an epoch above all that it knows, and
+//! writes it to the cluster metadata afterwards for the partition's next server.
 //!
-//! It does so while nobody else can have been given the partition: its lease is alive, or it has taken the
-//! partition over. A server that was cut off would otherwise come back with a high number and end its successor's
-//! session.
+//! It does so only while no other node can have been assigned the partition: its lease is valid, or it has claimed the
+//! partition in a failover. Otherwise an isolated server could return with a high epoch and fence its successor.
 //!
-//! An epoch that the record does not know is probably that of a takeover. A server that meets one gives way until
-//! the record says who serves the partition, or knows the epoch.
+//! An epoch that is not in the metadata probably comes from a failover. A server that encounters one backs off until
+//! the metadata names the partition's server or contains that epoch.
 
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ use crate::time::Time;
 /// takes a lower epoch, and finds out.
 const LEAP: u64 = 1 << 10;
 
-/// How long a server that was overtaken waits for the record to name another one.
+/// How long a server that was overtaken waits for the metadata to name another one.
 const GIVE_WAY: Duration = Duration::from_millis(1500);
 
 /// How a server that was overtaken gives way.
@@ -28,7 +27,7 @@ const GIVE_WAY: Duration = Duration::from_millis(1500);
 pub(super) struct GivingWay {
     /// The epoch of the session that it gives way to.
     pub(super) to: Epoch,
-    /// Until when it waits for the record; after that it assigns itself anew.
+    /// Until when it waits for the metadata; after that it assigns itself anew.
     pub(super) until: Option<Time>,
 }
 
@@ -57,8 +56,8 @@ impl Agent {
         }
     }
 
-    /// Numbers the sessions that nobody else can have a right to. Those that take over wait for nothing; of the
-    /// others only so many begin before the record has heard of them.
+    /// Numbers the sessions that nobody else can have a right to. Those that take over wait for nothing; of the others
+    /// only so many begin before the metadata has heard of them.
     pub(super) fn number_sessions(&mut self, now: Time, events: &mut Vec<AgentEvent>) {
         let mirror = &self.mirror;
         self.untold.retain(|partition, epoch| Some(*epoch) > mirror.epoch(*partition));
@@ -85,7 +84,7 @@ impl Agent {
         }
     }
 
-    /// Whether a server is to wait, given a session that it has met: that of a takeover, of which the record will
+    /// Whether a server is to wait, given a session that it has met: that of a takeover, of which the metadata will
     /// hear.
     pub(super) fn gives_way(
         &mut self,
@@ -113,13 +112,13 @@ impl Agent {
         overtaking.is_some()
     }
 
-    /// The record says something new of the epochs of a partition.
+    /// Handles a change of a partition's epoch in the metadata.
     pub(super) fn on_epoch_recorded(&mut self, partition: PartitionId) {
         let recorded = self.mirror.epoch(partition);
         let is_known = |giving_way: &GivingWay| recorded >= Some(giving_way.to);
         if self.renewals.get(&partition).is_some_and(is_known) {
             self.renewals.remove(&partition);
-            // Nobody has taken over: the record was only behind.
+            // Nobody has taken over: the metadata was only behind.
             self.unnumbered.insert(partition);
         }
     }

@@ -1,14 +1,12 @@
-//! The agent of a node, its side of coordination: it registers the node, keeps its lease alive,
-//! mirrors the cluster and numbers the node's sessions. One agent also controls.
+//! The agent, each node's client of the coordinator. It registers the node, renews its lease, caches the cluster
+//! metadata and chooses session epochs. One agent in the cluster also runs the controller.
 //!
-//! The agent compares the coordinator's values with the values that it wants there, and asks for
-//! the difference by compare-and-set. Nothing is remembered of a connection that ended: on the next
-//! one the comparison starts over from a fresh snapshot, and a change that was made although its
-//! answer was lost is seen there.
+//! The agent is a reconciliation loop: it compares the coordinator's values with the desired values and writes the
+//! differences by compare-and-set. After a reconnect it starts over from a fresh snapshot, which also reveals any write
+//! whose reply was lost.
 //!
-//! The comparison is made at the end of a turn ([`Agent::settle`]), once for all inputs of the
-//! turn: its cost grows with the cluster. The controller plans anew only when something that it
-//! decides by has changed.
+//! The cost of reconciling grows with the cluster, so it runs at the end of an event loop iteration
+//! ([`Agent::settle`]), not for each input. The controller plans again only when one of its inputs has changed.
 
 mod claims;
 mod disk_generation;
@@ -48,8 +46,8 @@ pub const LEASE_TTL: Duration = Duration::from_secs(3);
 /// How long what was refused is let be.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// How many sessions' epochs, and how many wishes of the controller, are recorded at once: a node that begins to
-/// serve many partitions goes on with others meanwhile.
+/// How many sessions' epochs, and how many writes of the controller, are recorded at once: a node that begins to serve
+/// many partitions goes on with others meanwhile.
 const AT_ONCE: usize = 256;
 
 /// The configuration of an agent: what it tells the coordinator of its node.
@@ -75,13 +73,13 @@ pub struct AgentConfig {
     /// How long a disk may be missing until a controller has its replicas made anew on other nodes; without
     /// it, nothing is replaced but by command.
     pub heal_after: Option<Duration>,
-    /// The stamps that are on its disk. None: it takes none, and nobody can tell whether it was set back.
+    /// The generations on the node's disk. `None` disables rollback detection.
     pub stamps: Option<Vec<DiskGeneration>>,
     /// Whether its journal has lost entries.
     pub is_suspect: bool,
 }
 
-/// Something a node should know.
+/// An event that the agent reports to its node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AgentEvent {
     /// The directory is another than before.
@@ -91,7 +89,7 @@ pub enum AgentEvent {
     /// What is recorded of a partition beside who serves it is another than before: what an
     /// operator wants, or its consumers.
     OrdersChanged { partition: PartitionId },
-    /// This node's disk is to keep these stamps and no others, and [`Agent::on_stamped`] to hear of it.
+    /// The node must replace its stored disk generations with these, and then call [`Agent::on_stamped`].
     Stamp { kept: Vec<DiskGeneration> },
     /// This node's disk has forgotten nothing: its replicas may vote.
     DiskKnown,
@@ -117,7 +115,7 @@ enum Link {
     Released,
 }
 
-/// One node's agent.
+/// A node's client of the coordinator, with its cache of the cluster metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Agent {
     config: AgentConfig,
@@ -143,13 +141,13 @@ pub struct Agent {
     unnumbered: BTreeSet<PartitionId>,
     /// The highest epoch of each partition that this node has taken or met with.
     highest: BTreeMap<PartitionId, Epoch>,
-    /// The epochs that it took and the record does not know.
+    /// The epochs that it took and the metadata does not know.
     untold: BTreeMap<PartitionId, Epoch>,
-    /// What was taken over and left to another server, until the record says something new.
+    /// What was taken over and left to another server, until the metadata says something new.
     yielded: BTreeSet<PartitionId>,
     /// What this node is recorded to serve and was overtaken in.
     renewals: BTreeMap<PartitionId, GivingWay>,
-    /// The epochs that it has given way to and got no answer from the record.
+    /// The epochs that it has given way to and got no answer from the metadata.
     passed: BTreeMap<PartitionId, Epoch>,
     edits: Edits,
     stamps: Option<DiskGenerations>,
@@ -162,8 +160,7 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// An agent that has not met the coordinator. Its lease is drawn at random: a former life of
-    /// the node had another.
+    /// An agent that has not met the coordinator. Its lease is drawn at random: an earlier run of the node had another.
     pub fn new(config: AgentConfig, random: &mut Random) -> Self {
         Self {
             lease: LeaseId(random.bits()),
@@ -208,7 +205,7 @@ impl Agent {
         &self.mirror.directory
     }
 
-    /// What this node should remember of the record's logs instead of what it does, if that is something else.
+    /// Returns the new on-disk copy of the metadata, if it differs from `known`.
     pub fn recollection(&self, known: Option<&MetadataCopy>) -> Option<MetadataCopy> {
         let directory = self.directory();
         directory.cluster().filter(|_| self.is_synced())?;
@@ -219,7 +216,7 @@ impl Agent {
         }
         let (logs, terms) = (directory.logs().clone(), directory.terms().clone());
         let recorded = MetadataCopy { age: now, logs, terms };
-        // The node remembers what the record has lost until an operator gives it back.
+        // The node remembers what the metadata has lost until an operator gives it back.
         Some(match known {
             Some(known) if known.age.0 < now.0 => recorded.with(known),
             Some(known) => recorded.with_lost_logs_of(known),
@@ -354,7 +351,7 @@ impl Agent {
         if matches!(self.link, Link::Down | Link::Released) {
             return gives_up_at;
         }
-        // A plan that is under way is answered first: until then its deadline asks for nothing.
+        // A plan that is in flight is answered first: until then its deadline asks for nothing.
         let plans = self.controls() && !self.under_way.is_planning();
         let controller = self.controller.as_ref().filter(|_| plans);
         let settles_at = controller.and_then(Controller::deadline);
@@ -463,7 +460,7 @@ impl Agent {
             self.on_recorded(partition);
         }
         self.is_plan_stale |= name.has(Role::Weighed);
-        // Who controls also chooses who keeps the record.
+        // The controller's node also chooses the voters.
         if name.has(Role::Shown) || name.has(Role::Weighed) && self.controls() {
             events.push(AgentEvent::DirectoryChanged);
         }
@@ -481,7 +478,7 @@ impl Agent {
         }
     }
 
-    /// Forgets the numbers that it keeps beside the record, for partitions of deleted logs that the record has
+    /// Forgets the numbers that it keeps beside the metadata, for partitions of deleted logs that the metadata has
     /// forgotten. The logs change once more after each deletion, when the name is free again.
     fn forget_deleted(&mut self) {
         let directory = &self.mirror.directory;
@@ -555,7 +552,7 @@ impl Agent {
         }
     }
 
-    /// Asserts what has to hold after every step. Goes over the whole record.
+    /// Asserts what has to hold after every step. Goes over the whole metadata.
     ///
     /// # Panics
     /// When something does not.
@@ -579,7 +576,7 @@ impl Agent {
         }
     }
 
-    /// Asks for a change unless one of the same key is under way, paused or unsafe.
+    /// Asks for a change unless one of the same key is in flight, paused or unsafe.
     fn propose(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,4 +1,4 @@
-//! The requests to the coordinator that are not answered yet.
+//! Tracks an agent's writes to the coordinator that are in flight, at most one per key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ pub(super) struct Pending {
     pub(super) edits: Vec<EditId>,
 }
 
-/// The requests under way, at most one of each key.
+/// The requests in flight, at most one of each key.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct InFlight {
     last: u64,
@@ -32,7 +32,7 @@ impl InFlight {
     /// Takes a request in; its number.
     pub(super) fn add(&mut self, pending: Pending) -> u64 {
         let name = pending.write.name();
-        assert!(self.names.insert(name), "one request of {} is under way", name.key());
+        assert!(self.names.insert(name), "only one request for {} is in flight", name.key());
         self.planned += usize::from(is_awaited(&pending.write));
         self.last += 1;
         self.requests.insert(self.last, pending);
@@ -53,7 +53,7 @@ impl InFlight {
         *self = Self { last: self.last, ..Self::default() };
     }
 
-    /// Whether one of this key is under way.
+    /// Whether one of this key is in flight.
     pub(super) fn has(&self, name: Name) -> bool {
         self.names.contains(&name)
     }

@@ -1,4 +1,4 @@
-//! Tracks how long a node's lease lives for certain.
+//! Tracks a node's lease renewals, to compute until when the lease is guaranteed to be valid.
 
 use std::collections::VecDeque;
 use std::time::Duration;

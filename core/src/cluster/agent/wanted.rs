@@ -1,5 +1,5 @@
-//! The values that an agent wants in the coordinator for its own node: registration and the
-//! controller's key.
+//! Computes the metadata entries that an agent should write for its own node: its registration and, in an election, the
+//! controller key. Also detects a lost registration.
 
 use super::Agent;
 use crate::cluster::{AgentConfig, Control, MetadataEntry, Name, NodeRecord, StorageRecord};
@@ -8,8 +8,8 @@ use crate::planted::PlantedBug;
 use crate::time::Time;
 
 impl Agent {
-    /// Notices when this life's registration is made or lost. Only the record tells: the answer to a request
-    /// can get lost with its coordinator.
+    /// Notices when this life's registration is made or lost. Only the metadata tells: the answer to a request can get
+    /// lost with its coordinator.
     pub(super) fn watch_registration(&mut self, cx: &mut Context<'_>) {
         let node = self.config.node;
         let holder = self.mirror.holder(node);
@@ -20,7 +20,9 @@ impl Agent {
         }
         self.out_since = cx.now;
         let text = match holder {
-            None => format!("the lease of {node} ended while it was alive; it registers again"),
+            None => {
+                format!("the lease of {node} ended while the node was running; it registers again")
+            }
             Some(_) => {
                 // Registering at once would only make the two take turns faster.
                 self.paused.insert(Name::Node(node), cx.now + self.config.lease_ttl);
@@ -28,7 +30,8 @@ impl Agent {
                     self.mirror.directory.address(node).map(|address| format!(", at {address}"));
                 let address = address.unwrap_or_default();
                 format!(
-                    "another process has registered as {node}{address}: every node needs its own number"
+                    "another process has registered as {node}{address}: every node needs its \
+                     own id"
                 )
             }
         };

@@ -1,5 +1,5 @@
-//! The leap of a record that was recovered by force. Its newest changes may be lost, and with them numbers
-//! that were given out.
+//! Advances the counters in the cluster metadata after an unsafe recovery of the metadata log. The recovery may have
+//! lost the newest writes, and numbers that those writes allocated must not be allocated again.
 
 use crate::cluster::admin::translate::RESTORED;
 use crate::cluster::{
@@ -8,9 +8,9 @@ use crate::cluster::{
 use crate::coordinator::{Key, Revision, Versioned};
 use crate::id::{Epoch, Fork, Generation, LogId};
 
-/// The facts that follow from those that are left, unless they take note of this fork of the record's log
-/// already: all numbers go on far above, so that none is given out twice, and nothing of a log is trimmed by
-/// itself until an operator has confirmed its settings.
+/// Returns the entries to write after the metadata log has forked, or none if this fork was already handled. They raise
+/// the counters far enough that no number is reused, and suspend automatic trimming of each log until an operator
+/// confirms its settings.
 pub(crate) fn leap<'a>(
     left: impl Iterator<Item = (&'a Key, &'a Versioned)>,
     fork: Fork,

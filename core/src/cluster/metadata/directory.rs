@@ -1,4 +1,4 @@
-//! The directory: the cluster as one node knows it.
+//! [`Directory`]: queries over a node's cached copy of the cluster metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -18,12 +18,11 @@ use crate::id::{
 use crate::io::address::Address;
 use crate::log::lineage::{Descent, Lineage};
 
-/// Where the record says nothing of logs.
+/// Where the metadata says nothing of logs.
 static NO_LOGS: LazyLock<Logs> = LazyLock::new(Logs::default);
 static NO_TERMS: LazyLock<RetentionHolds> = LazyLock::new(RetentionHolds::default);
 
-/// Nodes, disks, partitions and assignments, as the coordinator last told them. It survives the
-/// coordinator's absence: stale, and used.
+/// A node's cache of the cluster metadata. It stays in use, possibly stale, while the coordinator is unavailable.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Directory {
     pub(crate) facts: MetadataEntries,
@@ -31,7 +30,7 @@ pub struct Directory {
     pub(crate) addresses: BTreeMap<NodeId, Address>,
     /// The highest generation seen of each partition; outlives what the coordinator knows.
     pub(crate) generations: BTreeMap<PartitionId, Generation>,
-    /// What this node serves in the place of lost servers, until the record says as much.
+    /// What this node serves in the place of lost servers, until the metadata says as much.
     pub(crate) claims: BTreeMap<PartitionId, Claim>,
     /// The nodes that this one has seen go.
     pub(crate) lost: BTreeMap<NodeId, Lost>,
@@ -48,7 +47,7 @@ impl Directory {
         self.facts.logs.get(&()).unwrap_or(&NO_LOGS)
     }
 
-    /// On which terms logs are kept.
+    /// The retention holds.
     pub fn terms(&self) -> &RetentionHolds {
         self.facts.terms.get(&()).unwrap_or(&NO_TERMS)
     }
@@ -186,8 +185,8 @@ impl Directory {
         (log != meta.creation.forked(meta.version.fork())).then_some(log)
     }
 
-    /// The log that a consumer's mark is of. Where none is recorded, a former release did that, or it has
-    /// advanced before there was anything to tell apart.
+    /// Returns the log that a consumer's mark refers to. None is recorded if an older version wrote the mark, or if
+    /// there were no logs to tell apart at the time.
     fn consumer_log(
         &self,
         meta: &PartitionMeta,
@@ -212,9 +211,8 @@ impl Directory {
         })
     }
 
-    /// Up to where all those have a partition's log for whom it is kept: trims by age, size and consumers wait
-    /// for the slowest. They are the registered consumers, and where the log's terms keep all of it, somebody who
-    /// has nothing. So has an `awaited` consumer until it is registered.
+    /// Returns the marks that automatic trimming must not pass: those of the registered consumers, and the empty mark
+    /// if a retention hold covers the whole log or the `awaited` consumer is not registered yet.
     pub fn kept_for(&self, partition: PartitionId, awaited: Option<&str>) -> BTreeSet<Mark> {
         let consumers = self.consumers(partition);
         let is_registered = |name: &str| consumers.is_some_and(|all| all.applied(name).is_some());
@@ -256,7 +254,7 @@ impl Directory {
         self.facts.controller.get(&()).copied()
     }
 
-    /// Returns the nodes that keep the cluster's record, where the cluster does so itself.
+    /// Returns the voters, unless the coordinator is external.
     pub fn council(&self) -> Option<&Voters> {
         self.facts.council.get(&())
     }

@@ -1,9 +1,8 @@
-//! Recollections: the record's logs as nodes remember them, should the record be lost or set back.
+//! Each node's on-disk copy of the metadata about logs, for use if the cluster metadata is lost or rolled back.
 //!
-//! Every node notes on its disk which logs there are, their names and settings, and which were deleted.
-//! After the record was [restored](crate::cluster::OperatorRequest::RestoreCluster) or recovered by force, the
-//! newest of these notes tells what it lacks. Until an operator has seen to the settings, nothing of the
-//! logs is trimmed by itself, as the newest settings may still be unknown.
+//! The copy lists the logs with their names, settings and retention holds, and the deleted logs. After the metadata is
+//! [restored](crate::cluster::OperatorRequest::RestoreCluster) or recovered by force, the newest copy supplies what is
+//! missing. Even that copy may be outdated, so automatic trimming is suspended until an operator confirms the settings.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,18 +10,17 @@ use crate::cluster::{HoldsChange, Log, Logs, RetentionHolds};
 use crate::coordinator::Revision;
 use crate::id::LogId;
 
-/// How often the record had lost something, and the revisions of its logs and of their terms. Of two, the
-/// greater one is newer.
+/// The number of metadata losses, then the revisions of the logs and of the retention holds. Greater is newer.
 pub(crate) type MetadataCopyAge = (u32, Revision, Revision);
 
-/// The record's logs as one node saw them last.
+/// A node's on-disk copy of the metadata about logs.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct MetadataCopy {
     /// When that was.
     pub age: MetadataCopyAge,
     /// The logs.
     pub logs: Logs,
-    /// The terms on which they are kept.
+    /// The retention holds.
     pub terms: RetentionHolds,
 }
 
@@ -40,20 +38,20 @@ impl MetadataCopy {
     pub fn with(mut self, other: &Self) -> Self {
         self.logs.recall(&other.logs);
         let terms = HoldsChange::Recall { terms: other.terms.clone() };
-        self.terms.change(&terms).expect("terms can always be recalled");
+        self.terms.change(&terms).expect("merging retention holds never fails");
         self
     }
 
-    /// Adds the logs that `earlier` has and that this one neither has nor knows as deleted. The record lost them,
-    /// and may change in other ways before an operator gives them back.
+    /// Adds the logs that `earlier` has and that this one neither has nor knows as deleted. The metadata lost them, and
+    /// may change in other ways before an operator gives them back.
     #[must_use]
     pub(crate) fn with_lost_logs_of(mut self, earlier: &Self) -> Self {
         self.logs.add_missing(&earlier.logs);
         self
     }
 
-    /// Whether a record with these logs and terms has all that is remembered. The terms tell of deleted logs,
-    /// too: these gave up their names.
+    /// Whether metadata with these logs and holds contains everything in this copy. The holds also cover deleted logs,
+    /// whose names they list as released.
     pub fn is_in(&self, known: &[(LogId, Log)], terms: &RetentionHolds) -> bool {
         let recorded = Self { terms: terms.clone(), ..Self::default() };
         recorded.with(self).terms == *terms

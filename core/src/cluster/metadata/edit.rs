@@ -1,5 +1,5 @@
-//! Edits, which operators and servers want recorded: each changes one key, whatever its value is by
-//! then.
+//! Edits of the cluster metadata. An edit is a read-modify-write of one key, applied to the key's value at the time of
+//! the write.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ pub enum Edit {
     AdvanceConsumer {
         partition: PartitionId,
         consumer: String,
-        /// What it has applied.
+        /// The mark up to which the consumer has applied the log.
         mark: Mark,
     },
     /// A consumer is gone.
@@ -62,15 +62,15 @@ pub enum Edit {
     },
     /// How busy partitions are, instead of what was known; nothing: nobody knows.
     Loads(BTreeMap<PartitionId, u32>),
-    /// A permanent record is no longer wanted.
+    /// Deletes a permanent metadata entry.
     Delete(Name),
-    /// A coordinator that lost a record gets it back. What it has learned since is not set back.
+    /// Restores a lost metadata entry, unless the current value is newer.
     Restore(MetadataEntry),
     /// A consumer has applied the log up to here, and is set back if it is there.
     SetConsumer {
         partition: PartitionId,
         consumer: String,
-        /// What it has applied.
+        /// The mark up to which the consumer has applied the log.
         mark: Mark,
         /// Where it is to be set back from, if it is.
         back_from: Option<Mark>,
@@ -80,7 +80,7 @@ pub enum Edit {
     /// A log is changed.
     AlterLog {
         name: String,
-        /// What is to be changed.
+        /// The change.
         change: LogChange,
     },
     /// A log is deleted.
@@ -91,9 +91,9 @@ pub enum Edit {
     },
     /// A coordinator that lost everything gets the logs back.
     RestoreLogs(Logs),
-    /// The record lacks logs that disks remember.
+    /// The metadata lacks logs that disks remember.
     RecallLogs(Logs),
-    /// Logs are kept on other terms.
+    /// Changes the retention holds.
     Terms(HoldsChange),
     /// Which log a consumer follows.
     ConsumerLog {
@@ -336,7 +336,7 @@ impl MetadataEntries {
         self.source.contains_key(&()) && !self.has_copy_end()
     }
 
-    /// Whether what is recorded is newer than a fact that is to be restored.
+    /// Whether what is recorded is newer than a metadata entry that is to be restored.
     fn is_newer_than(&self, fact: &MetadataEntry) -> bool {
         match fact {
             MetadataEntry::Partition(partition, then) => self

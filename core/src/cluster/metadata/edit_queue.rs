@@ -1,8 +1,7 @@
-//! The queue of edits that operators and servers want recorded.
+//! An agent's bounded queue of metadata edits that are not written yet.
 //!
-//! All waiting edits of one key are written together, in the order they came. A write that came too
-//! late is made again on the key's newer value. An edit outlives the connection to the coordinator:
-//! it waits for the next one, until its deadline if it has one.
+//! All queued edits of one key are combined into one write, in arrival order. If the compare-and-set fails, they are
+//! applied again to the newer value. An edit stays queued across reconnects, until its deadline if it has one.
 
 use std::collections::{BTreeMap, BTreeSet};
 

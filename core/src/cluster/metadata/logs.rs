@@ -1,11 +1,10 @@
-//! The cluster's named logs, beside the log `default` that every cluster has.
+//! The metadata of named logs (like Kafka topics), which exist in addition to the log `default`.
 //!
-//! All of them are one fact of the record, so that a name and a number are given to one log alone. A
-//! deleted log's number is never used again, and is remembered: only of logs that are known to be deleted
-//! do disks give up anything.
+//! All named logs are stored in one metadata entry, which keeps names and ids unique. The id of a deleted log is
+//! remembered and never reused: nodes delete a log's data only if the log is known to be deleted.
 //!
-//! A name that a log gives up is kept back for a while: a node that has not heard of it may still serve that
-//! log under it, and whoever meant the new log would write to the old one.
+//! After a rename or deletion, the old name is reserved for a while. A node with stale metadata may still serve the old
+//! log under it, so appends meant for a new log of that name would go to the old log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,11 +37,11 @@ pub const WHILE_NAMED: char = '=';
 pub struct Log {
     /// Its name: letters, digits, `.`, `-` and `_`.
     pub name: String,
-    /// How many partitions it has; they are added, and never taken away.
+    /// The partition count, which can only increase.
     pub partitions: u32,
     /// How many replicas each has when it is created.
     pub replicas: u32,
-    /// What is kept and where it is served.
+    /// The log's retention, quota and region.
     pub settings: LogSettings,
 }
 
@@ -53,28 +52,27 @@ impl Log {
     }
 }
 
-/// The settings that operators may change of a log. What they leave out is as the nodes are
-/// configured.
+/// The changeable settings of a log. A setting that is `None` falls back to the nodes' configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LogSettings {
-    /// About how many bytes of each partition are kept.
+    /// The approximate number of bytes to retain per partition.
     pub retain_bytes: Option<u64>,
     /// Transactions older than this are trimmed.
     pub retain_age: Option<Duration>,
-    /// About how many bytes of records each replica may have before its partition takes no appends.
+    /// The approximate size of a replica's records, in bytes, above which its partition refuses appends.
     pub quota_bytes: Option<u64>,
-    /// The region in which its partitions are served while a live node there can.
+    /// The region in which the log's partitions are served, while a live server is available there.
     pub region: Option<String>,
 }
 
-/// A change of a log by an operator.
+/// A change to a log. Fields that are `None` stay unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogChange {
-    /// Another name.
+    /// The new name.
     pub name: Option<String>,
-    /// More partitions: how many in all.
+    /// The new, higher partition count.
     pub partitions: Option<u32>,
-    /// Other settings, instead of all that it had.
+    /// The new settings, which replace all previous settings.
     pub settings: Option<LogSettings>,
 }
 
@@ -96,7 +94,7 @@ pub enum LogRefusal {
     #[error("the log was deleted")]
     Deleted,
     /// It has another name by now, and the client wanted it only under this one.
-    #[error("the log has another name by now")]
+    #[error("the log was renamed")]
     Renamed,
 }
 
@@ -194,7 +192,7 @@ impl Logs {
     /// As [`Self::create`], and when a log has had this number or a higher one.
     pub fn create_as(&mut self, id: LogId, log: Log) -> Result<(), OperatorRefusal> {
         if id <= self.last {
-            let reason = format!("this cluster has given log number {} out already", id.0);
+            let reason = format!("this cluster has already used log id {}", id.0);
             return Err(OperatorRefusal::Refused { reason });
         }
         self.last = LogId(id.0 - 1);
@@ -242,8 +240,8 @@ impl Logs {
         Ok(())
     }
 
-    /// Takes in what a disk remembers of the record's logs and the record lacks: which were deleted, which
-    /// there are, and how those are called and kept that were found without a name.
+    /// Merges in what an on-disk copy has and the metadata lacks: deletions, logs, and the names and settings of logs
+    /// that were restored without a name.
     pub(crate) fn recall(&mut self, remembered: &Self) {
         if remembered.last > self.last {
             self.last = remembered.last;
@@ -309,7 +307,7 @@ impl Logs {
         Self { logs: logs.map(|(id, log)| (*id, log.clone())).collect(), ..self.clone() }
     }
 
-    /// The record has lost something: numbers go on far above, as others may have been given out.
+    /// Skips far ahead in log ids after a metadata loss, because lost writes may have allocated some.
     pub(crate) fn leap(&mut self) {
         const LEAP: u32 = 1 << 10;
         self.last = LogId((self.last.0 + LEAP).min(LogId::LAST.0));
@@ -370,8 +368,8 @@ pub(crate) fn placeholder(id: LogId) -> String {
     format!("restored-{}", id.0)
 }
 
-/// Whether a log may be called this from now on. Logs of former releases may be called `.` or `..`, which no
-/// path can name: browsers and `curl` leave them out.
+/// Whether a log may be called this from now on. Logs of older versions may be called `.` or `..`, which no path can
+/// name: browsers and `curl` leave them out.
 pub fn is_log_name(name: &str) -> bool {
     let is_sound = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
     (1..=MAX_LOG_NAME).contains(&name.len())
@@ -455,7 +453,7 @@ mod tests {
         let mut logs = Logs { last: LogId(LogId::LAST.0 - 1), ..Logs::default() };
         assert_eq!(logs.create(log("a")), Ok(LogId::LAST));
         let refusal = logs.create(log("b")).unwrap_err().to_string();
-        assert!(refusal.contains("has used all 262142 numbers"), "{refusal}");
+        assert!(refusal.contains("has used all 262142 log ids"), "{refusal}");
     }
 
     #[test]

@@ -23,7 +23,7 @@ struct Entry {
     revision: Revision,
     /// Whether this program can read the value: otherwise nothing is written over it.
     is_readable: bool,
-    /// The lease that the fact is tied to.
+    /// The lease that the metadata entry is tied to.
     lease: Option<LeaseId>,
 }
 
@@ -77,8 +77,8 @@ impl Mirror {
         self.forget_removed();
     }
 
-    /// Forgets the nodes that were removed between two snapshots. A record without a cluster has removed nobody: it
-    /// may have lost everything.
+    /// Forgets the nodes that were removed between two snapshots. Metadata without a cluster has removed nobody: it may
+    /// have lost everything.
     fn forget_removed(&mut self) {
         if self.directory.cluster().is_some() {
             let (named, entries) = (self.directory.replicas_on_nodes(), &self.entries);
@@ -116,14 +116,14 @@ impl Mirror {
         let readable = self.entries.iter().filter(|(_, entry)| entry.is_readable);
         let readable: BTreeSet<_> = readable.map(|(name, _)| *name).collect();
         let known: BTreeSet<_> = facts.names().into_iter().collect();
-        assert_eq!(known, readable, "a fact is known of each key that can be read");
+        assert_eq!(known, readable, "every readable key has a metadata entry");
         for (partition, Assignment { generation, .. }) in &facts.assignments {
             let highest = generations.get(partition);
             assert!(highest >= Some(generation), "{partition} was at {highest:?}");
         }
     }
 
-    /// A dead node whose permanent record was deleted is forgotten for good.
+    /// A dead node whose permanent metadata entry was deleted is forgotten for good.
     fn forget_address(&mut self, name: Name) {
         if let Name::Storage(node) | Name::Locality(node) = name
             && !self.directory.is_live(node)

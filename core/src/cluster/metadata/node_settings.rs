@@ -1,4 +1,4 @@
-//! The wishes of operators for a node, and the node's locality.
+//! Per-node settings in the cluster metadata: drain flags, preferred partitions, region, zone and disk capacity.
 
 use std::collections::BTreeSet;
 
@@ -10,20 +10,18 @@ use crate::id::PartitionId;
 /// The longest name of a region or zone, in bytes.
 pub const MAX_LOCALITY_NAME: usize = 64;
 
-/// What operators want of a node. Unlike its registration it is there until an operator takes it
-/// back, whether the node runs or not.
+/// The admin settings of a node. Unlike its registration, they persist while the node is down.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Operations {
-    /// Whether it serves nothing while another node can.
+    /// Whether the node serves partitions only if no other node can.
     pub server_drained: bool,
-    /// Whether it gets no new replicas.
+    /// Whether the node is excluded from getting new replicas.
     pub storage_drained: bool,
-    /// The partitions it is to serve rather than others, beside those it prefers by itself.
+    /// The partitions for which the node is a preferred server, in addition to those in its configuration.
     pub preferred: BTreeSet<PartitionId>,
 }
 
-/// Where a node stands, and how much it can keep. Permanent, so that the place of a dead node's
-/// replicas is known.
+/// A node's region, zone and disk capacity. They persist, so the location of a dead node's replicas is known.
 ///
 /// ```
 /// use waltz_core::cluster::Locality;
@@ -35,29 +33,29 @@ pub struct Operations {
 pub struct Locality {
     /// The region.
     pub region: Option<String>,
-    /// The zone within the region: what fails together.
+    /// The zone (failure domain) within the region.
     pub zone: Option<String>,
-    /// How much its disk is to keep, in bytes; replicas are spread in proportion. 0: nothing any more, as for
-    /// a shard that its process is to do without.
+    /// The disk's capacity in bytes; replicas are distributed in proportion to it. 0 means that the disk should be
+    /// emptied, as for a shard that is being removed.
     pub capacity: Option<u64>,
 }
 
-/// A region or zone can't have this name, or a disk this capacity.
+/// A region name, zone name or disk capacity is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum LocalityError {
     /// The name is empty or too long.
-    #[error("the name of a region or zone has 1 to {MAX_LOCALITY_NAME} bytes")]
+    #[error("the name of a region or zone must have 1 to {MAX_LOCALITY_NAME} bytes")]
     Name,
     /// Nothing can be kept.
-    #[error("a disk's capacity is at least one byte")]
+    #[error("a disk's capacity must be at least one byte")]
     Capacity,
 }
 
 impl Locality {
-    /// Whether it can be registered.
+    /// Validates the names and the capacity.
     ///
     /// # Errors
-    /// What can't be.
+    /// When a name is empty or too long, or the capacity is 0.
     pub fn check(&self) -> Result<(), LocalityError> {
         let mut names = self.region.iter().chain(&self.zone);
         if !names.all(|name| is_locality_name(name)) {

@@ -1,7 +1,7 @@
-//! The schema of the cluster's record: one table of its keys, and the types of their values.
+//! The schema of the cluster metadata: a table of all keys, and the types of their values.
 //!
-//! A value is a version byte and the postcard encoding of that version. A key that the table does not have,
-//! and a value of a later version, are left alone.
+//! A value is a version byte followed by the postcard encoding of that version. Unknown keys and values of a later
+//! version are left untouched.
 
 mod declare;
 
@@ -55,13 +55,13 @@ declare_record! {
     Loads                         = loads:         Loads,         [Weighed Deleted];
     /// Which logs a partition's registered consumers follow.
     ConsumerLogs(of: PartitionId) = consumer_logs: ConsumerLogs,  [Obeyed Deleted];
-    /// Who keeps the record, where the cluster does so itself.
+    /// The voters, unless the coordinator is external.
     Council                       = council:       Voters,        [Shown];
     /// What a disk must not have forgotten, and whether it has.
     Disk(of: StorageId)           = disks:         DiskRecord,    [Weighed];
     /// The named logs.
     Logs                          = logs:          Logs,          [Weighed Shown Deleted];
-    /// On which terms logs are kept.
+    /// The retention holds.
     Terms                         = terms:         RetentionHolds, [Weighed Shown Deleted];
     /// How many replicas a partition is to get, while it has fewer since it was made.
     Growth(of: PartitionId)       = growths:       u32,           [Planned Weighed Deleted];
@@ -122,7 +122,7 @@ pub struct Survived {
 /// How busy each partition is.
 pub(crate) type Loads = BTreeMap<PartitionId, u32>;
 
-/// The cluster's figures. Partitions are added, and never taken away.
+/// The partition count and replication factor of the cluster's log `default`. The count can only increase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
     /// How many partitions.
@@ -155,14 +155,14 @@ pub struct StorageRecord {
     pub used: bool,
 }
 
-/// A partition: its creation, and the newest replica set that a server has told of.
+/// A partition's metadata: its creation id and the newest replica set that a server has reported.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionMeta {
-    /// Names its creation.
+    /// The id that the partition got when it was created.
     pub creation: CreationId,
     /// The version of `replicas`; grows.
     pub version: SetVersion,
-    /// Whom to ask first; the set that counts is in the log.
+    /// The replicas to contact first. This is a hint; the authoritative set is in the partition's log.
     pub replicas: ReplicaSet,
 }
 
@@ -185,19 +185,19 @@ pub struct Assignment {
     pub generation: Generation,
 }
 
-/// Something that a disk must not have forgotten.
+/// A marker that is stored both on a disk and in the cluster metadata, to detect a rollback of the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct DiskGeneration {
-    /// Greater than those of all stamps that the disk had before.
+    /// Greater than those of all disk generations that the disk had before.
     pub number: u64,
     /// Tells it from others of this number.
     pub nonce: u64,
 }
 
-/// The record's entry for a disk.
+/// The metadata's entry for a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct DiskRecord {
-    /// Its newest stamp.
+    /// Its newest disk generation.
     pub newest: Option<DiskGeneration>,
     /// Whether it has forgotten something: its replicas count for nothing.
     pub is_suspect: bool,

@@ -1,4 +1,4 @@
-//! The cluster as clients are told of it, and the part of it that each of them sees.
+//! The cluster topology that nodes send to clients, and the scope that limits a client to the partitions of its log.
 
 use serde::{Deserialize, Serialize};
 
@@ -72,7 +72,7 @@ pub struct ClusterView {
 }
 
 impl ClusterView {
-    /// Whether the node that tells it has heard of the cluster since it was started: of itself, at least.
+    /// Whether the reporting node has received any cluster metadata since it started, at least its own registration.
     pub fn is_known(&self) -> bool {
         !self.nodes.is_empty()
     }
@@ -89,7 +89,7 @@ pub struct PartitionView {
     pub owner: Option<NodeId>,
     /// The version of `replicas`.
     pub version: SetVersion,
-    /// The newest replica set that a server has told of.
+    /// The newest replica set that a server has reported.
     pub replicas: ReplicaSet,
 }
 
@@ -98,10 +98,10 @@ pub struct PartitionView {
 pub struct NodeView {
     /// The node.
     pub node: NodeId,
-    /// Where it listens.
+    /// The node's address.
     pub address: Address,
     /// Whether its lease is alive.
     pub live: bool,
-    /// The disk it last registered, if it keeps replicas.
+    /// The disk that the node last registered, if it stores replicas.
     pub storage: Option<StorageId>,
 }

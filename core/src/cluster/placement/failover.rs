@@ -1,8 +1,7 @@
-//! The heirs of a lost server: the nodes that the controller would assign without it.
+//! Computes the failover candidates for a failed server's partitions: the nodes that the controller would assign.
 //!
-//! The heirs are not recorded beforehand, and they ask for no permission: sessions don't need any.
-//! Two nodes that know different things of the cluster may both think that a partition is theirs.
-//! Then one of their sessions ends the other, and the record decides.
+//! Candidates are not recorded in advance, and need no permission to open a session. Two nodes with different views of
+//! the cluster may claim the same partition. One session then fences the other, and the cluster metadata decides.
 
 use std::collections::BTreeMap;
 
@@ -13,16 +12,16 @@ use crate::cluster::{Assignment, Directory};
 use crate::coordinator::LeaseId;
 use crate::id::{NodeId, PartitionId};
 
-/// A takeover that the record does not have yet.
+/// A takeover that the metadata does not have yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Claim {
-    /// What the record is to say.
+    /// The assignment to write to the metadata.
     pub(crate) assignment: Assignment,
     /// Whether a session was opened under it.
     pub(crate) is_open: bool,
 }
 
-/// A node that was seen to go, while the record says that it is live.
+/// A node that was seen to go, while the metadata says that it is live.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Lost {
     /// The lease that it was live with; none once its key is gone.

@@ -1,11 +1,11 @@
-//! Gives partitions the replicas that they lack since they were made.
+//! Adds replicas to partitions that were created while the cluster had too few nodes.
 //!
-//! A cluster may begin with one node. Its partitions then have one replica each, and the record says how many
-//! they are to have: their growth. As soon as enough nodes are there, they get the others, one partition after
-//! the other. A number that an operator chooses for a partition ends its growth.
+//! A cluster can start with one node. Each partition then has one replica, and its `Growth` metadata entry stores the
+//! intended count. Once enough nodes have joined, partitions get the remaining replicas, one partition at a time. A
+//! partition stops growing if an operator chooses its replica count.
 //!
-//! An even number of replicas survives no more lost nodes than the odd one below it, and needs more of them for
-//! each append. So no partition stops there on its way: from one replica it goes to three.
+//! An even count tolerates no more failures than the odd count below it, and needs a larger quorum. So growth skips
+//! even intermediate counts: a partition goes from one replica to three.
 
 use crate::cluster::placement::healing::wanted;
 use crate::cluster::placement::replicas::addition;

@@ -1,19 +1,16 @@
 //! Automatic replacement of replicas whose disks are missing.
 //!
-//! A disk is missing while no live node has it, or as long as it has forgotten something. If its
-//! node has come back with another one, the replicas are copied there; if it stays away, to other
-//! nodes. A shard that its process has come back without is hardly waited for. Nothing can be lost by that:
+//! A disk is missing while no live node has it, or while it is suspect (it has lost data). If its node returns with a
+//! new disk, the replicas are rebuilt there; if the node stays down, on other nodes. The wait is much shorter for a
+//! shard that its restarted process no longer runs. Replacement can't lose data:
 //!
-//! - A replacement is a target like an operator's, and the partition's session makes it so: the new
-//!   replica has all of the log before the old one leaves the set, and a majority agrees to each
-//!   step.
-//! - It begins only when no partition needs the missing disk: each set that names the disk has a
-//!   majority without it. A disk that is needed may have to be put back, and nothing of it is given
-//!   up until then.
+//! - It is an ordinary replica set change, made by the partition's server. The new replica has the whole log before the
+//!   old replica leaves the set, and a majority commits each step.
+//! - It starts only if every set that includes the missing disk has a majority without it. Otherwise the disk may have
+//!   to be put back, so none of its replicas is replaced.
 //!
-//! One replica is replaced at a time, so that most of what disks and network can do is left to
-//! others. When the missing disk is there again before the new replica counts, the new one is given
-//! up: the old one lacks less than there is left to copy.
+//! One replica is replaced at a time, to limit disk and network load. If the disk returns before the new replica is a
+//! member, the replacement is cancelled, because the old replica has less to catch up on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -101,7 +98,10 @@ impl Healing {
         after: Duration,
     ) -> Option<MetadataEntry> {
         if let Some(Replacement { partition, old, before, .. }) = self.take_back(directory) {
-            let text = format!("the disk of {} is back: its replica stays as it is", old.node);
+            let text = format!(
+                "the disk of {} is back: cancelling the replacement of its replica",
+                old.node
+            );
             cx.report(Level::Info, Some(partition), text);
             return Some(target(partition, before));
         }
@@ -112,16 +112,16 @@ impl Healing {
         let next = next(directory, processes, has_waited)?;
         let Replacement { partition, old, new, .. } = next;
         let text = match old.node == new.node {
-            true => format!("{} has a new disk: its replica is made anew there", old.node),
+            true => format!("{} has a new disk: rebuilding its replica there", old.node),
             false if self.left_out.contains_key(&old) => format!(
-                "{} is a shard that its process runs without: its replica is made anew on {}",
+                "{} is a shard that its process no longer runs: rebuilding its replica on {}",
                 old.node, new.node
             ),
             false => {
                 let is_suspect = directory.is_suspect(old.storage);
-                let what = if is_suspect { "of no use" } else { "missing" };
+                let what = if is_suspect { "unusable" } else { "missing" };
                 format!(
-                    "the disk of {} has been {what} for {after:?}: its replica is made anew on {}",
+                    "the disk of {} has been {what} for {after:?}: rebuilding its replica on {}",
                     old.node, new.node
                 )
             }
@@ -133,8 +133,8 @@ impl Healing {
         Some(target(partition, wanted))
     }
 
-    /// The replacement that is under way and no longer needed. One that an operator has overruled, or that
-    /// counts already, is none.
+    /// The replacement that is in flight and no longer needed. One that an operator has overruled, or that counts
+    /// already, is none.
     fn take_back(&mut self, directory: &Directory) -> Option<Replacement> {
         let begun = self.begun.take()?;
         let meta = directory.partition(begun.partition)?;

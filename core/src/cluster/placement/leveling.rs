@@ -1,9 +1,8 @@
-//! Evens out replicas among the shards of one process, as after a start with another number of shards.
+//! Balances replicas among the shards of one process, for example after a restart with a different shard count.
 //!
-//! No replica leaves its process, so no set comes to stand narrower, and none of another process is
-//! touched. A shard that keeps nothing from now on gives all of its replicas to the others. One replica
-//! moves at a time: it is copied as an operator's target would have it, and the old one leaves the set
-//! as soon as the new one counts.
+//! Replicas stay within their process, so their spread over zones does not change. A shard that is being removed hands
+//! all its replicas to the other shards. One replica moves at a time, by an ordinary replica set change: the old
+//! replica leaves the set once the new one is a member.
 
 use std::collections::BTreeMap;
 

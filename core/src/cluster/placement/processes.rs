@@ -1,5 +1,5 @@
-//! Nodes that are shards of one process. They fail together, so a process keeps one replica of a
-//! partition at most.
+//! Groups nodes by the process whose shards they are. Shards fail together, so a process stores at most one replica of
+//! a partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,11 +1,9 @@
-//! Places partitions on storages: a pure function. The controller places new partitions with it,
-//! and operators' commands plan with it.
+//! Chooses the disks for a partition's replicas. The controller uses these pure functions for new partitions, and admin
+//! commands use them to plan moves.
 //!
-//! A process keeps one replica of a partition at most, on whichever of its shards. Beyond that, a set is
-//! judged by its spread first: by the number of zones, then of regions, that its replicas stand in. A
-//! wider set is better, then a more even one: disks are filled in proportion to their capacity. Present
-//! replicas stay for as long as no wider set can be had; disks that became uneven are no reason to copy
-//! logs.
+//! A process stores at most one replica of a partition. Within that rule, the best replica set spans the most zones,
+//! then the most regions, and then fills disks in proportion to their capacity. Existing replicas move only to improve
+//! the spread; uneven disk usage alone does not cause copying.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,11 +23,11 @@ pub struct PlacementStorage {
     pub node: NodeId,
     /// The disk that the node has now.
     pub storage: StorageId,
-    /// Where it stands, and how much it can keep.
+    /// The node's region, zone and disk capacity.
     pub locality: Locality,
-    /// Whether it gets new replicas: it is live and not drained.
+    /// Whether the disk accepts new replicas: its node is live and not drained.
     pub takes: bool,
-    /// Whether replicas that are on it are to stay: it is not drained, nor given up.
+    /// Whether existing replicas may stay: the disk is neither drained nor abandoned.
     pub keeps: bool,
 }
 
@@ -46,7 +44,7 @@ pub struct PlacementRequest {
 
 /// Why a partition can't be placed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("{partition} is to have {replicas} replicas, and {storages} storages may keep one")]
+#[error("{partition} needs {replicas} replicas, but only {storages} storage nodes are eligible")]
 pub struct PlacementError {
     /// The partition.
     pub partition: PartitionId,
@@ -59,12 +57,11 @@ pub struct PlacementError {
 /// The result of each request: the partition's new set, or why there is none.
 pub type Placed = BTreeMap<PartitionId, Result<ReplicaSet, PlacementError>>;
 
-/// Places the replicas of partitions, in the order of the wishes.
+/// Places the replicas of partitions, in the order of the requests.
 ///
-/// A set spans as many zones as the storages allow, and of such sets as many regions. It differs
-/// from the current one no more than that takes. Among equals the storage goes first that keeps
-/// least for what it can keep. `load` says how many replicas of other partitions are on each node:
-/// they count, and stay. `processes` says which nodes are shards of one process.
+/// A set spans as many zones as possible, then as many regions, with the fewest changes to the current set. Ties go to
+/// the disk with the fewest replicas for its capacity. `load` counts the replicas of other partitions on each node,
+/// which do not move. `processes` says which nodes are shards of one process.
 ///
 /// ```
 /// use std::collections::BTreeMap;
@@ -276,8 +273,8 @@ impl Spread {
 }
 
 impl PlacementStorage {
-    /// A registered disk: it takes new replicas if its node is live and not drained, and keeps
-    /// those that are there unless it is drained. One that can keep nothing is as good as drained.
+    /// Describes a registered disk. It accepts new replicas if its node is live and not drained, and keeps existing
+    /// replicas unless it is drained. A capacity of 0 counts as drained.
     pub fn registered(member: Member, locality: Locality, live: bool, drained: bool) -> Self {
         let Member { node, storage } = member;
         let drained = drained || locality.capacity == Some(0);

@@ -1,5 +1,4 @@
-//! The seats of the council: which nodes keep the cluster's record and at which addresses, and
-//! which ones should keep it.
+//! The voters of the metadata quorum with their addresses, and the policy that chooses which nodes should be voters.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +9,10 @@ use crate::id::{CreationId, Member, NodeId, PartitionId, ReplicaSet, SetVersion}
 use crate::io::address::Address;
 use crate::log::SetChange;
 
-/// The nodes that keep the cluster's record, as every node knows and remembers them.
+/// The voters of the metadata quorum. Every node stores this list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Voters {
-    /// Names the record's log: another cluster has another one.
+    /// The id of the metadata log, which identifies the cluster.
     pub log: CreationId,
     /// The version of its replica set; grows.
     pub version: SetVersion,
@@ -21,7 +20,7 @@ pub struct Voters {
     pub members: Vec<Voter>,
 }
 
-/// One of them.
+/// A voter of the metadata quorum.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Voter {
     /// The node and its disk.
@@ -31,7 +30,7 @@ pub struct Voter {
 }
 
 impl Voters {
-    /// The members of a record's replica set, before it is known where they listen.
+    /// The voters in a replica set of the metadata log, without addresses.
     pub(crate) fn unlocated(log: CreationId, set: &SetChange) -> Self {
         let seat = |member: &Member| Voter { member: *member, address: None };
         let members = set.replicas.0.iter().map(seat).collect();
@@ -67,7 +66,7 @@ impl Voters {
         self.members.iter().position(|seat| seat.member == member)
     }
 
-    /// What is new here of what another node knows of the same record: later members, or where some listen.
+    /// Merges another node's list for the same metadata log, if it has newer voters or additional addresses.
     pub(crate) fn learn(&self, told: &Self) -> Option<Self> {
         let learned = match told.follow(self) {
             true => told.clone().located(|node| told.address(node).or(self.address(node)).cloned()),
@@ -79,16 +78,15 @@ impl Voters {
         (learned != *self).then_some(learned)
     }
 
-    /// Whether these are later ones than others of the same record.
+    /// Whether this list is newer than another list for the same metadata log.
     pub(crate) fn follow(&self, others: &Self) -> bool {
         self.log == others.log && self.version > others.version
     }
 }
 
-/// The nodes that should keep the record: five where there are as many disks, three, or one, as widely
-/// as they stand, and of each process its first shard alone. Who keeps it now stays, unless its disk is
-/// drained, replaced or among those that are `gone`. Where nodes were removed for good, fewer keep it. None
-/// if there is nothing to change, or nobody to change to.
+/// Chooses five, three or one voters, depending on the number of disks, spread as widely as possible. Only the first
+/// shard of a process is eligible. A voter stays unless its disk is drained, replaced or `gone`. The quorum shrinks if
+/// nodes were removed permanently. Returns `None` if no change is needed or possible.
 pub(crate) fn seating(
     directory: &Directory,
     current: &ReplicaSet,
@@ -114,7 +112,7 @@ pub(crate) fn seating(
         let wish = PlacementRequest { partition, replicas, current };
         place(&storages, &processes, &load, &[wish]).remove(&partition)?.ok()
     });
-    // While too few are there for a larger council, a smaller one is no better than what there is: the others
+    // While too few are there for a larger metadata quorum, a smaller one is no better than what there is: the others
     // come back. Those that an operator has removed don't, and of an even number one is of no use.
     let is_removed =
         |one: &&Member| gone.contains(&one.node) && directory.storage(one.node).is_none();

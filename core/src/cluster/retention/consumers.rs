@@ -99,8 +99,8 @@ pub(crate) fn is_full<'a>(known: impl Iterator<Item = &'a String>, new: &str) ->
         >= MAX_CONSUMERS
 }
 
-/// Which log each registered consumer's mark is of, by its name; one that is not there follows the log
-/// that it advances in next. It is kept beside [`Consumers`], which former releases read, too.
+/// Which log each registered consumer's mark is of, by its name; one that is not there follows the log that it advances
+/// in next. It is kept beside [`Consumers`], which older versions read, too.
 pub type ConsumerLogs = BTreeMap<String, CreationId>;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! The terms on which logs are kept: what must not be trimmed yet, which names are ambiguous, and where logs
-//! forked.
+//! Retention holds, which block trimming until a log is archived or its settings are confirmed. The same metadata entry
+//! stores the previous names of logs and the points at which partitions forked.
 //!
-//! They are one fact of the record, beside [`Logs`](crate::cluster::Logs), which former releases read as well.
+//! The entry is separate from [`Logs`](crate::cluster::Logs), which older versions must still be able to read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,16 +25,15 @@ const MOST_FORKS: usize = 1_500;
 /// it is kept under this log, so that the command's claim is not mistaken for one of older nodes.
 const RELEASED_HOLD: LogId = LogId::LAST;
 
-/// The terms of all logs that have any.
+/// The retention holds of all logs, which block automatic trimming. Also stores forks and previous log names.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RetentionHolds {
-    /// How often the record has lost something and was restored or recovered, or more.
+    /// An upper bound on how often the metadata was restored or recovered by force.
     losses: u32,
-    /// The fork of the record's own log that it has taken note of.
+    /// The last fork of the metadata log that was handled.
     fork: Fork,
     logs: BTreeMap<LogId, LogHolds>,
-    /// The archives that every log has to be in, whole, which has no terms for one of that name: so are
-    /// those that are made later.
+    /// Archives that must contain all partitions of every log without its own hold of that name, including future logs.
     new_logs: BTreeMap<String, ArchiveId>,
     /// Hashes of the names that logs gave up, with the log that did if it was one.
     names: BTreeMap<u32, Option<LogId>>,
@@ -42,24 +41,24 @@ pub struct RetentionHolds {
     forks: BTreeMap<PartitionId, Forks>,
 }
 
-/// The terms of one log.
+/// The retention holds of one log.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LogHolds {
-    /// Nothing is trimmed by age, size or consumers until an operator confirms the log's settings: it was
-    /// restored, and they may have been lost.
+    /// Whether trimming by age, size or consumers is suspended until an operator confirms the log's settings, which a
+    /// restore may have lost.
     pub is_held: bool,
-    /// The archives that the log has to be in before anything is trimmed by age, size or consumers: by the
-    /// name that each is registered by as a consumer.
+    /// The archives that must contain a transaction before it is trimmed by age, size or consumers, keyed by their
+    /// consumer names.
     pub archives: BTreeMap<String, ArchiveHold>,
 }
 
-/// How a log has to be in an archive.
+/// A hold that blocks trimming of transactions until an archive contains them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveHold {
-    /// The archive: marks that it has reached say nothing of another one.
+    /// The archive's id. The hold's marks are valid only for this archive.
     pub archive: ArchiveId,
-    /// Whether all partitions have to be there, also those that are added. Otherwise it is those in which the
-    /// archive is registered as a consumer.
+    /// Whether the hold covers all partitions, including future ones. Otherwise it covers those in which the archive is
+    /// registered as a consumer.
     pub is_whole: bool,
 }
 
@@ -68,78 +67,79 @@ impl ArchiveHold {
     const NONE: Self = Self { archive: ArchiveId(0), is_whole: false };
 }
 
-/// A change of the terms.
+/// A change of the retention holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HoldsChange {
-    /// A log gives up its name: a mark that names no log may be of it.
+    /// Records that a log has released its name. A mark without a log identity may still refer to that log.
     GiveUpName {
         /// The name.
         name: String,
         /// The log.
         log: LogId,
     },
-    /// A log is to be in an archive before it is trimmed.
+    /// Adds a hold that blocks trimming of a log until it is archived.
     Archive {
-        /// The log. A client that uses one log can only mean that one.
+        /// The log. A client that is bound to one log can refer only to that log.
         log: LogId,
-        /// The name that the archive is registered by as a consumer.
+        /// The archive's consumer name.
         consumer: String,
-        /// The archive, and what of the log has to be there. Another one can't take its place under this name
-        /// before [`Self::NoArchive`], and once all partitions have to be there, they have until then.
+        /// The hold. Until [`Self::NoArchive`], its archive can't be replaced, and a hold on all partitions can't be
+        /// narrowed.
         terms: ArchiveHold,
     },
-    /// So is every log that is made from now on.
+    /// Adds an archive hold for every log that is created from now on.
     ArchiveNewLogs {
-        /// The name that the archive is registered by as a consumer.
+        /// The archive's consumer name.
         consumer: String,
         /// The archive.
         archive: ArchiveId,
     },
-    /// A log need not be there any more, and neither need those that are made later.
+    /// Removes an archive hold from a log and from future logs.
     NoArchive {
         /// The log.
         log: LogId,
-        /// The name that the archive was registered by.
+        /// The archive's consumer name.
         consumer: String,
-        /// Whether it still is in some partition, which goes on to wait for it.
+        /// Whether the archive is still a consumer of some partition, where it continues to block trimming.
         is_registered: bool,
     },
-    /// The record has lost something: nothing of these logs is trimmed by itself until they are confirmed.
+    /// Suspends automatic trimming of these logs after a metadata loss, until [`Self::Confirm`].
     Hold {
         /// The logs.
         logs: BTreeSet<LogId>,
     },
-    /// The record lacks these terms, which disks remember.
+    /// Merges in holds from the nodes' on-disk copies that the metadata has lost.
     Recall {
-        /// What they remember.
+        /// The holds from the on-disk copies.
         terms: RetentionHolds,
     },
-    /// An operator has seen to a log's settings: it is trimmed by them again.
+    /// Confirms a log's settings, which resumes automatic trimming.
     Confirm {
         /// The log.
         log: LogId,
     },
-    /// A log is deleted.
+    /// Removes the holds of a deleted log.
     Forget {
         /// The log.
         log: LogId,
     },
-    /// The nodes leave a log out of the archive that they write, and trim it all the same; or no longer.
+    /// Excludes a log from the archive that the nodes write, or includes it again. An excluded log is trimmed without
+    /// waiting for that archive.
     Exempt {
         /// The log.
         log: LogId,
-        /// Whether it is left out.
+        /// Whether the log is excluded.
         is_exempt: bool,
     },
 }
 
 impl RetentionHolds {
-    /// The terms of a log, if it has any of its own.
+    /// Returns the holds that are specific to a log, if any.
     pub fn of(&self, log: LogId) -> Option<&LogHolds> {
         self.logs.get(&log)
     }
 
-    /// The archives that a log has to be in, by the names that they are registered by as consumers.
+    /// Returns the archive holds that apply to a log, keyed by consumer name.
     pub fn archives(&self, log: LogId) -> BTreeMap<&str, ArchiveHold> {
         let whole = |archive| ArchiveHold { archive, is_whole: true };
         let new = self.new_logs.iter().map(|(name, archive)| (name.as_str(), whole(*archive)));
@@ -198,13 +198,13 @@ impl RetentionHolds {
         own == Some(&ArchiveHold::NONE)
     }
 
-    /// The archives that logs have to be in which are made from now on, by the same names.
+    /// Returns the archives whose holds apply to future logs, keyed by consumer name.
     pub fn new_logs(&self) -> &BTreeMap<String, ArchiveId> {
         &self.new_logs
     }
 
-    /// Whether nothing of a log's partition may be trimmed by age, size or consumers, whatever the consumers
-    /// have applied that are registered there. An archive that is not has applied nothing.
+    /// Whether a hold blocks all automatic trimming of a partition of this log, whatever its consumers have applied. An
+    /// archive that is not registered in the partition yet counts as having applied nothing.
     pub fn keep_all(&self, log: LogId, is_registered: impl Fn(&str) -> bool) -> bool {
         let is_awaited =
             |(name, terms): (&str, ArchiveHold)| terms.is_whole && !is_registered(name);
@@ -212,22 +212,22 @@ impl RetentionHolds {
             || self.archives(log).into_iter().any(is_awaited)
     }
 
-    /// Whether another log than the one that has this name now may have had it.
+    /// Whether a log other than `log` may have had this name before.
     pub fn is_ambiguous(&self, name: &str, log: LogId) -> bool {
         let former = self.names.get(&hash(name));
         name != DEFAULT_LOG && former.is_some_and(|former| *former != Some(log))
     }
 
-    /// The terms of a record that lost everything, while disks remember this generation. Each loss sets
-    /// generations up by [`RESTORED`], so they tell how often there was one. An interrupted restoration may
-    /// have counted one loss several times: there is room for that.
+    /// Returns the holds after a total metadata loss, given the highest generation on the disks. Each loss raises
+    /// generations by [`RESTORED`], which gives the number of losses. The result allows for an interrupted restoration
+    /// having counted one loss several times.
     pub(crate) fn lost_before(highest: Generation) -> Self {
         const ROOM: u64 = 1 << 8;
         let losses = (highest.0 / RESTORED).saturating_mul(ROOM);
         Self { losses: losses.try_into().unwrap_or(u32::MAX), ..Self::default() }
     }
 
-    /// How often the record has lost something, or more.
+    /// An upper bound on the number of metadata losses.
     pub(crate) fn losses(&self) -> u32 {
         self.losses
     }
@@ -250,7 +250,7 @@ impl RetentionHolds {
         }
     }
 
-    /// The fork of the metadata log that these terms were recorded in.
+    /// The fork of the metadata log that these retention holds were recorded in.
     pub(crate) fn metadata_fork(&self) -> Fork {
         self.fork
     }
@@ -260,15 +260,15 @@ impl RetentionHolds {
         self.names.get(&hash(name)).is_some_and(|former| former.is_none_or(|former| former == log))
     }
 
-    /// The record's log has forked. False: that is known.
+    /// Notes a fork of the metadata log. Returns `false` if it was already known.
     pub(crate) fn follow_record(&mut self, fork: Fork) -> bool {
         std::mem::replace(&mut self.fork, fork) != fork
     }
 
-    /// Makes a change.
+    /// Applies a change.
     ///
     /// # Errors
-    /// When another archive has the name, or it can be none's.
+    /// When the consumer name belongs to another archive or can't be registered, or the archive id is invalid.
     pub fn change(&mut self, change: &HoldsChange) -> Result<(), OperatorRefusal> {
         match change {
             HoldsChange::GiveUpName { name, log } => {

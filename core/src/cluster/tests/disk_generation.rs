@@ -1,4 +1,4 @@
-//! Tests disks that were set back, and sound ones that must not be taken for them.
+//! Tests that rolled-back disks are detected, and that intact disks are never mistaken for them.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ fn a_disk_that_was_set_back_to_before_its_last_start_is_noticed_at_every_start()
         assert_eq!(start(&mut network), Some(true));
         network.crash(NODE);
     }
-    // Another disk has stamps of its own.
+    // Another disk has disk generations of its own.
     let config = &mut network.peers.get_mut(&NODE).expect("known").config;
     (config.storage, config.stamps) = (Some(crate::id::StorageId(7)), Some(Vec::new()));
     assert_eq!(start(&mut network), Some(false));
@@ -62,7 +62,7 @@ fn a_disk_in_use_takes_a_new_stamp_every_minute_and_an_idle_one_none() {
     assert_eq!(start(&mut network), Some(true));
 }
 
-/// Whatever is lost on the way, the record included.
+/// Whatever is lost on the way, the metadata included.
 #[test]
 fn no_sound_disk_is_taken_for_one_that_was_set_back() {
     for seed in 0..60 {

@@ -1,4 +1,4 @@
-//! Tests edits by several agents, while connections and the coordinator come and go.
+//! Tests concurrent metadata edits by several agents, with broken connections and coordinator restarts.
 
 use std::time::Duration;
 

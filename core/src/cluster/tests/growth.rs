@@ -1,5 +1,5 @@
-//! Tests how partitions get the replicas that they lacked when they were made. There are no sessions: the tests
-//! say which sets came of what the controller wants.
+//! Tests that partitions created with too few replicas get more as nodes join. No replication runs: the tests report
+//! the resulting replica sets themselves.
 
 use std::time::Duration;
 

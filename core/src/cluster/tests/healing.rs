@@ -1,5 +1,5 @@
-//! Tests the replacement of replicas on missing disks by a controller. There are no sessions to
-//! carry it out: the tests say which sets came of it.
+//! Tests that the controller replaces replicas on missing disks. No replication runs: the tests report the resulting
+//! replica sets themselves.
 
 use std::time::Duration;
 

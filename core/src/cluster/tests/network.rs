@@ -49,7 +49,7 @@ pub(super) struct Peer {
     pub(super) config: AgentConfig,
     pub(super) agent: Option<Agent>,
     pub(super) events: Vec<AgentEvent>,
-    /// Stamps that are on their way to its disk.
+    /// Disk generations that are on their way to its disk.
     stamps: Option<Vec<DiskGeneration>>,
     /// It hears no other node.
     is_alone: bool,
@@ -79,7 +79,7 @@ struct Checks {
     holders: BTreeMap<Name, LeaseId>,
     assignments: BTreeMap<PartitionId, Assignment>,
     metas: BTreeMap<PartitionId, PartitionMeta>,
-    /// The permanent records that operators delete, beside their own wishes.
+    /// The permanent metadata entries that operators delete, in addition to their own settings.
     deletes: Option<fn(Name) -> bool>,
     /// Operators restore a cluster: generations may begin anywhere.
     restores: bool,

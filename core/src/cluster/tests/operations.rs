@@ -1,4 +1,4 @@
-//! Tests operators' wishes for a cluster, with several agents and a controller.
+//! Tests admin requests against several agents and a controller.
 
 use std::time::Duration;
 
@@ -273,7 +273,7 @@ fn a_coordinator_that_lost_everything_gets_the_cluster_back() {
     assert!(epoch > Some(Epoch(1 << 32)), "{epoch:?}");
 }
 
-/// Servers tell the record more of a partition than the controller decides by, and all of it has to go first.
+/// Servers tell the metadata more of a partition than the controller decides by, and all of it has to go first.
 #[test]
 fn a_log_is_served_soon_after_a_large_one_was_deleted() {
     const LARGE: u32 = 600;
@@ -367,7 +367,7 @@ fn nodes_remember_a_lost_log_while_the_record_changes_without_it() {
     let before = apply(create("orders"));
     apply(OperatorRequest::DeleteCluster);
     apply(restore);
-    // This gives the record the used log numbers back, but not the log, whose partition no node reported.
+    // This gives the metadata the used log numbers back, but not the log, whose partition no node reported.
     apply(OperatorRequest::Recall { recollection: before, partitions: Vec::new() });
     let logs = apply(create("payments")).logs;
     assert!(logs.find("orders").is_some() && logs.find("payments").is_some(), "{logs:?}");

@@ -1,4 +1,4 @@
-//! Tests where replicas stand when a process has several shards, and when their number changes.
+//! Tests replica placement for processes with several shards, including changes of the shard count.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

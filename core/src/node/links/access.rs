@@ -1,5 +1,4 @@
-//! The rights of peers: what the other end of a connection has shown of itself, and what it may
-//! ask.
+//! Authenticates connections: stores the certificate and token that each peer has presented, and derives its rights.
 
 use core::net::IpAddr;
 use std::fmt;
@@ -31,7 +30,7 @@ impl fmt::Display for Shown {
             (Some(identity), _) => write!(f, "{identity}")?,
             // Its beginning tells tokens apart, as the file of tokens has their hashes.
             (None, Some(token)) => write!(f, "the bearer of token {:.8}", token.to_string())?,
-            (None, None) => f.write_str("somebody unnamed")?,
+            (None, None) => f.write_str("an anonymous peer")?,
         }
         self.from.map_or(Ok(()), |address| write!(f, " at {address}"))
     }

@@ -1,4 +1,4 @@
-//! Exchanges the times of clocks with connected nodes.
+//! Exchanges wall-clock readings with connected nodes, for the time estimate in `node/clock.rs`.
 
 use std::time::Duration;
 

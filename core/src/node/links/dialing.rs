@@ -1,5 +1,4 @@
-//! Dials other nodes, and dials again: at once where a good connection broke, else after a pause
-//! that grows.
+//! Opens connections to other nodes and reconnects: immediately if a healthy connection broke, otherwise with backoff.
 
 use super::{Link, LinkEvent, Links, Loss, Peer, Pulse, State, Wanted};
 use crate::io::{Address, ConnectionId, Context, Effect};
@@ -34,7 +33,7 @@ impl Links {
                 if let Some(conn) = wanted.link {
                     self.close(cx, conn, "its address changed", &mut events);
                 }
-                // Another one is asked instead: that this one is asked no more is no news.
+                // Another node is asked instead, so closing this connection needs no event.
                 events.retain(|event| {
                     !matches!(
                         event,
@@ -105,7 +104,7 @@ impl Links {
         let needless: Vec<_> = needless.collect();
         for peer in needless {
             if let Some(conn) = self.wanted.get(&peer).and_then(|wanted| wanted.link) {
-                self.close(cx, conn, "it is needed no more", events);
+                self.close(cx, conn, "it is no longer needed", events);
             }
             self.wanted.remove(&peer);
         }

@@ -1,5 +1,5 @@
-//! The greeting that opens a connection: a hello is answered, and a version of the protocol agreed
-//! on. Nothing else is sent before that.
+//! The connection handshake: handles `Hello` and `Welcome`, and negotiates the protocol version. No other message is
+//! sent before it completes.
 
 use super::{Link, LinkEvent, Links, Peer, State};
 use crate::io::{ConnectionId, Context, Effect, Level};
@@ -44,7 +44,8 @@ impl Links {
             }
             Err(refusal) => {
                 if let Refusal::Full { most } = refusal {
-                    let text = format!("turned a client away: there are {most}, as many as may be");
+                    let text =
+                        format!("turned a client away: the limit of {most} clients is reached");
                     cx.report(Level::Warning, None, text);
                 }
                 if let (Refusal::Version { .. }, Who::Node(node)) = (refusal, hello.who) {
@@ -83,7 +84,8 @@ impl Links {
         };
         if expected != welcome.node {
             if peer != Peer::Namesake {
-                let text = format!("{expected} was expected where {} answers", welcome.node);
+                let text =
+                    format!("expected {expected} at this address, but {} answered", welcome.node);
                 self.complain(cx, Level::Warning, text);
             }
             self.close(cx, conn, "another node answers", events);

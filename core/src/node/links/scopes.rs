@@ -1,4 +1,4 @@
-//! The scopes of clients: the partitions of the log that each uses, and the name that some insist on.
+//! Tracks which log each client connection uses, and whether the client requires that log to keep its name.
 
 use super::Links;
 use crate::cluster::Scope;

@@ -1,4 +1,4 @@
-//! Tests two nodes' links against each other: what they agree on, and what they refuse.
+//! Tests the connections of two nodes against each other: version negotiation and refusals.
 
 use super::*;
 use crate::id::{CreationId, Epoch, Mark, PartitionId, SessionId};
@@ -173,9 +173,9 @@ fn why_a_peer_is_not_reached_is_said_at_once_and_then_rarely() {
         });
     };
     fail(&mut dialler, 0, "wrong port");
-    assert_eq!(reports(&mut dialler), ["the coordinator is not reached: wrong port"]);
+    assert_eq!(reports(&mut dialler), ["the coordinator is unreachable: wrong port"]);
     fail(&mut dialler, 1, "wrong port");
     assert_eq!(reports(&mut dialler), [""; 0]);
     fail(&mut dialler, 2, "expired");
-    assert_eq!(reports(&mut dialler), ["the coordinator is not reached: expired"]);
+    assert_eq!(reports(&mut dialler), ["the coordinator is unreachable: expired"]);
 }

@@ -1,4 +1,4 @@
-//! Reports why peers can't be reached: at once, and then rarely.
+//! Logs why a peer is unreachable, and suppresses repeats of the same message.
 
 use std::fmt;
 use std::time::Duration;
@@ -16,10 +16,8 @@ impl fmt::Display for Peer {
         match self {
             Self::Coordinator => f.write_str("the coordinator"),
             Self::Node(node) => node.fmt(f),
-            Self::Seed(_) => f.write_str("the node that this one was told to ask"),
-            Self::Namesake => {
-                f.write_str("the process that has registered with this node's number")
-            }
+            Self::Seed(_) => f.write_str("the configured seed node"),
+            Self::Namesake => f.write_str("the process that has registered with this node's id"),
         }
     }
 }
@@ -41,8 +39,8 @@ impl Links {
         }
         let address = &wanted.address;
         let text = match has_opened {
-            true => format!("{peer} is not reached: no welcome from {address}: {reason}"),
-            false => format!("{peer} is not reached: {reason}"),
+            true => format!("{peer} is unreachable: the handshake with {address} failed: {reason}"),
+            false => format!("{peer} is unreachable: {reason}"),
         };
         self.complain(cx, Level::Warning, text);
     }
@@ -51,7 +49,7 @@ impl Links {
     pub(in crate::node) fn complain(&mut self, cx: &mut Context<'_>, level: Level, text: String) {
         for Repeated { what, times, within } in self.troubles.due(cx.now) {
             let minutes = within.as_secs() / 60;
-            let text = format!("{what} ({times} times more in {minutes} min)");
+            let text = format!("{what} (repeated {times} times in {minutes} min)");
             cx.report(Level::Warning, None, text);
         }
         if self.troubles.happened(cx.now, text.clone()) {

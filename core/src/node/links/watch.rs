@@ -1,11 +1,11 @@
-//! Detection of lost nodes.
+//! The failure detector, which triggers failover.
 //!
-//! A node that stops says so. One whose process has ended refuses connections. One that hangs or is
-//! cut off is silent for longer than is usual on its connection; it is given up only once most
-//! other nodes don't hear it either, since this node may be the one that is cut off. When it hears
-//! others again, that says nothing about the time before.
+//! A node that shuts down announces it, and the port of a crashed node refuses connections. A hung or partitioned node
+//! shows as unusually long silence on its connection. It is declared failed only when most other nodes confirm the
+//! silence, because this node may be the isolated one. Silence during this node's own isolation does not count.
 //!
-//! Appends wait for a server that is at work, so the nodes that it sends records to watch it at a quicker pace.
+//! A failed server blocks appends, so the nodes to which a server has recently sent records use shorter timeouts for
+//! it.
 
 use std::time::Duration;
 
@@ -144,7 +144,7 @@ impl Pulse {
     }
 
     fn limit(&self) -> Duration {
-        assert!(self.late <= self.times.longest, "more silence is usual than is borne");
+        assert!(self.late <= self.times.longest, "the usual silence exceeds the failure timeout");
         (self.usual() * 2).clamp(self.pace().shortest, self.times.longest)
     }
 
@@ -164,8 +164,8 @@ impl Wanted {
         self.has_answered || now.since(self.since) >= LATE_START
     }
 
-    /// Others hear of its loss. Of one that never answered they hear again: the cluster's record, which says
-    /// what it served, may not have been read.
+    /// Others hear of its loss. Of one that never answered they hear again: the cluster metadata, which says what it
+    /// served, may not have been read.
     pub(super) fn tell_once(&mut self) {
         self.is_broken = !self.has_answered;
     }
@@ -330,7 +330,7 @@ impl Links {
         if wanted.pulse.needed > 0 {
             return;
         }
-        // Should it come back, more patience is shown.
+        // If the node returns, it gets a longer timeout.
         wanted.pulse = wanted.pulse.patient(cx.now, wanted.pulse.limit() * 3 / 4);
         let (conn, broke) = (wanted.link, wanted.since);
         let up = conn.filter(|_| wanted.up.is_some()).and_then(|conn| self.links.get(&conn));

@@ -1,5 +1,4 @@
-//! Tests when silence means that a node is gone: the links of node 1, moved by hand, to nodes 2 and
-//! 3.
+//! Tests the failure detector by stepping node 1's connections to nodes 2 and 3 through periods of silence.
 
 use super::tests::CLUSTER;
 use super::*;

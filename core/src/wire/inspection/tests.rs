@@ -1,4 +1,4 @@
-//! Tests the size of the largest clusters' inspections.
+//! Tests that the inspection of a cluster of maximum size fits one message.
 
 use bytes::Bytes;
 

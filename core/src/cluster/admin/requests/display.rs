@@ -1,4 +1,4 @@
-//! Requests of operators in words.
+//! Formats admin requests as imperative phrases, such as "delete log orders", for command output and the audit log.
 
 use std::fmt;
 
@@ -15,166 +15,185 @@ impl fmt::Display for OperatorRequest {
 }
 
 impl OperatorRequest {
-    /// The request in words, by the names that logs have. The request need not be valid, so every name in it
-    /// is quoted unless it is a single word.
+    /// Describes the request as an imperative phrase, with log names from `names`. The request need not be valid, so
+    /// every name in it is quoted unless it is a single word.
     pub fn told(&self, names: &LogNames) -> String {
         match self {
             Self::SetReplicas { partition, nodes } => {
                 format!(
-                    "partition {}: replicas on nodes {}",
+                    "place the replicas of partition {} on nodes {}",
                     names.partition(*partition),
                     lists::nodes(nodes)
                 )
             }
             Self::Recover { partition, survivors, version } => format!(
-                "partition {}: recovery with what is left on nodes {}, over set {version}",
+                "recover partition {} by force from nodes {}, replacing replica set {version}",
                 names.partition(*partition),
                 lists::nodes(survivors)
             ),
             Self::Trim { partition, start } => {
-                format!(
-                    "partition {}: everything up to {start} trimmed",
-                    names.partition(*partition)
-                )
+                format!("trim partition {} up to {start}", names.partition(*partition))
             }
             Self::AdvanceConsumer { partition, consumer, mark } => {
                 format!(
-                    "partition {}: consumer {consumer:?} at {mark}",
+                    "advance consumer {consumer:?} of partition {} to {mark}",
                     names.partition(*partition)
                 )
             }
             Self::SetConsumer { partition, consumer, mark, .. } => {
                 format!(
-                    "partition {}: consumer {consumer:?} set to {mark}",
+                    "set consumer {consumer:?} of partition {} to {mark}",
                     names.partition(*partition)
                 )
             }
             Self::RemoveConsumer { partition, consumer } => {
-                format!("partition {}: consumer {consumer:?} removed", names.partition(*partition))
+                format!(
+                    "remove consumer {consumer:?} from partition {}",
+                    names.partition(*partition)
+                )
             }
             Self::AddPartitions { partitions } => {
-                format!("cluster: {partitions} partitions in all")
+                format!("increase the partition count to {partitions}")
             }
             Self::DrainServer { node, drained: true } => {
-                format!("node {}: drained as a server", node.0)
+                format!("drain node {} as a server", node.0)
             }
             Self::DrainServer { node, drained: false } => {
-                format!("node {}: a server as usual", node.0)
+                format!("stop draining node {} as a server", node.0)
             }
             Self::DrainStorage { node, drained: true } => {
-                format!("node {}: drained as a storage", node.0)
+                format!("drain node {} as a storage node", node.0)
             }
             Self::DrainStorage { node, drained: false } => {
-                format!("node {}: a storage as usual", node.0)
+                format!("stop draining node {} as a storage node", node.0)
             }
             Self::Prefer { node, partitions, preferred } => {
                 let partitions = names.ranges(&partitions.iter().copied().collect());
-                let verb = if *preferred { "preferred" } else { "preferred no longer" };
-                format!("node {}: {verb} for partitions {partitions}", node.0)
+                let verb = if *preferred { "prefer" } else { "stop preferring" };
+                format!("{verb} node {} for partitions {partitions}", node.0)
             }
             Self::PreferRegion { partition, region } => {
                 let region = region.as_deref().map(|region| Quoted(region).to_string());
                 let region = region.as_deref().unwrap_or("any region");
-                format!("partition {}: served in {region}", names.partition(*partition))
+                format!("serve partition {} in {region}", names.partition(*partition))
             }
             Self::CreateCluster { partitions, replicas } => {
-                format!("cluster: made, of {partitions} partitions with {replicas} replicas each")
+                let partitions = counted(*partitions as usize, "partition");
+                format!("create a cluster with {partitions} and a replication factor of {replicas}")
             }
             Self::SetLoads { loads } if loads.is_empty() => {
-                "cluster: servers balanced by the number of partitions alone".to_owned()
+                "balance servers by partition count alone".to_owned()
             }
             Self::SetLoads { loads } => {
-                format!("cluster: servers balanced by the load of {} partitions", loads.len())
+                format!("balance servers by the load of {}", counted(loads.len(), "partition"))
             }
-            Self::DeleteCluster => "cluster: deleted".to_owned(),
+            Self::DeleteCluster => "delete the cluster".to_owned(),
             Self::CreateLog { log } => {
                 let Log { name, partitions, replicas, .. } = log;
                 let name = Quoted(name);
+                let partitions = counted(*partitions as usize, "partition");
                 format!(
-                    "log {name}: made, of {partitions} partitions with {replicas} replicas each"
+                    "create log {name} with {partitions} and a replication factor of {replicas}"
                 )
             }
             Self::AlterLog { name, change } => {
-                let rename = change.name.as_ref().map(|name| format!("called {}", Quoted(name)));
-                let grow = change.partitions.map(|count| format!("{count} partitions in all"));
-                let settings = change.settings.as_ref().map(|_| "other settings".to_owned());
+                let rename = change.name.as_ref().map(|name| format!("rename to {}", Quoted(name)));
+                let grow = change
+                    .partitions
+                    .map(|count| format!("increase the partition count to {count}"));
+                let settings = change.settings.as_ref().map(|_| "change settings".to_owned());
                 let changes: Vec<_> = [rename, grow, settings].into_iter().flatten().collect();
-                format!("log {}: {}", Quoted(name), changes.join(", "))
+                format!("alter log {} ({})", Quoted(name), changes.join(", "))
             }
-            Self::DeleteLog { name, .. } => format!("log {}: deleted", Quoted(name)),
+            Self::DeleteLog { name, .. } => format!("delete log {}", Quoted(name)),
             Self::Recall { partitions, .. } => {
-                format!("cluster: {} partitions and the logs as disks know them", partitions.len())
+                format!(
+                    "restore the metadata of the logs and of {} from disk",
+                    counted(partitions.len(), "partition")
+                )
             }
             Self::ChangeTerms { change } => match change {
                 HoldsChange::GiveUpName { name, .. } => {
-                    format!("log {}: gives up its name", Quoted(name))
+                    format!("release the log name {}", Quoted(name))
                 }
                 HoldsChange::Archive { log, consumer, terms } => format!(
-                    "log {}: trimmed only once it is in archive {} ({})",
+                    "retain log {} until it is in archive {} ({})",
                     names.log(*log),
                     terms.archive,
                     Quoted(consumer)
                 ),
                 HoldsChange::ArchiveNewLogs { consumer, archive } => {
                     let consumer = Quoted(consumer);
-                    format!(
-                        "new logs: trimmed only once they are in archive {archive} ({consumer})"
-                    )
+                    format!("retain new logs until they are in archive {archive} ({consumer})")
                 }
                 HoldsChange::NoArchive { log, consumer, .. } => {
                     let (log, consumer) = (names.log(*log), Quoted(consumer));
-                    format!("log {log}: trimmed whether or not it is in archive {consumer}")
+                    format!("stop retaining log {log} for archive {consumer}")
                 }
                 HoldsChange::Hold { logs } => {
-                    format!("{} logs: kept whole until they are confirmed", logs.len())
+                    format!(
+                        "suspend trimming of {} until the settings are confirmed",
+                        counted(logs.len(), "log")
+                    )
                 }
-                HoldsChange::Recall { .. } => "logs: kept on the terms that disks know".to_owned(),
+                HoldsChange::Recall { .. } => "restore the retention holds from disk".to_owned(),
                 HoldsChange::Confirm { log } => {
-                    format!("log {}: trimmed by its settings", names.log(*log))
+                    format!("confirm the retention settings of log {}", names.log(*log))
                 }
                 HoldsChange::Exempt { log, is_exempt } => {
-                    let how = if *is_exempt { "left out of" } else { "written to" };
-                    format!("log {}: {how} the nodes' archive", names.log(*log))
+                    let how = if *is_exempt { "disable" } else { "enable" };
+                    format!("{how} archiving of log {} by the nodes", names.log(*log))
                 }
                 HoldsChange::Forget { log } => {
-                    format!("log {}: its terms forgotten", names.log(*log))
+                    format!("remove the retention holds of log {}", names.log(*log))
                 }
             },
             Self::Copy { step } => match step {
-                CopyStep::Begin { archive } => format!("cluster: a copy of archive {archive}"),
+                CopyStep::Begin { archive } => {
+                    format!("start copying archive {archive} into the cluster")
+                }
                 CopyStep::Log { name, partitions, .. } => {
-                    format!("log {}: made as a copy, of {partitions} partitions", Quoted(name))
+                    let partitions = counted(*partitions as usize, "partition");
+                    format!("create log {} as a copy with {partitions}", Quoted(name))
                 }
                 CopyStep::Partition { partition, original, .. } => {
                     let partition = names.partition(*partition);
-                    format!("partition {partition}: a copy of log {}", original.log())
+                    format!("mark partition {partition} as a copy of log {}", original.log())
                 }
                 CopyStep::Records { partition, after, .. } => {
                     format!(
-                        "partition {}: copied records after {after}",
+                        "copy the records after {after} into partition {}",
                         names.partition(*partition)
                     )
                 }
-                CopyStep::End { .. } => "cluster: its copy ends, and it takes appends".to_owned(),
+                CopyStep::End { .. } => "finish copying the archive and accept appends".to_owned(),
                 CopyStep::Stage { name, .. } => {
-                    format!("log {}: created for a restore", Quoted(name))
+                    format!("create staging log {} for a restore", Quoted(name))
                 }
-                CopyStep::Publish { name, .. } => format!("log {}: restored", Quoted(name)),
+                CopyStep::Publish { name, .. } => format!("publish restored log {}", Quoted(name)),
             },
-            Self::Seal { sealed: true } => "cluster: refuses appends".to_owned(),
-            Self::Seal { sealed: false } => "cluster: takes appends again".to_owned(),
+            Self::Seal { sealed: true } => "seal the cluster against appends".to_owned(),
+            Self::Seal { sealed: false } => "unseal the cluster".to_owned(),
             Self::Upgrade { node, to, restart } => {
-                let action = if *restart { "restarts with" } else { "is checked for" };
-                format!("node {}: {action} protocol version {to}", node.0)
+                let action = if *restart { "upgrade" } else { "check the upgrade of" };
+                format!("{action} node {} to protocol version {to}", node.0)
             }
             Self::RecoverCluster { survivors } => {
-                format!("cluster: its record goes on as node {} has it", lists::nodes(survivors))
+                format!(
+                    "recover the cluster metadata by force from nodes {}",
+                    lists::nodes(survivors)
+                )
             }
-            Self::ForgetNode { node } => format!("node {}: forgotten", node.0),
+            Self::ForgetNode { node } => format!("forget node {}", node.0),
             Self::RestoreCluster { replicas, partitions } => format!(
-                "cluster: restored, of {} partitions, {replicas} replicas for each new one",
-                partitions.len()
+                "restore the cluster with {} and a replication factor of {replicas} for new \
+                 partitions",
+                counted(partitions.len(), "partition")
             ),
         }
     }
+}
+
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

@@ -1,5 +1,5 @@
-//! Orders for a whole cluster: to make it, enlarge it, delete it, and give it back to a coordinator
-//! that lost it.
+//! Translates cluster-wide admin requests into metadata edits: creating or deleting the cluster, adding partitions, and
+//! restoring lost metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -96,7 +96,7 @@ pub(super) fn restore(
     if logs.iter().next().is_some() {
         edits.push(Edit::RestoreLogs(logs));
     }
-    // Nodes have to see that the record has lost something again, or they forget what only they remember.
+    // Nodes must see that the metadata was lost again, or they would overwrite their on-disk copies.
     let lost_before =
         Edit::Terms(HoldsChange::Recall { terms: RetentionHolds::lost_before(highest) });
     let cluster = Edit::CreateCluster(Cluster { partitions, replicas });

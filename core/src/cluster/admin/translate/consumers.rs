@@ -1,4 +1,5 @@
-//! Orders that set the position of a consumer, and the log that it is in.
+//! Translates admin requests about consumers and retention holds into metadata edits. A consumer's position consists of
+//! a mark and the identity of the log that the mark refers to.
 
 use super::meta;
 use crate::cluster::retention::system_consumers;

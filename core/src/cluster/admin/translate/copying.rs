@@ -1,12 +1,12 @@
-//! Orders that make a cluster a copy of another one's archive.
+//! Translates the steps of restoring an archive into a new cluster into metadata edits.
 //!
-//! Invariant: no edit of a restore is recorded after the cluster has begun to take appends. The coordinator compares
-//! one key for each write, so [`CopyStep::End`] takes three steps:
+//! Invariant: no edit of a restore is written after the cluster has started to accept appends. A compare-and-set covers
+//! only one key, so [`CopyStep::End`] fences other restores in three steps:
 //!
 //! 1. It records where the partitions end. A node that has seen this refuses the edits of restores.
-//! 2. It rewrites the keys that restores change. The write of a node that has not seen step 1 then fails its
-//!    compare-and-set, and the node checks the edit again before the next attempt.
-//! 3. It lets appends in.
+//! 2. It rewrites the keys that restores change. A write by a node that has not seen step 1 then fails its
+//!    compare-and-set, and the node checks the edit again before it retries.
+//! 3. It enables appends.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -16,45 +16,44 @@ use crate::cluster::{Directory, Edit, Log, LogSettings, Name, OperatorRefusal, O
 use crate::id::{ArchiveId, LogId, Mark, PartitionId, ReqId};
 use crate::log::lineage::Lineage;
 
-/// A step in copying an archive into a cluster. From [`Self::Begin`] until [`Self::End`] the cluster can be read, and
-/// takes no appends.
+/// A step of restoring an archive into a cluster. From [`Self::Begin`] until [`Self::End`] the cluster is read-only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyStep {
-    /// The cluster is a copy of this archive from now on.
+    /// Marks the cluster as a copy of this archive.
     Begin {
         /// The archive.
         archive: ArchiveId,
     },
-    /// Make a log as its original was, with as many replicas as the log `default` has here.
+    /// Creates a log like its original, with the replication factor of this cluster's log `default`.
     Log {
-        /// Its number, above those of all logs so far.
+        /// The log's id, which must exceed all ids used so far.
         id: LogId,
         /// Its name.
         name: String,
         /// How many partitions it has.
         partitions: u32,
     },
-    /// Say which log a partition is a copy of.
+    /// Records which log a partition is a copy of.
     Partition {
         /// The partition.
         partition: PartitionId,
-        /// The names of the original.
+        /// The current and earlier identities of the original log.
         original: Lineage,
         /// An empty partition begins after this mark.
         start: Mark,
     },
-    /// Add records of the original as they are. The partition's server answers once they are committed.
+    /// Appends records of the original unchanged. The partition's server replies once they are committed.
     Records {
         /// The partition.
         partition: PartitionId,
-        /// Where its log has to end.
+        /// The expected end of the partition's log.
         after: Mark,
-        /// The attempt that appended the original's record there, unless the copy begins behind it.
+        /// The ReqId of the original's record at `after`, unless the copy starts after that record.
         previous: Option<ReqId>,
-        /// The records that follow, end to end; perhaps none.
+        /// The encoded records, concatenated. May be empty.
         records: Bytes,
     },
-    /// The copy is complete: each log forks from its original, and takes appends.
+    /// Completes the copy: each log forks from its original and accepts appends.
     End {
         /// Where each partition ends.
         ends: Vec<(PartitionId, Mark)>,
@@ -80,7 +79,7 @@ pub enum CopyStep {
 }
 
 impl CopyStep {
-    /// The one partition that it is about, if it is about one.
+    /// Returns the affected partition, if this applies to a single partition.
     pub fn partition(&self) -> Option<PartitionId> {
         match self {
             Self::Partition { partition, .. } | Self::Records { partition, .. } => Some(*partition),

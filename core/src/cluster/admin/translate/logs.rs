@@ -1,4 +1,4 @@
-//! Orders for named logs.
+//! Translates admin requests that create, alter or delete a named log into metadata edits.
 
 use crate::cluster::metadata::logs::{check_size, unknown};
 use crate::cluster::{Directory, Edit, HoldsChange, Log, LogChange, OperatorRefusal};
@@ -43,7 +43,7 @@ pub(super) fn alter(
     Ok(given_up.into_iter().chain([vec![Edit::AlterLog { name, change }]]).collect())
 }
 
-/// The steps of a deletion, the first of which records that the name was given up. The log's terms go last.
+/// The steps of a deletion, the first of which records that the name was given up. The log's retention holds go last.
 pub(super) fn delete(
     directory: &Directory,
     name: String,

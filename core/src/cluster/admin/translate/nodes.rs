@@ -1,4 +1,5 @@
-//! Orders for single nodes.
+//! Translates admin requests about one node into metadata edits: draining it, setting its preferred partitions, and
+//! forgetting it.
 
 use crate::cluster::{
     Directory, Edit, MAX_LOCALITY_NAME, Name, Operation, OperatorRefusal, is_locality_name,

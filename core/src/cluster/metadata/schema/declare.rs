@@ -1,5 +1,5 @@
-//! What follows from the table of the record's keys: names and facts, their encoding, and where a node has
-//! them in memory.
+//! The macro that turns the table of metadata keys into code: the enums of keys and entries, their encoding, and the
+//! struct that stores the entries in memory.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -10,20 +10,20 @@ use crate::id::{NodeId, PartitionId, StorageId};
 
 const VERSION: u8 = 1;
 
-/// Declares the record. A row is `Name(of: what) = key: value, [roles];`. A node has the values of a key in the
-/// field of [`MetadataEntries`] that is called like it.
+/// Declares the metadata. A row is `Name(of: what) = key: value, [roles];`. A node has the values of a key in the field
+/// of [`MetadataEntries`] that is called like it.
 macro_rules! declare_record {
     ($(
         $(#[doc = $doc:literal])*
         $name:ident $(($id:ident: $of:ident))? = $key:ident: $value:ty, [$($role:ident)*];
     )*) => {
-        /// The meaning of a key.
+        /// A typed key of the cluster metadata.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         pub enum Name {
             $($(#[doc = $doc])* $name $(($of))?,)*
         }
 
-        /// The meaning of a key and its value together.
+        /// A typed key of the cluster metadata with its value.
         #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
         pub enum MetadataEntry {
             $($(#[doc = $doc])* $name($($of,)? $value),)*
@@ -106,7 +106,7 @@ macro_rules! declare_record {
                 })
             }
 
-            /// Takes a fact in, instead of what was recorded under its name.
+            /// Takes a metadata entry in, instead of what was recorded under its name.
             pub(crate) fn put(&mut self, fact: MetadataEntry) {
                 match fact {
                     $(MetadataEntry::$name($($id,)? value) => drop(self.$key.insert(($($id)?), value)),)*
@@ -120,7 +120,7 @@ macro_rules! declare_record {
                 }
             }
 
-            /// The names of all facts.
+            /// The names of all metadata entries.
             #[allow(unused_parens, reason = "it is what each value is about: `()`, or one id")]
             pub(crate) fn names(&self) -> Vec<Name> {
                 let mut names = Vec::new();

@@ -1,8 +1,7 @@
-//! Evens out the costs of partitions among servers that already serve equally many.
+//! Balances load among servers that already serve equal numbers of partitions, mostly by swapping partitions.
 //!
-//! An operator's command measures the loads, and the cluster's record keeps them. If servers told
-//! their loads by themselves, partitions would move whenever traffic changes, and each move is a
-//! pause.
+//! An admin command measures the loads and stores them in the cluster metadata. If servers reported their loads
+//! continuously, partitions would move whenever traffic changes, and each move pauses appends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
