@@ -36,7 +36,7 @@ fn main() -> std::io::Result<()> {
         let config = cluster.client_config().max_outstanding(CALLS);
         cluster.connect(config, NoDatabase::newest()).await.expect("the cluster is there")
     });
-    // First, while no queue has room from former calls, and nothing of theirs is freed.
+    // Measured first, while no queue has spare capacity and no memory of earlier calls is being freed.
     runtime.block_on(client.flush()).expect("the partition is open");
     cluster.suspend_feeds();
     let mut outstanding: Vec<Append> = Vec::with_capacity(CALLS);

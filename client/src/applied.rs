@@ -23,7 +23,7 @@ pub enum WaitError {
         partition: PartitionId,
         /// The transaction.
         id: TransactionId,
-        /// What holds the partition up, or how far it has come.
+        /// Why the partition is blocked, or how far it is applied.
         reason: String,
     },
     /// This client does not apply the partition's transactions.
@@ -31,7 +31,7 @@ pub enum WaitError {
         "partition {0} is not mounted by this client, so its transactions are not applied here"
     )]
     NotMounted(PartitionId),
-    /// The partition's feed has ended for good.
+    /// The partition's feed has ended permanently.
     #[error(transparent)]
     FeedEnded(FeedError),
     /// The client was closed.

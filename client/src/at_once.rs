@@ -1,4 +1,4 @@
-//! Bounds how many partitions apply at the same time.
+//! `AtOnce`, a wrapper around callbacks that limits how many partitions apply transactions concurrently.
 
 use tokio::sync::Semaphore;
 use waltz_core::client::{FeedStart, LogFork, Start};
@@ -8,8 +8,8 @@ use crate::callbacks::ClientCallbacks;
 use crate::error::{CallbackError, FeedError};
 use crate::transaction::Transaction;
 
-/// Callbacks that apply transactions of so many partitions at once and no more; the others wait for their
-/// turn. For a database that has fewer connections than there are partitions, or a machine with few cores.
+/// Wraps callbacks to limit how many partitions apply transactions concurrently; the other partitions wait. Use it if
+/// the database has fewer connections than there are partitions, or the machine has few cores.
 ///
 /// ```
 /// # use waltz_client::{AtOnce, Client, ClientCallbacks, ClientConfig, ConnectError};
@@ -24,10 +24,10 @@ pub struct AtOnce<C> {
 }
 
 impl<C: ClientCallbacks> AtOnce<C> {
-    /// Bounds these callbacks.
+    /// Lets at most `partitions` partitions apply at a time.
     ///
     /// # Panics
-    /// If no partition may apply.
+    /// If `partitions` is 0.
     pub fn new(partitions: usize, callbacks: C) -> Self {
         assert!(partitions > 0, "at least one partition has to apply at a time");
         Self { callbacks, turns: Semaphore::new(partitions.min(Semaphore::MAX_PERMITS)) }

@@ -1,4 +1,4 @@
-//! Batches: several records in one transaction, so that all of them are in the log, or none is.
+//! Batches: several application records packed into the data of one transaction, so that they commit atomically.
 //!
 //! ```text
 //!  0  magic    4 bytes  "WBAT"                               little-endian throughout
@@ -9,9 +9,8 @@
 //!      8  data
 //! ```
 //!
-//! A batch is a transaction like any other to the log: it has one id, one ReqId and one set of
-//! locks, and comes to the application as a whole. Nothing between it and the disk can take it
-//! apart.
+//! The log treats a batch as an ordinary transaction: it has one id, one ReqId and one set of locks, and is always
+//! stored and delivered whole.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thiserror::Error;
@@ -24,7 +23,7 @@ const VERSION: u32 = 1;
 const PREFIX_BYTES: usize = 8;
 const RECORD_PREFIX_BYTES: usize = 8;
 
-/// Records of one partition that are appended together, in order.
+/// An ordered list of records that are appended atomically, as the data of one transaction.
 ///
 /// ```
 /// use waltz_client::{AppendRequest, Batch, PartitionLocalLock};
@@ -48,27 +47,27 @@ pub struct Batch(BytesMut);
 /// One record of a [`Batch`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct BatchRecord {
-    /// The record's own 32 bits.
+    /// 32 bits for the application's own use.
     pub header: u32,
-    /// Its bytes.
+    /// The record's data.
     pub data: Bytes,
 }
 
-/// Why bytes are no [`Batch`].
+/// Why data can't be decoded as a [`Batch`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum BatchError {
-    /// They do not begin as one: the transaction was appended as something else.
-    #[error("the data is no batch of records")]
+    /// The data does not start with the batch prefix, so it was not appended as a batch.
+    #[error("the data is not a batch of records")]
     NotABatch,
-    /// A later program wrote it.
+    /// The batch has an unknown format version. A newer client wrote it.
     #[error("the batch has version {0}; this program reads version {VERSION}: upgrade it")]
     Version(u32),
-    /// A record says that it is longer than what is left.
+    /// A record extends beyond the end of the data.
     #[error("record {index} of the batch is cut short: {have} bytes of {need}")]
     Short {
-        /// Which record, from 0 on.
+        /// The record's index, counted from 0.
         index: usize,
-        /// Bytes at hand.
+        /// Bytes available.
         have: usize,
         /// Bytes needed.
         need: usize,
@@ -76,7 +75,7 @@ pub enum BatchError {
 }
 
 impl Batch {
-    /// A batch without records.
+    /// Creates an empty batch.
     pub fn new() -> Self {
         let mut bytes = BytesMut::with_capacity(PREFIX_BYTES);
         bytes.put_slice(&MAGIC);
@@ -87,7 +86,7 @@ impl Batch {
     /// Adds a record.
     ///
     /// # Panics
-    /// If the data is longer than 4 GiB; no transaction can be.
+    /// If the data is longer than 4 GiB, which no transaction can hold.
     pub fn push(&mut self, header: u32, data: impl AsRef<[u8]>) -> &mut Self {
         let data = data.as_ref();
         let length = u32::try_from(data.len()).expect("a record's data is shorter than 4 GiB");
@@ -98,10 +97,10 @@ impl Batch {
         self
     }
 
-    /// The records in a transaction's data. They share its bytes.
+    /// Decodes the records in a transaction's data, without copying their bytes.
     ///
     /// # Errors
-    /// When the data is no batch, or part of it is missing.
+    /// When the data is not a batch, has an unknown version, or is truncated.
     pub fn read(data: &Bytes) -> Result<Vec<BatchRecord>, BatchError> {
         let mut rest = data.clone();
         if rest.len() < PREFIX_BYTES || rest.split_to(MAGIC.len()) != MAGIC[..] {

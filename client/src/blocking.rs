@@ -1,9 +1,8 @@
-//! The client for programs that use threads instead of async code: the same names, and calls that
-//! wait.
+//! A blocking client for programs that use threads instead of async code. Its methods have the same names as the async
+//! ones.
 //!
-//! A [`Client`] here owns one thread, on which a tokio runtime runs the [client](crate::Client) and
-//! the application's callbacks. It must not be used from async code: waiting there would stop the
-//! runtime that it waits for, so tokio panics.
+//! Each [`Client`] owns one thread, on which a tokio runtime runs the [async client](crate::Client) and the
+//! application's callbacks. Do not call it from async code: tokio panics if a task blocks on a runtime.
 //!
 //! ```no_run
 //! use waltz_client::blocking::Client;
@@ -46,18 +45,18 @@ use crate::marks::Marks;
 use crate::submission;
 use crate::transaction::Transaction;
 
-/// A client of a Waltz cluster. Clones share it; it closes, and its thread ends, with the last of
-/// them and of what they gave out.
+/// A blocking client of a Waltz cluster. Clones share one client. Its thread stops once all clones, and all feeds and
+/// pending calls created from them, are dropped.
 #[derive(Debug, Clone)]
 pub struct Client {
     client: crate::Client,
     runtime: Arc<Runtime>,
 }
 
-/// Why there is no client.
+/// Why [`Client::connect`] failed.
 #[derive(Debug, Error)]
 pub enum ConnectError {
-    /// Its thread could not be started.
+    /// The client's thread could not be started.
     #[error("no thread could be started for the client: {0}")]
     Thread(#[from] io::Error),
     /// No cluster was reached.
@@ -65,9 +64,9 @@ pub enum ConnectError {
     Connect(#[from] error::ConnectError),
 }
 
-/// A call that is under way. Dropping it withdraws the call.
+/// A call in flight. Dropping it cancels the call, but a transaction that was already sent may still commit.
 #[derive(Debug)]
-#[must_use = "dropping it withdraws the call; wait for it, or detach it"]
+#[must_use = "dropping it cancels the call; wait for it, or detach it"]
 pub struct Pending<F> {
     handle: F,
     runtime: Arc<Runtime>,
@@ -81,38 +80,38 @@ pub type Deciding<T> = Pending<closure::Deciding<T>>;
 pub type Append = Pending<submission::Append>;
 
 impl<F: Future> Pending<F> {
-    /// How it ends.
+    /// Blocks until the call completes, and returns its outcome.
     pub fn wait(self) -> F::Output {
         self.runtime.block_on(self.handle)
     }
 }
 
 impl Submission {
-    /// Lets the context run on. Its callbacks tell how it ends.
+    /// Lets the context continue in the background. Its callbacks report the outcome.
     pub fn detach(self) {
         self.handle.detach();
     }
 }
 
 impl<T> Deciding<T> {
-    /// Lets the closure run on. Nobody is told its value.
+    /// Lets the closure continue in the background. Its value is discarded.
     pub fn detach(self) {
         self.handle.detach();
     }
 }
 
 impl Append {
-    /// Lets the append go on. The feed tells whether it is committed.
+    /// Lets the append continue in the background. If it commits, it appears in the feed.
     pub fn detach(self) {
         self.handle.detach();
     }
 }
 
 impl Client {
-    /// Connects, and begins to mount.
+    /// Connects to a cluster and starts mounting the configured partitions.
     ///
     /// # Errors
-    /// When there is no thread for it, no cluster is found in time, or it refuses this client.
+    /// When the thread can't be started, no cluster is reached in time, or the cluster refuses this client.
     pub fn connect(
         config: ClientConfig,
         callbacks: impl ClientCallbacks,
@@ -126,22 +125,22 @@ impl Client {
         Ok(Self::on(runtime, client))
     }
 
-    /// Over a client that was connected on this runtime, and the runtime with it.
+    /// Wraps an async client, and takes ownership of the runtime on which it was connected.
     pub fn on(runtime: Runtime, client: crate::Client) -> Self {
         Self { client, runtime: Arc::new(runtime) }
     }
 
-    /// This client's name in ReqIds; another one in each life.
+    /// Returns the id that identifies this client in ReqIds. It is chosen at random whenever a client is created.
     pub fn id(&self) -> ClientId {
         self.client.id()
     }
 
-    /// As [`crate::Client::submit`].
+    /// Like [`crate::Client::submit`].
     pub fn submit<C: TransactionContext>(&self, context: C) -> Submission {
         self.pending(self.client.submit(context))
     }
 
-    /// As [`crate::Client::submit_with`].
+    /// Like [`crate::Client::submit_with`].
     pub fn submit_with<C: TransactionContext>(
         &self,
         context: C,
@@ -150,7 +149,7 @@ impl Client {
         self.pending(self.client.submit_with(context, options))
     }
 
-    /// As [`crate::Client::submit_when_ready`]: waits for room, not for the end.
+    /// Like [`crate::Client::submit_when_ready`]. Blocks until the call is admitted, not until it completes.
     pub fn submit_when_ready<C: TransactionContext>(
         &self,
         context: C,
@@ -159,8 +158,8 @@ impl Client {
         self.pending(self.wait(self.client.submit_when_ready(context, options)))
     }
 
-    /// As [`crate::Client::submit_fn`]. The closure is still asynchronous, as it runs on the client's thread:
-    /// what blocks there holds up the client.
+    /// Like [`crate::Client::submit_fn`]. The closure is still async, as it runs on the client's thread: blocking
+    /// in it stalls the whole client.
     pub fn submit_fn<T, F, Fut>(&self, partition: PartitionId, decide: F) -> Deciding<T>
     where
         F: FnMut(TransactionBuilder) -> Fut + Send + 'static,
@@ -170,7 +169,7 @@ impl Client {
         self.submit_fn_with(partition, SubmitOptions::default(), decide)
     }
 
-    /// As [`crate::Client::submit_fn_with`].
+    /// Like [`crate::Client::submit_fn_with`].
     pub fn submit_fn_with<T, F, Fut>(
         &self,
         partition: PartitionId,
@@ -185,22 +184,22 @@ impl Client {
         self.pending(self.client.submit_fn_with(partition, options, decide))
     }
 
-    /// As [`crate::Client::append`].
+    /// Like [`crate::Client::append`].
     pub fn append(&self, partition: PartitionId, request: AppendRequest) -> Append {
         self.pending(self.client.append(partition, request))
     }
 
-    /// As [`crate::Client::append_when_ready`]: waits for room, not for the end.
+    /// Like [`crate::Client::append_when_ready`]. Blocks until the call is admitted, not until it completes.
     pub fn append_when_ready(&self, partition: PartitionId, request: AppendRequest) -> Append {
         self.pending(self.wait(self.client.append_when_ready(partition, request)))
     }
 
-    /// As [`crate::Client::feed`].
+    /// Like [`crate::Client::feed`].
     pub fn feed(&self, partition: PartitionId, after: impl Into<Start>) -> Feed {
         self.feed_with(partition, after, FeedOptions::new())
     }
 
-    /// As [`crate::Client::feed_with`].
+    /// Like [`crate::Client::feed_with`].
     pub fn feed_with(
         &self,
         partition: PartitionId,
@@ -211,21 +210,21 @@ impl Client {
         Feed { feed, runtime: self.runtime.clone() }
     }
 
-    /// As [`crate::Client::feed_all`].
+    /// Like [`crate::Client::feed_all`].
     pub fn feed_all(&self, marks: Marks, options: FeedOptions) -> FeedAll {
         let feed = self.client.feed_all(marks, options);
         FeedAll { feed, runtime: self.runtime.clone() }
     }
 
-    /// As [`crate::Client::outcome_of`].
+    /// Like [`crate::Client::outcome_of`].
     ///
     /// # Errors
-    /// When nobody can tell, in time or ever.
+    /// When the outcome can't be determined in time, or the log was trimmed.
     pub fn outcome_of(&self, in_doubt: &InDoubt) -> Result<Resolution, ClientError> {
         self.wait(self.client.outcome_of(in_doubt))
     }
 
-    /// As [`crate::Client::flush`].
+    /// Like [`crate::Client::flush`].
     ///
     /// # Errors
     /// When a partition can't be reached in time.
@@ -233,17 +232,17 @@ impl Client {
         self.wait(self.client.flush())
     }
 
-    /// What the application has applied of a partition; `None` while that is not known.
+    /// Returns the mark up to which the application has applied a partition, or `None` if that is not known.
     pub fn high_water_mark(&self, partition: PartitionId) -> Option<Mark> {
         self.client.high_water_mark(partition)
     }
 
-    /// As [`crate::Client::is_applied`].
+    /// Like [`crate::Client::is_applied`].
     pub fn is_applied(&self, partition: PartitionId, id: TransactionId) -> bool {
         self.client.is_applied(partition, id)
     }
 
-    /// As [`crate::Client::wait_until_applied`].
+    /// Like [`crate::Client::wait_until_applied`].
     ///
     /// # Errors
     /// When the timeout passes, the partition is not mounted, its feed has ended or the client closes.
@@ -256,20 +255,20 @@ impl Client {
         self.wait(self.client.wait_until_applied(partition, id, timeout))
     }
 
-    /// As [`crate::Client::health`].
+    /// Like [`crate::Client::health`].
     pub fn health(&self) -> Health {
         self.client.health()
     }
 
-    /// As [`Client::standstills`](crate::Client::standstills).
+    /// Like [`Client::standstills`](crate::Client::standstills).
     pub fn standstills(&self) -> BTreeMap<PartitionId, String> {
         self.client.standstills()
     }
 
-    /// Loads one committed transaction with its data.
+    /// Fetches one committed transaction with its data.
     ///
     /// # Errors
-    /// When it is not committed, or can't be had in time.
+    /// When the transaction is not committed, was trimmed, or can't be fetched in time.
     pub fn fetch(
         &self,
         partition: PartitionId,
@@ -278,10 +277,10 @@ impl Client {
         self.wait(self.client.fetch(partition, id))
     }
 
-    /// The data of a transaction, loaded now unless it rode along.
+    /// Returns a transaction's data, and fetches it first if the feed did not include it.
     ///
     /// # Errors
-    /// When it can't be fetched.
+    /// When the data can't be fetched.
     pub fn bytes(&self, transaction: &Transaction) -> Result<Bytes, FetchError> {
         self.wait(transaction.bytes())
     }
@@ -294,7 +293,7 @@ impl Client {
         self.wait(self.client.cluster())
     }
 
-    /// As [`crate::Client::set_partitions`].
+    /// Like [`crate::Client::set_partitions`].
     ///
     /// # Errors
     /// When the client was closed.
@@ -302,7 +301,7 @@ impl Client {
         self.wait(self.client.set_partitions(partitions))
     }
 
-    /// As [`crate::Client::close`].
+    /// Like [`crate::Client::close`].
     pub fn close(self) {
         let Self { client, runtime } = self;
         runtime.block_on(client.close());
@@ -317,7 +316,7 @@ impl Client {
     }
 }
 
-/// A partition's committed transactions, one after the other; see [`crate::Feed`].
+/// A blocking iterator over a partition's committed transactions; see [`crate::Feed`].
 #[derive(Debug)]
 pub struct Feed {
     feed: crate::Feed,
@@ -325,7 +324,7 @@ pub struct Feed {
 }
 
 impl Feed {
-    /// As [`crate::Feed::mark`].
+    /// Like [`crate::Feed::mark`].
     pub fn mark(&self) -> Option<Mark> {
         self.feed.mark()
     }
@@ -339,7 +338,7 @@ impl Iterator for Feed {
     }
 }
 
-/// The committed transactions of all partitions, one after the other; see [`crate::FeedAll`].
+/// A blocking iterator over the committed transactions of all partitions; see [`crate::FeedAll`].
 #[derive(Debug)]
 pub struct FeedAll {
     feed: crate::FeedAll,
@@ -347,7 +346,7 @@ pub struct FeedAll {
 }
 
 impl FeedAll {
-    /// As [`crate::FeedAll::marks`].
+    /// Like [`crate::FeedAll::marks`].
     pub fn marks(&self) -> Marks {
         self.feed.marks()
     }

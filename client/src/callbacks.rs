@@ -1,4 +1,4 @@
-//! The callbacks that an application implements for its client.
+//! `ClientCallbacks`, through which the client applies committed transactions to the application's database.
 
 use std::future::Future;
 
@@ -8,13 +8,12 @@ use waltz_core::id::{CreationId, Mark, PartitionId};
 use crate::error::{CallbackError, FeedError};
 use crate::transaction::Transaction;
 
-/// The application's side: its database, driven by the log.
+/// The callbacks through which a client applies committed transactions to the application's database.
 ///
-/// Calls for one partition come one at a time and in order; partitions run in parallel. The
-/// futures run on the runtime's own threads: move work that blocks for long elsewhere.
+/// Calls for one partition are made one at a time and in order; partitions run in parallel. The futures run on the
+/// runtime's worker threads, so move long blocking work to other threads.
 pub trait ClientCallbacks: Send + Sync + 'static {
-    /// Returns what the application has applied of a partition. The partition's feed starts after
-    /// it.
+    /// Returns the mark up to which the application has applied a partition. The partition's feed starts after it.
     fn high_water_mark(
         &self,
         partition: PartitionId,
@@ -30,9 +29,9 @@ pub trait ClientCallbacks: Send + Sync + 'static {
         async move { self.high_water_mark(partition).await.map(Start::After) }
     }
 
-    /// Returns where the feed of a partition starts, and in which log: the one that
-    /// [`Self::follow`] was given to store. Another log is refused with [`FeedError::OtherLog`],
-    /// and nothing of it is applied. By default as [`Self::start`] says, in whichever log answers.
+    /// Returns where a partition's feed starts, and the log id that [`Self::follow`] has stored. If the server has a
+    /// different log, the feed ends with [`FeedError::OtherLog`] and nothing is applied. The default returns
+    /// [`Self::start`] without a log id, which accepts any log.
     fn feed_start(
         &self,
         partition: PartitionId,
@@ -40,10 +39,11 @@ pub trait ClientCallbacks: Send + Sync + 'static {
         async move { self.start(partition).await.map(FeedStart::from) }
     }
 
-    /// Stores the log that a partition's feed follows. It is called when [`Self::feed_start`] named
-    /// no log and this one has answered: an application with a database stores it beside its mark.
-    /// Nothing is applied or appended before that is done; when it fails, [`Self::feed_start`] is
-    /// asked again. By default nothing is stored.
+    /// Stores the id of the partition's log. It is called after mounting if [`Self::feed_start`] returned no log id. An
+    /// application with a database should store the id next to its mark.
+    ///
+    /// Nothing is applied or appended until this succeeds. After a failure, [`Self::feed_start`] is called again. The
+    /// default stores nothing.
     fn follow(
         &self,
         partition: PartitionId,
@@ -53,12 +53,13 @@ pub trait ClientCallbacks: Send + Sync + 'static {
         async { Ok(()) }
     }
 
-    /// Goes on with another log: the one that was followed was recovered by force, and goes on as
-    /// `fork.log`. The application stores that beside its mark, in the place of `fork.former`. It fails if the
-    /// application has applied more than `fork.shared`, as another instance may have; then it is asked for
-    /// [`Self::feed_start`] again. Nothing is applied or appended before that is done.
+    /// Switches to the new log id after a recovery by force (an unsafe recovery) has forked the log: the application
+    /// replaces the stored `fork.former` with `fork.log`.
     ///
-    /// By default it looks where [`Self::feed_start`] is, and has [`Self::follow`] store the log.
+    /// It must fail if the database is beyond `fork.shared`, which another instance may have caused. The client then
+    /// calls [`Self::feed_start`] again. Nothing is applied or appended until this succeeds.
+    ///
+    /// The default checks the mark from [`Self::feed_start`], and then calls [`Self::follow`] with the new id.
     fn follow_fork(
         &self,
         partition: PartitionId,
@@ -71,32 +72,33 @@ pub trait ClientCallbacks: Send + Sync + 'static {
             self.follow(partition, log).await?;
             match self.feed_start(partition).await?.log {
                 Some(stored) if stored != log => {
-                    Err(format!("it still says log {stored}: have `follow` replace that").into())
+                    Err(format!("the application still reports log {stored} after the fork; it must replace the stored log id").into())
                 }
                 _ => Ok(()),
             }
         }
     }
 
-    /// Called before [`Self::on_feed_end`] says [`FeedError::OtherLog`], if the log was recovered by force and
-    /// the application has applied more than what both logs have. By default nothing more than the line in the
-    /// log.
+    /// Called if the log was recovered by force and the application has applied transactions beyond the fork. A call of
+    /// [`Self::on_feed_end`] with [`FeedError::OtherLog`] follows. The default does nothing; the client logs the error
+    /// in any case.
     fn on_fork(&self, partition: PartitionId, fork: &LogFork) {
         let _ = (partition, fork);
     }
 
-    /// Applies one committed transaction. When it fails, it is reported to
-    /// [`Self::uncaught_exception`] and comes again. Two errors say that nothing is wrong with it, and are
-    /// not reported: [`NotYetKnown`](crate::NotYetKnown) leaves it to a newer version of the application, and
-    /// [`DatabaseWentBack`](crate::DatabaseWentBack) has [`Self::feed_start`] asked again.
+    /// Applies one committed transaction. An error is passed to [`Self::uncaught_exception`], and the transaction is
+    /// retried.
+    ///
+    /// Two errors are handled differently and are not passed on: [`NotYetKnown`](crate::NotYetKnown) leaves the
+    /// transaction to a newer version of the application, and [`DatabaseWentBack`](crate::DatabaseWentBack) restarts
+    /// the feed from [`Self::feed_start`].
     fn apply_transaction(
         &self,
         transaction: &Transaction,
     ) -> impl Future<Output = Result<(), CallbackError>> + Send;
 
-    /// Applies all transactions of a partition that are ready, in order. Returns how many were
-    /// applied, and the error that stopped it before the end. By default it applies them one by
-    /// one; a database wants them in one of its transactions.
+    /// Applies consecutive transactions of one partition, in order. Returns how many were applied, and the error if it
+    /// stopped early. The default applies them one by one; override it to use a single database transaction.
     fn apply_batch(
         &self,
         batch: &[Transaction],
@@ -111,14 +113,14 @@ pub trait ClientCallbacks: Send + Sync + 'static {
         }
     }
 
-    /// Called when a partition can't be fed any more, nor appended to: its log was trimmed further
-    /// than the application has applied, or ends before, or is another one than the application
-    /// follows. By default nothing more than the line in the log.
+    /// Called when this client can no longer read or append to a partition. For example, the log was trimmed beyond the
+    /// application's mark, ends before that mark, or is not the log that the application follows. The default does
+    /// nothing; the client logs the error in any case.
     fn on_feed_end(&self, partition: PartitionId, error: &FeedError) {
         let _ = (partition, error);
     }
 
-    /// Called when a transaction failed to apply; it will come again. Logged by default.
+    /// Called when a transaction has failed to apply. The transaction will be retried. The default logs the error.
     fn uncaught_exception(&self, transaction: &Transaction, error: &CallbackError) {
         tracing::error!(
             partition = %transaction.partition(),
@@ -154,18 +156,18 @@ pub struct NoDatabase {
 }
 
 impl NoDatabase {
-    /// Feeds start at the newest transaction.
+    /// Starts each feed at the current end of its partition.
     pub fn newest() -> Self {
         Self { start: Start::Newest.into() }
     }
 
-    /// Feeds start after a mark.
+    /// Starts each feed after `mark`.
     pub fn after(mark: Mark) -> Self {
         Self { start: mark.into() }
     }
 
-    /// Feeds are of this log: another one is refused, and nothing is appended to it. It is for clients of
-    /// one partition, as each partition has a log of its own.
+    /// Requires the partition's log to have this id; nothing is read from or appended to any other log. Use it only
+    /// with a single partition, because each partition has its own log id.
     #[must_use]
     pub fn log(self, log: CreationId) -> Self {
         Self { start: FeedStart { log: Some(log), ..self.start } }

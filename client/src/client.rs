@@ -1,4 +1,4 @@
-//! `Client`, the handle that applications hold.
+//! `Client`, the main handle of the public API: connecting, submitting, appending, reading and admin requests.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -39,7 +39,7 @@ use crate::submission::{Append, Submission};
 use crate::telemetry::{Count, Telemetry, append_span, submission_span};
 use crate::transaction::{Loader, Transaction};
 
-/// A client of a Waltz cluster. Clones share it; it closes with the last of them.
+/// A client of a Waltz cluster. Clones share one client, which closes when the last clone is dropped.
 ///
 /// ```no_run
 /// use waltz_client::{
@@ -82,10 +82,10 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects on the tokio runtime this is called in, and begins to mount.
+    /// Connects on the current tokio runtime, and starts mounting the configured partitions.
     ///
     /// # Errors
-    /// When no cluster is found in time, or it refuses this client.
+    /// When no cluster is reached in time, or the cluster refuses this client.
     #[cfg(feature = "plain")]
     pub async fn connect(
         config: ClientConfig,
@@ -104,10 +104,10 @@ impl Client {
         Box::pin(Self::connect_with(runtime, config, callbacks, Telemetry::register(true)))
     }
 
-    /// Connects on a runtime of the caller's choice, and begins to mount.
+    /// Connects on the given runtime, and starts mounting the configured partitions.
     ///
     /// # Errors
-    /// When no cluster is found in time, or it refuses this client.
+    /// When no cluster is reached in time, or the cluster refuses this client.
     pub async fn connect_on<R: Runtime>(
         runtime: R,
         config: ClientConfig,
@@ -163,21 +163,21 @@ impl Client {
         &self.clock
     }
 
-    /// Returns this client's id in ReqIds. Every client gets a new one, also after a restart.
+    /// Returns the id that identifies this client in ReqIds. It is chosen at random whenever a client is created.
     pub fn id(&self) -> ClientId {
         self.id
     }
 
-    /// Executes a context until its transaction is committed, it declines, or it fails. Dropping
-    /// the submission withdraws the context; [`Submission::detach`] lets it run on.
+    /// Executes a context, repeatedly if necessary, until it commits, declines or fails. Dropping the [`Submission`]
+    /// cancels the context; [`Submission::detach`] lets it continue.
     ///
-    /// A committed transaction is given to the callbacks before the submission ends. If they fail, it ends as
-    /// committed all the same: [`Self::is_applied`] tells the difference.
+    /// A committed transaction is passed to the callbacks before the submission completes. The outcome is "committed"
+    /// even if they fail to apply it; use [`Self::is_applied`] to check.
     pub fn submit<C: TransactionContext>(&self, context: C) -> Submission {
         self.submit_with(context, SubmitOptions::default())
     }
 
-    /// As [`Self::submit`], with a deadline or a bound on executions.
+    /// Like [`Self::submit`], with options such as a timeout or a retry limit.
     pub fn submit_with<C: TransactionContext>(
         &self,
         context: C,
@@ -186,9 +186,8 @@ impl Client {
         self.submit_within(self.shared.room.admit(0, &self.calls), context, options)
     }
 
-    /// Submits as [`Self::submit_with`] does, but first waits until fewer than
-    /// [`ClientConfig::max_pending`] calls are pending, where the others fail at once. Callers are
-    /// served in turn.
+    /// Like [`Self::submit_with`], but waits instead of failing while [`ClientConfig::max_pending`] calls are pending.
+    /// Waiting callers are woken in order.
     ///
     /// ```
     /// # use waltz_client::{Client, SubmitOptions, TransactionContext};
@@ -238,9 +237,11 @@ impl Client {
         Submission::waiting(end)
     }
 
-    /// Appends one record, once; appends of one partition are sent in the order of the calls, so
-    /// many can be called before the first is awaited. Dropping the append withdraws it;
-    /// [`Append::detach`] lets it go on.
+    /// Appends one record, by default with a single attempt. Appends to one partition are sent in call order, so you
+    /// can start many before awaiting the first.
+    ///
+    /// Dropping the [`Append`] cancels it, but a record that was already sent may still commit. [`Append::detach`] lets
+    /// it continue.
     pub fn append(&self, partition: PartitionId, request: AppendRequest) -> Append {
         if let Some(reserved) = request.reserved_label {
             return Append::ended(AppendError::invalid(reserved));
@@ -249,9 +250,9 @@ impl Client {
         self.append_within(admitted, partition, request)
     }
 
-    /// As [`Self::append`], once there is room within [`ClientConfig::max_pending`] and
-    /// [`ClientConfig::max_pending_bytes`], where the other fails at once. The record's mark is what
-    /// the client has applied when this is called, unless the record names one.
+    /// Like [`Self::append`], but waits instead of failing while [`ClientConfig::max_pending`] or
+    /// [`ClientConfig::max_pending_bytes`] is reached. Unless the request sets a mark, its locks are checked against
+    /// the client's high-water mark from before the wait.
     pub async fn append_when_ready(
         &self,
         partition: PartitionId,
@@ -293,16 +294,16 @@ impl Client {
         }
     }
 
-    /// Tells what became of an attempt that ended in doubt. The attempt may be of this client, of
-    /// another one, or of an earlier process that kept its [`InDoubt`]. This waits until the
-    /// attempt is decided, so the answer is certain.
+    /// Determines whether an attempt that ended in doubt was committed. The attempt may come from this client, another
+    /// client, or an earlier process that saved its [`InDoubt`]. The call waits until the attempt is decided, so the
+    /// answer is final.
     ///
-    /// Asking for another client ends its mount of the partition. If it still runs, it mounts again,
-    /// and what it had outstanding is lost, or committed, as after any lost connection.
+    /// Asking about another client's attempt fences that client's mount of the partition. If it is still running, it
+    /// mounts again, and its appends in flight are either committed or lost, as after a broken connection.
     ///
     /// # Errors
-    /// When nobody can tell in time, so that it has to be asked again; or ever, where the log was
-    /// trimmed since. [`ClientError::OtherCluster`] when the attempt was sent to another cluster.
+    /// [`ClientError::TimedOut`] if there is no answer in time; you can call again. [`ClientError::Trimmed`] if that
+    /// part of the log was trimmed. [`ClientError::OtherCluster`] if the attempt was sent to another cluster.
     ///
     /// ```
     /// # use waltz_client::{AppendError, AppendRequest, Client, ClientError, PartitionId, Resolution};
@@ -329,15 +330,13 @@ impl Client {
         }
     }
 
-    /// Reads a partition's log as a stream: everything after a mark, or from the newest transaction
-    /// on ([`Start::Newest`]). The feed has a connection of its own: one that is read slowly holds
-    /// nobody back.
+    /// Streams a partition's transactions, starting after a mark or at the current end ([`Start::Newest`]). The feed
+    /// has its own connection, so a slow reader does not delay this client or other feeds.
     pub fn feed(&self, partition: PartitionId, after: impl Into<Start>) -> Feed {
         self.feed_with(partition, after, FeedOptions::new())
     }
 
-    /// As [`Self::feed`]; filtered by header before any data is loaded, without data, or up to what
-    /// is committed now.
+    /// Like [`Self::feed`], with options to filter transactions, omit their data, or stop at the current end.
     pub fn feed_with(
         &self,
         partition: PartitionId,
@@ -349,12 +348,12 @@ impl Client {
         feed
     }
 
-    /// Reads the whole log: the transactions of all partitions, those included that are added while
-    /// it runs. The partitions take turns, and each is read in its order. It goes on where marks say,
-    /// which another feed has told, and begins with the first transaction of every other partition.
+    /// Streams the transactions of all partitions, including partitions that are added later. Partitions are
+    /// interleaved round-robin, each in its own order. A partition starts after its entry in `marks` (see
+    /// [`FeedAll::marks`]), or at its first transaction if it has no entry.
     ///
-    /// The options hold for each partition. It has one connection to each server, however many
-    /// partitions there are.
+    /// The options apply to each partition. The feed uses one connection per server, regardless of the number of
+    /// partitions.
     ///
     /// ```
     /// # use waltz_client::{Client, FeedOptions, Marks};
@@ -404,10 +403,10 @@ impl Client {
         ended.await.map_err(|_| Unanswered::Closed)
     }
 
-    /// The cluster's named logs, with their numbers. The log `default` is not among them.
+    /// Returns the cluster's named logs with their ids, excluding the log `default`.
     ///
     /// # Errors
-    /// When no node answers in time, or it is of a release without named logs.
+    /// When no node answers in time, or the node's version does not support the request.
     pub async fn logs(&self) -> Result<Vec<(LogId, Log)>, ClientError> {
         match self.ask_node(None, NodeQuestion::Logs).await? {
             Answer::Logs(logs) => Ok(logs),
@@ -415,22 +414,22 @@ impl Client {
         }
     }
 
-    /// The terms on which the cluster's logs are kept.
+    /// Returns the cluster's retention holds, which block trimming.
     ///
     /// # Errors
-    /// When no node answers in time, or it is of a release without them.
+    /// When no node answers in time, or the node's version does not support the request.
     pub async fn terms(&self) -> Result<RetentionHolds, ClientError> {
         match self.ask_node(None, NodeQuestion::Terms).await? {
             Answer::Terms(terms) => Ok(terms),
-            other => unreachable!("terms are told, not {other:?}"),
+            other => unreachable!("expected retention holds, got {other:?}"),
         }
     }
 
-    /// The names that the log of a partition has had, or those of all partitions, and whether the cluster is being
-    /// copied from an archive.
+    /// Returns the lineage (the current and earlier log ids) of one partition or of all, and whether the cluster is
+    /// being copied from an archive.
     ///
     /// # Errors
-    /// When no node answers in time, or it is of a release that does not tell.
+    /// When no node answers in time, or the node's version does not support the request.
     pub async fn lineages(&self, only: Option<PartitionId>) -> Result<Lineages, ClientError> {
         match self.ask_node(None, NodeQuestion::Lineages(only)).await? {
             Answer::Lineages(lineages) => Ok(lineages),
@@ -438,88 +437,88 @@ impl Client {
         }
     }
 
-    /// What the disk of a node remembers of the cluster's logs, for operators' tools.
+    /// Returns a node's on-disk copy of the metadata about the cluster's logs, for admin tools.
     ///
     /// # Errors
-    /// When it does not answer in time, or is of a release that remembers none.
+    /// When the node does not exist or does not answer in time, or its version does not support the request.
     pub async fn recollection(&self, node: NodeId) -> Result<MetadataCopy, ClientError> {
         match self.ask_node(Some(node), NodeQuestion::Recollection).await? {
             Answer::Recollection(recollection) => Ok(*recollection),
-            other => unreachable!("a recollection is told, not {other:?}"),
+            other => unreachable!("expected a metadata copy, got {other:?}"),
         }
     }
 
-    /// Which release a node runs, and which nodes keep the cluster's record as far as it knows.
+    /// Returns a node's software version, and the voters of the metadata quorum as that node knows them.
     ///
     /// # Errors
-    /// When it does not answer in time, or is of a release that does not tell.
+    /// When the node does not exist or does not answer in time, or its version does not support the request.
     pub async fn standing(&self, node: NodeId) -> Result<NodeInfo, ClientError> {
         match self.ask_node(Some(node), NodeQuestion::Standing).await? {
             Answer::Standing(standing) => Ok(*standing),
-            other => unreachable!("a standing is told, not {other:?}"),
+            other => unreachable!("expected node info, got {other:?}"),
         }
     }
 
-    /// Waits until everything called before is decided, and everything committed by then is
-    /// applied, in all mounted partitions.
+    /// Waits until all earlier submissions and appends are decided, and all transactions committed by then are applied,
+    /// in every mounted partition.
     ///
     /// # Errors
-    /// When a partition can't be fed, or can't be reached in time, or a transaction keeps failing to
-    /// apply, for [`ClientConfig::mount_timeout`].
+    /// When a partition's feed has ended, or when a partition stays unreachable or keeps failing to apply for
+    /// [`ClientConfig::mount_timeout`].
     pub async fn flush(&self) -> Result<(), ClientError> {
         ask(&self.calls, Question::Flush).await?;
         Ok(())
     }
 
-    /// Returns what the application has applied of a partition; `None` while that is not known.
+    /// Returns the mark up to which the application has applied a partition, or `None` if that is not known.
     pub fn high_water_mark(&self, partition: PartitionId) -> Option<Mark> {
         self.shared.marks.of(partition)
     }
 
-    /// The partitions whose next transaction this client can't apply, and why: it fails, or is left to a
-    /// newer version of the application ([`NotYetKnown`](crate::NotYetKnown)). For health checks.
+    /// Returns the stalled partitions with the reason for each, for health checks. A partition is listed while its next
+    /// transaction fails to apply or is left to a newer version of the application
+    /// ([`NotYetKnown`](crate::NotYetKnown)).
     pub fn standstills(&self) -> BTreeMap<PartitionId, String> {
         self.shared.standstills.all()
     }
 
-    /// How many partitions its log has, as far as this client has heard.
+    /// Returns the last known number of partitions in this client's log.
     pub fn partitions(&self) -> u32 {
         self.shared.partitions.load(Ordering::Acquire)
     }
 
-    /// The partitions that are mounted now: what is committed there is applied, and calls are sent.
+    /// Returns the mounted partitions, which this client applies and can append to.
     pub fn mounted(&self) -> Vec<PartitionId> {
         self.shared.marks.partitions()
     }
 
-    /// How many submissions and appends have not ended. [`ClientConfig::max_pending`] bounds it.
+    /// Returns the number of pending submissions and appends, which [`ClientConfig::max_pending`] limits.
     pub fn pending(&self) -> usize {
         self.shared.room.pending()
     }
 
-    /// Which cluster it talks to. `waltz status` shows the same, and [`ClusterKey::named`] makes it from
-    /// the cluster's name. `None` while no node has answered.
+    /// Returns the cluster's key, or `None` until a node has answered. `waltz status` shows the same key, and
+    /// [`ClusterKey::named`] derives it from the cluster's name.
     pub fn cluster_key(&self) -> Option<ClusterKey> {
         self.shared.cluster.get().copied()
     }
 
-    /// The number of the named log that this client uses, which no other log ever has. `None` while no node
-    /// has told it, and for a client that named none.
+    /// Returns the id of the named log that this client uses; such ids are never reused. Returns `None` until a node
+    /// has reported it, or if the configuration names no log.
     pub fn log_number(&self) -> Option<LogId> {
         self.shared.log.get().copied()
     }
 
-    /// Whether this client has lost its log, which was deleted or got another name, or a node has turned it
-    /// away. It stays true, though nodes may give the client a role again. A new client is told how that is
-    /// now.
+    /// Returns whether this client's log was deleted or renamed, or a node has denied it access. Once true, it stays
+    /// true even if access is restored. Connect a new client to learn the current state.
     pub fn is_spent(&self) -> bool {
         self.shared.spent.load(Ordering::Acquire)
     }
 
-    /// Loads one committed transaction with its data.
+    /// Fetches one committed transaction with its data.
     ///
     /// # Errors
-    /// When it is not committed, or can't be had in time.
+    /// When the transaction is not committed, was trimmed, or can't be fetched in time.
     pub async fn fetch(
         &self,
         partition: PartitionId,
@@ -539,7 +538,7 @@ impl Client {
         }
     }
 
-    /// Asks a node for its status; without a name, whichever node answers.
+    /// Asks a node for its status. With `None`, any node may answer.
     ///
     /// # Errors
     /// When there is no such node, or it does not answer in time.
@@ -562,12 +561,11 @@ impl Client {
         }
     }
 
-    /// Asks a node what it knows of the cluster's record and which replicas it keeps; without a
-    /// name, whichever node answers. For operators' tools: the answer is as large as the cluster.
+    /// Returns a node's view of the cluster metadata and the replicas that it stores. With `None`, any node may answer.
+    /// It is meant for admin tools: the reply grows with the cluster.
     ///
     /// # Errors
-    /// When there is no such node, it does not answer in time, or it is of a release that can't
-    /// tell.
+    /// When the node does not exist or does not answer in time, or its version does not support the request.
     pub async fn inspect(&self, node: Option<NodeId>) -> Result<NodeInspection, ClientError> {
         match self.ask_node(node, NodeQuestion::Inspection).await? {
             Answer::Inspection(inspection) => Ok(*inspection),
@@ -575,12 +573,11 @@ impl Client {
         }
     }
 
-    /// Asks a node how far the registered consumers of its partitions are; without a name,
-    /// whichever node answers.
+    /// Returns the progress of the registered consumers in the partitions that a node serves. With `None`, any node may
+    /// answer.
     ///
     /// # Errors
-    /// When there is no such node, it does not answer in time, or it is of a release that can't
-    /// tell.
+    /// When the node does not exist or does not answer in time, or its version does not support the request.
     pub async fn consumers(
         &self,
         node: Option<NodeId>,
@@ -591,12 +588,11 @@ impl Client {
         }
     }
 
-    /// Which locks refused most transactions, in the partitions that a node serves, the hottest ones first;
-    /// without a name, whichever answers. They are counted since a partition has its server.
+    /// Returns the locks that caused the most conflicts in the partitions that a node serves, most contended first.
+    /// With `None`, any node may answer. The counts restart when a partition gets a new server.
     ///
     /// # Errors
-    /// When there is no such node, it does not answer in time, or it is of a release that can't
-    /// tell.
+    /// When the node does not exist or does not answer in time, or its version does not support the request.
     pub async fn hot_locks(
         &self,
         node: Option<NodeId>,
@@ -607,11 +603,11 @@ impl Client {
         }
     }
 
-    /// What the partitions of a node did in the last hour. Only a client of all logs is told its steps.
+    /// Returns the activity of a node's partitions over the last hour. The time series is included only for a client of
+    /// all logs.
     ///
     /// # Errors
-    /// When there is no such node, it does not answer in time, or it is of a release that can't
-    /// tell.
+    /// When the node does not exist or does not answer in time, or its version does not support the request.
     pub async fn trend(&self, node: NodeId) -> Result<NodeTrend, ClientError> {
         match self.ask_node(Some(node), NodeQuestion::Trend).await? {
             Answer::Trend(trend) => Ok(trend),
@@ -627,25 +623,22 @@ impl Client {
         ask(&self.calls, Question::AskNode { node, question }).await
     }
 
-    /// Makes an operator's request: for other replicas, trimming, a recovery, a node to be drained,
-    /// more partitions. The answer says that the request is recorded; [`Self::status`] and
-    /// [`Self::inspect`] show how far it is.
+    /// Sends an admin request, for example to change replicas, trim, recover, drain a node or add partitions. Success
+    /// means that the request is recorded; [`Self::status`] and [`Self::inspect`] show its progress.
     ///
     /// # Errors
-    /// When the cluster refuses, or does not answer in time, or the node that is asked is of a
-    /// release that can't do it.
+    /// When the cluster refuses the request or does not answer in time, or the node's version does not support it.
     pub async fn operate(&self, request: OperatorRequest) -> Result<(), OperateError> {
         ask(&self.calls, Question::Operate(request)).await?;
         Ok(())
     }
 
-    /// Mounts these partitions from now on. What is under way in others ends: in doubt where it
-    /// was sent, failed where not. Once this returns, calls for the new partitions are accepted; they wait for
-    /// their mount.
+    /// Changes which partitions are mounted. Pending calls for removed partitions end in doubt if they were sent, and
+    /// fail otherwise. Once this returns, calls for added partitions are accepted and wait for their mount.
     ///
     /// # Errors
-    /// When the cluster has no such partition or is not formed in time, and nothing changes; when the client was
-    /// closed.
+    /// When a partition does not exist, the cluster has no partitions in time, or the client is closed. The mounted
+    /// partitions are then unchanged.
     pub async fn set_partitions(&self, partitions: Partitions) -> Result<(), ClientError> {
         // A client that mounted nothing may have connected before the cluster had partitions.
         if self.partitions() == 0 && partitions != Partitions::none() {
@@ -655,7 +648,7 @@ impl Client {
         Ok(())
     }
 
-    /// Waits until the client has ended, and says why. The future does not keep the client open.
+    /// Waits until the client has stopped, and returns the reason. The future does not keep the client open.
     pub fn closed(&self) -> impl Future<Output = ClientEnd> + Send + 'static {
         let mut end = self.shared.end.subscribe();
         async move {
@@ -664,9 +657,8 @@ impl Client {
         }
     }
 
-    /// Closes the client, for all of its clones. Every pending call ends: in doubt where it was
-    /// sent and not decided, failed where it was not sent. [`Self::flush`] first to have all
-    /// decided.
+    /// Closes the client and all its clones. Pending calls end in doubt if they were sent, and fail otherwise. Call
+    /// [`Self::flush`] first to wait for their outcomes.
     pub fn close(self) -> impl Future<Output = ()> + Send + 'static {
         let (done, closed) = oneshot::channel();
         let sent = self.calls.send(Call::Close { done });

@@ -1,4 +1,4 @@
-//! Closures as contexts: what an application decides in one comes back to whoever submitted it.
+//! `Client::submit_fn`, which runs a closure as a transaction context and returns the closure's value to the caller.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -13,12 +13,12 @@ use crate::error::{CallbackError, OutcomeError};
 use crate::submission::Submission;
 
 impl Client {
-    /// Executes a closure as a context, and gives back what it has decided. It is executed again
-    /// until its transaction is committed; the value is that of the execution that was committed.
-    /// Closures are submitted when this is called, in the order of the calls.
+    /// Submits a closure as a [`TransactionContext`]. The closure runs again after a conflict or a lost append, and the
+    /// result has the value of its last execution. It is submitted immediately, in call order, not when the result is
+    /// first polled.
     ///
-    /// The closure gets a [`TransactionBuilder`] and ends with its
-    /// [`commit`](TransactionBuilder::commit) or [`decline`](TransactionBuilder::decline).
+    /// The closure receives a [`TransactionBuilder`], and returns the result of [`commit`](TransactionBuilder::commit)
+    /// or [`decline`](TransactionBuilder::decline).
     ///
     /// ```
     /// # use waltz_client::{CallbackError, Client, OutcomeError, PartitionId, PartitionLocalLock};
@@ -58,7 +58,7 @@ impl Client {
         self.submit_fn_with(partition, SubmitOptions::default(), decide)
     }
 
-    /// As [`Self::submit_fn`], with a deadline or a bound on executions.
+    /// Like [`Self::submit_fn`], with options such as a timeout or a retry limit.
     pub fn submit_fn_with<T, F, Fut>(
         &self,
         partition: PartitionId,
@@ -75,7 +75,7 @@ impl Client {
     }
 }
 
-/// The decision of a closure: a value, and whether there is something to append. Made by
+/// The decision of a closure: a value, and whether there is something to append. Created by
 /// [`TransactionBuilder::commit`] and [`TransactionBuilder::decline`].
 #[derive(Debug)]
 #[must_use = "the closure returns it"]
@@ -86,14 +86,13 @@ pub struct Decision<T> {
 }
 
 impl TransactionBuilder {
-    /// Ends a closure that was given to [`Client::submit_fn`](Client::submit_fn): what was
-    /// built is appended, and the value comes back once it is committed.
+    /// Finishes a closure of [`Client::submit_fn`] by appending the transaction. The caller gets `value` once it is
+    /// committed.
     pub fn commit<T>(self, value: T) -> Decision<T> {
         Decision { value, builder: self, commits: true }
     }
 
-    /// Ends a closure that was given to [`Client::submit_fn`](Client::submit_fn): nothing is
-    /// appended, and the value comes back.
+    /// Finishes a closure of [`Client::submit_fn`] without appending anything. The caller gets `value`.
     pub fn decline<T>(self, value: T) -> Decision<T> {
         Decision { value, builder: self, commits: false }
     }
@@ -102,10 +101,10 @@ impl TransactionBuilder {
 /// The result of a submitted closure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Decided<T> {
-    /// The value of the execution that counts: the last one.
+    /// The value that the closure's last execution returned.
     pub value: T,
-    /// The committed transaction; `None` where the closure declined to append anything. It is applied, too, unless
-    /// applying failed: [`Client::is_applied`] tells.
+    /// The id of the committed transaction, or `None` if the closure declined. The transaction is also applied unless
+    /// applying failed; see [`Client::is_applied`].
     pub id: Option<TransactionId>,
 }
 
@@ -153,10 +152,9 @@ where
     }
 }
 
-/// A submitted closure; ready when it ended. Dropping it before withdraws the closure, as dropping a
-/// [`Submission`] does with its context.
+/// A future for the result of a submitted closure. Dropping it cancels the closure, as with a [`Submission`].
 #[derive(Debug)]
-#[must_use = "dropping it withdraws the closure; await it, or detach it"]
+#[must_use = "dropping it cancels the closure; await it, or detach it"]
 pub struct Deciding<T> {
     submission: Submission,
     value: Slot<T>,
@@ -167,7 +165,7 @@ impl<T> Deciding<T> {
         Self { submission, value }
     }
 
-    /// Lets the closure run on. Nobody is told its value.
+    /// Lets the closure continue in the background. Its value is discarded.
     pub fn detach(self) {
         self.submission.detach();
     }

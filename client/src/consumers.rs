@@ -1,4 +1,4 @@
-//! Registered consumers: how far each of them is, which the cluster remembers.
+//! Reads, advances and removes registered consumers: named marks in the cluster metadata that hold back retention.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,8 @@ use crate::error::{ClientError, OperateError};
 use crate::marks::Marks;
 
 impl Client {
-    /// What a registered consumer has applied of all partitions, as the cluster remembers it. A
-    /// partition that it is not registered for has no mark.
+    /// Returns the marks that the cluster stores for a registered consumer. Partitions in which the consumer is not
+    /// registered have no mark.
     ///
     /// ```
     /// # use waltz_client::{Client, FeedAll, FeedOptions, ClientError};
@@ -54,16 +54,15 @@ impl Client {
         }
     }
 
-    /// Tells the cluster that a consumer has applied a partition's log up to `mark`; a new one is
-    /// registered. What a registered consumer has not applied is not trimmed by age or size. A mark
-    /// before the one that is known changes nothing. It is kept by the coordinator: advance it now and
-    /// then, not with every transaction.
+    /// Records that a consumer has applied a partition up to `mark`, and registers the consumer if it is new. Retention
+    /// by age or size does not trim beyond a consumer's mark. A mark older than the stored one is ignored. This writes
+    /// to the cluster metadata, so call it periodically, not for every transaction.
     ///
-    /// Where this client mounts the partition, the mark is taken to be of the log that it follows.
+    /// If this client mounts the partition, the mark is assumed to belong to the log that it follows.
     ///
     /// # Errors
-    /// When the cluster refuses, as it does a mark beyond the log's end or of another log, or does not
-    /// answer in time.
+    /// When the cluster does not answer in time, or refuses, for example because the mark is beyond the log's end or
+    /// belongs to another log.
     pub async fn advance_consumer(
         &self,
         partition: PartitionId,
@@ -73,10 +72,10 @@ impl Client {
         self.advance(partition, consumer.into(), mark, None).await
     }
 
-    /// As [`Self::advance_consumer`], for who knows which log the mark is of without mounting it.
+    /// Like [`Self::advance_consumer`], with an explicit log id, for callers that do not mount the partition.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Self::advance_consumer`].
     pub async fn advance_consumer_of(
         &self,
         partition: PartitionId,
@@ -97,7 +96,7 @@ impl Client {
         let (name, back_from) = (consumer.clone(), None);
         let set = OperatorRequest::SetConsumer { partition, consumer, mark, log, back_from };
         match self.operate(set).await {
-            // Late news.
+            // The stored mark is already newer.
             Err(OperateError::Refused(OperatorRefusal::ConsumerAt { log: None, .. })) => Ok(()),
             Err(OperateError::TooOld { .. }) => {
                 let consumer = name;
@@ -107,7 +106,7 @@ impl Client {
         }
     }
 
-    /// Removes a registered consumer: nothing is kept for it any more.
+    /// Removes a registered consumer, so that it no longer holds back retention.
     ///
     /// # Errors
     /// When there is no such consumer, or the cluster does not answer in time.

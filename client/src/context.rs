@@ -1,4 +1,5 @@
-//! Contexts, which applications submit: a context computes a transaction, as often as it takes.
+//! The types that build transactions: `TransactionContext`, which is executed again after each conflict, its builder
+//! and options, and `AppendRequest` for a plain append.
 
 use std::future::Future;
 use std::time::Duration;
@@ -14,54 +15,56 @@ use waltz_core::record::ReservedLabel;
 use crate::error::{CallbackError, SubmitError};
 use crate::serializer::Serializer;
 
-/// One thing to be done to the application's state.
+/// A command handler: code that computes a transaction from the application's current state.
 ///
-/// The client executes it, appends what it built, and executes it again whenever the append met
-/// a conflict or was lost, until it is committed. A context whose locks another one of the same client
-/// is changing waits for that one before it is executed again. Of `on_completion(true)`, `on_completion(false)`,
-/// `on_exception` and `on_in_doubt` exactly one is called, once. A panic in `execute` fails the
-/// context; one in a callback is logged and changes nothing.
+/// The client executes the context and appends the result. After a conflict or a lost append it executes the context
+/// again, until it commits. If another context of the same client is changing one of its locks, the next execution
+/// waits for that context.
+///
+/// Exactly one of `on_completion(true)`, `on_completion(false)`, `on_exception` and `on_in_doubt` is called, once. A
+/// panic in `execute` fails the context. A panic in an `on_` callback is logged and does not affect the outcome.
 pub trait TransactionContext: Send + 'static {
-    /// Where the transaction belongs, of so many partitions.
+    /// Chooses the transaction's partition, given the number of partitions.
     fn partition(&self, partitions: u32) -> PartitionId;
 
-    /// Computes the transaction from the application's state. `false`: there is nothing to
-    /// append, and the context ends as ignored.
+    /// Computes the transaction from the application's state. Return `true` to append it, or `false` to decline, which
+    /// gives [`Outcome::Ignored`](crate::Outcome::Ignored).
     ///
     /// # Errors
-    /// The context ends as failed.
+    /// An error fails the submission, except for [`DatabaseWentBack`](crate::DatabaseWentBack).
     fn execute(
         &mut self,
         builder: &mut TransactionBuilder,
     ) -> impl Future<Output = Result<bool, CallbackError>> + Send;
 
-    /// The transaction is in the log and not yet applied (`true`), or was ignored (`false`).
+    /// Called with `true` when the transaction is committed, before it is applied, or with `false` if the context
+    /// declined.
     fn on_completion(&mut self, committed: bool) {
         let _ = committed;
     }
 
-    /// The transaction was applied.
+    /// Called after the transaction has been applied.
     fn on_application(&mut self) {}
 
-    /// The context failed, or was withdrawn before its transaction was sent: nothing of it is in
-    /// the log, or ever will be.
+    /// Called if the context failed, or was cancelled before its transaction was sent. The transaction is not in the
+    /// log and never will be.
     fn on_exception(&mut self, error: &SubmitError) {
         let _ = error;
     }
 
-    /// A lock stood against the transaction; it will be executed again once the client has
-    /// applied what changed the lock.
+    /// Called after a conflict. If retries remain, the context is executed again once the client has applied the
+    /// conflicting transaction.
     fn on_lock_failure(&mut self, conflict: &Conflict) {
         let _ = conflict;
     }
 
-    /// The application gave up while it was not known whether the transaction is in the log.
+    /// Called if the submission was given up after its transaction was sent, so that it may have committed.
     fn on_in_doubt(&mut self, in_doubt: &InDoubt) {
         let _ = in_doubt;
     }
 }
 
-/// How long and how often a context may try. By default, for ever.
+/// Options for a submitted context. By default there is no timeout and no retry limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SubmitOptions {
     pub(crate) patience: CallLimits,
@@ -88,7 +91,7 @@ impl SubmitOptions {
         self
     }
 
-    /// Executes a context at most so many times again.
+    /// Limits how many times the context is executed again after its first execution.
     #[must_use]
     pub fn retries(mut self, retries: u32) -> Self {
         self.patience.retries = Some(retries);
@@ -125,7 +128,7 @@ impl EmptyCondition {
     }
 }
 
-/// Takes what a context computes.
+/// Collects the data, locks and labels of the transaction that a context computes.
 #[derive(Debug)]
 pub struct TransactionBuilder {
     partition: PartitionId,
@@ -154,68 +157,69 @@ impl TransactionBuilder {
         self.partition
     }
 
-    /// What the client had applied before the context was executed; the transaction's locks are
-    /// checked against it, unless [`Self::computed_at`] names another mark.
+    /// Returns the client's high-water mark from before this execution. The transaction's locks are checked against it,
+    /// unless [`Self::computed_at`] sets an older mark.
     pub fn high_water_mark(&self) -> Mark {
         self.high_water_mark
     }
 
-    /// Names the mark of a state that the context has read: the one that was stored together with it, read
-    /// in the same snapshot. The transaction's locks are checked against that, so that a decision is never
-    /// made on one state and judged by the mark of another. Of several marks, and
-    /// [`Self::high_water_mark`], the oldest counts.
+    /// Declares the mark of the state that the context has read. Read the mark and the state in the same database
+    /// snapshot. Locks are then checked against this mark, which detects a decision on stale state. The oldest of all
+    /// declared marks and [`Self::high_water_mark`] is used.
     ///
-    /// The state may be older than [`Self::high_water_mark`], as that of a replica which lags behind. If the
-    /// database that the client itself applies to is older, it went back: fail with
+    /// The state may be older than [`Self::high_water_mark`], for example on a lagging read replica. But if the
+    /// database that this client applies to is older, it has lost transactions: return
     /// [`DatabaseWentBack`](crate::DatabaseWentBack).
     pub fn computed_at(&mut self, mark: Mark) -> &mut Self {
         self.computed_at = self.computed_at.into_iter().chain([mark]).min();
         self
     }
 
-    /// Sets the application's 32 bits.
+    /// Sets the header: 32 bits for the application's own use.
     pub fn header(&mut self, header: u32) -> &mut Self {
         self.draft.header = header;
         self
     }
 
-    /// Names what the transaction says, such as `deposited`. Readers see it before they load the data, so
-    /// that they can pass over what is not theirs. An empty name is none.
+    /// Sets the event name, such as `deposited`. Readers can filter by it without fetching the data. An empty name
+    /// means no event.
     pub fn event(&mut self, name: impl Into<String>) -> &mut Self {
         self.draft.labels.set_event(name);
         self
     }
 
-    /// Sets a text beside the data, such as the `traceparent` of a trace. Readers see it before they load
-    /// the data, too. A reserved name, such as the empty one, fails the context with [`ReservedLabel`].
+    /// Sets a label: a named string, such as the `traceparent` of a trace. Readers see labels without fetching the
+    /// data. A reserved name, such as the empty one, fails the context with [`ReservedLabel`].
     pub fn label(&mut self, name: impl Into<String>, text: impl Into<String>) -> &mut Self {
         self.reserved_label = self.reserved_label.or(self.draft.labels.set(name, text).err());
         self
     }
 
-    /// Depends on this lock, changes it, or both.
+    /// Adds a lock of the given kind.
     pub fn lock(&mut self, kind: LockKind, lock: impl Into<LockId>) -> &mut Self {
         self.draft.locks.push((kind, lock.into()));
         self
     }
 
-    /// Conflicts with every change of this lock since the high-water mark, and changes it.
+    /// Adds a write lock: the transaction conflicts if the lock was changed after the high-water mark, and changes the
+    /// lock when it commits.
     pub fn write_lock(&mut self, lock: impl Into<LockId>) -> &mut Self {
         self.lock(LockKind::Write, lock)
     }
 
-    /// Conflicts with every change of this lock since the high-water mark.
+    /// Adds a read lock: the transaction conflicts if the lock was changed after the high-water mark, but does not
+    /// change it.
     pub fn read_lock(&mut self, lock: impl Into<LockId>) -> &mut Self {
         self.lock(LockKind::Read, lock)
     }
 
-    /// Changes this lock without conflicting with other changes.
+    /// Adds an append lock: the transaction changes the lock without checking it for conflicts.
     pub fn append_lock(&mut self, lock: impl Into<LockId>) -> &mut Self {
         self.lock(LockKind::Append, lock)
     }
 
-    /// Conflicts with every transaction since the high-water mark that matches a query. A read lock is the
-    /// simplest such condition. A query without alternatives fails the context with [`EmptyCondition`].
+    /// Adds a condition: the transaction conflicts if any transaction after the high-water mark matches `query`. A read
+    /// lock is the simplest such condition. A query without alternatives fails the context with [`EmptyCondition`].
     pub fn unless(&mut self, query: &Query) -> &mut Self {
         self.has_empty_condition |= EmptyCondition::check(query).is_err();
         self.draft.labels.add_condition(query);
@@ -225,7 +229,7 @@ impl TransactionBuilder {
     /// Sets the data to a serialized value.
     ///
     /// # Errors
-    /// What the serializer fails with.
+    /// When the serializer fails.
     pub fn data<T, S: Serializer<T>>(
         &mut self,
         serializer: &S,
@@ -260,7 +264,7 @@ pub(crate) async fn compute<C: TransactionContext>(
     Ok(wanted.then_some((builder.draft, builder.computed_at)))
 }
 
-/// One record to append, once.
+/// A record for [`Client::append`](crate::Client::append). Unlike a context, it is not recomputed after a conflict.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AppendRequest {
     pub(crate) draft: Draft,
@@ -271,77 +275,76 @@ pub struct AppendRequest {
 }
 
 impl AppendRequest {
-    /// A record with this data.
+    /// Creates a request with this data and no locks.
     pub fn new(data: impl Into<Bytes>) -> Self {
         let draft = Draft { data: data.into(), ..Draft::default() };
         Self { draft, ..Self::default() }
     }
 
-    /// Sets the application's 32 bits.
+    /// Sets the header: 32 bits for the application's own use.
     #[must_use]
     pub fn header(mut self, header: u32) -> Self {
         self.draft.header = header;
         self
     }
 
-    /// Names what the record says, as [`TransactionBuilder::event`] does.
+    /// Sets the event name; see [`TransactionBuilder::event`].
     #[must_use]
     pub fn event(mut self, name: impl Into<String>) -> Self {
         self.draft.labels.set_event(name);
         self
     }
 
-    /// Sets a text beside the data, as [`TransactionBuilder::label`] does. A request with a
-    /// [reserved name](ReservedLabel) is refused when it is appended.
+    /// Sets a label, as [`TransactionBuilder::label`] does. A request with a [reserved name](ReservedLabel) is refused
+    /// when it is appended.
     #[must_use]
     pub fn label(mut self, name: impl Into<String>, text: impl Into<String>) -> Self {
         self.reserved_label = self.reserved_label.or(self.draft.labels.set(name, text).err());
         self
     }
 
-    /// Checks a lock, changes it, or both.
+    /// Adds a lock of the given kind.
     #[must_use]
     pub fn lock(mut self, kind: LockKind, lock: impl Into<LockId>) -> Self {
         self.draft.locks.push((kind, lock.into()));
         self
     }
 
-    /// Checks and changes a lock.
+    /// Adds a write lock, which is checked for conflicts and changed; see [`TransactionBuilder::write_lock`].
     #[must_use]
     pub fn write_lock(self, lock: impl Into<LockId>) -> Self {
         self.lock(LockKind::Write, lock)
     }
 
-    /// Checks a lock.
+    /// Adds a read lock, which is checked for conflicts but not changed.
     #[must_use]
     pub fn read_lock(self, lock: impl Into<LockId>) -> Self {
         self.lock(LockKind::Read, lock)
     }
 
-    /// Changes a lock.
+    /// Adds an append lock: the transaction changes the lock without checking it for conflicts.
     #[must_use]
     pub fn append_lock(self, lock: impl Into<LockId>) -> Self {
         self.lock(LockKind::Append, lock)
     }
 
-    /// The mark the record was computed at. Without it, what the client has applied when the
-    /// append is called.
+    /// Sets the mark of the state from which the record was computed. Locks are checked against it. The default is the
+    /// client's high-water mark at the time of the append call.
     #[must_use]
     pub fn at(mut self, mark: Mark) -> Self {
         self.at = Some(mark);
         self
     }
 
-    /// Sends the record again, at most so many times, when it got lost because its server changed: before
-    /// all that this client has not sent yet. Its locks are checked against the same mark. By default
-    /// it is a single try.
+    /// Resends the record up to `retries` times if it is lost because the partition's server changed. It is resent
+    /// ahead of this client's unsent records, and its locks are checked against the same mark. The default is no retry.
     #[must_use]
     pub fn retries(mut self, retries: u32) -> Self {
         self.patience.retries = Some(retries);
         self
     }
 
-    /// Gives up after this long.
+    /// Gives up after this long. If the record was already sent, the append ends in doubt.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.patience.timeout = Some(timeout);

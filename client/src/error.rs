@@ -1,4 +1,4 @@
-//! The outcomes and errors of submissions, appends and questions, in the words of an application.
+//! The public outcome and error types, and their conversion from the state machine's failures.
 
 use thiserror::Error;
 use waltz_core::access::{AccessRefusal, Role};
@@ -12,28 +12,26 @@ use waltz_core::wire::{AppendRefusal, FetchRefusal, OperatorRefusal, Refusal, To
 /// An error of application code.
 pub type CallbackError = Box<dyn std::error::Error + Send + Sync + 'static>;
 
-/// How a submitted context ended; each does so exactly once. Where `?` is wanted, there is
-/// [`Self::into_result`].
+/// The outcome of a submitted context. Use [`Self::into_result`] to handle it with `?`.
 #[derive(Debug)]
 #[must_use = "the context may have failed; match the outcome, or use `into_result`"]
 pub enum Outcome {
-    /// Its transaction is in the log, exactly once. It is applied, too, unless applying failed:
-    /// [`Client::is_applied`](crate::Client::is_applied) tells.
+    /// The transaction is in the log, exactly once. It is also applied unless applying failed; see
+    /// [`Client::is_applied`](crate::Client::is_applied).
     Committed(TransactionId),
-    /// It declined to append anything.
+    /// The context declined to append anything.
     Ignored,
-    /// It is not in the log and never will be.
+    /// The transaction is not in the log and never will be.
     Failed(SubmitError),
-    /// The application gave up (by a deadline, or by closing the client) while the answer could
-    /// not be had. The feed will tell.
+    /// The transaction was sent, but the call ended before its outcome was known, for example by a timeout or by
+    /// closing the client. Use [`Client::outcome_of`](crate::Client::outcome_of) to learn whether it committed.
     InDoubt(InDoubt),
-    /// The runtime was shut down with the client on it: what became of the context is not known.
+    /// The client's runtime was shut down. The transaction may or may not have committed.
     Abandoned,
 }
 
 impl Outcome {
-    /// The transaction, `None` where the context declined to append anything; everything else is an
-    /// error.
+    /// Returns the id of the committed transaction, or `None` if the context declined. Other outcomes become errors.
     ///
     /// ```no_run
     /// # use waltz_client::{Client, OutcomeError, TransactionContext};
@@ -46,7 +44,7 @@ impl Outcome {
     /// ```
     ///
     /// # Errors
-    /// When the transaction is not in the log, or that is not known.
+    /// When the submission failed or its outcome is unknown.
     pub fn into_result(self) -> Result<Option<TransactionId>, OutcomeError> {
         match self {
             Self::Committed(id) => Ok(Some(id)),
@@ -58,31 +56,31 @@ impl Outcome {
     }
 }
 
-/// The error of [`Outcome::into_result`]: the transaction is not in the log, or that is not known.
+/// The error of [`Outcome::into_result`]: the submission failed or its outcome is unknown.
 #[derive(Debug, Error)]
 pub enum OutcomeError {
-    /// It is not in the log and never will be.
+    /// The transaction is not in the log and never will be.
     #[error(transparent)]
     Failed(#[from] SubmitError),
-    /// The application gave up while the answer could not be had;
-    /// [`Client::outcome_of`](crate::Client::outcome_of) tells later.
+    /// The transaction was sent, but the call ended before its outcome was known, for example by a timeout or by
+    /// closing the client. Use [`Client::outcome_of`](crate::Client::outcome_of) to learn whether it committed.
     #[error("no answer came in time: {0}")]
     InDoubt(InDoubt),
-    /// The runtime was shut down with the client on it.
+    /// The client's runtime was shut down. The transaction may or may not have committed.
     #[error("the runtime was shut down: whether the transaction is in the log is not known")]
     Abandoned,
 }
 
-/// Why a submitted context is not in the log and never will be.
+/// Why a submission failed. Its transaction is not in the log and never will be.
 #[derive(Debug, Error)]
 pub enum SubmitError {
-    /// Its `execute` failed.
+    /// The context's `execute` returned an error or panicked.
     #[error("executing the transaction failed: {0}")]
     Context(#[source] CallbackError),
-    /// It met conflicts more often than it was allowed to be executed again.
+    /// The last attempt had a conflict, and no retries were left.
     #[error("gave up after the allowed number of executions: {0}")]
     Conflict(Conflict),
-    /// It got lost more often than it was allowed to be executed again.
+    /// The last attempt was lost, and no retries were left.
     #[error("gave up after the allowed number of executions: the append got lost")]
     Lost,
     /// The server refused the record.
@@ -91,52 +89,52 @@ pub enum SubmitError {
     /// The record is over a limit.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// This client does not mount the partition: it was not chosen, or the cluster has none of that
-    /// number.
+    /// The partition is not among this client's configured partitions, or does not exist. See
+    /// [`Client::set_partitions`](crate::Client::set_partitions).
     #[error(
-        "partition {0} is not mounted by this client; choose it with set_partitions, if the cluster has it"
+        "partition {0} is not mounted by this client; if it exists, add it to the client's `partitions` setting"
     )]
     NotMounted(PartitionId),
-    /// The partition was not mounted within the configured time, or is of another log than the
-    /// application's database follows.
+    /// The partition was not mounted within the mount timeout. Also returned if its log is not the one that the
+    /// application follows, was deleted or renamed, or denies this client access.
     #[error("partition {partition} could not be mounted: {reason}")]
     MountTimeout {
         /// The partition.
         partition: PartitionId,
-        /// What stood in the way last.
+        /// The most recent cause of the failure.
         reason: String,
     },
-    /// Its deadline passed.
+    /// The submission's timeout expired.
     #[error("the deadline of the submission passed")]
     Deadline,
-    /// Its submission was dropped before its transaction was sent.
+    /// The submission was dropped before its transaction was sent.
     #[error("the submission was dropped")]
     Cancelled,
     /// The application's database is ahead of the log.
     #[error(
-        "partition {partition}: this client has applied up to {client} and the log ends at {log}; its database is from another cluster or another time"
+        "partition {partition}: this client has applied up to {client} and the log ends at {log}; its database is from another cluster, or the log was reset to an earlier state"
     )]
     AheadOfLog {
         /// The partition.
         partition: PartitionId,
-        /// What the client has applied.
+        /// The client's high-water mark.
         client: Mark,
         /// Where the log ends.
         log: Mark,
     },
-    /// What the application has not applied was trimmed.
+    /// Transactions that the application has not applied were trimmed.
     #[error(
-        "partition {partition}: this client has applied up to {client} and the log starts after {start}; what is between was trimmed"
+        "partition {partition}: this client has applied up to {client} and the log starts after {start}; the transactions in between were trimmed"
     )]
     Trimmed {
         /// The partition.
         partition: PartitionId,
-        /// What the client has applied.
+        /// The client's high-water mark.
         client: Mark,
-        /// Where the log starts.
+        /// The mark up to which the log is trimmed.
         start: Mark,
     },
-    /// Too many calls of this client have not ended.
+    /// The client has reached its limit of pending calls or bytes. The value is the number of pending calls.
     #[error("too many calls are pending ({0}); await some of them first")]
     TooManyPending(usize),
     /// The client was closed.
@@ -170,8 +168,8 @@ impl SubmitError {
     }
 }
 
-/// How an append ended, if not in the log. All but `InDoubt` and `Abandoned` are certain: it is
-/// not in the log and never will be.
+/// Why an append did not succeed. After `InDoubt` and `Abandoned` the record may have committed. After any other error
+/// it is not in the log and never will be.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum AppendError {
     /// A lock was changed after the mark the append was computed at.
@@ -180,69 +178,71 @@ pub enum AppendError {
         if *.exact { "was changed by" } else { "may have been changed up to" }
     )]
     Conflict {
-        /// Apply this id before trying again.
+        /// The transaction that the client must apply before it tries again.
         id: TransactionId,
         /// The lock.
         lock: LockId,
-        /// Whether `id` changed the lock for certain.
+        /// Whether `id` is known to have changed the lock. If `false`, the mark was older than the server's lock table,
+        /// and the conflict may be a false positive.
         exact: bool,
     },
-    /// The record is over a limit or computed at a mark beyond the log, or the server had no room
-    /// for it.
+    /// The record is invalid, exceeds a limit or has a mark beyond the log's end, or the client or server is
+    /// overloaded.
     #[error("refused: {0}")]
     Refused(RefusedAppend),
-    /// It got lost when the server changed; append it again.
+    /// The record was lost when the partition's server changed. It is safe to append it again.
     #[error("the append to partition {0} got lost when its server changed; append it again")]
     Failed(PartitionId),
-    /// This client does not mount the partition: it was not chosen, or the cluster has none of that
-    /// number.
+    /// The partition is not among this client's configured partitions, or does not exist. See
+    /// [`Client::set_partitions`](crate::Client::set_partitions).
     #[error(
-        "partition {0} is not mounted by this client; choose it with set_partitions, if the cluster has it"
+        "partition {0} is not mounted by this client; if it exists, add it to the client's `partitions` setting"
     )]
     NotMounted(PartitionId),
-    /// It could not be sent in time, or the partition is of another log than the application's database
-    /// follows.
+    /// The record could not be sent in time. Also returned if the partition's log is not the one that the application
+    /// follows, was deleted or renamed, or denies this client access.
     #[error("partition {partition} was not ready for the append: {reason}")]
     TimedOut {
         /// The partition.
         partition: PartitionId,
-        /// What stood in the way last.
+        /// The most recent cause of the failure.
         reason: String,
     },
     /// The application's database is ahead of the log.
     #[error(
-        "partition {partition}: this client has applied up to {client} and the log ends at {log}; its database is from another cluster or another time"
+        "partition {partition}: this client has applied up to {client} and the log ends at {log}; its database is from another cluster, or the log was reset to an earlier state"
     )]
     AheadOfLog {
         /// The partition.
         partition: PartitionId,
-        /// What the client has applied.
+        /// The client's high-water mark.
         client: Mark,
         /// Where the log ends.
         log: Mark,
     },
-    /// What the application has not applied was trimmed.
+    /// Transactions that the application has not applied were trimmed.
     #[error(
-        "partition {partition}: this client has applied up to {client} and the log starts after {start}; what is between was trimmed"
+        "partition {partition}: this client has applied up to {client} and the log starts after {start}; the transactions in between were trimmed"
     )]
     Trimmed {
         /// The partition.
         partition: PartitionId,
-        /// What the client has applied.
+        /// The client's high-water mark.
         client: Mark,
-        /// Where the log starts.
+        /// The mark up to which the log is trimmed.
         start: Mark,
     },
-    /// The client was closed before it was sent.
+    /// The client was closed before the record was sent.
     #[error("the client was closed")]
     Closed,
-    /// It was withdrawn before it was sent.
-    #[error("the append was withdrawn")]
+    /// The append was cancelled before the record was sent.
+    #[error("the append was cancelled")]
     Cancelled,
-    /// The application gave up while the answer could not be had; the feed will tell.
+    /// The transaction was sent, but the call ended before its outcome was known, for example by a timeout or by
+    /// closing the client. Use [`Client::outcome_of`](crate::Client::outcome_of) to learn whether it committed.
     #[error("no answer came in time: {0}")]
     InDoubt(InDoubt),
-    /// The runtime was shut down with the client on it.
+    /// The client's runtime was shut down. The transaction may or may not have committed.
     #[error("the runtime was shut down: whether the append is in the log is not known")]
     Abandoned,
 }
@@ -250,13 +250,13 @@ pub enum AppendError {
 /// Who refused an append, and why.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RefusedAppend {
-    /// The server.
+    /// The server refused the record. The client also uses this variant for a reserved label or an empty condition.
     #[error("{0}")]
     Server(AppendRefusal),
-    /// This client: the record is over its limit.
+    /// The record exceeds one of the client's limits.
     #[error("{0}")]
     Record(RecordError),
-    /// This client: too many calls have not ended.
+    /// The client has reached its limit of pending calls or bytes. The value is the number of pending calls.
     #[error("too many calls are pending ({0}); await some of them first")]
     TooManyPending(usize),
 }
@@ -292,22 +292,22 @@ impl AppendError {
     }
 }
 
-/// Why a client has ended.
+/// Why a client has stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ClientEnd {
     /// The application closed it, or dropped its last handle.
     #[error("the client was closed")]
     Closed,
-    /// Its callbacks panicked, so nobody knows what they had applied.
-    #[error("the callbacks of partition {0} panicked; connect anew")]
+    /// The callbacks of this partition panicked, so it is unknown which transactions they had applied.
+    #[error("the callbacks of partition {0} panicked; connect a new client")]
     Panicked(PartitionId),
-    /// Its runtime was shut down.
-    #[error("the runtime was shut down with the client on it")]
+    /// The client's runtime was shut down.
+    #[error("the client's runtime was shut down")]
     Abandoned,
 }
 
-/// Why no cluster was reached.
+/// Why a client could not connect.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ConnectError {
     /// The configuration names no address.
@@ -316,7 +316,7 @@ pub enum ConnectError {
     /// The files for TLS can't be used.
     #[error("TLS can't be used: {0}")]
     Tls(String),
-    /// Nobody answered in time.
+    /// No node answered in time.
     #[error("{}{reason}", unanswered(addresses))]
     Unreachable {
         /// The addresses that were tried.
@@ -324,7 +324,7 @@ pub enum ConnectError {
         /// The last failure.
         reason: String,
     },
-    /// A node answered and won't talk to this client.
+    /// A node refused the connection.
     #[error("{0}")]
     Refused(Refusal),
 }
@@ -335,10 +335,10 @@ fn unanswered(addresses: &[Address]) -> String {
     if listed.is_empty() { listed } else { format!("no node answered at {listed}: ") }
 }
 
-/// Why a question to the cluster has no answer.
+/// Why a request to the cluster failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ClientError {
-    /// Nobody answered in time.
+    /// No node answered in time.
     #[error("no answer in time: {0}")]
     TimedOut(String),
     /// There is no such node.
@@ -347,39 +347,39 @@ pub enum ClientError {
     /// There is no such partition.
     #[error("the cluster has no partition {0}")]
     UnknownPartition(PartitionId),
-    /// What is asked about may have been trimmed.
-    #[error("partition {partition}: what follows {client} was trimmed up to {start}")]
+    /// The part of the log that the request needs was trimmed.
+    #[error("partition {partition}: the transactions after {client} were trimmed up to {start}")]
     Trimmed {
         /// The partition.
         partition: PartitionId,
-        /// What is needed follows this.
+        /// The mark after which the request needs the log.
         client: Mark,
-        /// Where the log starts.
+        /// The mark up to which the log is trimmed.
         start: Mark,
     },
-    /// What is asked about follows a mark that the log has not reached.
+    /// The request refers to a mark beyond the end of the log.
     #[error(
-        "partition {partition}: the log ends at {log}, before {client}; that mark is from another cluster or another time"
+        "partition {partition}: the log ends at {log}, before {client}; that mark is from another cluster, or the log was reset to an earlier state"
     )]
     AheadOfLog {
         /// The partition.
         partition: PartitionId,
-        /// What is needed follows this.
+        /// The mark after which the request needs the log.
         client: Mark,
         /// Where the log ends.
         log: Mark,
     },
-    /// What is asked about was sent to another cluster.
+    /// The attempt in doubt was sent to another cluster.
     #[error(
-        "the attempt was sent to cluster {attempt}, and this client is of cluster {client}; ask a client of the former"
+        "the attempt was sent to cluster {attempt}, but this client is connected to cluster {client}; ask a client of the attempt's cluster"
     )]
     OtherCluster {
-        /// Where it was sent.
+        /// The cluster that the attempt was sent to.
         attempt: ClusterKey,
-        /// Whom the client talks to.
+        /// The cluster that this client is connected to.
         client: ClusterKey,
     },
-    /// A node refused.
+    /// The request was refused for this reason.
     #[error("{0}")]
     Refused(String),
     /// The client was closed.
@@ -388,7 +388,7 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// The access rule that refused the question, if that is why it has no answer. Asking again won't help then.
+    /// Returns the reason if the request was denied by access control. Retrying does not help in that case.
     pub fn access_refusal(&self) -> Option<AccessRefusal> {
         let Self::Refused(text) = self else { return None };
         // `Refused` carries only a text, and neither a field nor a variant can be added compatibly.
@@ -418,29 +418,29 @@ impl From<Unanswered> for ClientError {
     }
 }
 
-/// Why an operator's request was not carried out.
+/// Why an admin request failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum OperateError {
     /// The cluster refused.
     #[error(transparent)]
     Refused(OperatorRefusal),
-    /// This client may not ask for it.
+    /// This client is not authorized to make the request.
     #[error("access denied: {0}")]
     Denied(AccessRefusal),
-    /// Nobody answered in time: perhaps it was done.
+    /// No node answered in time. The request may still have taken effect.
     #[error("no answer in time: {0}")]
     TimedOut(String),
-    /// The node that was asked is of a release that can't do it.
+    /// The node's protocol version is too old for the request.
     #[error(
-        "the node speaks version {spoken} of the protocol and this takes version {needed}: upgrade it first"
+        "the node speaks version {spoken} of the protocol and this request needs version {needed}: upgrade it first"
     )]
     TooOld {
-        /// What was agreed on with the node.
+        /// The version that was negotiated with the node.
         spoken: Version,
-        /// What it takes.
+        /// The version that the request needs.
         needed: Version,
     },
-    /// What is asked is longer than a node takes.
+    /// The request exceeds the node's size limit.
     #[error("{0}: upgrade the node if it is older than this client, or ask for less at once")]
     TooLong(TooLong),
     /// The client was closed.
@@ -470,47 +470,47 @@ pub enum FeedError {
     /// The cluster has no such partition.
     #[error("the cluster has no partition {0}")]
     UnknownPartition(PartitionId),
-    /// What follows was trimmed.
+    /// The feed's next transactions were trimmed.
     #[error(
-        "partition {partition}: the feed has come to {client} and the log starts after {start}; what is between was trimmed"
+        "partition {partition}: the feed has reached {client} and the log starts after {start}; the transactions in between were trimmed"
     )]
     Trimmed {
         /// The partition.
         partition: PartitionId,
-        /// How far the feed, or the application, has come.
+        /// The mark that the feed or the application has reached.
         client: Mark,
-        /// Where the log starts.
+        /// The mark up to which the log is trimmed.
         start: Mark,
     },
-    /// The feed was to start after a mark that the log has not reached.
+    /// The feed's starting mark is beyond the end of the log.
     #[error(
-        "partition {partition}: the feed is to follow {client} and the log ends at {log}; the mark is from another cluster or another time"
+        "partition {partition}: the feed starts after {client} but the log ends at {log}; the mark is from another cluster, or the log was reset to an earlier state"
     )]
     AheadOfLog {
         /// The partition.
         partition: PartitionId,
-        /// What the feed, or the application, starts after.
+        /// The feed's starting mark.
         client: Mark,
         /// Where the log ends.
         log: Mark,
     },
-    /// The application's database, or the feed's mark, is of another log than the one that answered.
+    /// The mark of the feed or of the application's database belongs to a different log than the server's.
     #[error(
-        "partition {partition}: its database, or the mark that the feed follows, is of log {client}, and log {log} answered: it forked before that mark (the client's log then says where), is another cluster's, or was made anew; connect to the former, begin with an empty database, or, if it was restored from a backup, clear the log that is stored with the mark"
+        "partition {partition}: the mark of the database or feed belongs to log {client}, but the server has log {log}: that log forked before the mark (the client logs where), is another cluster's, or was recreated; connect to the original log, begin with an empty database, or, if the log was restored from a backup, clear the log id that is stored with the mark"
     )]
     OtherLog {
         /// The partition.
         partition: PartitionId,
-        /// The log that is followed.
+        /// The id of the log that the client's marks belong to.
         client: CreationId,
-        /// The one that answered.
+        /// The id of the server's log.
         log: CreationId,
     },
-    /// The cluster could not be reached in time to begin, or to tell where its log ends.
+    /// The cluster did not answer in time when the feed started, or when it asked for the end of the log.
     #[error("no answer in time: {0}")]
     TimedOut(String),
-    /// A server can't give a transaction's data.
-    #[error("the feed can't go on: {0}")]
+    /// Any other failure, for example that the server can't read a transaction's data.
+    #[error("the feed can't continue: {0}")]
     Failed(String),
     /// The client was closed before the feed began.
     #[error("the client was closed")]
@@ -558,7 +558,7 @@ impl From<Unanswered> for FeedError {
 /// Why a transaction could not be fetched.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FetchError {
-    /// It is not committed.
+    /// No committed transaction has this id.
     #[error("transaction {id} of partition {partition} is not committed")]
     NotCommitted {
         /// The partition.
@@ -566,23 +566,23 @@ pub enum FetchError {
         /// The id.
         id: TransactionId,
     },
-    /// It was trimmed.
+    /// The transaction was trimmed.
     #[error("transaction {id} of partition {partition} was trimmed: the log starts after {start}")]
     Trimmed {
         /// The partition.
         partition: PartitionId,
         /// The id.
         id: TransactionId,
-        /// Where the log starts.
+        /// The mark up to which the log is trimmed.
         start: Mark,
     },
     /// The cluster has no such partition.
     #[error("the cluster has no partition {0}")]
     UnknownPartition(PartitionId),
-    /// The server could not read it.
+    /// Any other failure, for example that the server could not read the transaction.
     #[error("the record could not be fetched: {0}")]
     Failed(String),
-    /// Nobody answered in time.
+    /// No node answered in time.
     #[error("no answer in time: {0}")]
     TimedOut(String),
     /// The client was closed.
@@ -605,18 +605,18 @@ impl FetchError {
     }
 }
 
-/// Why a transaction's data is not at hand.
+/// Why a transaction's data could not be read as a value.
 #[derive(Debug, Error)]
 pub enum DataError {
-    /// It could not be fetched.
+    /// The data could not be fetched.
     #[error(transparent)]
     Fetch(#[from] FetchError),
-    /// The bytes are not what the serializer reads.
+    /// The data could not be deserialized.
     #[error("the data of transaction {id} can't be read: {error}")]
     Serializer {
         /// The transaction.
         id: TransactionId,
-        /// What the serializer said.
+        /// The serializer's error.
         error: CallbackError,
     },
 }

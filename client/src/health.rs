@@ -26,9 +26,9 @@ pub struct Health {
 pub struct PartitionHealth {
     /// Whether its transactions are applied as they are committed.
     pub state: PartitionState,
-    /// Why they are not. `None` in the state [`PartitionState::Ready`].
+    /// Why the partition is not ready. `None` in the state [`PartitionState::Ready`].
     pub problem: Option<String>,
-    /// What the application has applied. `None` until it is known where the feed starts.
+    /// The application's high-water mark. `None` until it is known where the feed starts.
     pub applied: Option<Mark>,
     /// The newest committed transaction that the client knows of. The log may have grown since.
     pub end: Option<Mark>,
@@ -45,7 +45,7 @@ pub enum PartitionState {
     /// The next transaction fails to apply or is left to a newer version of the application, or one batch takes
     /// longer than [`ClientConfig::mount_timeout`](crate::ClientConfig::mount_timeout).
     Stalled,
-    /// The feed has ended for good, for example because the log was trimmed beyond the application's mark.
+    /// The feed has ended permanently, for example because the log was trimmed beyond the application's mark.
     Ended,
 }
 

@@ -1,4 +1,5 @@
-//! Reads by lock and event, and appends on condition that nothing was added to what was read.
+//! Queries by lock and event (`Client::history`), and conditional appends that fail if a query has new matches
+//! (`Client::append_unless`).
 
 mod archived;
 
@@ -13,7 +14,7 @@ use crate::search::{History, page};
 /// How often an append goes again with a newer mark, where the log grows faster than it is searched.
 const NEWER_MARKS: usize = 8;
 
-/// Which part of a history is read. By default all of it, oldest first.
+/// Options for [`Client::history_with`]. By default the whole history is read, oldest first.
 ///
 /// ```
 /// use waltz_client::HistoryOptions;
@@ -31,7 +32,7 @@ pub struct HistoryOptions {
 }
 
 impl HistoryOptions {
-    /// The default.
+    /// Returns the default options.
     pub fn new() -> Self {
         Self {
             search: Search::new(Query::from_iter([])),
@@ -41,55 +42,55 @@ impl HistoryOptions {
         }
     }
 
-    /// Only transactions after this mark.
+    /// Reads only transactions after this mark.
     #[must_use]
     pub fn after(mut self, mark: Mark) -> Self {
         self.search.after = mark;
         self
     }
 
-    /// Only transactions up to this mark.
+    /// Reads only transactions up to this mark.
     #[must_use]
     pub fn upto(mut self, mark: Mark) -> Self {
         self.search.upto = mark;
         self
     }
 
-    /// Begins at the end.
+    /// Reads backwards, starting with the newest transaction.
     #[must_use]
     pub fn newest_first(mut self) -> Self {
         self.search.order = Order::NewestFirst;
         self
     }
 
-    /// At most so many. With 0 only [`History::newest`] is told.
+    /// Limits the number of transactions. Use 0 to get only [`History::newest`].
     #[must_use]
     pub fn limit(mut self, transactions: u64) -> Self {
         self.search.limit = transactions;
         self
     }
 
-    /// Has the query's locks match where a transaction only read them, too.
+    /// Lets the query's locks also match transactions that only read them.
     #[must_use]
     pub fn with_readers(mut self) -> Self {
         self.search.with_readers = true;
         self
     }
 
-    /// Reads this log and no other: the one that the marks are of, as [`History::log`] told it.
+    /// Requires the log to have this id. Pass the [`History::log`] that the marks belong to.
     #[must_use]
     pub fn log(self, log: CreationId) -> Self {
         Self { log: Some(log), ..self }
     }
 
-    /// Takes what one request finds: up to 256 KiB or one transaction, and perhaps none. The marks of the answer
-    /// say where to go on.
+    /// Returns a single page: up to 256 KiB or one larger transaction, and possibly no transaction at all. Continue
+    /// from [`History::mark`], or from [`History::after`] when reading backwards.
     #[must_use]
     pub fn partial(self) -> Self {
         Self { is_partial: true, ..self }
     }
 
-    /// Fails with [`FeedError::Trimmed`] where it would have to read the archive.
+    /// Fails with [`FeedError::Trimmed`] instead of reading the archive.
     #[must_use]
     pub fn without_archive(self) -> Self {
         Self { reads_archive: false, ..self }
@@ -103,8 +104,8 @@ impl Default for HistoryOptions {
 }
 
 impl Client {
-    /// Reads all transactions of a partition that match a query, oldest first. Whatever was committed before the
-    /// call is among them. The partition need not be mounted.
+    /// Reads all transactions of a partition that match a query, oldest first. The result includes every match that was
+    /// committed before the call. The partition need not be mounted.
     ///
     /// ```
     /// # use waltz_client::{AppendRequest, Client, PartitionId, PartitionLocalLock, Query};
@@ -121,9 +122,9 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// When there is no such partition, or nobody answers in time. [`FeedError::Trimmed`] when a part of what
-    /// was asked for is trimmed and in no archive: no history leaves something out in silence. An archive has no
-    /// index, so all of its transactions between the marks are read, and the call waits while it is away.
+    /// When the partition does not exist or no node answers in time. [`FeedError::Trimmed`] if part of the range is
+    /// trimmed and not archived, so a history is never silently incomplete. An archive has no index: all archived
+    /// transactions in the range are scanned, and the call waits while the archive is unavailable.
     pub async fn history(
         &self,
         partition: PartitionId,
@@ -132,10 +133,10 @@ impl Client {
         self.history_with(partition, query, HistoryOptions::new()).await
     }
 
-    /// As [`Self::history`]; between two marks, newest first, or up to a limit.
+    /// Like [`Self::history`], with options for the range, the order and a limit.
     ///
     /// # Errors
-    /// As there, and when a mark is of another log or beyond this one.
+    /// As for [`Self::history`], and when a mark belongs to another log or is beyond the end of this one.
     pub async fn history_with(
         &self,
         partition: PartitionId,
@@ -165,16 +166,16 @@ impl Client {
         }
     }
 
-    /// Appends one record, unless a transaction that matches a query was committed after a mark. The record's
+    /// Appends one record, unless a transaction that matches `query` was committed after the mark `after`. The record's
     /// write and read locks are checked against the same mark.
     ///
-    /// The answer is exact however old the mark is: what the partition's table of locks has forgotten is looked
-    /// up, and the record is then sent once more.
+    /// The mark may be of any age. If the server's lock table no longer reaches back to it, the client searches the log
+    /// and then resends the record.
     ///
     /// # Errors
-    /// As [`Self::append`]. [`AppendError::Conflict`] names a transaction that matches; it is a precaution only
-    /// where the log can't be searched, as after a trim. A query without alternatives would protect nothing, and is
-    /// refused.
+    /// As for [`Self::append`]. [`AppendError::Conflict`] names a matching transaction. It can be a false positive only
+    /// if the log can't be searched, as after a trim, or keeps growing faster than it is searched. A query without
+    /// alternatives would protect nothing, and is refused.
     pub async fn append_unless(
         &self,
         partition: PartitionId,

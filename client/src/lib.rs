@@ -1,5 +1,5 @@
-//! The client of Waltz: services append transactions to the log, and rebuild their databases
-//! from it.
+//! The Rust client of Waltz, a replicated write-ahead log. Services append transactions to the log, and build their
+//! databases from it.
 //!
 #![cfg_attr(feature = "plain", doc = "```no_run")]
 #![cfg_attr(not(feature = "plain"), doc = "```ignore")]
@@ -19,28 +19,37 @@
 //! # }
 //! ```
 //!
-//! A [`Client`] mounts partitions and gives every committed transaction to the application's
-//! [`ClientCallbacks`], in order. A [`TransactionContext`] computes a transaction from what was
-//! applied; [`Client::submit`] executes it again until it is committed against a state that did
-//! not change underneath it. [`Client::submit_fn`] does so with a closure. [`Client::append`] is the
-//! single try below that.
+//! A [`Client`] mounts (attaches to) partitions and passes every committed transaction to the application's
+//! [`ClientCallbacks`], in order. The position up to which they have applied a partition is its *high-water mark*.
 //!
-//! A service needs no database of its own: [`Client::history`] reads the transactions of a lock or an event,
-//! [`Client::append_unless`] appends on condition that no further one came, and `Entities` does both.
+//! Writes use optimistic concurrency control. A transaction names *locks*, the keys that it depends on or changes. It
+//! conflicts if a key that it depends on was changed after the mark at which it was computed. A [`TransactionContext`]
+//! computes a transaction from the applied state, and [`Client::submit`] executes it again after each conflict.
+//! [`Client::submit_fn`] does the same with a closure. [`Client::append`] makes a single attempt.
 //!
-//! The protocol itself is `waltz_core::client`; this crate runs it, and the application's code,
-//! on a runtime.
+//! A service can also work without a database: [`Client::history`] queries transactions by lock or event,
+//! [`Client::append_unless`] appends only if the query has no newer match, and `Entities` combines reading and
+//! appending into event-sourced aggregates.
+//!
+//! The protocol is implemented in `waltz_core::client`. This crate runs it, and the application's code, on an async
+//! runtime.
 //!
 //! # Features
 //!
-//! | feature | default | gives |
+//! | feature | default | provides |
 //! |---|---|---|
 //! | `tokio` | yes | [`Client::connect`] on tokio, with TLS |
 //! | `plain` | | the same without TLS, for a shorter build |
-//! | `json`, `postcard` | yes | the serializers `Json` and `Postcard`; `json` also gives `Entities` |
-//! | `blocking` | | `blocking::Client`, for programs of threads |
+//! | `json`, `postcard` | yes | the serializers `Json` and `Postcard`; `json` also enables `Entities` |
+//! | `blocking` | | `blocking::Client`, for programs without async code |
 //! | `testing` | | `testing::TestCluster`: a whole cluster within a test; `testing::execute`: a context without one |
 
+// The private modules form these layers, from the bottom up:
+// 1. Value types and traits (`error`, `transaction`, `context`, `callbacks`, ...), and their trait objects in `erased`.
+// 2. `channel` and `shared`: the calls and the state that handles exchange with the driver task.
+// 3. `driver`, which runs the state machine, and `feed`.
+// 4. `client`: the `Client` handle.
+// 5. Features built on `Client` (`history`, `entities`, `carrier`, `health`, `blocking`, ...).
 mod applied;
 mod at_once;
 mod batch;

@@ -1,12 +1,12 @@
-//! Locks that are named by a word and a number or key, within one partition.
+//! `PartitionLocalLock`, which derives a lock id from a name and a number, key or UUID.
 
 use std::fmt;
 
 use waltz_core::locks::LockId;
 
-/// A lock within a partition, named by what it stands for and a number or a key: `account` and 42,
-/// `user` and `ada`. People write these locks `account:42` and `user=ada`, and so may programs, whose text
-/// [`LockId`] parses.
+/// A conflict key within one partition, made of a name and a number or key. Nobody holds a lock: it is only checked
+/// when a transaction is appended. The text forms, which [`LockId`] parses, are `account:42` for a number and
+/// `user=ada` for a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionLocalLock {
     id: LockId,
@@ -18,10 +18,9 @@ impl PartitionLocalLock {
         Self { id: LockId::new(name, number) }
     }
 
-    /// The lock of something that has a text or other bytes for a name, such as `user` and `ada`: the
-    /// stable hash of `name`, a byte that is 1, and the key. FNV-1a over these bytes and SplitMix64's
-    /// finalizer, as [`partition_of`](crate::partition_of) takes it: other programs and later versions
-    /// get the same lock.
+    /// The lock `name=key`, for a key of text or bytes. Its id is the hash of `name`, the byte 1 and the key. The hash
+    /// is FNV-1a followed by SplitMix64's finalizer, as in [`partition_of`](crate::partition_of), and is the same in
+    /// all languages and versions.
     ///
     /// ```
     /// use waltz_client::{LockId, PartitionLocalLock};

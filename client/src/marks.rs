@@ -1,16 +1,14 @@
-//! `Marks`, the place of a reader in all partitions of a log.
+//! `Marks`, a reader's position in all partitions of a log.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use waltz_core::id::{CreationId, Mark, PartitionId};
 
-/// The mark up to which each partition of a log was read, to go on from there another time. By
-/// default nothing was read.
+/// A reader's position in each partition of a log, from which it can resume. The default is the start of the log.
 ///
-/// It names the very log that each mark is of, so that no mark of a deleted log is used for a new one
-/// of the same name. As JSON it is an object: of each partition the id of the `next` transaction, and
-/// its `log`.
+/// Each mark can carry its log id, so that a mark of a deleted log is not used for a new log of the same name. As JSON
+/// it is an object that maps each partition to the id of the `next` transaction and the `log`.
 ///
 /// ```
 /// use waltz_client::{CreationId, Mark, Marks, PartitionId, TransactionId};
@@ -41,18 +39,17 @@ impl Marks {
         self.0.get(&partition).map_or(Mark::NONE, |place| place.mark)
     }
 
-    /// The log that a partition's mark is of, if that is known.
+    /// Returns the id of the log that a partition's mark belongs to, if it is known.
     pub fn log(&self, partition: PartitionId) -> Option<CreationId> {
         self.0.get(&partition)?.log
     }
 
-    /// Sets the mark up to which a partition was read, and the log that it is of. Without a log,
-    /// whichever answers is read.
+    /// Sets the mark up to which a partition was read, and the id of its log. Without an id, any log is accepted.
     pub fn set(&mut self, partition: PartitionId, mark: Mark, log: Option<CreationId>) {
         self.0.insert(partition, Place { mark, log });
     }
 
-    /// The partitions that have a mark, in their order.
+    /// Returns the partitions that have a mark, in ascending order.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
         self.0.keys().copied()
     }
@@ -77,7 +74,7 @@ mod log_id {
         let Some(text) = Option::<String>::deserialize(deserializer)? else { return Ok(None) };
         match u64::from_str_radix(&text, 16) {
             Ok(id) => Ok(Some(CreationId(id))),
-            Err(error) => Err(D::Error::custom(format!("\"{text}\" is no log's id: {error}"))),
+            Err(error) => Err(D::Error::custom(format!("\"{text}\" is not a log id: {error}"))),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Other logs of the cluster, for services that read them beside their own.
+//! `NamedLog`, which reads another log of the cluster than the one that the client is configured for.
 
 use waltz_core::client::Start;
 use waltz_core::id::PartitionId;
@@ -7,7 +7,7 @@ use crate::client::Client;
 use crate::feed::{Feed, FeedAll, FeedOptions};
 use crate::marks::Marks;
 
-/// Reads a log of the cluster that is not the client's own. Made by [`Client::log`].
+/// Reads a log of the cluster that is not the client's own. Created by [`Client::log`].
 ///
 /// ```no_run
 /// # use waltz_client::{Client, Mark, PartitionId};
@@ -26,8 +26,8 @@ pub struct NamedLog {
 }
 
 impl Client {
-    /// Gives access to another log of the cluster, to read it. What this client appends goes to its
-    /// own log, [`ClientConfig::log`](crate::ClientConfig::log).
+    /// Returns a handle for reading another log of the cluster. Appends still go to the client's own log,
+    /// [`ClientConfig::log`](crate::ClientConfig::log).
     pub fn log(&self, name: impl Into<String>) -> NamedLog {
         NamedLog { client: self.clone(), name: name.into() }
     }
@@ -49,7 +49,7 @@ impl NamedLog {
         self.feed_with(partition, after, FeedOptions::new())
     }
 
-    /// As [`Self::feed`], with [`FeedOptions`].
+    /// Like [`Self::feed`], with [`FeedOptions`].
     pub fn feed_with(
         &self,
         partition: PartitionId,

@@ -28,11 +28,10 @@ struct Chunk {
 }
 
 impl Client {
-    /// The last `count` transactions of a partition that pass a filter, the oldest first: up to a mark, or up
-    /// to the end ([`Start::Newest`]). Their data is loaded when it is asked for.
+    /// Returns the last `count` transactions that pass a filter, oldest first, up to a mark or up to the end of the
+    /// partition ([`Start::Newest`]). Their data is fetched on demand.
     ///
-    /// The log is read backwards in pieces, and no more is kept in memory than what is given out. What was
-    /// trimmed is not found.
+    /// The log is scanned backwards in chunks, and only the results stay in memory. Trimmed transactions are skipped.
     ///
     /// ```
     /// # use waltz_client::{Client, PartitionId, PartitionLocalLock, Start};
@@ -77,7 +76,7 @@ impl Client {
         Ok(found.into())
     }
 
-    /// The last ones of a piece that pass, and what is to be looked at before it.
+    /// Returns the mark at which the backward scan continues, and the last matches in a chunk.
     async fn look(
         &self,
         mut piece: Chunk,

@@ -1,7 +1,6 @@
-//! Prints notices for people whose program does not listen to `tracing`: no node is reached, or a
-//! transaction can't be applied. Each notice goes to the standard error once, and none does when
-//! the program has a subscriber. Only clients on tokio print them, as services have them: clients
-//! on another runtime are in somebody's simulation or test.
+//! Prints important warnings to standard error if the program has no `tracing` subscriber, for example that no node is
+//! reachable or a transaction fails to apply. Each text is printed once. Only clients created by `Client::connect`
+//! print them, because other runtimes are used for simulations and tests.
 
 use std::collections::BTreeSet;
 use std::io::Write;

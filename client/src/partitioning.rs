@@ -1,20 +1,17 @@
-//! Finds the partition that a key belongs to.
+//! Maps keys to partitions.
 //!
-//! A key's partition follows from a hash that never changes: FNV-1a over its bytes, SplitMix64's
-//! finalizer, and the high half of its product with the number of partitions. So instances,
-//! programs in other languages and later versions agree without asking anyone.
+//! The hash never changes: FNV-1a over the key's bytes, then SplitMix64's finalizer, then the high half of the product
+//! with the number of partitions. All instances, languages and versions therefore agree without coordination.
 //!
-//! Partitions can be added, but a key must stay where its history is. A [`Layouts`] therefore
-//! remembers each number of partitions there ever was, and an application remembers with each thing
-//! it creates which of these *layouts* was the newest then: in a column beside the key, or in the
-//! key itself. Old keys go on by their old layout; new ones are spread over all partitions there
-//! are.
+//! Partitions can be added, but a key must stay in the partition that stores its history. [`Layouts`] therefore lists
+//! every partition count (*layout*) that was ever used. The application stores the newest layout with each new key, in
+//! a column or in the key itself. Existing keys keep their layout, and new keys spread over all partitions.
 
 use thiserror::Error;
 use waltz_core::codec::hash::stable_hash;
 use waltz_core::id::PartitionId;
 
-/// Returns the partition of a key out of this many partitions.
+/// Returns the partition of a key, given the number of partitions. The hash is the same in all languages and versions.
 ///
 /// ```
 /// use waltz_client::{PartitionId, partition_of};
@@ -31,12 +28,13 @@ pub fn partition_of(key: impl AsRef<[u8]>, partitions: u32) -> PartitionId {
     PartitionId((product >> u64::BITS) as u32)
 }
 
-/// Names one of an application's [`Layouts`]: 0 is the first. Stored with what was created under it.
+/// An index into an application's [`Layouts`], counted from 0. Store it with each key that is created under it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Layout(pub u16);
 
-/// How many partitions an application's keys were ever spread over, oldest first. It belongs into the
-/// program or its configuration, the same for all instances; numbers are only ever added at the end.
+/// Every partition count that an application has used, oldest first, so that existing keys stay in place when
+/// partitions are added. Define the list in code or configuration, identically for all instances, and only append to
+/// it.
 ///
 /// ```
 /// use waltz_client::{Layout, Layouts};
@@ -60,32 +58,32 @@ pub enum LayoutError {
     /// There is no layout.
     #[error("an application has at least one layout")]
     Empty,
-    /// There are more layouts than numbers for them.
-    #[error("{0} layouts: there can be 65,536")]
+    /// There are more than 65,536 layouts.
+    #[error("{0} layouts: at most 65,536 are allowed")]
     TooMany(usize),
-    /// Partitions are never taken away, and a layout with as many as the last would be the same.
+    /// A layout does not have more partitions than the previous one.
     #[error("layout {index} has {partitions} partitions, no more than the one before it has")]
     NotGrown {
-        /// Which layout.
+        /// The layout's index.
         index: usize,
         /// How many partitions it has.
         partitions: u32,
     },
-    /// The key was created under a layout that this program was not told of.
+    /// The key was created under a layout that is not in the list.
     #[error("layout {} is not known here; this program knows {known}", layout.0)]
     Unknown {
         /// The layout.
         layout: Layout,
-        /// How many are known.
+        /// The number of known layouts.
         known: usize,
     },
 }
 
 impl Layouts {
-    /// Layouts with so many partitions, oldest first.
+    /// Creates layouts from partition counts, oldest first.
     ///
     /// # Errors
-    /// When there is none, or one does not have more partitions than the one before it.
+    /// When the list is empty, too long, or not strictly increasing.
     pub fn new(partitions: impl IntoIterator<Item = u32>) -> Result<Self, LayoutError> {
         let layouts: Vec<_> = partitions.into_iter().collect();
         let mut last = 0;
@@ -121,8 +119,7 @@ impl Layouts {
         partitions.map(|partitions| partition_of(key, *partitions)).ok_or(unknown)
     }
 
-    /// Returns all partitions that a key may be in if its layout was not kept, each one once, the
-    /// newest layout's first.
+    /// Returns every partition that a key may be in if its layout is unknown, without duplicates, newest layout first.
     pub fn candidates(&self, key: impl AsRef<[u8]>) -> Vec<PartitionId> {
         let mut candidates: Vec<_> = Vec::new();
         for partitions in self.0.iter().rev() {

@@ -10,19 +10,20 @@ use crate::channel::queue::CallSender;
 use crate::error::FeedError;
 use crate::transaction::Transaction;
 
-/// The transactions of a partition that match a query: all of them after one mark and up to another.
+/// All transactions of a partition that match a query, within a range of marks.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct History {
-    /// In the order that was asked for, with their data.
+    /// The matching transactions with their data, in the requested order.
     pub transactions: Vec<Transaction>,
-    /// They are all that match after this mark.
+    /// The start of the range that was searched, exclusive.
     pub after: Mark,
-    /// And up to this one. A decision that rests on them names it in [`Client::append_unless`](crate::Client::append_unless).
+    /// The end of the range that was searched, inclusive. Pass it to
+    /// [`Client::append_unless`](crate::Client::append_unless) for a decision that is based on this history.
     pub mark: Mark,
-    /// Where the search was to end. Unless a mark was given, that is the log's end after the call began.
+    /// The end of the requested range. Without an explicit mark, it is the end of the log at some time during the call.
     pub newest: Mark,
-    /// The log that the marks are of.
+    /// The id of the log that the client's marks belong to.
     pub log: CreationId,
 }
 

@@ -8,20 +8,20 @@ use crate::error::CallbackError;
 
 /// Turns values into a transaction's data, and back.
 pub trait Serializer<T>: Send + Sync {
-    /// The value as bytes.
+    /// Encodes a value.
     ///
     /// # Errors
-    /// When it has no such form.
+    /// When the value can't be represented in this format.
     fn serialize(&self, value: &T) -> Result<Bytes, CallbackError>;
 
-    /// The value that bytes stand for.
+    /// Decodes a value.
     ///
     /// # Errors
-    /// When they stand for none.
+    /// When the bytes are not a valid encoding of a `T`.
     fn deserialize(&self, bytes: &Bytes) -> Result<T, CallbackError>;
 }
 
-/// Takes bytes as they are.
+/// A serializer that passes bytes through unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RawBytes;
 
@@ -35,7 +35,7 @@ impl Serializer<Bytes> for RawBytes {
     }
 }
 
-/// Text as UTF-8.
+/// Serializes strings as UTF-8.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Utf8;
 
@@ -49,7 +49,7 @@ impl Serializer<String> for Utf8 {
     }
 }
 
-/// Values as JSON.
+/// Serializes values as JSON.
 ///
 /// ```
 /// use waltz_client::{Json, Serializer};
@@ -75,8 +75,7 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Serializer<T> for Json {
     }
 }
 
-/// Values in [postcard](https://docs.rs/postcard)'s format: small, and read only by what knows the
-/// type.
+/// Serializes values in [postcard](https://docs.rs/postcard)'s format, which is compact but not self-describing.
 ///
 /// ```
 /// use waltz_client::{Postcard, Serializer};
@@ -114,20 +113,20 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Serializer<T> for Postca
 #[cfg(any(feature = "json", feature = "postcard"))]
 #[derive(Debug, Error)]
 pub enum FormatError {
-    /// The value has no such form.
+    /// The value can't be serialized.
     #[error("the value can't be written as {format}: {error}")]
     Write {
         /// The format.
         format: &'static str,
-        /// What it says.
+        /// The serializer's error.
         error: CallbackError,
     },
-    /// The bytes stand for no such value.
+    /// The bytes can't be deserialized as the expected type.
     #[error("the data is not the value that is expected in {format}: {error}")]
     Read {
         /// The format.
         format: &'static str,
-        /// What it says.
+        /// The serializer's error.
         error: CallbackError,
     },
 }

@@ -1,5 +1,4 @@
-//! Reads a client's configuration from the environment and from a file. `docs/client-settings.md` lists the
-//! keys for people.
+//! Reads a client's configuration from the environment and from a file. `docs/client-settings.md` documents the keys.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -20,7 +19,7 @@ const FILE: &str = "CONFIG";
 /// Keys whose variables may leave `CLIENT_` out: the program `waltz` reads these, too.
 const SHARED: [&str; 5] = ["server", "tls_ca", "tls_cert", "tls_key", "token_file"];
 
-/// Reads a [`ClientConfig`] from where a service is configured. What is set nowhere is as by default.
+/// Reads a [`ClientConfig`] from environment variables or a file. Missing settings keep their defaults.
 ///
 /// ```no_run
 /// use waltz_client::{ClientConfig, FromSettings};
@@ -29,17 +28,17 @@ const SHARED: [&str; 5] = ["server", "tls_ca", "tls_cert", "tls_key", "token_fil
 /// # Ok::<(), waltz_client::SettingsError>(())
 /// ```
 pub trait FromSettings: Sized {
-    /// Reads the variables of this process, such as `WALTZ_CLIENT_SERVER`. They win over the file that
-    /// `WALTZ_CLIENT_CONFIG` names, if it does.
+    /// Reads environment variables such as `WALTZ_CLIENT_SERVER`. If `WALTZ_CLIENT_CONFIG` names a file, that is read
+    /// too, and the variables override it.
     ///
     /// # Errors
-    /// When a variable or a line of the file is not understood, or a file can't be read.
+    /// When a variable or a line of the file is invalid, or a file can't be read.
     fn from_env() -> Result<Self, SettingsError>;
 
-    /// Reads a file with a `key = value` on each line, and no variables.
+    /// Reads a file with one `key = value` per line, and ignores the environment.
     ///
     /// # Errors
-    /// As [`Self::from_env`].
+    /// See [`Self::from_env`].
     fn from_file(path: impl AsRef<Path>) -> Result<Self, SettingsError>;
 }
 
@@ -59,7 +58,7 @@ impl FromSettings for ClientConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{origin}: {problem}")]
 pub struct SettingsError {
-    /// Where it is: a variable, a file, or a line of one.
+    /// The source of the setting: a variable, a file, or a line of a file.
     pub origin: String,
     /// What is wrong with it.
     pub problem: String,
@@ -110,10 +109,10 @@ const KEYS: [(&str, Set); 13] = [
     ("token_file", |settings, text| {
         let token = read(Path::new(text)).map_err(|error| format!("{}: {error}", redact(text)))?;
         match token.trim() {
-            "" => return Err(format!("{text} is empty; `waltz token` makes a token")),
+            "" => return Err(format!("{text} is empty; `waltz token` creates a token")),
             token if token.contains('\n') => {
                 return Err(format!(
-                    "{text} has more than one line; it is to have the token alone"
+                    "{text} has more than one line; it must contain only the token"
                 ));
             }
             token => settings.config = std::mem::take(&mut settings.config).token(token),
@@ -142,11 +141,11 @@ struct Settings {
     key: Option<PathBuf>,
 }
 
-/// Reads variables as [`FromSettings::from_env`] does, and then keys with their values, which win. The key
-/// `config` names a file.
+/// Reads `variables` as [`FromSettings::from_env`] does, and then overrides them with the key-value pairs in `given`.
+/// The key `config` names a settings file.
 ///
 /// # Errors
-/// As there.
+/// See [`FromSettings::from_env`].
 pub fn read_settings(
     variables: impl Iterator<Item = (OsString, OsString)>,
     given: &[(String, String)],
@@ -162,7 +161,7 @@ pub fn read_settings(
             }
             _ => continue,
         };
-        let value = value.into_string().map_err(|_| SettingsError::new(name, "it is no UTF-8"))?;
+        let value = value.into_string().map_err(|_| SettingsError::new(name, "invalid UTF-8"))?;
         if !value.trim().is_empty() {
             found.push((name.to_owned(), key, value));
         }

@@ -1,5 +1,5 @@
-//! The errors by which callbacks and contexts say that nothing is wrong with a transaction: this instance of
-//! the application, or its database, is behind. And which partitions stand still.
+//! The errors with which an application reports that its code (`NotYetKnown`) or its database (`DatabaseWentBack`) is
+//! out of date, and the list of stalled partitions.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -11,14 +11,14 @@ use waltz_core::id::PartitionId;
 
 use crate::error::CallbackError;
 
-/// Says that a transaction is for a newer version of the application, which knows it, while this one does
-/// not. [`ClientCallbacks::apply_transaction`](crate::ClientCallbacks::apply_transaction) fails with it.
+/// Return this error from [`ClientCallbacks::apply_transaction`](crate::ClientCallbacks::apply_transaction) if only a
+/// newer version of the application can apply the transaction, as during a rolling upgrade.
 ///
-/// The client leaves the transaction, and all after it, to an instance of the newer version on the same
-/// database. Until that has applied it, this client applies nothing of the partition, and neither executes
-/// contexts nor appends there: it lacks what it would decide on. It then goes on by itself.
+/// The client then waits for a newer instance to apply the transaction to the shared database, and resumes
+/// automatically. Meanwhile its state is incomplete, so it does not apply, execute contexts or append in that
+/// partition.
 ///
-/// What the application will never have to do with is passed over instead, with `Ok(())`.
+/// To skip a transaction that will never concern the application, return `Ok(())` instead.
 ///
 /// ```
 /// # use waltz_client::{CallbackError, NotYetKnown, Transaction};
@@ -36,24 +36,24 @@ use crate::error::CallbackError;
 pub struct NotYetKnown(#[source] CallbackError);
 
 impl NotYetKnown {
-    /// Says what is not known, such as the name of an event.
+    /// Creates the error from a description of what is unknown, such as an event name.
     pub fn new(what: impl Into<CallbackError>) -> Self {
         Self(what.into())
     }
 }
 
-/// Says that the application's database lacks what the client has applied, as after a failover to an older
-/// copy of it. Callbacks and contexts fail with it.
+/// Return this error from a callback or a context if the database lacks transactions that the client has already
+/// applied, as after a failover to a lagging replica.
 ///
-/// The client then decides nothing more on what was read there, asks
-/// [`ClientCallbacks::feed_start`](crate::ClientCallbacks::feed_start) where the database is now, and goes on
-/// from there. The context is executed again.
+/// The client discards unsent results of contexts, calls
+/// [`ClientCallbacks::feed_start`](crate::ClientCallbacks::feed_start) for the database's current mark, and restarts
+/// the feed there. The contexts are executed again.
 #[derive(Debug, Error)]
 #[error("{0}")]
 pub struct DatabaseWentBack(#[source] CallbackError);
 
 impl DatabaseWentBack {
-    /// Says what was found, such as the mark of the database.
+    /// Creates the error from a description of what was found, such as the database's mark.
     pub fn new(what: impl Into<CallbackError>) -> Self {
         Self(what.into())
     }

@@ -1,8 +1,7 @@
-//! Handles of calls that are under way.
+//! `Submission` and `Append`, the futures of calls in flight.
 //!
-//! Dropping a handle before its call ended withdraws the call. A record that was not sent yet never
-//! will be. One that was sent may still be committed, and is not tried again. `detach` lets a call
-//! run on without its handle.
+//! Dropping one cancels its call. An unsent record is then never sent. A sent record may still commit, but is not
+//! retried. `detach` lets the call continue without its future.
 
 use std::future::Future;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -19,21 +18,23 @@ use crate::error::{AppendError, Outcome};
 /// way meanwhile. tokio lets a task go 128 steps. Not every call takes one, as longer messages cost less.
 const CALLS_PER_STEP: u64 = 4;
 
-/// A submitted context; ready when it ended. Dropping it before withdraws the context: it ends by
-/// `on_exception` with [`SubmitError::Cancelled`](crate::SubmitError::Cancelled) if its transaction
-/// was not sent, by `on_in_doubt` if it was.
+/// A future for the [`Outcome`] of a submitted context.
+///
+/// Dropping it cancels the context. If the transaction was not sent, the context gets `on_exception` with
+/// [`SubmitError::Cancelled`](crate::SubmitError::Cancelled). Otherwise it gets `on_in_doubt`, and may still commit.
 #[derive(Debug)]
-#[must_use = "dropping it withdraws the context; await it, or detach it"]
+#[must_use = "dropping it cancels the context; await it, or detach it"]
 pub struct Submission(Handle);
 
-/// An append; ready when it ended. A committed one was given to the application to apply, too, so
-/// that the client's high-water mark includes it unless applying failed. Dropping it before
-/// withdraws the record if it was not sent yet.
+/// A future for the result of an append. On success the transaction has also been passed to the callbacks, so the
+/// client's high-water mark includes it unless applying failed.
+///
+/// Dropping it cancels the append, but a record that was already sent may still commit.
 #[derive(Debug)]
-#[must_use = "dropping it withdraws the append; await it, or detach it"]
+#[must_use = "dropping it cancels the append; await it, or detach it"]
 pub struct Append(Handle);
 
-// It never holds a context's error, and no panic leaves a sheet half changed.
+// It never holds a context's error, and no panic leaves a slab half changed.
 impl UnwindSafe for Append {}
 impl RefUnwindSafe for Append {}
 
@@ -78,7 +79,7 @@ impl Submission {
         Self(Handle::Ended(Some(End::Context(Box::new(outcome)))))
     }
 
-    /// Lets the context run on. Its callbacks tell how it ends.
+    /// Lets the context continue in the background. Its callbacks report the outcome.
     pub fn detach(self) {
         self.0.detach();
     }
@@ -106,7 +107,7 @@ impl Append {
         Self(Handle::Ended(Some(End::Append(Box::new(error)))))
     }
 
-    /// Lets the append go on. The feed tells whether it is committed.
+    /// Lets the append continue in the background. If it commits, it appears in the feed.
     pub fn detach(self) {
         self.0.detach();
     }

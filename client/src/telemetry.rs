@@ -1,10 +1,9 @@
-//! The client's metrics and traces, through the facades `metrics` and `tracing`.
-//! `docs/client-metrics.md` lists them for people.
+//! The client's metrics and spans, reported through the `metrics` and `tracing` facades and documented in
+//! `docs/client-metrics.md`.
 //!
-//! Instruments are looked up once for each client, and described then; without a recorder they do
-//! nothing. The driver adds up what happens in a turn, so that a counter is touched once a turn at
-//! most. The machines of feeds, and of questions about attempts of other clients, each work for one
-//! handle. They report nothing, as nobody applies what they are given.
+//! Each client registers its instruments once; without a recorder they do nothing. The driver accumulates counts, and
+//! updates each counter at most once per turn. The auxiliary state machines that run feeds and resolve attempts in
+//! doubt report nothing, because their transactions are not applied.
 
 use metrics::{
     Counter, Gauge, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram,
@@ -54,14 +53,14 @@ const fn seconds(name: &'static str, meaning: &'static str) -> Described {
 
 const COUNTERS: [(Count, Described); COUNTS] = [
     (Count::Submissions, counts("waltz_client_submissions_total", "Contexts that were submitted")),
-    (Count::Appends, counts("waltz_client_appends_total", "Single appends that were called")),
+    (Count::Appends, counts("waltz_client_appends_total", "Appends called without a context")),
     (
         Count::Executions,
-        counts("waltz_client_executions_total", "Executions of contexts, repeated ones too"),
+        counts("waltz_client_executions_total", "Executions of contexts, including retries"),
     ),
     (
         Count::Commits,
-        counts("waltz_client_commits_total", "Contexts and appends that ended as committed"),
+        counts("waltz_client_commits_total", "Contexts and appends that were committed"),
     ),
     (
         Count::Declined,
@@ -71,7 +70,7 @@ const COUNTERS: [(Count, Described); COUNTS] = [
         Count::Failed,
         counts(
             "waltz_client_failed_total",
-            "Contexts and appends that ended as failed: not in the log, for certain",
+            "Contexts and appends that failed and are definitely not in the log",
         ),
     ),
     (
@@ -84,13 +83,13 @@ const COUNTERS: [(Count, Described); COUNTS] = [
     ),
     (
         Count::LostAttempts,
-        counts("waltz_client_lost_attempts_total", "Attempts that got lost on the way"),
+        counts("waltz_client_lost_attempts_total", "Attempts that were sent but lost"),
     ),
     (
         Count::Refusals,
         counts(
             "waltz_client_refusals_total",
-            "Calls that failed as refused: by a server, for a limit, or as too many were pending",
+            "Calls refused by a server, for exceeding a limit, or because too many were pending",
         ),
     ),
     (
@@ -105,7 +104,7 @@ const COUNTERS: [(Count, Described); COUNTS] = [
         Described {
             name: "waltz_client_applied_bytes_total",
             unit: Unit::Bytes,
-            meaning: "Bytes of those transactions as they were fed; data loaded later is left out",
+            meaning: "Bytes of applied transactions as received in the feed, without data fetched later",
         },
     ),
     (
@@ -127,24 +126,23 @@ const COUNTERS: [(Count, Described); COUNTS] = [
 
 const PENDING: Described = counts(
     "waltz_client_pending_calls",
-    "Contexts and appends that have not ended; bounded by max_pending",
+    "Contexts and appends that have not completed; limited by max_pending",
 );
 const SUBMISSION: Described = seconds(
     "waltz_client_submission_duration_seconds",
-    "From a submission until it ended as committed, applied unless that failed",
+    "Latency of committed submissions, including the attempt to apply them",
 );
 const APPEND: Described = seconds(
     "waltz_client_append_duration_seconds",
-    "From an append until it ended as committed, applied unless that failed",
+    "Latency of committed appends, including the attempt to apply them",
 );
 const EXECUTION: Described =
-    seconds("waltz_client_execution_duration_seconds", "One execution of a context");
-const APPLY: Described =
-    seconds("waltz_client_apply_duration_seconds", "Applying one batch of transactions");
+    seconds("waltz_client_execution_duration_seconds", "Time to execute a context once");
+const APPLY: Described = seconds("waltz_client_apply_duration_seconds", "Time to apply one batch");
 
 const HIGH_WATER_MARK: Described = counts(
     "waltz_client_partition_high_water_mark",
-    "How many transactions the application has applied of a partition, the trimmed ones included; by `partition`",
+    "Transactions of a partition that the application has applied, including trimmed ones; by `partition`",
 );
 const PARTITION_FAILURES: Described = counts(
     "waltz_client_partition_apply_failures_total",
@@ -269,7 +267,7 @@ impl Telemetry {
         }
     }
 
-    /// A call that found no room.
+    /// Counts a call that was refused because too many were pending.
     pub(crate) fn turned_away(&self, call: Count) {
         for count in [call, Count::Refusals, Count::Failed] {
             self.add(count, 1);

@@ -1,4 +1,4 @@
-//! Finds marks for feeds to begin at: at a moment in time, or at the end.
+//! Finds starting marks for feeds: by commit time, or at the current end of a partition.
 
 use std::time::SystemTime;
 
@@ -11,15 +11,14 @@ use crate::marks::Marks;
 use crate::transaction::wall_time_of;
 
 impl Client {
-    /// The last transaction that was committed before a moment, as far as the log says: a feed after this
-    /// mark begins with the first one from then on. A few dozen transactions are looked at, however long
-    /// the log is.
+    /// Returns the mark of the last transaction that was committed before a time. A feed after this mark starts with
+    /// the first transaction at or after that time. The search fetches at most a few dozen transactions.
     ///
-    /// [`Transaction::time`](crate::Transaction::time) says how exact that is. What was committed by a
-    /// release that kept no times, or was trimmed, counts as earlier.
+    /// See [`Transaction::time`](crate::Transaction::time) for the accuracy. Trimmed transactions, and those that older
+    /// versions stored without a time, count as earlier.
     ///
     /// # Errors
-    /// When there is no such partition, or nobody can tell in time.
+    /// When the partition does not exist or its server does not answer in time.
     pub async fn mark_before(
         &self,
         partition: PartitionId,
@@ -37,10 +36,10 @@ impl Client {
         Ok(search.found())
     }
 
-    /// [`Self::mark_before`] of all partitions, for [`Self::feed_all`].
+    /// Returns [`Self::mark_before`] for every partition, as a start for [`Self::feed_all`].
     ///
     /// # Errors
-    /// When nobody can tell of one of them in time.
+    /// When the search fails in any partition.
     pub async fn marks_before(&self, moment: SystemTime) -> Result<Marks, FetchError> {
         let mut marks = Marks::default();
         for partition in self.every_partition().await? {
@@ -49,10 +48,10 @@ impl Client {
         Ok(marks)
     }
 
-    /// [`Self::end_of`] all partitions, for [`Self::feed_all`].
+    /// Returns [`Self::end_of`] for every partition, as a start for [`Self::feed_all`].
     ///
     /// # Errors
-    /// When nobody serves one of them at the moment.
+    /// When any partition currently has no server.
     pub async fn end_marks(&self) -> Result<Marks, FetchError> {
         let mut marks = Marks::default();
         for partition in self.every_partition().await? {
@@ -66,10 +65,10 @@ impl Client {
         Ok(view.partitions.iter().map(|view| view.partition).collect())
     }
 
-    /// The last committed transaction of a partition, as its server says now.
+    /// Asks a partition's server for the mark of its last committed transaction.
     ///
     /// # Errors
-    /// When there is no such partition, or nobody serves it at the moment.
+    /// When the partition does not exist or currently has no server.
     pub async fn end_of(&self, partition: PartitionId) -> Result<Mark, FetchError> {
         let failed = |error: &dyn std::fmt::Display| FetchError::Failed(error.to_string());
         let cluster = self.cluster().await.map_err(|error| failed(&error))?;

@@ -42,8 +42,8 @@ impl fmt::Debug for Transaction {
 }
 
 impl Transaction {
-    /// Makes the transaction that a request would become, to test callbacks without a cluster. It has no time. Unless
-    /// the request names a mark, it was computed just before its id.
+    /// Creates the transaction that a request would become, to test callbacks without a cluster. It has no commit time.
+    /// Unless the request sets a mark, [`Self::computed_at`] is the mark just before `id`.
     ///
     /// ```
     /// use waltz_client::{AppendRequest, PartitionId, Transaction, TransactionId};
@@ -105,8 +105,7 @@ impl Transaction {
         Self { head, body: buffer.slice_ref(body), loader }
     }
 
-    /// The transaction in one encoded record: as it is fetched, or made up to test callbacks
-    /// without a cluster.
+    /// Decodes a transaction from an encoded record, such as the result of [`Self::record`].
     ///
     /// # Errors
     /// [`FetchError::Failed`] when the bytes are not a record.
@@ -121,19 +120,19 @@ impl Transaction {
         Self { loader: self.loader.and(Some(loader)), ..self }
     }
 
-    /// Its place in the partition.
+    /// The transaction's id, which is its position in the partition.
     #[inline]
     pub fn id(&self) -> TransactionId {
         self.view().id()
     }
 
-    /// Its partition.
+    /// The transaction's partition.
     #[inline]
     pub fn partition(&self) -> PartitionId {
         self.req_id().partition
     }
 
-    /// The attempt that appended it.
+    /// The identity of the append attempt that was committed.
     #[inline]
     pub fn req_id(&self) -> ReqId {
         self.view().req_id()
@@ -151,9 +150,9 @@ impl Transaction {
         self.view().computed_at()
     }
 
-    /// When it was committed, by the clocks of the cluster's nodes: within a log time never goes back.
-    /// Exact to the moment at which its server gave it its id, and as far as most clocks are right. None
-    /// for what a release stored that kept no times.
+    /// The commit time: when the server assigned the transaction's id, by the cluster's clocks. It is accurate if most
+    /// nodes' clocks are, and never decreases within a partition. `None` if an older version stored the transaction
+    /// without a time.
     pub fn time(&self) -> Option<SystemTime> {
         let WallTime(micros) = self.wall_time()?;
         SystemTime::UNIX_EPOCH.checked_add(Duration::from_micros(micros))
@@ -169,38 +168,38 @@ impl Transaction {
         self.view().plain_bytes()
     }
 
-    /// Its locks, with their kinds.
+    /// The transaction's locks, with their kinds.
     pub fn locks(&self) -> Vec<(LockKind, LockId)> {
         self.view().locks().collect()
     }
 
-    /// The name of its event, if its application gave it one.
+    /// The event name, if one was set.
     pub fn event(&self) -> Option<&str> {
         self.view().labels().event()
     }
 
-    /// One of its labels.
+    /// Returns the value of the label with this name.
     pub fn label(&self, name: &str) -> Option<&str> {
         self.view().labels().get(name)
     }
 
-    /// Its labels with their names, ascending; without the event's name.
+    /// Returns all labels as pairs of name and value, sorted by name. The event name is not included.
     pub fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
         self.view().labels().iter()
     }
 
-    /// Whether it matches a query.
+    /// Returns whether the transaction matches a query. Its read locks are not considered.
     pub fn matches(&self, query: &Query) -> bool {
         query.matches(&self.view(), false)
     }
 
-    /// Whether it matches a query if the locks that it only read count, too.
+    /// Like [`Self::matches`], but the transaction's read locks match too.
     pub fn names(&self, query: &Query) -> bool {
         query.matches(&self.view(), true)
     }
 
-    /// If it matches a query: the lock that a conflict with it is named by. Where the alternative that matches has
-    /// none, that is [the event's hash](LockId::of_event), or 0.
+    /// If the transaction matches a query, returns the lock that a conflict with it would report. If the matching
+    /// alternative has no lock, that is [the event's hash](LockId::of_event), or 0.
     pub fn conflict_with(&self, query: &Query) -> Option<LockId> {
         query.lock_of(&self.view())
     }
@@ -217,18 +216,18 @@ impl Transaction {
         Self { head, body: Bytes::copy_from_slice(body), loader: None }
     }
 
-    /// Its record, which was verified when it came. It lacks the data unless that rode along or was
-    /// [loaded](Self::load).
+    /// Returns a view of the record, which was verified on receipt. It contains the data only if the feed included it
+    /// or it was [loaded](Self::load).
     #[inline]
     pub fn view(&self) -> RecordView<'_> {
         RecordView::new(self.head, &self.body)
     }
 
-    /// Its data as bytes. Loaded now unless it rode along: any number of concurrent calls load it
-    /// once, across lost connections.
+    /// Returns the data, and fetches it first if the feed did not include it. Concurrent calls share one fetch, which
+    /// is retried after a lost connection.
     ///
     /// # Errors
-    /// When it can't be fetched.
+    /// When the data can't be fetched.
     pub async fn bytes(&self) -> Result<Bytes, FetchError> {
         match self.has_data() {
             true => Ok(self.data_at_hand()),
@@ -236,7 +235,7 @@ impl Transaction {
         }
     }
 
-    /// Its data, if that rode along.
+    /// Returns the data if it is available without a fetch.
     #[inline]
     pub fn loaded_bytes(&self) -> Option<&[u8]> {
         self.has_data().then(|| &self.body[self.view().data_offset()..])
@@ -247,27 +246,27 @@ impl Transaction {
         self.body.slice(self.view().data_offset()..)
     }
 
-    /// The same transaction with its data at hand, so that [`Self::bytes`] does not wait.
+    /// Returns this transaction with its data loaded, so that [`Self::bytes`] does not wait.
     ///
     /// # Errors
-    /// When it can't be fetched.
+    /// When the data can't be fetched.
     pub async fn load(&self) -> Result<Self, FetchError> {
         let Some(Loader(client)) = &self.loader else { return Ok(self.clone()) };
         Self::of_record(client.fetch(self.partition(), self.id()).await?)
     }
 
-    /// All of it, encoded as [`Self::of_record`] reads it; loaded now unless its data rode along.
+    /// Returns the whole record in the encoding that [`Self::of_record`] reads, fetching the data if necessary.
     ///
     /// # Errors
-    /// When it can't be fetched.
+    /// When the data can't be fetched.
     pub async fn record(&self) -> Result<Bytes, FetchError> {
         Ok(self.load().await?.view().to_plain())
     }
 
-    /// Its data as the value it stands for.
+    /// Deserializes the data, fetching it if necessary.
     ///
     /// # Errors
-    /// When it can't be fetched, or is not what the serializer reads.
+    /// When the data can't be fetched or deserialized.
     pub async fn data<T, S: Serializer<T>>(&self, serializer: &S) -> Result<T, DataError> {
         let bytes = self.bytes().await?;
         serializer

@@ -1,7 +1,8 @@
-//! Watches: the changes of single locks, as the client's own feed brings them.
+//! Watches, which collect the changes of individual locks from the client's feed to keep cached entities current.
 //!
-//! A watch keeps the transactions that changed its lock until they are taken. Where it keeps one not, it says
-//! so, and its owner reads the log.
+//! A watch buffers the transactions that changed its lock until its owner takes them. It does not buffer this client's
+//! own transactions, those without data, or those beyond the memory limit. It records them in `missed`, and an owner
+//! that lacks them reads the history.
 #![cfg_attr(not(feature = "json"), expect(dead_code, reason = "only entities watch"))]
 
 use std::collections::{BTreeMap, HashMap};

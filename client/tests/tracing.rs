@@ -1,5 +1,5 @@
-//! Tests the span of a submission or an append: it lasts from the call until the transaction is
-//! applied. A process of its own runs these tests: `tracing` remembers for all threads which events nobody hears.
+//! Tests the span of a submission or an append: it lasts from the call until the transaction is applied. These tests
+//! need their own process, because `tracing` caches globally which events have no subscriber.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};

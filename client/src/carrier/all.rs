@@ -1,4 +1,4 @@
-//! The carriers of all partitions of a log, of those too that are added later.
+//! `Carriers`, which runs one carrier for each partition of a log, including partitions that are added later.
 
 use std::fmt;
 use std::future::{Future, poll_fn};
@@ -18,7 +18,7 @@ use crate::client::Client;
 /// How often to look whether the log has more partitions.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// A [`Carrier`] for each partition of a log. Made by [`Client::carriers`]; clones share them.
+/// A [`Carrier`] for each partition of a log. Created by [`Client::carriers`]; clones share the carriers.
 pub struct Carriers<R> {
     client: Client,
     recipient: Arc<R>,
@@ -28,8 +28,7 @@ pub struct Carriers<R> {
 }
 
 impl Client {
-    /// Carries from every partition of this client's log to the others. Nothing happens before
-    /// [`Carriers::run`].
+    /// Creates a [`Carrier`] for each partition of this client's log. Call [`Carriers::run`] to start them.
     pub fn carriers<R: Recipient>(&self, recipient: R) -> Carriers<R> {
         let (client, recipient) = (self.clone(), Arc::new(recipient));
         Carriers { client, recipient, consumer: None, made: Arc::default() }
@@ -37,19 +36,19 @@ impl Client {
 }
 
 impl<R: Recipient> Carriers<R> {
-    /// Registers each as a consumer, as [`Carrier::registered`] does.
+    /// Registers each carrier as a consumer, as [`Carrier::registered`] does.
     #[must_use]
     pub fn registered(self, name: impl Into<String>) -> Self {
         Self { consumer: Some(name.into()), made: Arc::default(), ..self }
     }
 
-    /// The carriers of the partitions that the log has now, by partition.
+    /// Returns the carriers of the log's current partitions, in partition order.
     pub fn all(&self) -> Vec<Carrier<R>> {
         self.made().clone()
     }
 
-    /// Runs all of them, and that of an added partition within a second. It ends them all when one can't go on,
-    /// and says which. Dropping the future stops them; nothing is lost.
+    /// Runs all carriers, and starts one for a new partition within a second. If a carrier fails permanently, all of
+    /// them stop, and its partition and error are returned. Dropping the future stops them without losing a delivery.
     pub async fn run(self) -> (PartitionId, CarrierError) {
         let (ends, mut ended) = mpsc::unbounded_channel();
         let mut begun = 0;

@@ -1,16 +1,17 @@
-//! Carriers: what a transaction takes in one partition is given in another one, exactly once.
+//! Carriers (outbox relays): they turn transactions of a source partition into transactions of destination partitions,
+//! exactly once.
 //!
 //! ```text
-//!   sender's partition        carrier                    recipient's partition
-//!   "took 5, give 5 there" ─▶ feed ─▶ context: given? ─▶ "gave 5, from <origin>" or "refused, from <origin>"
-//!                                       ▲                   │ applied with its origin
-//!                                       └── application ◀───┘
+//!   source partition          carrier                        destination partition
+//!   "debit 5, send there" ──▶ feed ─▶ context: delivered? ─▶ "credit 5, from <origin>" or "rejected, from <origin>"
+//!                                       ▲                       │ applied with its origin
+//!                                       └──── application ◀─────┘
 //! ```
 //!
-//! A carrier keeps nothing itself. The recipient's state has the origin of what it has received last. A
-//! context looks there before it gives, and changes a lock that stands for the sender's partition, so that
-//! a carrier that knows less is refused. Transactions are carried in their order, one after the other. So
-//! all that precedes the newest origin in any partition was given, and a new carrier begins there.
+//! A carrier is stateless. The recipient's state stores the origin of the last delivery. Each delivery is a context
+//! that first checks this origin, and then writes a lock that represents the source partition, so a carrier with stale
+//! state gets a conflict. Source transactions are delivered one at a time, in order. Everything before the newest
+//! origin in any destination is therefore delivered, and a new carrier starts there.
 
 mod all;
 mod origin;
@@ -45,15 +46,16 @@ use crate::transaction::Transaction;
 /// How long a carrier waits before it tries something again: at first, and at most.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
 
-/// Follows a partition, and gives in others what its transactions say. Made by [`Client::carrier`] and
-/// [`NamedLog::carrier`]. Clones share it.
+/// An outbox relay: reads a source partition and appends the resulting transactions to destination partitions, as a
+/// [`Recipient`] defines them. Created by [`Client::carrier`] and [`NamedLog::carrier`]. Clones share one carrier.
 ///
-/// Any number of carriers may follow a partition, in any number of processes: each thing is given once.
+/// Any number of carriers, in any number of processes, may read the same partition. Each delivery still happens exactly
+/// once.
 pub struct Carrier<R> {
-    /// Of the log that is followed.
+    /// The client of the source log.
     sender: Client,
     from: PartitionId,
-    /// Of the log where it gives.
+    /// The client of the destination log.
     client: Client,
     recipient: Arc<R>,
     /// The name that it is registered by.
@@ -61,49 +63,49 @@ pub struct Carrier<R> {
     progress: Arc<watch::Sender<CarrierProgress>>,
 }
 
-/// How far a [`Carrier`] is.
+/// The progress of a [`Carrier`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct CarrierProgress {
-    /// What transactions up to here had to give was given, and applied there.
+    /// All source transactions up to this mark are delivered, and applied at their destinations.
     pub mark: Mark,
-    /// The log that the mark is of, once its server has said so.
+    /// The id of the log that the mark belongs to, once its server has reported it.
     pub log: Option<CreationId>,
-    /// What it can't get on with.
+    /// The failure that the carrier is retrying, if any.
     pub stuck: Option<Stuck>,
-    /// Why it has ended, if it has.
+    /// Why the carrier has stopped, if it has.
     pub ended: Option<CarrierError>,
 }
 
-/// What a [`Carrier`] tries again and again.
+/// A failure that a [`Carrier`] keeps retrying.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stuck {
-    /// The transaction that can't be carried; `None` where the carrier could not begin.
+    /// The source transaction that can't be delivered, or `None` if the carrier could not start reading.
     pub transaction: Option<TransactionId>,
-    /// How often it was tried.
+    /// The number of failed attempts.
     pub attempts: u64,
-    /// What stood in the way last.
+    /// The most recent cause of the failure.
     pub reason: String,
 }
 
-/// Why a [`Carrier`] has ended.
+/// Why a [`Carrier`] has stopped.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum CarrierError {
-    /// The partition can't be followed any further.
-    #[error("the carrier can't go on: {0}")]
+    /// The feed of the source partition has failed.
+    #[error("the carrier can't continue: {0}")]
     Feed(#[from] FeedError),
-    /// The application does not store what it has received, so that it would be given again.
+    /// The application applied a delivery without storing its origin, so it could be delivered twice.
     #[error(
-        "partition {at}: transaction {id} gave what {origin} had sent, and the application has applied it and does not know so. Have it store the origin of each transaction that it applies, also where it refused: another carrier will give the same again"
+        "partition {at}: transaction {id} delivered {origin}, but the application applied it without storing its origin, so another carrier would deliver it again; store the origin of each delivery, including rejected ones"
     )]
     Forgotten {
-        /// Where it was given.
+        /// The destination partition.
         at: PartitionId,
-        /// The transaction that gave it.
+        /// The transaction that was appended to the destination.
         id: TransactionId,
-        /// Where it comes from.
+        /// The source transaction.
         origin: Origin,
     },
     /// The client was closed.
@@ -112,8 +114,8 @@ pub enum CarrierError {
 }
 
 impl Client {
-    /// Carries from a partition of this client's log to the others. Nothing happens before
-    /// [`Carrier::run`].
+    /// Creates a [`Carrier`] from one partition of this client's log to its other partitions. Call [`Carrier::run`] to
+    /// start it.
     ///
     /// ```
     /// # use waltz_client::{Client, PartitionId, Recipient};
@@ -131,8 +133,7 @@ impl Client {
 }
 
 impl NamedLog {
-    /// Carries from a partition of this log to the log of the client that it was made by, as
-    /// [`Client::carrier`] does within one.
+    /// Like [`Client::carrier`], but delivers from a partition of this log to the client's own log.
     pub fn carrier<R: Recipient>(&self, from: PartitionId, recipient: R) -> Carrier<R> {
         Carrier::new(
             self.client().beside(self.name()),
@@ -149,8 +150,8 @@ impl<R: Recipient> Carrier<R> {
         Self { sender, from, client, recipient, consumer: None, progress }
     }
 
-    /// Carries until it can't go on: it only ends with an error. What fails on the way is tried again, and
-    /// [`Self::progress`] says what that is. Dropping the future stops it; nothing is lost.
+    /// Runs the carrier until a permanent error, and returns that error. Other failures are retried, and
+    /// [`Self::progress`] reports them. Dropping the future stops the carrier without losing a delivery.
     pub async fn run(self) -> CarrierError {
         self.progress.send_modify(|progress| progress.ended = None);
         let Err(error) = {
@@ -161,20 +162,20 @@ impl<R: Recipient> Carrier<R> {
             })
             .await
         };
-        tracing::error!(partition = %self.from, %error, "a carrier has ended");
+        tracing::error!(partition = %self.from, %error, "a carrier has stopped");
         self.progress.send_modify(|progress| progress.ended = Some(error.clone()));
         error
     }
 
-    /// How far it is, and what it is stuck on.
+    /// Returns how far the carrier has delivered, and any failure that it is retrying.
     pub fn progress(&self) -> CarrierProgress {
         self.progress.borrow().clone()
     }
 
-    /// Waits until it has carried everything up to a mark.
+    /// Waits until all source transactions up to `mark` are delivered.
     ///
     /// # Errors
-    /// When it has ended before.
+    /// When the carrier stops before it reaches the mark.
     pub async fn carried(&self, mark: Mark) -> Result<(), CarrierError> {
         let mut progress = self.progress.subscribe();
         let ended = |progress: &CarrierProgress| progress.mark >= mark || progress.ended.is_some();
@@ -187,10 +188,10 @@ impl<R: Recipient> Carrier<R> {
         }
     }
 
-    /// How many committed transactions of the partition it has not come to.
+    /// Returns the carrier's lag: the number of committed source transactions that it has not processed.
     ///
     /// # Errors
-    /// When nobody serves the partition at the moment.
+    /// When the source partition currently has no server.
     pub async fn behind(&self) -> Result<u64, FetchError> {
         let end = self.sender.end_of(self.from).await?;
         Ok(end.count().saturating_sub(self.progress.borrow().mark.count()))
@@ -301,7 +302,7 @@ impl<R: Recipient> Carrier<R> {
         loop {
             let told = match self.sender.lineages(Some(self.from)).await {
                 Ok(told) => told.partitions.into_iter().map(|(_, lineage)| lineage).next(),
-                // Former releases don't tell.
+                // Older versions don't report lineages.
                 Err(ClientError::Refused(_)) => None,
                 Err(error) => {
                     self.fail(&mut attempts, Some(origin.id), error.to_string()).await?;
@@ -335,7 +336,7 @@ impl<R: Recipient> Carrier<R> {
                     return Err(CarrierError::Closed);
                 }
                 Outcome::Failed(error) => error.to_string(),
-                Outcome::InDoubt(in_doubt) => format!("no answer was had in time: {in_doubt}"),
+                Outcome::InDoubt(in_doubt) => format!("no answer came in time: {in_doubt}"),
             };
             self.fail(&mut attempts, Some(origin.id), format!("partition {at}: {reason}")).await?;
         };

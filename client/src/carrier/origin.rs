@@ -1,4 +1,4 @@
-//! `Origin`, the name of the transaction that something was carried from.
+//! `Origin`, which identifies the source transaction of a carrier's delivery.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,8 +10,8 @@ use waltz_core::id::{CreationId, PartitionId, TransactionId};
 
 use crate::lock::PartitionLocalLock;
 
-/// Names the transaction that something was carried from, for ever and in whichever log. It is written
-/// and stored as a text:
+/// Identifies the source transaction of a [`Delivery`](crate::Delivery), permanently and across logs. It is displayed
+/// and serialized as a string:
 ///
 /// ```
 /// use waltz_client::{CreationId, Origin, PartitionId, TransactionId};
@@ -23,7 +23,7 @@ use crate::lock::PartitionLocalLock;
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Origin {
-    /// The very log: a new one of the same name has another id.
+    /// The id of the source log. A log that is recreated under the same name has a different id.
     pub log: CreationId,
     /// The partition of that log.
     pub partition: PartitionId,
@@ -38,7 +38,7 @@ impl Origin {
     }
 }
 
-/// A text that names no transaction.
+/// A string could not be parsed as an [`Origin`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{0:?} names no transaction; an origin is written as LOG/PARTITION/ID")]
 pub struct OriginError(String);

@@ -1,4 +1,4 @@
-//! `Recipient`, the application's part of a carrier, and the context that gives once.
+//! `Recipient`, the application's logic for a carrier, and the context that appends each delivery exactly once.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -11,45 +11,45 @@ use crate::context::{TransactionBuilder, TransactionContext};
 use crate::error::CallbackError;
 use crate::transaction::Transaction;
 
-/// What an application does with transactions that say what is to be given in another partition. Its
-/// state is that of the [`ClientCallbacks`](crate::ClientCallbacks) of the client that gives.
+/// The application's logic for a [`Carrier`](crate::Carrier): it routes source transactions and builds the transactions
+/// for their destinations. It must read the state that the [`ClientCallbacks`](crate::ClientCallbacks) of the
+/// destination's client maintain.
 pub trait Recipient: Send + Sync + 'static {
-    /// Whether a transaction may have something to give, as far as its header and its locks say: the data
-    /// of others is not loaded. By default every one may.
+    /// Returns whether a source transaction may need a delivery, judging by its header and locks. If not, its data is
+    /// not fetched. The default accepts every transaction.
     fn concerns(&self, sent: &Transaction) -> bool {
         let _ = sent;
         true
     }
 
-    /// The partitions, of so many, in which a transaction has something to give. None: it is passed over.
-    /// Every carrier has to get the same answer at any time, also after partitions were added.
+    /// Returns the destinations of a source transaction, given the current number of `partitions`. An empty list skips
+    /// the transaction. The result must be the same for every carrier at any time, even after partitions are added.
     ///
     /// # Errors
-    /// When that can't be told now. It is asked again, and nothing behind the transaction is carried until
-    /// then.
+    /// After an error the call is retried, and later transactions wait.
     fn destinations(
         &self,
         sent: &Transaction,
         partitions: u32,
     ) -> impl Future<Output = Result<Vec<PartitionId>, CallbackError>> + Send;
 
-    /// The newest origin, from partition `from`, among the transactions that the application has applied
-    /// of partition `at`. To apply such a transaction is to store its origin.
+    /// Returns the origin of the newest delivery from partition `from` that the application has applied in partition
+    /// `at`. The application must store the origin whenever it applies a delivery.
     ///
     /// # Errors
-    /// When the application's state can't be read now. It is asked again.
+    /// When the application's state can't be read. The call is retried.
     fn last_received(
         &self,
         at: PartitionId,
         from: PartitionId,
     ) -> impl Future<Output = Result<Option<Origin>, CallbackError>> + Send;
 
-    /// As [`Self::last_received`] for the partition of the builder, which is told the mark of the state that
-    /// was read ([`TransactionBuilder::computed_at`]). Without that, something may be given twice when the
-    /// application's database goes back. By default what [`Self::last_received`] says.
+    /// Like [`Self::last_received`] for the builder's partition, but should also pass the mark of the state that it
+    /// read to [`TransactionBuilder::computed_at`]. Otherwise a delivery may be repeated if the database reverts to an
+    /// older state. The default only calls [`Self::last_received`].
     ///
     /// # Errors
-    /// When the application's state can't be read now. It is asked again.
+    /// When the application's state can't be read. The call is retried.
     fn last_received_by(
         &self,
         builder: &mut TransactionBuilder,
@@ -58,11 +58,11 @@ pub trait Recipient: Send + Sync + 'static {
         self.last_received(builder.partition(), from)
     }
 
-    /// Builds the transaction that gives, or the one that says why nothing is given. It is executed as a
-    /// [`TransactionContext`] is, until it is committed. Its data has to name the delivery's origin.
+    /// Builds the destination's transaction, which either accepts the delivery or records why it is rejected. The data
+    /// must include the delivery's origin. Like a [`TransactionContext`], this is executed until it commits.
     ///
     /// # Errors
-    /// When nothing can be decided now. It is executed again, and nothing behind it is carried until then.
+    /// After an error the call is retried, and later transactions wait.
     fn receive(
         &self,
         delivery: &Delivery,
@@ -70,19 +70,19 @@ pub trait Recipient: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), CallbackError>> + Send;
 }
 
-/// What is given in one partition because of one transaction of another.
+/// A source transaction that is to be delivered to one destination partition.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Delivery {
-    /// The transaction that says what is to be given.
+    /// The source transaction.
     pub sent: Transaction,
-    /// Its name.
+    /// The identity of the source transaction, which the application must store.
     pub origin: Origin,
-    /// Where it is given.
+    /// The destination partition.
     pub at: PartitionId,
 }
 
-/// Gives, unless that was done.
+/// The context that appends a delivery, unless the application has received it already.
 pub(super) struct Give<R> {
     pub(super) recipient: Arc<R>,
     pub(super) delivery: Delivery,
@@ -121,8 +121,8 @@ impl<R: Recipient> TransactionContext for Give<R> {
 
 fn other_log(last: Origin, origin: Origin) -> String {
     format!(
-        "the application has received up to {last}, and {origin} is of a log that lacks it: that was made \
-         anew, or has lost it. Nothing is given before the application stores what it has received of \
-         the new one"
+        "the application has received up to {last}, but {origin} belongs to a log that lacks it: the \
+         source log was recreated or has lost transactions. Deliveries are paused until the application \
+         stores its last received origin in the new log"
     )
 }

@@ -1,5 +1,5 @@
-//! Registers a carrier as a consumer: what it has not carried is not trimmed, and `waltz consumer list`
-//! shows how far it is behind.
+//! Registers a carrier as a consumer, so that retention does not trim undelivered transactions and
+//! `waltz consumer list` shows the carrier's lag.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -14,11 +14,11 @@ use crate::error::{ClientError, OperateError};
 const TELL_EVERY: Duration = Duration::from_secs(10);
 
 impl<R: Recipient> Carrier<R> {
-    /// Registers it as a consumer of the partition that it follows, under this name. Nothing is trimmed by
-    /// age or size then that it has not carried, `waltz consumer list` shows how far it is behind, and it
-    /// goes on from there when it is begun again. Carriers of one recipient share the name.
+    /// Registers the carrier as a consumer of its source partition. Retention by age or size then keeps undelivered
+    /// transactions, `waltz consumer list` shows the lag, and a restarted carrier resumes from the registered mark. Use
+    /// the same name for all carriers of one recipient.
     ///
-    /// The client needs the role of a writer in the log that is followed.
+    /// The client needs the writer role in the source log.
     #[must_use]
     pub fn registered(self, name: impl Into<String>) -> Self {
         Self { consumer: Some(name.into()), ..self }
@@ -40,7 +40,7 @@ impl<R: Recipient> Carrier<R> {
             let is_news = |now: &CarrierProgress| now.log.is_some() && told != Some(now.mark);
             let news = progress.wait_for(is_news).await.map(|now| (now.log, now.mark));
             let Ok((Some(log), mark)) = news else {
-                unreachable!("the carrier keeps the other end, and news have a log")
+                unreachable!("the carrier owns the sender, and the awaited progress has a log")
             };
             match self.sender.advance_consumer_of(self.from, log, name, mark).await {
                 Ok(()) => told = Some(mark),

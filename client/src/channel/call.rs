@@ -1,4 +1,4 @@
-//! The messages that handles send to the driver.
+//! The messages that `Client` handles send to the driver task.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The room that pending calls take. A call gets its room, its number and its place for an end under one lock.
+//! Admission control: permits limit the number and the bytes of pending calls. A call gets its permit, its id and its
+//! completion cell under one lock.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,15 +12,15 @@ use waltz_core::client::CallId;
 use crate::channel::queue::CallSender;
 use crate::channel::waiter::{Awaited, CompletionSlab, OpenSlab, Waiter, ends};
 
-/// Both ends of a call that has got room; `Err`: how many calls are pending.
+/// Both ends of an admitted call, or the number of pending calls if it was refused.
 pub(crate) type Admitted = Result<(Waiter, Awaited), usize>;
 
-/// Bounds the calls of one client that have not ended.
+/// Limits the pending calls of one client.
 #[derive(Debug)]
 pub(crate) struct CallPermits {
     state: Mutex<State>,
     most: Taken,
-    /// Told, one at a time, that a call gave its room back.
+    /// Wakes one waiting caller for each permit that is released.
     freed: Notify,
     /// How many wait for that.
     waiting: AtomicUsize,
@@ -33,9 +34,9 @@ struct State {
     sheet: OpenSlab,
 }
 
-/// An amount of room.
+/// The calls and bytes that some permits cover.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[must_use = "room is to be given back"]
+#[must_use = "permits must be released"]
 pub(crate) struct Taken {
     pub(crate) calls: usize,
     pub(crate) bytes: usize,
@@ -63,13 +64,13 @@ impl CallPermits {
         Arc::new(Self { state, most, freed, waiting, pending })
     }
 
-    /// The number of a call that takes no room.
+    /// Returns an id for a call that needs no permit.
     pub(crate) fn next_call(&self) -> CallId {
         self.state().number()
     }
 
-    /// Admits a call that holds so many bytes, and will go to this queue. Who gets no room takes none either, not
-    /// even for a moment: another one would wait for it and never be told.
+    /// Admits a call of `bytes` bytes for this queue. A refused call never holds a permit, even briefly: another caller
+    /// could start waiting for that permit and never be woken.
     #[inline]
     pub(crate) fn admit(self: &Arc<Self>, bytes: usize, calls: &CallSender) -> Admitted {
         let mut state = self.state();
@@ -85,10 +86,10 @@ impl CallPermits {
         Ok(ends(sheet, call, bytes))
     }
 
-    /// As [`Self::admit`], once there is room; `Err` where there never will be.
+    /// Like [`Self::admit`], but waits for a permit. Fails if the call can never fit.
     ///
-    /// Whoever holds room gives it back in the end, and wakes one who waits. One that finds too
-    /// little waits again: what stands in its way is held, and will be given back, too.
+    /// Every permit is eventually released, which wakes one waiter. A waiter that still does not fit waits again, for
+    /// the release of the permits that block it.
     pub(crate) async fn admit_when_ready(
         self: &Arc<Self>,
         bytes: usize,
@@ -110,7 +111,7 @@ impl CallPermits {
         }
     }
 
-    /// Takes room back.
+    /// Releases permits.
     pub(crate) fn free(&self, freed: Taken) {
         if freed.calls == 0 {
             return;
@@ -120,7 +121,7 @@ impl CallPermits {
         let Taken { calls, bytes } = state.taken;
         state.taken = Taken { calls: calls - freed.calls, bytes: bytes - freed.bytes };
         drop(state);
-        // Whoever has found no room was counted before it took the lock.
+        // A caller that got no permit was counted before it took the lock.
         for _ in 0..freed.calls.min(self.waiting.load(Ordering::Relaxed)) {
             self.freed.notify_one();
         }
@@ -138,13 +139,13 @@ impl CallPermits {
 }
 
 impl Drop for CallPermits {
-    /// Whoever has room keeps this alive, so all of it was given back.
+    /// Every permit holder keeps this alive, so all permits have been released.
     fn drop(&mut self) {
         debug_assert!(std::thread::panicking() || self.state().taken == Taken::default());
     }
 }
 
-/// One of those who wait for room.
+/// Counts a caller for as long as it waits for a permit.
 struct Counted<'a>(&'a AtomicUsize);
 
 impl Drop for Counted<'_> {
@@ -162,7 +163,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::channel::queue::call_queue;
 
-    /// Room for so many calls and 100 bytes, and a queue that nobody reads.
+    /// Returns permits for `calls` calls and 100 bytes, and a queue that is never read.
     pub(crate) fn room(calls: usize) -> (Arc<CallPermits>, CallSender) {
         (CallPermits::new(Taken { calls, bytes: 100 }, Gauge::noop()), call_queue().0)
     }

@@ -1,9 +1,9 @@
-//! The queue in which handles leave their calls for the driver.
+//! The multi-producer queue that carries calls from handles to the driver task.
 //!
-//! A call costs its sender one lock, and the driver takes all that are there under another. No call stays behind:
-//! it is in the queue before that is closed, and is handed out, or its sender gets it back.
+//! Sending takes the lock once, and the driver drains the whole queue with one acquisition. No call is lost: either it
+//! is enqueued before the queue closes and reaches the driver, or it is returned to its sender.
 //!
-//! Nothing is woken or dropped under the lock: a call may own a handle.
+//! Nothing is woken or dropped under the lock, because a call may own a handle.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -13,7 +13,7 @@ use tokio::task::coop;
 
 use crate::channel::call::Call;
 
-/// Room for more calls than these is given back after a burst.
+/// Queue capacity beyond this many calls is freed after a burst.
 const KEPT_ROOM: usize = 1024;
 
 /// A handle's end. The driver hears when the last one is dropped.

@@ -1,9 +1,11 @@
-//! The driver's and the handle's end of a call.
+//! A one-shot channel for the outcome of a call, from the driver (`Waiter`) to the caller's handle (`Awaited`).
 //!
-//! Calls of neighbouring numbers share one sheet, on which each has a cell. A commit is written there and read from
-//! there without a lock. A task that waits, and every other end, is in the call's note, under the sheet's lock.
+//! Calls with adjacent ids share one `CompletionSlab`, in which each has an atomic cell. A commit is written to and
+//! read from that cell without a lock. Wakers and all other outcomes are stored in the call's `Note`, under the slab's
+//! lock.
 //!
-//! Nothing is woken or dropped under that lock: a task or an error may own an end of a call on the same sheet.
+//! Nothing is woken or dropped under that lock, because a task or an error may own an end of another call in the same
+//! slab.
 
 use std::mem::{replace, take};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,10 +20,10 @@ use crate::channel::permits::{CallPermits, Taken};
 use crate::channel::queue::WeakCallSender;
 use crate::error::{AppendError, Outcome};
 
-/// So many calls share a sheet. One handle that is kept keeps all of it, about a kibibyte.
+/// The number of calls that share a slab. A single live handle keeps the whole slab allocated, about 1 KiB.
 const CALLS: usize = 32;
 
-/// A cell says that its call is under way, and has no note.
+/// A cell says that its call is in flight, and has no note.
 const QUIET: u64 = 0;
 /// A cell says that the note tells how its call stands.
 const NOTED: u64 = 1;
@@ -47,7 +49,7 @@ enum Note {
     Left,
 }
 
-/// The ends of some calls.
+/// The outcomes of a group of calls with adjacent ids.
 #[derive(Debug)]
 pub(crate) struct CompletionSlab {
     cells: [AtomicU64; CALLS],
@@ -57,7 +59,7 @@ pub(crate) struct CompletionSlab {
     calls: WeakCallSender,
 }
 
-/// The sheet of the last call, while anybody uses it.
+/// The slab of the most recent call, for as long as it is in use.
 #[derive(Debug, Default)]
 pub(crate) struct OpenSlab {
     number: u64,
@@ -70,7 +72,7 @@ pub(crate) struct Waiter {
     /// `None` once the call has ended.
     sheet: Option<Arc<CompletionSlab>>,
     call: CallId,
-    /// The bytes that the call holds; `None` once its room was given back.
+    /// The bytes that the call holds; `None` once its permit was released.
     bytes: Option<usize>,
 }
 
@@ -82,7 +84,7 @@ pub(crate) struct Awaited {
     call: CallId,
 }
 
-/// Both ends of a call that has got room for so many bytes.
+/// Creates both ends of a call that has a permit for `bytes` bytes.
 #[inline]
 pub(crate) fn ends(sheet: Arc<CompletionSlab>, call: CallId, bytes: usize) -> (Waiter, Awaited) {
     let awaited = Awaited { sheet: Some(sheet.clone()), call };
@@ -90,7 +92,7 @@ pub(crate) fn ends(sheet: Arc<CompletionSlab>, call: CallId, bytes: usize) -> (W
 }
 
 impl OpenSlab {
-    /// The sheet of the next call.
+    /// The slab of the next call.
     #[inline]
     pub(crate) fn of(
         &mut self,
@@ -146,7 +148,7 @@ impl CompletionSlab {
         }
     }
 
-    /// Takes a call's end, or leaves a note while it is under way.
+    /// Takes a call's end, or leaves a note while it is in flight.
     #[inline]
     fn end_or(&self, place: usize, note: impl FnOnce() -> Note) -> Option<End> {
         let cell = self.cells[place].load(Ordering::Acquire);
@@ -188,18 +190,18 @@ impl Waiter {
         self.sheet.is_none()
     }
 
-    /// Gives the room back, then tells who waits. Only the first end counts.
+    /// Releases the permit, then notifies the caller. Only the first outcome counts.
     #[inline]
     pub(crate) fn end(&mut self, end: End) {
         let Some(sheet) = self.sheet.take() else { return };
-        // Whoever sees the end finds the room free.
+        // A caller that sees the outcome must find the permit released.
         if let Some(room) = self.take_room() {
             sheet.room.free(room);
         }
         sheet.settle(place(self.call), end);
     }
 
-    /// The room, unless it was taken before. Who takes it gives it back.
+    /// Takes the permit, unless it was already taken. The caller must release it.
     #[inline]
     pub(crate) fn take_room(&mut self) -> Option<Taken> {
         self.bytes.take().map(|bytes| Taken { calls: 1, bytes })
@@ -236,7 +238,7 @@ impl Awaited {
         self.leave();
     }
 
-    /// Nobody waits any more. Returns the sheet if the call is still under way.
+    /// Nobody waits any more. Returns the slab if the call is still in flight.
     fn leave(&mut self) -> Option<Arc<CompletionSlab>> {
         self.sheet.take().filter(|sheet| sheet.end_or(place(self.call), || Note::Left).is_none())
     }

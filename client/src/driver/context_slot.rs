@@ -1,6 +1,5 @@
-//! Seats, which hold contexts between their executions. A context is either in its seat, or away in
-//! the one task that runs its code at that time; whatever wants it meanwhile waits until it is
-//! back.
+//! `ContextSlot`, which stores a submitted context between executions. A context is either in its slot or moved into
+//! the one task that is running its code. The next execution or callback is deferred until that task returns it.
 
 use tracing::{Instrument, Span};
 use waltz_core::client::{self, CallId, ClientMachine, Conflict, Ending, Failure};
@@ -57,7 +56,7 @@ impl ContextSlot {
 
     /// The committed context, for the worker that applies its transaction.
     pub(crate) fn into_committed(self: Box<Self>, id: TransactionId) -> Committed {
-        assert!(self.context.is_some(), "a context whose append committed is in its seat");
+        assert!(self.context.is_some(), "a context whose append committed is in its slot");
         Committed::new(id, self.since, Owned::Context(self))
     }
 
@@ -139,7 +138,7 @@ impl<R: Runtime> Driver<R> {
             return;
         };
         let Some(mut context) = seat.context.take() else {
-            unreachable!("a context whose append met a conflict is in its seat");
+            unreachable!("a context whose append met a conflict is in its slot");
         };
         let events = events.clone();
         self.tally.add(Count::Conflicts, 1);
@@ -212,7 +211,7 @@ impl<R: Runtime> Driver<R> {
         }
         let away = seat.context.is_none() && seat.error.is_none();
         if away {
-            // Telling the caller frees the context's room, so contexts that never return need their own bound.
+            // Telling the caller frees the context's permit, so contexts that never return need their own bound.
             if matches!(ending, Ending::Failed(Failure::Deadline))
                 && self.overdue < self.config.max_pending
             {

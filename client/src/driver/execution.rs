@@ -1,8 +1,7 @@
-//! Executes contexts in tasks of their own.
+//! Executes contexts outside the driver task.
 //!
-//! The contexts that become due in one turn share tasks: most contexts compute without waiting, and
-//! a task for each of them would cost more than they do. One that waits goes on in a task of its
-//! own.
+//! Contexts that become due in the same driver turn share tasks, because most finish without waiting and cost less than
+//! spawning a task. A context that does wait is moved to its own task.
 
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};

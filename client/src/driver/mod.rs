@@ -1,8 +1,8 @@
-//! Drives the client's machine: one task takes in what happened, steps the machine, and performs
-//! its effects. Application code runs in other tasks: one for each partition that applies, and
-//! one for each context that executes.
+//! The driver task, the event loop around the client's state machine. Each turn collects calls, network events and
+//! timers, steps the state machine, and performs its effects. Application code runs in other tasks: one worker per
+//! partition applies transactions, and short-lived tasks execute contexts.
 //!
-//! It decides nothing about the protocol.
+//! The driver contains no protocol logic.
 
 mod context_slot;
 

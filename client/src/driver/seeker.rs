@@ -1,11 +1,10 @@
-//! Finds out how an attempt ended when its own client can't tell, because that client has ended or
-//! has followed the log past the attempt.
+//! Resolves an attempt in doubt when the client that sent it can't, because that client has stopped or its feed is
+//! already past the attempt.
 //!
-//! A machine of the same client id mounts the partition anew, at a mark up to which the log is
-//! known not to have the attempt. From then on a server refuses everything that older mounts of
-//! that id send. It calls the new mount ready only when everything from before is decided and fed.
-//! So an attempt that has not come by then never will. The machine is asked before it starts: it
-//! remembers nothing that came by earlier.
+//! A separate state machine with the same client id mounts the partition at a mark that is known to precede the
+//! attempt. This fences all older mounts of that id. The server reports the new mount as ready only after all earlier
+//! appends are decided and delivered, so an attempt that has not appeared by then will never commit. The question is
+//! registered before the state machine starts, because it does not remember past transactions.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Values by the number of a call. Calls end about in the order in which they are numbered, so that most
-//! values stand in a row, and finding one costs no search.
+//! A map keyed by call id. Calls complete roughly in id order, so most entries are stored in a deque and found by
+//! index. Stragglers move to a hash map.
 
 use std::collections::{HashMap, VecDeque};
 

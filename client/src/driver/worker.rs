@@ -1,4 +1,4 @@
-//! Runs one partition's application code: asks where its database stands, and has it apply
+//! The worker task of one partition, which runs the application's callbacks: it reads the database's mark and applies
 //! committed transactions.
 //!
 //! For each committed context the order is: `on_completion(true)`, the transaction is applied,
@@ -300,7 +300,8 @@ impl Committed {
         }
     }
 
-    /// Returns the room of an append. A context gives its own back at once: the next one may submit another.
+    /// Returns an append's permit to the caller. A context releases its permit immediately, because the next callback
+    /// may submit another context.
     fn applied(&mut self, shared: &Shared, now: Time) -> Option<Taken> {
         let id = self.id;
         match &mut self.call {
@@ -323,7 +324,7 @@ impl Committed {
         self.tell();
     }
 
-    /// Measures how long the call took and returns its room, unless its caller was told.
+    /// Measures how long the call took and returns its permit, unless its caller was told.
     fn count(&mut self, telemetry: &Telemetry, now: Time) -> Option<Taken> {
         let took = match &self.call {
             Owned::Append(_) => &telemetry.appends,

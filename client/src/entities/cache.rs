@@ -1,8 +1,7 @@
-//! The entities in memory, and the decisions that wait for them.
+//! The cache of entity states, and the queues of decisions that wait for them.
 //!
-//! Decisions about the same keys share a queue, which one task works off. That task has its entities to itself
-//! for a round. Over the capacity, entities go in the order in which they came; one that was used again since gets
-//! a second chance.
+//! Decisions on the same keys share a queue, which one task drains. That task has exclusive access to the entities
+//! during a round. Eviction is FIFO with a second chance for entities that were used again.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,7 +18,7 @@ pub(super) type Jobs<E> = VecDeque<Box<dyn Job<E>>>;
 /// The place of an entity; empty until it is read, and after whatever went wrong with it.
 type EntitySlot<E> = Arc<tokio::sync::Mutex<Option<Known<E>>>>;
 
-/// A seat that a task has to itself.
+/// Exclusive access to an entity's slot.
 pub(super) type Taken<E> = OwnedMutexGuard<Option<Known<E>>>;
 
 struct State<E: Entity> {
@@ -44,7 +43,7 @@ impl<E: Entity> Cache<E> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// An entity's seat. A new one takes the place of an old one.
+    /// Returns an entity's slot. Creating a slot in a full cache evicts another.
     fn seat(&self, key: &str) -> EntitySlot<E> {
         let State { seats, order, .. } = &mut *self.state();
         if let Some((seat, is_used)) = seats.get_mut(key) {
@@ -53,7 +52,7 @@ impl<E: Entity> Cache<E> {
         }
         for _ in 0..2 * order.len() {
             let Some(oldest) = order.pop_front_if(|_| seats.len() >= self.capacity) else { break };
-            let (seat, is_used) = seats.get_mut(&oldest).expect("each seat has a turn");
+            let (seat, is_used) = seats.get_mut(&oldest).expect("each queued key has a slot");
             match std::mem::take(is_used) || Arc::strong_count(seat) > 1 {
                 true => order.push_back(oldest),
                 false => drop(seats.remove(&oldest)),
@@ -101,7 +100,7 @@ impl<E: Entity> Queue<E> {
         !self.is_done
     }
 
-    /// Takes the seats of its entities, in the order of its keys.
+    /// Locks the slots of its entities, in the order of its keys.
     pub(super) async fn take_seats(&self) -> Vec<Taken<E>> {
         // All tasks wait in the same order, so none waits for one that waits for it.
         let mut places: Vec<_> = (0..self.keys.len()).collect();

@@ -5,28 +5,28 @@ use waltz_core::id::{PartitionId, TransactionId};
 
 use crate::error::{AppendError, FeedError};
 
-/// Why a decision has no value.
+/// Why a decision on an entity did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DecideError<R> {
-    /// It declined, on the entity's newest state.
+    /// The closure declined, based on the entity's latest state.
     #[error("{0}")]
     Declined(R),
-    /// It could not be made.
+    /// The decision could not be run or committed.
     #[error(transparent)]
     Failed(#[from] EntityError),
 }
 
-/// Why nothing could be decided. Nothing of the decision is in the log, unless [`Self::is_in_doubt`].
+/// Why an operation on an entity failed. Its changes are not in the log, unless [`Self::is_in_doubt`] is true.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum EntityError {
     /// The entity's history can't be read.
     #[error("the history can't be read: {0}")]
     Read(#[from] FeedError),
-    /// The changes can't be appended, or nobody knows whether they are.
+    /// The append of the changes failed or ended in doubt.
     #[error("the changes can't be appended: {0}")]
     Append(#[from] AppendError),
-    /// A transaction changed the entity's lock, and has no changes that this program knows.
+    /// A transaction in the entity's history can't be decoded as changes of this entity type.
     #[error(
         "transaction {id} of partition {partition} has a change that this program can't read: {reason}; \
          if a newer version wrote it, upgrade this one"
@@ -36,26 +36,26 @@ pub enum EntityError {
         partition: PartitionId,
         /// The transaction.
         id: TransactionId,
-        /// What is wrong with it.
+        /// The decoding error.
         reason: String,
     },
-    /// A change has no form as JSON.
+    /// A change can't be serialized as JSON.
     #[error("a change can't be written as JSON: {0}")]
     Unwritable(String),
     /// The decision panicked.
     #[error("the decision panicked: {0}")]
     Panicked(String),
-    /// The client's feed does not come to the entity's last change.
+    /// The client's feed made no progress towards the entity's latest change.
     #[error(
         "this client applies nothing of partition {0}: it does not mount it, can't reach it, or its callbacks fail"
     )]
     NotFed(PartitionId),
     /// Two entities are in different partitions.
     #[error(
-        "{0:?} and {1:?} are in different partitions; give them one home, or decide in two steps"
+        "{0:?} and {1:?} are in different partitions; give them the same home key, or decide in two steps"
     )]
     Apart(String, String),
-    /// A key was named twice.
+    /// The same key was passed twice.
     #[error("{0:?} is named twice in one decision")]
     Twice(String),
     /// The client was closed.
@@ -67,8 +67,8 @@ pub enum EntityError {
 }
 
 impl EntityError {
-    /// Whether the decision's changes may be in the log all the same. A decision that knows its own request by a
-    /// name in the entity's state can simply be made again.
+    /// Returns whether the changes may have been committed despite the error. It is safe to repeat a decision that is
+    /// idempotent, for example one that looks for its request id in the entity's state.
     pub fn is_in_doubt(&self) -> bool {
         use AppendError::{Abandoned, InDoubt};
         matches!(self, Self::Abandoned | Self::Append(InDoubt(_) | Abandoned))

@@ -6,9 +6,9 @@
 //! | claim | `waltz-claim` | appends to the same | an empty batch |
 //! | snapshot | `waltz-snapshot` | appends to `waltz-snapshot=KIND/version/key` | the state as JSON |
 //!
-//! A change's header is its entity's place among the locks, and the labels `key.0`, `key.1` and so on have the
-//! keys. Data that is no batch is one change, so other programs can append one. A snapshot's label `next` is the
-//! first transaction that its state lacks.
+//! A change's header is the index of its entity among the locks, and the labels `key.0`, `key.1` and so on contain the
+//! keys. Data that is not a batch is read as a single change, so other programs can easily append one. A snapshot's
+//! label `next` is the first transaction that its state does not include.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -137,7 +137,7 @@ impl<E: Entity> Snapshots<E> {
     pub(super) fn read(&self, snapshot: &Transaction) -> Option<(E, Mark)> {
         let next = snapshot.label(NEXT)?.parse().ok().filter(|next| *next <= snapshot.id().0)?;
         let state = (self.decode)(&snapshot.data_at_hand()).inspect_err(|error| {
-            tracing::warn!(kind = E::KIND, %error, "a snapshot can't be read; raise their version");
+            tracing::warn!(kind = E::KIND, %error, "a snapshot can't be read; increase the snapshot version");
         });
         Some((state.ok()?, Mark::before(TransactionId(next))))
     }

@@ -1,4 +1,4 @@
-//! One decision, from its call until its caller is told.
+//! `Job`, one queued decision on entities: the type-erased closure, its latest result, and the channel to its caller.
 
 use std::borrow::Cow;
 use std::panic::{AssertUnwindSafe, catch_unwind};

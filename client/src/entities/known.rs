@@ -1,7 +1,7 @@
-//! An entity in memory, and what keeps it current.
+//! The cached state of one entity, which is loaded from its history and then updated from the client's feed.
 //!
-//! An entity watches its lock before it reads its history. From then on the watch has every change, or says that
-//! it missed one, and the history is read again from where it was.
+//! The entity's lock is watched before its history is read, so no change falls in between. If the watch reports a
+//! missed change, the history is read again from the entity's mark.
 
 use waltz_core::id::{CreationId, Mark, PartitionId};
 use waltz_core::locks::LockId;

@@ -1,4 +1,5 @@
-//! Entities: state that is a fold over the changes of one lock, and decisions on it.
+//! Entities (event-sourced aggregates): state that is a fold over the changes under one lock, and decisions that append
+//! further changes.
 //!
 //! ```text
 //!   decide ─▶ queue of its keys ─▶ round ─▶ one transaction for all decisions that waited
@@ -36,28 +37,29 @@ use crate::transaction::Transaction;
 /// How many entities stay in memory, unless that is set.
 const CAPACITY: usize = 100_000;
 
-/// Something whose state follows from its changes alone, such as an account. It begins as its default.
+/// An event-sourced aggregate, such as an account. Its state is the default value with all of its changes applied.
 ///
-/// Decisions work on a clone until their transaction is committed, so a large entity wants collections that are
-/// cheap to clone.
+/// Decisions work on a clone until their transaction commits, so a large entity should use collections that are cheap
+/// to clone.
 pub trait Entity: Default + Clone + Send + Sync + 'static {
-    /// What entities of this type are called in the log. The one with the key `7` has the lock `KIND=7`.
+    /// The name of this entity type in the log. The entity with the key `7` has the lock `KIND=7`.
     const KIND: &'static str;
 
-    /// What can happen to it. The log has changes as JSON, so every later version must read the former ones.
+    /// An event that changes the entity. Changes are stored as JSON, so later versions of the type must be able to
+    /// deserialize all earlier ones.
     type Change: Serialize + DeserializeOwned + Send;
 
-    /// Applies one change. It must come to the same on every instance, and at any time.
+    /// Applies one change. It must be deterministic: the same on every instance and at any time.
     fn apply(&mut self, change: &Self::Change);
 
-    /// The part of a key that chooses the partition; by default all of it. Entities that are
-    /// [decided on together](Entities::decide_together) have it in common.
+    /// Returns the part of a key that selects the partition; by default the whole key. Entities that are [decided on
+    /// together](Entities::decide_together) should have the same home.
     fn home(key: &str) -> &str {
         key
     }
 }
 
-/// All entities of one type. Made by [`Client::entities`]; clones share their memory.
+/// Reads and changes the entities of one type. Created by [`Client::entities`]; clones share the cache.
 ///
 /// ```
 /// use serde::{Deserialize, Serialize};
@@ -98,13 +100,14 @@ pub struct Entities<E: Entity> {
 }
 
 impl Client {
-    /// The entities of one type, spread over the log's first so many partitions, which this client has to mount.
+    /// Returns a handle to the entities of one type. They are spread over the log's first `partitions` partitions,
+    /// which this client must mount.
     ///
-    /// The number must stay the same for ever and on all instances, also when the log gets more partitions: an
-    /// entity's history is where its key once led. The log must not be trimmed: an archive is slow to search.
+    /// The number determines where each entity's history is stored. It must be the same on all instances and never
+    /// change, even if the log gets more partitions. Do not trim the log, because searching an archive is slow.
     ///
     /// # Panics
-    /// If the number is 0.
+    /// If `partitions` is 0.
     pub fn entities<E: Entity>(&self, partitions: u32) -> Entities<E> {
         assert!(partitions > 0, "entities need a partition");
         let cache = Arc::new(Cache::new(CAPACITY));
@@ -113,15 +116,15 @@ impl Client {
 }
 
 impl<E: Entity> Entities<E> {
-    /// Keeps so many entities in memory, beside those that are in use; 100,000 by default.
+    /// Sets how many entities are cached; 100,000 by default. Entities that are in use are never evicted.
     #[must_use]
     pub fn capacity(self, entities: usize) -> Self {
         Self { cache: Arc::new(Cache::new(entities)), ..self }
     }
 
-    /// Appends an entity's state to the log whenever its history has grown long, and begins at the newest such
-    /// snapshot. Raise the version when the state's fields or [`Entity::apply`] change: snapshots of other
-    /// versions are not read.
+    /// Enables snapshots: an entity's state is appended to the log whenever its history has grown long, and loading
+    /// starts from the newest snapshot. Increase `version` when the state's fields or [`Entity::apply`] change;
+    /// snapshots of other versions are ignored.
     #[must_use]
     pub fn snapshots(self, version: u32) -> Self
     where
@@ -130,19 +133,19 @@ impl<E: Entity> Entities<E> {
         Self { snapshots: Some(Snapshots::new(version)), ..self }
     }
 
-    /// The partition that has an entity's history.
+    /// Returns the partition that stores an entity's history.
     pub fn partition(&self, key: &str) -> PartitionId {
         partition_of(E::home(key), self.partitions)
     }
 
-    /// Decides on the entity's newest state, and appends the changes. `decide` returns them with a value, or
-    /// declines. It runs again whenever another instance was first, so it must do nothing else.
+    /// Runs `decide` on the entity's latest state and appends the changes. The closure returns the changes and a value
+    /// for the caller, or an error to decline. It runs again after a conflict, so it must have no side effects.
     ///
-    /// Decisions that wait for the same entity run in the order of the calls, each on what the former ones
-    /// changed, and are appended as one transaction. Dropping the future withdraws a decision that was not sent.
+    /// Decisions that wait for the same entity run in call order, each seeing the changes of the earlier ones, and are
+    /// appended as one transaction. Dropping the future cancels a decision that has not been sent.
     ///
     /// # Errors
-    /// Why `decide` declined, or why nothing could be decided.
+    /// [`DecideError::Declined`] with the closure's error, or [`DecideError::Failed`].
     pub async fn decide<T, R, F>(&self, key: &str, mut decide: F) -> Result<T, DecideError<R>>
     where
         F: FnMut(&E) -> Result<(Vec<E::Change>, T), R> + Send + 'static,
@@ -154,10 +157,10 @@ impl<E: Entity> Entities<E> {
         self.decide_together([key], of_one).await
     }
 
-    /// As [`Self::decide`], on several entities of one partition: all of their changes are appended, or none.
+    /// Like [`Self::decide`], for several entities of one partition. Their changes are appended atomically.
     ///
     /// # Errors
-    /// As there, and when the keys lead to several partitions or name an entity twice.
+    /// As for [`Self::decide`], and when the keys map to different partitions or contain a duplicate.
     pub async fn decide_together<const N: usize, T, R, F>(
         &self,
         keys: [&str; N],
@@ -187,10 +190,10 @@ impl<E: Entity> Entities<E> {
         decided.await.unwrap_or(Err(EntityError::Abandoned.into()))
     }
 
-    /// Looks at the entity's newest state: it has whatever was committed before the call.
+    /// Runs `look` on the entity's latest state, which includes everything committed before the call.
     ///
     /// # Errors
-    /// Why the state can't be had.
+    /// When the state can't be loaded.
     pub async fn read<T, F>(&self, key: &str, mut look: F) -> Result<T, EntityError>
     where
         F: FnMut(&E) -> T + Send + 'static,
@@ -203,10 +206,11 @@ impl<E: Entity> Entities<E> {
         }
     }
 
-    /// The changes in a transaction of a feed, each with its entity's key. A transaction of another kind has none.
+    /// Decodes the changes in a transaction, each with its entity's key. The list is empty if the transaction's event
+    /// is not [`Entity::KIND`].
     ///
     /// # Errors
-    /// When its data can't be loaded, or has changes that this program does not know.
+    /// When the data can't be fetched or decoded.
     pub async fn changes(
         transaction: &Transaction,
     ) -> Result<Vec<(String, E::Change)>, EntityError> {

@@ -1,4 +1,5 @@
-//! Rounds: all decisions that wait for some entities run one after another, and are appended together.
+//! Group commit for entities: a round runs all queued decisions on the same keys in order, and appends their changes as
+//! one transaction.
 //!
 //! ```text
 //!   catch up ─▶ run all ─▶ changes? ── yes ─▶ append ── committed ─▶ tell the callers
@@ -7,12 +8,12 @@
 //!      └── behind the log ── ask for the log's end ── the state is current ┘
 //! ```
 //!
-//! Invariants: decisions see the state at what the client has applied, and their transaction names that mark. So
-//! the client's rules for logs that fork or change hold for entities, too. No caller is told anything before the
+//! Invariants: decisions see the state at the client's high-water mark, and their transaction carries that mark. The
+//! client's handling of forked or replaced logs therefore covers entities too. No caller gets a result before the
 //! changes that its decision has seen are committed.
 //!
-//! An instance that appends without a pause would always be ahead of one that has to catch up. So after a few
-//! conflicts an instance appends a claim, and the others wait a moment for its changes.
+//! An instance that appends continuously would starve one that has to catch up first. After a few conflicts an instance
+//! therefore appends a claim, and other instances wait briefly for its changes.
 
 use std::borrow::Cow;
 use std::future::poll_fn;
@@ -53,7 +54,7 @@ pub(super) async fn work<E: Entity>(
     let source = Source { client: &entities.client, partition, snapshots: entities.snapshots };
     while queue.goes_on() {
         let mut seats = queue.take_seats().await;
-        // Out of their seats, entities that something happens to are forgotten.
+        // The slots stay empty during the round, so a panic or a failed read leaves no partly updated state cached.
         let taken = seats.iter_mut().zip(&*queue.keys);
         let known =
             taken.map(|(seat, key)| seat.take().unwrap_or_else(|| Known::new(&source, key)));

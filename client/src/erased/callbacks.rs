@@ -1,4 +1,4 @@
-//! An application's callbacks behind one type, so that the driver is compiled once and not for each application.
+//! Erases the type of an application's callbacks, so that the driver is compiled once instead of for each application.
 
 use std::any::TypeId;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! Feeds over all partitions of a log.
+//! `FeedAll`, which merges the feeds of all partitions of a log into one stream.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,11 +17,11 @@ use crate::error::FeedError;
 use crate::marks::Marks;
 use crate::transaction::Transaction;
 
-/// The committed transactions of all partitions: those of each in order and without a gap but for
-/// those filtered out. Begun by [`Client::feed_all`](crate::Client::feed_all).
+/// A [`Stream`] of the committed transactions of all partitions. Each partition is in order, with no gaps except for
+/// filtered transactions. Created by [`Client::feed_all`](crate::Client::feed_all).
 ///
-/// It ends with the first [`FeedError`] of any partition, or where [`FeedOptions::until_now`] says. It
-/// goes on when its client is closed, and stops when it is dropped. It is a [`Stream`], too.
+/// The stream ends with the first [`FeedError`] of any partition, or as set by [`FeedOptions::until_now`]. Closing the
+/// client does not stop it; dropping it does.
 pub struct FeedAll {
     feeds: Vec<Feed>,
     /// Whose turn is next.
@@ -55,7 +55,7 @@ impl FeedAll {
         (Self { feeds, turn: 0, joined, failed: false, late: None, _calls: calls }, begun)
     }
 
-    /// Everything up to here was given out or filtered out: another feed may go on after it.
+    /// Returns the marks up to which all transactions were returned or filtered out. A new feed can resume from them.
     pub fn marks(&self) -> Marks {
         let mut marks = Marks::default();
         for feed in &self.feeds {
@@ -64,16 +64,16 @@ impl FeedAll {
         marks
     }
 
-    /// The next transaction of any partition; `None` once it has ended. Nothing is lost when this is
-    /// not awaited to its end.
+    /// Returns the next transaction of any partition, or `None` once the feed has ended. This method is cancel safe.
     pub async fn next(&mut self) -> Option<Result<Transaction, FeedError>> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
 
-    /// The next transaction with those that follow at once; `None` once it has ended.
+    /// Waits for the next transaction and returns it with further ones that are already available. Returns `None` once
+    /// the feed has ended.
     ///
     /// # Errors
-    /// Why it ended, after everything that came before.
+    /// The error that ended the feed, after all earlier transactions were returned.
     pub async fn next_batch(&mut self) -> Option<Result<Vec<Transaction>, FeedError>> {
         let mut batch = match self.next().await? {
             Ok(first) => vec![first],

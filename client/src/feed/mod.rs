@@ -1,14 +1,13 @@
-//! Pulled feeds: a partition's committed transactions as a stream.
+//! `Feed`, a pull-based stream of one partition's committed transactions.
 //!
-//! A feed has a connection and a machine of its own, on its client's runtime. A slow reader holds
-//! nobody back: the server sends what the feed's credit allows, and waits.
+//! Each feed has its own connection and client state machine, on its client's runtime. A slow reader delays no one
+//! else: the server pauses when the feed's flow-control credit is used up.
 //!
 //! ```text
 //!   machine ──▶ source (batches) ──▶ filter ──▶ loading (in order, bounded) ──▶ next
 //! ```
 //!
-//! A feed over all partitions has one connection to each server and one machine. It is made of the
-//! feeds of the single partitions, which take turns.
+//! `FeedAll` polls one `Feed` per partition, round-robin. These share one state machine and one connection per server.
 
 mod all;
 mod options;
@@ -40,11 +39,11 @@ use crate::transaction::Transaction;
 /// Most transactions in one [`Feed::next_batch`] or [`FeedAll::next_batch`].
 const BATCH: usize = 4096;
 
-/// A partition's committed transactions, in order and without a gap but for those filtered out.
-/// Begun by [`Client::feed`](crate::Client::feed).
+/// A [`Stream`] of a partition's committed transactions, in order and with no gaps except for filtered transactions.
+/// Created by [`Client::feed`](crate::Client::feed).
 ///
-/// It ends with a [`FeedError`], or where [`FeedOptions::until_now`] says. It goes on when its
-/// client is closed, and stops when it is dropped. It is a [`Stream`], too.
+/// The stream ends with a [`FeedError`], or as set by [`FeedOptions::until_now`]. Closing the client does not stop it;
+/// dropping it does.
 ///
 /// ```no_run
 /// # use waltz_client::{Client, FeedError, Mark, PartitionId};
@@ -143,13 +142,13 @@ impl Feed {
         (feed, filled)
     }
 
-    /// Its partition.
+    /// Returns the partition that this feed reads.
     pub fn partition(&self) -> PartitionId {
         self.partition
     }
 
-    /// The mark up to which everything was given out or filtered out. Another feed can go on after
-    /// it. `None` while a feed of the newest transactions has given out nothing.
+    /// Returns the mark up to which all transactions were returned or filtered out. A new feed can resume after it. A
+    /// feed from [`Start::Newest`] returns `None` until its first transaction.
     pub fn mark(&self) -> Option<Mark> {
         match self.loading.front() {
             Some(Loading::Here(next) | Loading::Asked(next, _)) => Some(Mark::before(next.id())),
@@ -157,28 +156,28 @@ impl Feed {
         }
     }
 
-    /// The log that it reads, once a server has said so. Whoever stores [`Self::mark`] stores this
-    /// with it, and goes on with [`FeedOptions::log`].
+    /// Returns the id of the log, once a server has reported it. Store it with [`Self::mark`], and pass it to
+    /// [`FeedOptions::log`] when you resume.
     pub fn log(&self) -> Option<CreationId> {
         self.source.log()
     }
 
-    /// After which transaction its log forked, once the feed has ended with [`FeedError::OtherLog`] because the
-    /// log was recovered by force. What it gave out beyond that may be lost.
+    /// Returns where the log forked, if the feed ended with [`FeedError::OtherLog`] because of a recovery by force.
+    /// Transactions that the feed returned beyond the fork may be lost.
     pub fn fork(&self) -> Option<LogFork> {
         self.source.fork()
     }
 
-    /// The next transaction; `None` once it has ended. Nothing is lost when this is not awaited to
-    /// its end.
+    /// Returns the next transaction, or `None` once the feed has ended. This method is cancel safe.
     pub async fn next(&mut self) -> Option<Result<Transaction, FeedError>> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
 
-    /// The next transaction with those that follow at once; `None` once it has ended.
+    /// Waits for the next transaction and returns it with further ones that are already available. Returns `None` once
+    /// the feed has ended.
     ///
     /// # Errors
-    /// Why it ended, after everything that came before.
+    /// The error that ended the feed, after all earlier transactions were returned.
     pub async fn next_batch(&mut self) -> Option<Result<Vec<Transaction>, FeedError>> {
         let mut batch = match self.next().await? {
             Ok(first) => vec![first],
@@ -202,15 +201,15 @@ impl Feed {
         Some(Ok(batch))
     }
 
-    /// The next records as they were sent, for programs that store them so; `None` at the end. It costs nothing for
-    /// each record.
+    /// Returns the next records in their wire encoding, or `None` once the feed has ended. It does no work per record,
+    /// which suits programs that store records unchanged.
     ///
     /// # Panics
-    /// When the feed picks transactions, comes without their data, or was read in another way.
+    /// If the feed has a filter or a query, omits data, or has transactions buffered by another read method.
     pub async fn next_runs(&mut self) -> Option<Result<Vec<Run>, FeedError>> {
         let is_whole = !self.options.carries_headers() && self.options.search().is_none();
         let is_unread = self.batch.len() == 0 && self.loading.is_empty();
-        assert!(is_whole && is_unread, "runs are read from a whole feed, and nothing else is");
+        assert!(is_whole && is_unread, "raw runs need an unfiltered, unread feed with data");
         match self.batches.recv().await {
             Some(Batch::Fed(runs, None)) => {
                 self.seen = runs.last().map(Run::last);
@@ -238,7 +237,7 @@ impl Feed {
         matches!(self.loading.front(), Some(Loading::Here(_)))
     }
 
-    /// Lets transactions in as far as there is room. Ready with `false`: none will come.
+    /// Fills the prefetch queue. Ready with `false` once no more transactions will arrive.
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
         let room = if self.options.loads() { self.options.prefetch } else { 1 };
         while self.loading.len() < room {

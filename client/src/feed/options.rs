@@ -1,4 +1,4 @@
-//! The options of a feed: which transactions it gives out, and how much it loads ahead.
+//! `FeedOptions`: the filters, end condition and prefetching of a feed.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::transaction::Transaction;
 
 type Filter = Arc<dyn Fn(&Transaction) -> bool + Send + Sync>;
 
-/// Options of a [`Feed`](super::Feed). By default it gives out every transaction with its data.
+/// Options of a [`Feed`](super::Feed). By default it returns every transaction with its data.
 ///
 /// ```
 /// use waltz_client::FeedOptions;
@@ -51,42 +51,41 @@ impl FeedOptions {
         }
     }
 
-    /// Gives out only what passes: decided by header, locks, ids and marks, before any data is
-    /// loaded. The data of what passes is loaded ahead.
+    /// Returns only transactions for which `passes` is true. The filter runs before the data is fetched, on the header,
+    /// locks, labels, ids and marks. The data of matching transactions is prefetched.
     #[must_use]
     pub fn filter(self, passes: impl Fn(&Transaction) -> bool + Send + Sync + 'static) -> Self {
         Self { filter: Some(Arc::new(passes)), ..self }
     }
 
-    /// Gives out only what matches a query, and passes the [filter](Self::filter) if there is one. What is
-    /// committed already is found as [`Client::history`](crate::Client::history) finds it, so a feed that starts
-    /// far back pays for its matches alone. Where that fails, as in an archive, the feed looks at every
-    /// transaction.
+    /// Returns only transactions that match a query and pass any [filter](Self::filter). The backlog is searched as by
+    /// [`Client::history`](crate::Client::history), so a feed that starts far back receives only its matches. If the
+    /// search is not possible, as in an archive, the feed scans every transaction.
     #[must_use]
     pub fn query(self, query: Query) -> Self {
         Self { query: Some(query), ..self }
     }
 
-    /// Has the query's locks match where a transaction only read them, too.
+    /// Lets the query's locks also match transactions that only read them.
     #[must_use]
     pub fn with_readers(self) -> Self {
         Self { with_readers: true, ..self }
     }
 
-    /// Loads no data until it is asked for with [`Transaction::bytes`] or [`Transaction::data`],
-    /// which work while the feed lives.
+    /// Omits the data. [`Transaction::bytes`] and [`Transaction::data`] fetch it on demand, for as long as the feed
+    /// exists.
     #[must_use]
     pub fn headers_only(self) -> Self {
         Self { headers_only: true, ..self }
     }
 
-    /// Ends once everything that is committed now was given out.
+    /// Ends the feed once it has returned everything that was committed when it started.
     #[must_use]
     pub fn until_now(self) -> Self {
         Self { until_now: true, ..self }
     }
 
-    /// Reads this log and no other: the one that the feed's mark is of, as [`Feed::log`] told it.
+    /// Requires the log to have this id. Pass the value of [`Feed::log`] that was stored with the starting mark.
     ///
     /// [`Feed::log`]: super::Feed::log
     #[must_use]
@@ -99,20 +98,21 @@ impl FeedOptions {
         Self { of: Some(name), ..self }
     }
 
-    /// Loads the data of up to this many filtered transactions ahead, 64 by default, at least 1.
+    /// Sets for how many filtered transactions the data is prefetched: 64 by default, and at least 1.
     #[must_use]
     pub fn prefetch(self, transactions: usize) -> Self {
         Self { prefetch: transactions.max(1), ..self }
     }
 
-    /// Has the server send about so many bytes ahead, in place of
-    /// [`ClientConfig::credit_bytes`](crate::ClientConfig::credit_bytes). Few suit a feed that is soon dropped.
+    /// Sets roughly how many bytes the server may send ahead of the reader, overriding
+    /// [`ClientConfig::credit_bytes`](crate::ClientConfig::credit_bytes). Use a small value for a short-lived feed.
     #[must_use]
     pub fn credit_bytes(self, bytes: u32) -> Self {
         Self { credit_bytes: Some(bytes.max(1)), ..self }
     }
 
-    /// Waits while the partition's server is of a release that leaves labels, events and times out.
+    /// Makes the feed wait while the partition's server runs an older version that omits labels, event names and commit
+    /// times.
     #[must_use]
     pub fn needs_labels(self) -> Self {
         Self { needs_labels: true, ..self }

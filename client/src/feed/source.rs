@@ -1,5 +1,5 @@
-//! The source of one partition's feed: a channel that takes every transaction, and what the feed's
-//! machine has to know.
+//! `Source`, the bounded channel from a feed's driver to its reader for one partition, with the feed's position, log id
+//! and final error.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -97,7 +97,7 @@ impl Source {
         *lock(&self.fork)
     }
 
-    /// Hands transactions over, once there is room.
+    /// Sends transactions to the reader, waiting while the channel is full.
     pub(super) async fn take(&self, batch: Batch) {
         if let Some(last) = batch.last() {
             *lock(&self.start) = Start::After(last);

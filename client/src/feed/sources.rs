@@ -1,5 +1,5 @@
-//! The sources of all partitions that one feed reads: callbacks that hand every transaction to its
-//! partition's source.
+//! `Sources`, the callbacks of a feed's own driver. They route each transaction to its partition's `Source`, and search
+//! the backlog of a feed that has a query.
 
 use std::collections::BTreeMap;
 use std::future::ready;

@@ -1,4 +1,4 @@
-//! The pages of a history that lie in what was trimmed. A feed reads them from the archive, and the client searches.
+//! Reads the trimmed part of a history: a feed streams it from the archive, and the client evaluates the query itself.
 
 use std::collections::VecDeque;
 

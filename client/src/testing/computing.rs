@@ -6,8 +6,8 @@ use waltz_core::id::Mark;
 use crate::context::{TransactionContext, compute};
 use crate::error::CallbackError;
 
-/// Executes a context once, as a client does that has applied everything up to `mark`: what it would
-/// append, or `None` where it declines. Nothing but [`TransactionContext::execute`] is called.
+/// Executes a context once, with `mark` as the high-water mark. Returns the record that it would append, or `None` if
+/// it declines. Only [`TransactionContext::execute`] is called.
 ///
 /// ```
 /// use waltz_client::testing::execute;
@@ -46,7 +46,7 @@ use crate::error::CallbackError;
 /// ```
 ///
 /// # Errors
-/// What the context fails with.
+/// When the context fails.
 pub async fn execute<C: TransactionContext>(
     context: &mut C,
     mark: Mark,

@@ -1,4 +1,4 @@
-//! A disk in memory for an ordinary journal: after a crash it still has everything that was synced.
+//! An in-memory disk for the real journal of a test node. Synced data survives a simulated crash.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,7 +1,6 @@
-//! Injects faults between clients and nodes: appends get lost or meet a conflict, and feeds stand
-//! still.
+//! Fault injection for `TestCluster`: lost appends, conflicts and suspended feeds.
 //!
-//! A client is told nothing here that a server could not tell it.
+//! Clients only receive replies that a real server could send.
 
 use std::collections::BTreeMap;
 
@@ -132,5 +131,5 @@ impl Faults {
 
 /// The records of a client's frame: the client is the program's own.
 fn records(payload: &Bytes) -> impl Iterator<Item = RecordView<'_>> {
-    parse(payload).map(|record| record.expect("clients send sound records"))
+    parse(payload).map(|record| record.expect("clients send valid records"))
 }

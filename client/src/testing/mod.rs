@@ -1,5 +1,5 @@
-//! `TestCluster`, a whole cluster within a test: the machines that run in production, without
-//! sockets and disks.
+//! `TestCluster`, an in-process cluster for application tests. It runs the production state machines with an in-memory
+//! network and disks.
 //!
 //! ```
 //! use waltz_client::testing::TestCluster;
@@ -24,9 +24,9 @@
 //! # }
 //! ```
 //!
-//! Time is tokio's. In a test with `start_paused = true` it jumps from event to event, so that
-//! waits and deadlines cost nothing. Everything random follows from the [seed](TestCluster::seed):
-//! on a paused runtime of one thread the same seed makes the same run.
+//! The cluster uses tokio's clock. With `start_paused = true`, time jumps from event to event, so timeouts take no real
+//! time. All randomness comes from the [seed](TestCluster::seed): on a paused single-threaded runtime, the same seed
+//! reproduces the same run.
 //!
 //! [`execute`] tests what a single context computes, without a cluster.
 
@@ -71,14 +71,14 @@ const SEED_VARIABLE: &str = "WALTZ_TEST_SEED";
 pub struct TestClusterConfig {
     /// The number of nodes, each with a disk. 1 by default.
     pub nodes: u32,
-    /// The number of nodes that keep each partition. 1 by default.
+    /// The number of replicas of each partition. 1 by default.
     pub replicas: u32,
     /// The number of partitions. 4 by default.
     pub partitions: u32,
-    /// The time that a frame is on its way. None by default.
+    /// The one-way network latency. Zero by default.
     pub latency: Duration,
-    /// The seed of everything random, and of the cluster's name. By default the number in the
-    /// environment variable `WALTZ_TEST_SEED`; without it, another one each time.
+    /// The seed for all randomness and for the cluster's key. The default is the environment variable
+    /// `WALTZ_TEST_SEED`, or a random number if that is not set.
     pub seed: u64,
 }
 
@@ -96,8 +96,8 @@ fn fresh_seed() -> u64 {
     RandomState::new().hash_one(SEED_VARIABLE)
 }
 
-/// A cluster in this process, for tests of applications; see the [module](self). It ends when it is
-/// dropped, and when that happens in a panic, says how to replay the run.
+/// An in-process cluster for application tests; see the [module](self). Dropping it stops the nodes. If it is dropped
+/// during a panic, it prints the seed that replays the run.
 #[derive(Debug)]
 pub struct TestCluster {
     config: TestClusterConfig,
@@ -117,10 +117,10 @@ impl TestCluster {
         Self::start_with(TestClusterConfig::default()).expect("one node can keep four partitions")
     }
 
-    /// Starts a cluster of the caller's choice.
+    /// Starts a cluster with the given configuration.
     ///
     /// # Errors
-    /// When there can be no such cluster.
+    /// When the numbers of nodes, replicas and partitions are not valid together.
     ///
     /// # Panics
     /// Outside of a tokio runtime that has time enabled.
@@ -142,12 +142,12 @@ impl TestCluster {
         Ok(cluster)
     }
 
-    /// The seed of everything random.
+    /// Returns the seed for all randomness.
     pub fn seed(&self) -> u64 {
         self.config.seed
     }
 
-    /// A configuration for clients of this cluster, to be changed as the test needs it.
+    /// Returns a default client configuration with the addresses of this cluster.
     pub fn client_config(&self) -> ClientConfig {
         ClientConfig::new(self.disks.keys().map(|node| address(*node).0))
     }
@@ -179,46 +179,43 @@ impl TestCluster {
         TestRuntime { network, tokio, origin: self.origin }
     }
 
-    /// Loses this many of the next appends of any client on their way: contexts are executed again,
-    /// single tries fail.
+    /// Drops the next `appends` appends of any client. Contexts are executed again, and appends without retries fail.
     pub fn lose_appends(&self, appends: u32) {
         self.network.with_faults(|faults| faults.lost = appends);
     }
 
-    /// Has this many of the next appends of any client meet a conflict. Only those that were
-    /// computed on at least one transaction can.
+    /// Answers the next `appends` appends of any client with a conflict. Appends that were computed at the mark `none`
+    /// are not affected.
     pub fn fail_locks(&self, appends: u32) {
         self.network.with_faults(|faults| faults.conflicts = appends);
     }
 
-    /// Lets this share of all appends, from 0 to 1, get lost or meet a conflict.
+    /// Sets the fraction of appends, from 0 to 1, that are lost or get a conflict.
     pub fn set_failure_rate(&self, share: f64) {
         self.network.with_faults(|faults| faults.rate = share);
     }
 
-    /// Sets how long each frame is on its way from now on. Connections keep their order.
+    /// Sets the one-way network latency. Frames on a connection stay in order.
     pub fn set_latency(&self, latency: Duration) {
         self.network.set_latency(latency);
     }
 
-    /// Feeds clients nothing more until [`Self::resume_feeds`], so that they do not learn what
-    /// becomes of their appends.
+    /// Holds back all feeds until [`Self::resume_feeds`], so that clients do not learn the outcome of their appends.
     pub fn suspend_feeds(&self) {
         self.network.with_faults(|faults| faults.suspended = true);
     }
 
-    /// Gives clients what was held back, and what comes from now on.
+    /// Resumes the feeds, starting with the frames that were held back.
     pub fn resume_feeds(&self) {
         self.network.resume_feeds();
     }
 
-    /// Breaks all connections of clients; what was on its way to a client is lost. Clients connect
-    /// again by themselves.
+    /// Breaks all client connections. Frames in flight to a client are lost, and clients reconnect automatically.
     pub fn drop_connections(&self) {
         self.network.drop_clients();
     }
 
-    /// Stops a node as a crash would. One that does not run stays as it is.
+    /// Crashes a node. Does nothing if the node is already stopped.
     pub async fn stop_node(&self, node: NodeId) {
         let running = self.lock().remove(&node);
         if let Some(running) = running {
@@ -228,7 +225,7 @@ impl TestCluster {
         }
     }
 
-    /// Starts a stopped node with what its disk holds. One that runs stays as it is.
+    /// Restarts a stopped node from its disk. Does nothing if the node is running.
     ///
     /// # Panics
     /// When there is no such node.

@@ -1,5 +1,4 @@
-//! A network within the process. Its frames keep their order and are lost only with their
-//! connection.
+//! The in-memory network of `TestCluster`. Frames stay in order, and are lost only when their connection breaks.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;

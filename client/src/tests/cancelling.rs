@@ -1,5 +1,4 @@
-//! Tests how calls are given up: dropping a handle withdraws its call, detaching lets it run on,
-//! and closing the client ends it.
+//! Tests cancellation: dropping a handle cancels its call, detaching lets it continue, and closing the client ends it.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! A runtime whose network is a tiny server: it answers at once and commits everything, unless a
-//! lock stands against it.
+//! A test runtime whose network is a minimal fake server. It replies immediately and commits every append that has no
+//! lock conflict.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;

@@ -1,5 +1,5 @@
-//! Tests two clients with one id, as a copied process or a broken source of random numbers makes
-//! them: both make progress, and neither takes the other's transactions for its own.
+//! Tests two clients with the same id, as after cloning a process or with a broken random source: both make progress,
+//! and neither mistakes the other's transactions for its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;

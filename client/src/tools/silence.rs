@@ -1,4 +1,4 @@
-//! Partitions that do not answer: notices it, and says why.
+//! Detects that a partition's server is missing or unresponsive, and builds the error message for commands.
 
 use std::time::Duration;
 

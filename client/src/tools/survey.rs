@@ -1,4 +1,4 @@
-//! A survey of a cluster: every node is asked at once what it knows.
+//! Queries all live nodes concurrently for their status, metadata or consumers, on behalf of admin tools.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -24,7 +24,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// How much longer than the first answer the others may take, at least.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// One node's description of the cluster, and how each live node says that it is itself.
+/// One node's view of the cluster, together with each live node's own status.
 #[derive(Debug)]
 pub struct Survey {
     /// The cluster as the node that was reached knows it.
@@ -33,7 +33,7 @@ pub struct Survey {
     pub answers: BTreeMap<NodeId, Result<NodeStatus, ClientError>>,
     /// The protocol that is spoken with those that answered.
     pub versions: BTreeMap<NodeId, Version>,
-    /// Their releases, and where they know the cluster's record to be. Former releases don't tell.
+    /// Each node's software version and view of the metadata quorum. Older versions don't report them.
     pub standings: BTreeMap<NodeId, NodeInfo>,
     /// What its logs are called.
     pub names: LogNames,
@@ -72,7 +72,7 @@ impl Survey {
         is_live && !matches!(self.answers.get(&node), Some(Err(ClientError::TimedOut(_))))
     }
 
-    /// The nodes that the cluster's record moves to, while any node knows it to move.
+    /// Returns the future voters, if any node reports that the metadata quorum is changing.
     pub fn next_keepers(&self) -> Option<&BTreeSet<NodeId>> {
         self.standings.values().find_map(|standing| standing.next_keepers.as_ref())
     }
@@ -101,8 +101,8 @@ impl Survey {
     }
 }
 
-/// The cluster as the node that was reached knows it. One that has just started is given a moment to read
-/// the cluster's record.
+/// The cluster as the node that was reached knows it. One that has just started is given a moment to read the cluster
+/// metadata.
 ///
 /// # Errors
 /// When no node is reached that knows the cluster.
@@ -116,9 +116,8 @@ pub async fn describe(client: &Client) -> anyhow::Result<ClusterView> {
         }
         if clock.now() >= end {
             bail!(
-                "the node that was reached does not know the cluster yet: it finds no node that \
-                 coordinates it. Start the other nodes; a majority of those that keep the cluster's \
-                 record has to be up"
+                "the node that was reached does not know the cluster yet: it can't reach a \
+                 coordinator. Start the other nodes; a majority of the voters has to be up"
             );
         }
         clock.sleep(LOOK_EVERY).await;
@@ -135,10 +134,10 @@ pub async fn names(client: &Client, logs: &[LogId]) -> LogNames {
     known.into_iter().map(|(id, log)| (id, log.name)).collect()
 }
 
-/// The terms on which logs are kept. Clusters of former releases have none.
+/// Returns the retention holds. Clusters of older versions have none.
 ///
 /// # Errors
-/// When no node tells.
+/// When no node answers.
 pub async fn terms(client: &Client) -> Result<RetentionHolds, ClientError> {
     match client.terms().await {
         Err(ClientError::Refused(_)) => Ok(RetentionHolds::default()),
@@ -146,7 +145,7 @@ pub async fn terms(client: &Client) -> Result<RetentionHolds, ClientError> {
     }
 }
 
-/// What each live node knows of the cluster's record and keeps on its disk, or why it did not tell.
+/// Returns each live node's view of the cluster metadata and its replicas, or the error from asking it.
 ///
 /// # Errors
 /// When nobody can be asked.

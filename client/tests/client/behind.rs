@@ -1,4 +1,5 @@
-//! Tests services that are behind: their database went back, or an event is for a newer version of them.
+//! Tests out-of-date services: the database reverted to an older state, or an event needs a newer version of the
+//! service.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

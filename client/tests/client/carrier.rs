@@ -1,5 +1,4 @@
-//! Tests carriers: what is taken in one partition is given in another one, exactly once, whoever carries
-//! it and whatever fails on the way.
+//! Tests that carriers deliver between partitions exactly once, with competing carriers and with failures.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,4 @@
-//! Tests closures as contexts: the value that comes back is that of the execution that counts.
+//! Tests `submit_fn`: the caller gets the value of the closure's last execution.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,5 @@
-//! Tests feeds over all partitions: each transaction comes once, in its partition's order, also after
-//! going on from stored marks, whatever becomes of the partitions.
+//! Tests feeds over all partitions: each transaction arrives once and in partition order, also after resuming from
+//! stored marks or changing the partitions.
 
 use std::collections::BTreeMap;
 use std::pin::pin;

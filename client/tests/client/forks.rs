@@ -1,5 +1,5 @@
-//! Tests what services hear whose log was recovered by force, with whole nodes: who has applied nothing that is
-//! lost goes on, and who has is told where the log forked.
+//! Tests clients after a recovery by force, with real nodes. A client that has applied no lost transaction continues;
+//! any other is told where the log forked.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tests questions about calls that were given up: the answer is certain.
+//! Tests that `outcome_of` gives a definite answer for calls that ended in doubt.
 
 use std::time::Duration;
 

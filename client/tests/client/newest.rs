@@ -1,4 +1,4 @@
-//! Tests what is read from the end of a log, and where feeds can begin.
+//! Tests reading a log backwards, and finding starting marks for feeds.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -39,7 +39,7 @@ async fn the_last_ones_are_found_however_far_back_they_are() {
     fill(&client, P, 2000).await;
     assert_eq!(last(&client, Start::Newest, 3, |_| true).await, [1997, 1998, 1999]);
     assert!(last(&client, Start::Newest, 0, |_| true).await.is_empty());
-    // One in a hundred, over several pieces and their borders.
+    // One in a hundred, over several chunks and their boundaries.
     let sevens = |one: &Transaction| one.header() == 7;
     let expected: Vec<u64> = (3..20).map(|n| n * 100 + 7).collect();
     assert_eq!(last(&client, Start::Newest, 17, sevens).await, expected);

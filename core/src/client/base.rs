@@ -1,4 +1,5 @@
-//! `Base`, the state that every part of the client's machine uses during a step.
+//! `Base`, the state that all parts of the client's state machine share: configuration, identity, time, timer and the
+//! effect buffer.
 
 use std::time::Duration;
 

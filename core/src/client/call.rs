@@ -1,4 +1,4 @@
-//! The calls that an application makes, and how they end.
+//! The arguments, outcomes and errors of calls to the client's state machine.
 
 use std::time::Duration;
 
@@ -21,20 +21,20 @@ use crate::wire::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallId(pub u64);
 
-/// What a record will hold, before it has a ReqId.
+/// The contents of a record before it is sent and gets a ReqId.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Draft {
-    /// The application's 32 bits.
+    /// 32 bits for the application's own use.
     pub header: u32,
-    /// What it depends on, and what it changes.
+    /// The locks that the record checks or changes.
     pub locks: Vec<(LockKind, LockId)>,
-    /// Texts beside the data, and the name of the event.
+    /// The labels and the event name.
     pub labels: Labels,
     /// The application's bytes.
     pub data: Bytes,
 }
 
-/// How long and how often a call may try.
+/// The timeout and retry limit of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct CallLimits {
     /// The application gives up after this long.
@@ -54,7 +54,7 @@ impl CallLimits {
 /// Where a partition's feed starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
-    /// After what the application has applied.
+    /// After this mark, usually the application's high-water mark.
     After(Mark),
     /// After everything that is committed now.
     Newest,
@@ -69,10 +69,9 @@ impl From<Mark> for Start {
 /// Where a partition's feed starts, and in which log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FeedStart {
-    /// Where.
+    /// The starting position.
     pub start: Start,
-    /// The log that an application has stored with its mark; another one is refused. `None`: it has
-    /// stored none, and follows the one that answers.
+    /// The log id that the application stored with its mark; any other log is refused. `None` accepts the server's log.
     pub log: Option<CreationId>,
 }
 
@@ -82,18 +81,18 @@ impl<S: Into<Start>> From<S> for FeedStart {
     }
 }
 
-/// The fork of a log that an application follows: it was recovered by force, and goes on under another name.
+/// A fork (timeline switch): the application's log was recovered by force or restored, and continues under a new id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogFork {
-    /// The log that the application follows.
+    /// The log's id before the fork.
     pub former: CreationId,
-    /// What it goes on as.
+    /// The log's id after the fork.
     pub log: CreationId,
-    /// Up to here both are the same. What the former one had after it is given up.
+    /// Both logs are identical up to this mark. Later transactions of the old log may be lost.
     pub shared: Mark,
 }
 
-/// What running a context came to.
+/// The result of one execution of a context.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Executed {
     /// Append this.
@@ -118,12 +117,12 @@ pub enum Executed {
     if *.exact { "was changed by" } else { "may have been changed up to" }
 )]
 pub struct Conflict {
-    /// Apply this before trying again.
+    /// The transaction that the client must apply before it tries again.
     pub id: TransactionId,
     /// The lock.
     pub lock: LockId,
-    /// Whether `id` changed the lock for certain; when not, the mark was older than what the
-    /// server remembers of locks.
+    /// Whether `id` is known to have changed the lock. If `false`, the mark was older than the server's lock table, and
+    /// the conflict may be a false positive.
     pub exact: bool,
 }
 
@@ -140,44 +139,43 @@ pub enum Ending {
     InDoubt(InDoubt),
 }
 
-/// An attempt that was sent and given up before it was decided: a question that can be answered
-/// later, by any client of the cluster. It may be kept for as long as the log keeps what follows
-/// the mark.
+/// An append attempt that was sent but given up before its outcome was known. Any client of the same log can resolve it
+/// later with `Client::outcome_of`, as long as the log is not trimmed beyond `mark`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, Error)]
 #[error(
     "whether {req_id} is in the log of cluster {cluster} after {mark} was not known when it was given up"
 )]
 pub struct InDoubt {
-    /// Where it was sent: no other cluster can tell.
+    /// The cluster that the attempt was sent to. Only that cluster can resolve it.
     pub cluster: ClusterKey,
-    /// The attempt.
+    /// The identity of the attempt.
     pub req_id: ReqId,
-    /// It is not in the log up to here.
+    /// The attempt is known not to be in the log up to this mark.
     pub mark: Mark,
 }
 
 impl InDoubt {
-    /// The partition it was sent to, as clients of its log number it.
+    /// Returns the partition that the attempt was sent to, numbered within its log.
     pub fn partition(&self) -> PartitionId {
         self.req_id.partition.within_log()
     }
 
-    /// The log it was sent to: clients of others can't tell.
+    /// Returns the log that the attempt was sent to. Only a client of that log can resolve it.
     pub fn log(&self) -> LogId {
         self.req_id.partition.log()
     }
 }
 
-/// What became of an attempt in doubt; for certain.
+/// The final outcome of an attempt that was in doubt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Resolution {
-    /// It is in the log.
+    /// The attempt was committed with this id.
     Committed(TransactionId),
-    /// It is not in the log and never will be.
+    /// The transaction is not in the log and never will be.
     NotCommitted,
 }
 
-/// Why something is not in the log and never will be.
+/// Why an append or a context failed. Its transaction is not in the log and never will be.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Failure {
     /// A lock stood against it.
@@ -202,11 +200,11 @@ pub enum Failure {
     #[error("its deadline passed")]
     Deadline,
     /// The application no longer wants it.
-    #[error("it was withdrawn")]
+    #[error("it was cancelled")]
     Cancelled,
     /// The application's database is from another cluster or another time.
     #[error(
-        "this client has applied up to {client} and the log ends at {log}: its database is from another cluster or another time"
+        "this client has applied up to {client} and the log ends at {log}: its database is from another cluster, or the log was reset to an earlier state"
     )]
     AheadOfLog {
         /// What the client has applied.
@@ -216,7 +214,7 @@ pub enum Failure {
     },
     /// The application's database follows another log.
     #[error(
-        "its database follows log {client}, and log {log} answered: it is another cluster's, or the log was made anew"
+        "its database follows log {client}, but the server has log {log}: it is another cluster's, or the log was recreated"
     )]
     OtherLog {
         /// The log that the database follows.
@@ -226,13 +224,13 @@ pub enum Failure {
     },
     /// The application has applied what its log no longer has.
     #[error(
-        "its database follows log {}, which was recovered by force or restored, and goes on as log {} after {}; it has applied more than that, which may be lost",
+        "its database follows log {}, which was recovered by force or restored, and continues as log {} after {}; the database has applied later transactions, which may be lost",
         .0.former, .0.log, .0.shared
     )]
     Forked(LogFork),
     /// What the application has not applied was trimmed.
     #[error(
-        "this client has applied up to {client} and the log starts after {start}: what is between was trimmed"
+        "this client has applied up to {client} and the log starts after {start}: the transactions in between were trimmed"
     )]
     Trimmed {
         /// What the client has applied.
@@ -241,19 +239,19 @@ pub enum Failure {
         start: Mark,
     },
     /// The client's log was deleted.
-    #[error("log {log} was deleted; what is called so from now on is another one")]
+    #[error("log {log} was deleted; a new log with that name is a different log")]
     LogDeleted {
         /// Its name.
         log: String,
     },
     /// The client's log got another name, and the client wanted it only under the former one.
-    #[error("log {log} has another name by now; what is called so from now on is another one")]
+    #[error("log {log} was renamed; a new log with that name is a different log")]
     LogRenamed {
         /// Its former name.
         log: String,
     },
     /// The partition's server turns this client away.
-    #[error("its server turns this client away: {0}")]
+    #[error("its server denies this client access: {0}")]
     TurnedAway(AccessRefusal),
     /// The context failed to execute.
     #[error("the context failed")]
@@ -263,7 +261,7 @@ pub enum Failure {
     Closed,
 }
 
-/// The answer to a question.
+/// The result of a request other than an append, such as a fetch or a status request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
     /// It is done.
@@ -282,11 +280,11 @@ pub enum Answer {
     Logs(Vec<(LogId, Log)>),
     /// The locks that refused most transactions, in the partitions that one node serves.
     HotLocks(Vec<(PartitionId, HotLock)>),
-    /// On which terms logs are kept.
+    /// The retention holds.
     Terms(RetentionHolds),
-    /// What one node's disk remembers of the record's logs.
+    /// The node's on-disk copy of the metadata about logs.
     Recollection(Box<MetadataCopy>),
-    /// Which release one node runs, and who keeps the cluster's record.
+    /// The node's software version, and the voters of the metadata quorum.
     Standing(Box<NodeInfo>),
     /// What one node's partitions did in the last hour.
     Trend(NodeTrend),
@@ -321,7 +319,7 @@ impl SearchPage {
     }
 }
 
-/// Why a question has no answer.
+/// Why a request other than an append failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Unanswered {
     /// In time, nobody answered.
@@ -350,7 +348,7 @@ pub enum Unanswered {
     UnknownNode(NodeId),
     /// The node that is to answer speaks an older version of the protocol than the question needs.
     #[error(
-        "the node speaks version {spoken} of the protocol and this takes version {needed}: upgrade it first"
+        "the node speaks version {spoken} of the protocol and this request needs version {needed}: upgrade it first"
     )]
     TooOld {
         /// What was agreed on with the node.
@@ -362,7 +360,9 @@ pub enum Unanswered {
     #[error("{0}: upgrade the node if it is older than this client, or ask for less at once")]
     TooLong(TooLong),
     /// An attempt was sent to another cluster than this client's.
-    #[error("the attempt was sent to cluster {attempt}; this client is of cluster {client}")]
+    #[error(
+        "the attempt was sent to cluster {attempt}; this client is connected to cluster {client}"
+    )]
     OtherCluster {
         /// Where it was sent.
         attempt: ClusterKey,
@@ -371,7 +371,7 @@ pub enum Unanswered {
     },
     /// The cluster has no log of the name that this client uses.
     #[error(
-        "the cluster has no log {0}: make it with `waltz admin log create {0}`, or name another one"
+        "the cluster has no log {0}: create it with `waltz admin log create {0}`, or name another one"
     )]
     NoLog(String),
     /// An attempt was sent to another log than this client's.
@@ -383,7 +383,7 @@ pub enum Unanswered {
         client: LogId,
     },
     /// This client does not know what became of an attempt; the log tells.
-    #[error("this client does not know what became of the attempt")]
+    #[error("this client does not know the outcome of the attempt")]
     Forgotten,
     /// The client was closed.
     #[error("the client was closed")]

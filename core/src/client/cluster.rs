@@ -1,5 +1,5 @@
-//! The client's view of the cluster, put together from what nodes say. Of two views of one
-//! partition the newer generation counts, so a node that lags behind takes nothing back.
+//! The client's routing table of nodes and partitions, merged from the views that nodes send. For each partition the
+//! newer generation wins, so a lagging node can't revert an assignment.
 
 use std::collections::BTreeMap;
 
@@ -30,11 +30,9 @@ impl Cluster {
     pub(super) fn emptiness(&self) -> String {
         match self.has_nodes() {
             true => "the cluster has no partitions yet".to_owned(),
-            false => {
-                "the node that was reached does not know the cluster yet: it finds nobody who \
-                      coordinates it; are most of the other nodes up?"
-                    .to_owned()
-            }
+            false => "the node that was reached does not know the cluster yet: it can't reach a \
+                 coordinator; are most of the other nodes up?"
+                .to_owned(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The client's configuration: whom to ask, what to mount, and every bound.
+//! `ClientConfig`: bootstrap addresses, credentials, the partitions to mount, limits and timeouts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,20 +14,20 @@ use crate::wire::FeedMode;
 /// Which partitions a client mounts.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Partitions {
-    /// All of them, new ones included.
+    /// All partitions, including those that are added later.
     #[default]
     All,
-    /// These only.
+    /// Only the listed partitions.
     Only(BTreeSet<PartitionId>),
 }
 
 impl Partitions {
-    /// No partition: for tools that only ask.
+    /// Mounts no partition, for tools that only read or send admin requests.
     pub fn none() -> Self {
         Self::Only(BTreeSet::new())
     }
 
-    /// Whether this one is chosen.
+    /// Returns whether a partition is selected.
     pub fn contains(&self, partition: PartitionId) -> bool {
         match self {
             Self::All => true,
@@ -42,58 +42,57 @@ impl FromIterator<PartitionId> for Partitions {
     }
 }
 
-/// What a client is known by. It is not shown when the configuration is.
+/// A secret token that authenticates a client. Debug output hides it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Token(pub(super) Secret);
 
-/// How a client behaves. Every field has a default that suits most services.
+/// The configuration of a client. Every field has a default that suits most services.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientConfig {
-    /// Addresses of nodes to begin with; one that answers is enough.
+    /// The addresses of the nodes to contact first. One reachable node is enough.
     pub bootstrap: Vec<Address>,
-    /// The cluster to insist on; without it, the one found first.
+    /// The only cluster that the client may connect to. `None` accepts the first cluster that answers.
     pub cluster: Option<ClusterKey>,
-    /// What secures connections; without it, they are plain.
+    /// The TLS files. With `None`, connections are not encrypted.
     pub tls: Option<TlsFiles>,
-    /// What the client is known by, where that is not its certificate.
+    /// The token that authenticates the client, as an alternative to a certificate.
     pub token: Option<Token>,
-    /// The log to use; without a name, the log `default`.
+    /// The name of the log to use. `None` means the log `default`.
     pub log: Option<String>,
-    /// Whether the log is used only while it has this name. Otherwise the client goes on with it when it
-    /// gets another one.
+    /// Whether the client stops using the log when it is renamed. By default the client continues.
     pub log_while_named: bool,
-    /// Whether the client gives a partition up whose server turns it away for some seconds, as one whose
-    /// token was taken back. Otherwise it waits until the server gives it a role again.
+    /// Whether the client gives up a partition whose server has denied it access for a few seconds, as after its token
+    /// was revoked. By default it waits until access is restored.
     pub ends_when_turned_away: bool,
-    /// Whether the client waits while a partition's server is of a release that leaves labels and times out.
+    /// Whether the client waits while a partition's server runs an older version that omits labels and commit times.
     pub needs_labels: bool,
-    /// What to mount.
+    /// The partitions to mount.
     pub partitions: Partitions,
-    /// Whether data rides along with the feed or is loaded when asked for.
+    /// Whether the feed includes each transaction's data, or the data is fetched on demand.
     pub feed: FeedMode,
-    /// Bytes of feed held in memory for each partition.
+    /// The flow-control window: how many bytes of each partition's feed are buffered in memory.
     pub credit_bytes: u32,
-    /// Bytes of feed given to the application at once, more or less.
+    /// The approximate maximum size in bytes of a batch that is passed to the application.
     pub batch_bytes: u32,
-    /// Appends under way in each partition; more of them wait.
+    /// The maximum number of appends in flight per partition. Further appends wait.
     pub max_outstanding: usize,
-    /// Contexts of one partition executing at the same time.
+    /// The maximum number of contexts that execute concurrently per partition.
     pub max_executing: usize,
-    /// Calls that have not ended, in all; more of them are refused.
+    /// The maximum number of pending calls across all partitions. Further calls are refused.
     pub max_pending: usize,
-    /// Bytes of record data in calls that have not ended, in all; more of them are refused.
+    /// The maximum bytes of record data in pending appends across all partitions. Further appends are refused.
     pub max_pending_bytes: usize,
     /// How long to look for a cluster before connecting fails.
     pub connect_timeout: Duration,
-    /// How long a call waits while its partition is not mounted; one that was sent ends in doubt then.
+    /// How long a call waits for its partition to be mounted. It then fails, or ends in doubt if it was already sent.
     pub mount_timeout: Duration,
-    /// How long a question (fetch, status and so on) waits for its answer.
+    /// How long a request, such as a fetch or a status request, waits for its reply.
     pub request_timeout: Duration,
-    /// How long undecided appends may see no progress before the mount is renewed.
+    /// How long appends in flight may make no progress before the client mounts again to learn their outcome.
     pub nudge_interval: Duration,
-    /// Limits of frames, and of the records that are sent; what comes is taken whatever its size.
+    /// Size limits for frames and outgoing records. Incoming records are accepted at any size.
     pub limits: Limits,
-    /// The rule broken on purpose, in simulations.
+    /// A deliberately injected bug, for simulations only.
     pub planted: Planted,
 }
 
@@ -127,7 +126,7 @@ impl Default for ClientConfig {
 }
 
 impl ClientConfig {
-    /// Begins with these addresses, everything else as by default.
+    /// Creates a default configuration with these bootstrap addresses.
     ///
     /// ```
     /// use waltz_core::client::ClientConfig;
@@ -139,13 +138,13 @@ impl ClientConfig {
         Self { bootstrap, ..Self::default() }
     }
 
-    /// Insists on a cluster.
+    /// Restricts the client to this cluster.
     #[must_use]
     pub fn cluster(self, cluster: ClusterKey) -> Self {
         Self { cluster: Some(cluster), ..self }
     }
 
-    /// Secures connections: nodes have to prove who they are.
+    /// Enables TLS, which encrypts connections and authenticates the nodes.
     ///
     /// ```
     /// use waltz_core::client::ClientConfig;
@@ -160,13 +159,13 @@ impl ClientConfig {
         Self { tls: Some(files), ..self }
     }
 
-    /// Presents a token to every node. Without TLS whoever is on the way can read it.
+    /// Authenticates with a token. Without TLS, the token is sent in clear text.
     #[must_use]
     pub fn token(self, token: impl Into<String>) -> Self {
         Self { token: Some(Token(Secret::new(token.into()))), ..self }
     }
 
-    /// Uses this log of the cluster, whose partitions are numbered from 0 on as those of every other one.
+    /// Selects a named log. Each log numbers its partitions from 0.
     ///
     /// ```
     /// use waltz_core::client::ClientConfig;
@@ -178,44 +177,43 @@ impl ClientConfig {
         Self { log: Some(name.into()), ..self }
     }
 
-    /// Uses the log that is called so, as [`Self::log`] does, and ends with the name: once the log has
-    /// another one, this client uses none.
+    /// Like [`Self::log`], but the client stops using the log when it is renamed.
     #[must_use]
     pub fn log_while_named(self, name: impl Into<String>) -> Self {
         Self { log_while_named: true, ..self.log(name) }
     }
 
-    /// Chooses what to mount.
+    /// Sets the partitions to mount.
     #[must_use]
     pub fn partitions(self, partitions: Partitions) -> Self {
         Self { partitions, ..self }
     }
 
-    /// Chooses what the feed carries.
+    /// Sets whether the feed includes each transaction's data.
     #[must_use]
     pub fn feed(self, feed: FeedMode) -> Self {
         Self { feed, ..self }
     }
 
-    /// Bounds the appends under way in each partition.
+    /// Sets the maximum number of appends in flight per partition.
     #[must_use]
     pub fn max_outstanding(self, max_outstanding: usize) -> Self {
         Self { max_outstanding, ..self }
     }
 
-    /// Bounds the search for a cluster.
+    /// Sets how long to look for a cluster before connecting fails.
     #[must_use]
     pub fn connect_timeout(self, connect_timeout: Duration) -> Self {
         Self { connect_timeout, ..self }
     }
 
-    /// Bounds the wait of a call for its partition.
+    /// Sets how long a call waits for its partition to be mounted.
     #[must_use]
     pub fn mount_timeout(self, mount_timeout: Duration) -> Self {
         Self { mount_timeout, ..self }
     }
 
-    /// Bounds the wait of a question for its answer.
+    /// Sets how long a request, such as a fetch, waits for its reply.
     #[must_use]
     pub fn request_timeout(self, request_timeout: Duration) -> Self {
         Self { request_timeout, ..self }

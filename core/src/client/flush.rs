@@ -1,8 +1,8 @@
-//! Flushes. A flush ends when every earlier call is decided, and the application has applied
-//! everything that a quorum confirms after that.
+//! Implements `flush`, a read barrier. It waits until every earlier call is decided, then requests a quorum-confirmed
+//! commit mark (like Raft's ReadIndex), and waits until the application has applied up to that mark.
 //!
-//! A partition is done only while its mount is ready: before that nobody knows whether the
-//! application's database fits the log. A partition that gets nowhere for too long ends the flush.
+//! A partition only counts as flushed while its mount is ready, because until then it is unknown whether the
+//! application's database matches the log. The flush fails if a partition makes no progress for too long.
 
 use std::collections::BTreeMap;
 

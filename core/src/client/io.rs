@@ -1,4 +1,4 @@
-//! The inputs and effects that pass between the client's machine and its driver.
+//! The inputs and effects that pass between the client's state machine and its driver.
 
 use super::call::{
     Answer, CallId, CallLimits, Conflict, Draft, Ending, Executed, Failure, FeedStart, InDoubt,
@@ -12,8 +12,8 @@ use crate::record::Run;
 use crate::time::Time;
 use crate::wire::{Frame, OperatorRequest};
 
-/// One attachment to a partition, from when it was chosen until it no longer is. What comes back
-/// for an earlier one is ignored.
+/// Identifies one period in which the client has selected a partition; it can span many mounts. Inputs for an earlier
+/// attachment are ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Attachment {
     /// The partition.
@@ -22,7 +22,7 @@ pub struct Attachment {
     pub number: u64,
 }
 
-/// Something that happened to a client.
+/// An input to the client's state machine: a network event, a timer, a call, or a result of application code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClientInput {
     /// A dialled connection was made.
@@ -214,11 +214,11 @@ pub enum NodeQuestion {
     Logs,
     /// Which locks refused most transactions, in the partitions that it serves.
     HotLocks,
-    /// On which terms logs are kept.
+    /// The retention holds.
     Terms,
-    /// What its disk remembers of the record's logs.
+    /// The node's on-disk copy of the metadata about logs.
     Recollection,
-    /// Which release it runs, and who keeps the cluster's record.
+    /// The node's software version, and the voters of the metadata quorum.
     Standing,
     /// What its partitions did in the last hour.
     Trend,
@@ -226,7 +226,7 @@ pub enum NodeQuestion {
     Lineages(Option<PartitionId>),
 }
 
-/// Something a client wants done.
+/// An action that the client's state machine asks its driver to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClientEffect {
     /// Dial; answered by `Opened` or `Closed`.

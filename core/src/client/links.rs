@@ -1,9 +1,7 @@
-//! The client's connections: whom to dial and when, the hello, and whether the other side is still
-//! there.
+//! The client's connections: dialing with backoff, the handshake, and failure detection by pings.
 //!
-//! One connection is *home*: it is kept open whatever happens, so that some node always tells the
-//! client about the cluster. The others lead to the owners of partitions, and to nodes that are
-//! asked something. There is one connection to a node.
+//! The client always maintains one *home* connection, on which it receives updates about the cluster. Other connections
+//! lead to the servers of partitions and to nodes with pending requests. There is at most one connection per node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -167,7 +165,7 @@ impl Links {
         let is_open = |link: &Link| matches!(link.state, LinkState::Open(_));
         if self.links.values().any(is_open) {
             if let Some((_, true)) = self.alone.take() {
-                base.report(Level::Info, None, "a node is reached again".to_owned());
+                base.report(Level::Info, None, "a node is reachable again".to_owned());
             }
             return;
         }
@@ -179,7 +177,7 @@ impl Links {
             return base.wake_by(since + ALONE);
         }
         self.alone = Some((since, true));
-        let text = format!("no node is reached, and calls wait: {}", self.problem());
+        let text = format!("no node is reachable, so calls wait: {}", self.problem());
         base.report(Level::Warning, None, text);
     }
 
@@ -314,7 +312,7 @@ impl Links {
                 self.fail(base, conn, refusal.to_string());
                 Incoming::Lost(Some(refusal))
             }
-            _ => self.fail(base, conn, "a message that has no place here".to_owned()),
+            _ => self.fail(base, conn, "received an unexpected message".to_owned()),
         }
     }
 
@@ -377,12 +375,12 @@ impl Links {
                 ALL_LOGS.clone_into(&mut name);
             }
             if welcome.version >= Version::LOGS {
-                // Servers of former releases go on with the log, whatever it is called.
+                // Servers of older versions continue to serve a log after it is renamed.
                 let insists = base.config.log_while_named && welcome.version >= Version::IDENTITIES;
                 let name = if insists { format!("{WHILE_NAMED}{name}") } else { name };
                 base.ask(conn, ClientRequest::UseLog { name, id: base.log });
             } else if name != ALL_LOGS && name != DEFAULT_LOG {
-                let text = format!("{} is of a release without named logs", welcome.node);
+                let text = format!("{} runs a version without named logs", welcome.node);
                 return self.fail(base, conn, text);
             }
         }

@@ -1,8 +1,8 @@
-//! The client: it finds the cluster, mounts partitions, appends for the application, and feeds it
-//! the committed transactions.
+//! The client's protocol: it discovers the cluster, mounts partitions, sends appends, and delivers committed
+//! transactions to the application.
 //!
-//! A pure machine: connections, time and the application's code are on the other side of
-//! [`ClientInput`] and [`ClientEffect`]. It keeps these promises:
+//! It is a state machine without I/O. The network, the clock and the application's code interact with it only through
+//! [`ClientInput`] and [`ClientEffect`]. It guarantees that:
 //!
 //! - every append and every submitted context ends exactly once, by one [`ClientEffect::End`] or
 //!   as one of the `owned` of a [`ClientEffect::Apply`];

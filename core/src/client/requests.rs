@@ -1,5 +1,5 @@
-//! Questions to servers: each is numbered, sent again when its connection is lost, and given up
-//! when its time is over. Concurrent fetches of one record are one question.
+//! Tracks request-reply calls such as fetches, searches, status and admin requests. Each request is numbered, resent if
+//! its connection is lost, and failed at its timeout. Concurrent fetches of one record share a request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

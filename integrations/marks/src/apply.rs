@@ -178,7 +178,7 @@ impl<E> Session<E> {
         batch: &Batch,
     ) -> Result<Attempt<E>, Setback<E>> {
         match self.applied_elsewhere(layout, batch).await? {
-            Some(0) => Err(Setback::transient("the high-water mark was elsewhere for a moment")),
+            Some(0) => Err(Setback::transient("the high-water mark changed concurrently")),
             Some(count) => Ok(Attempt::AppliedElsewhere(count)),
             None => {
                 self.release().await;

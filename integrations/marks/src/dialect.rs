@@ -1,4 +1,4 @@
-//! The kinds of database.
+//! `Dialect`, the kinds of SQL database that the marks table supports.
 
 use std::str::FromStr;
 

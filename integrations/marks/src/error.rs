@@ -1,4 +1,4 @@
-//! The errors with which an operation ends.
+//! The errors of operations on the marks table.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ pub enum Error<E> {
     },
     /// The database lacks transactions that the client has applied.
     #[error(
-        "partition {partition}: the database has applied up to {mark}, and this client everything before {id}: it was set back, by a failover or a restore"
+        "partition {partition}: the database has applied up to {mark}, but this client has applied everything before {id}: the database was set back by a failover or a restore"
     )]
     Gap {
         /// The partition.
@@ -66,7 +66,9 @@ pub enum Error<E> {
         id: TransactionId,
     },
     /// The row names another log than the one that the client follows.
-    #[error("partition {partition}: the database follows log {stored}, and log {log} answered")]
+    #[error(
+        "partition {partition}: the database follows log {stored}, but the server has log {log}"
+    )]
     OtherLog {
         /// The partition.
         partition: PartitionId,
@@ -92,9 +94,7 @@ pub enum Error<E> {
         stored: i64,
     },
     /// The row's `log_id` is not a hexadecimal number.
-    #[error(
-        "partition {partition}: {stored:?} is stored as the log that it follows, which names none"
-    )]
+    #[error("partition {partition}: {stored:?} in the marks table is not a valid log id")]
     InvalidLog {
         /// The partition.
         partition: PartitionId,
@@ -102,7 +102,7 @@ pub enum Error<E> {
         stored: String,
     },
     /// An id does not fit a `BIGINT`.
-    #[error("partition {partition}: transaction {id} is beyond what the database can count")]
+    #[error("partition {partition}: transaction {id} is too large for the marks table")]
     TooLarge {
         /// The partition.
         partition: PartitionId,
@@ -133,7 +133,7 @@ pub fn describe_invalid_mark(partition: PartitionId, stored: i64) -> String {
         ),
         None => {
             format!(
-                "partition {partition}: {stored} is stored as its next transaction, which is no id"
+                "partition {partition}: {stored} in the marks table is not a valid transaction id"
             )
         }
     }

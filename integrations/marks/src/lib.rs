@@ -16,7 +16,7 @@
 //! | `next_id` | the id of the first transaction that is not applied |
 //! | `log_id` | the log that this id belongs to, in hexadecimal; `NULL` until a log has answered |
 //!
-//! Tables of the first release have no `log_id`. Tables of WePay's Waltz have `HIGH_WATER_MARK`,
+//! Tables created by 0.1.0 (01b2313) have no `log_id`. Tables of WePay's Waltz have `HIGH_WATER_MARK`,
 //! the last applied id, in the place of both. Either is used as it is, without the check of the log.
 //!
 //! # Applying a batch

@@ -7,8 +7,8 @@ use crate::operation::Mode;
 use crate::session::{Session, Setback, retry};
 use crate::statement::{self, Layout, Purpose};
 
-const CREATE: &str = "make the table of high-water marks";
-const DETECT: &str = "read the high-water mark; is its table made (see migrate)";
+const CREATE: &str = "create the table of high-water marks";
+const DETECT: &str = "read the high-water mark (has the migration created the marks table?)";
 
 impl<E> Session<E> {
     pub(crate) async fn migrate(&mut self, definitions: &[String]) -> Result<(), Error<E>> {

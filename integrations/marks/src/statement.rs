@@ -28,7 +28,7 @@ pub struct Statement {
 pub enum Layout {
     /// `next_id` and `log_id`.
     Current,
-    /// `next_id` only, as the first release created it.
+    /// `next_id` only, as 0.1.0 (01b2313) created it.
     WithoutLog,
     /// `HIGH_WATER_MARK`, as WePay's Waltz created it.
     WePay,

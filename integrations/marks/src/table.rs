@@ -1,4 +1,4 @@
-//! The name of the table of marks.
+//! `TableName`, the validated name of the marks table.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,10 +8,9 @@ use thiserror::Error;
 /// The longest identifier that all three databases take.
 const MAX_IDENTIFIER_BYTES: usize = 63;
 
-/// The name of the table that keeps the high-water marks, perhaps with its schema.
+/// The name of the table that stores the high-water marks, optionally qualified by a schema.
 ///
-/// A table belongs to one cluster and one application: two applications in one database, or one
-/// application of two clusters, take a table each.
+/// Each combination of application and cluster needs its own table, even within one database.
 ///
 /// ```
 /// use waltz_marks::TableName;
@@ -23,10 +22,10 @@ const MAX_IDENTIFIER_BYTES: usize = 63;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableName(String);
 
-/// Why a text is not the name of a table.
+/// A string is not a valid [`TableName`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error(
-    "{0:?} can't be the name of a table: one or two identifiers of ASCII letters, digits and underscores are, separated by a dot, each of at most 63 characters and not starting with a digit"
+    "{0:?} can't be the name of a table: use one or two identifiers of ASCII letters, digits and underscores, separated by a dot, each of at most 63 characters and not starting with a digit"
 )]
 pub struct TableNameError(String);
 

@@ -1,5 +1,5 @@
-//! Measures how many transactions a second are applied to each database, beside the number that the
-//! database does by itself with the same statements.
+//! Measures how many transactions per second are applied to each database, compared with running the same statements
+//! directly.
 //!
 //! ```text
 //! cargo run --release -p waltz-sql --example apply_rate

@@ -1,4 +1,4 @@
-//! `SqlCallbacks`, the client's callbacks on a database.
+//! `SqlCallbacks`, which implements the client's callbacks on a SQL database, and the application's trait `SqlApply`.
 
 use std::fmt;
 use std::future::Future;
@@ -18,32 +18,30 @@ use crate::driver::Driver;
 use crate::error::{Cause, SqlError, callback_error, sql_error};
 use crate::options::SqlOptions;
 
-/// What an application does with its database for each committed transaction.
+/// Applies committed transactions to the application's SQL database.
 ///
-/// Applying has to be a function of the transaction and the database alone: what it changes is
-/// rolled back when the database transaction can't be committed, and it is called again.
+/// An implementation must depend only on the transaction and the database, and have no other side effects. If the
+/// database transaction can't commit, the changes are rolled back and the method is called again.
 pub trait SqlApply<DB: SqlDatabase>: Send + Sync + 'static {
     /// Applies one committed transaction.
     ///
     /// # Errors
-    /// What the application fails with: nothing of the transaction is kept, the error is given to
-    /// [`Self::uncaught_exception`], and the transaction comes again. Errors of the database that
-    /// pass by themselves, such as lost connections and deadlocks, are not reported: the
-    /// transaction is applied again at once. Nor is [`NotYetKnown`](waltz_client::NotYetKnown), which leaves
-    /// the transaction to a newer version of the application.
+    /// An error rolls back the changes and is passed to [`Self::uncaught_exception`], and the transaction is retried.
+    /// Transient database errors, such as lost connections and deadlocks, are retried without being reported.
+    /// [`NotYetKnown`](waltz_client::NotYetKnown) is not reported either; it leaves the transaction to a newer version
+    /// of the application.
     fn apply(
         &self,
         transaction: &Transaction,
         connection: &mut Connection<'_, DB>,
     ) -> impl Future<Output = Result<(), CallbackError>> + Send;
 
-    /// Applies several consecutive transactions at once, with the same effect as [`Self::apply`] for each. One
-    /// statement for all of them saves the round trips. `false`, the default, has them applied one by one, after
-    /// whatever it has changed is rolled back.
+    /// Applies several consecutive transactions at once, for example with one statement to save round trips. The effect
+    /// must equal that of [`Self::apply`] for each. Returning `false`, as the default does, rolls back any changes and
+    /// applies the transactions one by one.
     ///
     /// # Errors
-    /// Whatever it has changed is rolled back then. The transactions are applied one by one, which finds the one
-    /// that fails.
+    /// An error also rolls back the changes. The transactions are then applied one by one to find the one that fails.
     fn apply_together(
         &self,
         transactions: &[Transaction],
@@ -53,15 +51,15 @@ pub trait SqlApply<DB: SqlDatabase>: Send + Sync + 'static {
         async { Ok(false) }
     }
 
-    /// Whether [`Self::apply`] reads the transaction's data. It is loaded before the database
-    /// transaction begins, so that no lock is held while the log is asked; to load it in
-    /// [`Self::apply`] all the same would hold locks for as long as that takes.
+    /// Returns whether [`Self::apply`] reads the transaction's data; `true` by default. If so, the data is fetched
+    /// before the database transaction begins. Fetching it inside [`Self::apply`] would hold database locks during the
+    /// fetch.
     fn needs_data(&self, transaction: &Transaction) -> bool {
         let _ = transaction;
         true
     }
 
-    /// A transaction failed to apply; it will come again. Logged by default.
+    /// Called when a transaction has failed to apply. The transaction will be retried. The default logs the error.
     fn uncaught_exception(&self, transaction: &Transaction, error: &CallbackError) {
         tracing::error!(
             partition = %transaction.partition(),
@@ -90,13 +88,13 @@ pub(crate) struct Shared<DB: SqlDatabase, A> {
 }
 
 impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
-    /// Callbacks on a pool of connections. Each mounted partition uses one while it applies, and
-    /// none between; what contexts read with takes more.
+    /// Creates callbacks on a connection pool. Each mounted partition uses one connection while it applies, and none
+    /// while idle. Contexts need additional connections for their reads.
     pub fn new(pool: Pool<DB>, application: A) -> Self {
         Self::with_options(pool, application, SqlOptions::default())
     }
 
-    /// As [`Self::new`], with options.
+    /// Like [`Self::new`], with options.
     pub fn with_options(pool: Pool<DB>, application: A, options: SqlOptions) -> Self {
         let marks = Marks::new(Options {
             table: options.table.clone(),
@@ -114,12 +112,11 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
         Self { shared: Arc::new(Shared { pool, application, options, marks, writer }) }
     }
 
-    /// Makes the table of high-water marks, unless it is there; one that a former release has made gets
-    /// what is new, while instances of that release go on. All instances may do so at once, before each
-    /// connects its client.
+    /// Creates the marks table if it is missing, or upgrades a table from an older version without disturbing running
+    /// instances of that version. Call it before connecting the client. Several instances may call it concurrently.
     ///
     /// # Errors
-    /// When the database fails for longer than it is given, or may not make tables.
+    /// When the database is unavailable for longer than [`SqlOptions::patience`], or the user may not create tables.
     pub async fn migrate(&self) -> Result<(), SqlError> {
         self.run(self.shared.marks.migrate(Vec::new())).await.map_err(sql_error)
     }
@@ -128,9 +125,9 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
         Driver::new(&self.shared, operation, &[]).run().await
     }
 
-    /// The connections that these callbacks use. Contexts read with [`Self::snapshot`]: what they read
-    /// with the pool alone may be older than their client's high-water mark, from a replica that lags behind
-    /// or after a failover, and no lock would notice.
+    /// Returns the connection pool. Contexts should read through [`Self::snapshot`] instead: on a lagging replica or
+    /// after a failover, a direct read may be older than the client's high-water mark, and the lock check would not
+    /// detect that.
     pub fn pool(&self) -> &Pool<DB> {
         &self.shared.pool
     }
@@ -139,7 +136,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
         &self.shared
     }
 
-    /// The application.
+    /// Returns the application's [`SqlApply`] implementation.
     pub fn application(&self) -> &A {
         &self.shared.application
     }

@@ -1,5 +1,5 @@
-//! The connection that the application gets while it applies: it takes statements, and none that
-//! could end the database transaction.
+//! `Connection`, the guarded connection on which the application applies transactions. It refuses statements that could
+//! end the database transaction.
 
 use std::fmt;
 
@@ -13,15 +13,14 @@ use crate::statement::Statement;
 
 /// The connection on which an application applies transactions.
 ///
-/// It takes whatever `sqlx` can execute ([`sqlx::query`](fn@sqlx::query) with its arguments, or a text), one
-/// statement at a time, inside the database transaction that also moves the high-water mark. It
-/// can't commit, roll back or change the isolation: statements that could are
-/// [refused](StatementError::Refused). Session settings belong into the pool's options.
+/// It accepts anything that `sqlx` can execute ([`sqlx::query`](fn@sqlx::query) with its arguments, or a string), one
+/// statement at a time, inside the database transaction that also advances the high-water mark. Statements that could
+/// commit, roll back or change the isolation level are [refused](StatementError::Refused). Put session settings in the
+/// pool's options.
 ///
-/// After a statement has failed, the only statement that is taken is `ROLLBACK TO SAVEPOINT`.
-/// Without it the transaction is not applied, whatever the application does: databases differ in
-/// what is left after an error. A savepoint lasts until [`SqlApply::apply`](crate::SqlApply::apply)
-/// returns.
+/// After a statement fails, only `ROLLBACK TO SAVEPOINT` is accepted. Without that rollback the transaction is not
+/// applied even if the application ignores the error, because databases differ in what an error undoes. A savepoint
+/// lasts until [`SqlApply::apply`](crate::SqlApply::apply) returns.
 pub struct Connection<'t, DB: SqlDatabase> {
     inner: &'t mut DB::Connection,
     guard: &'t Guard,
@@ -32,21 +31,21 @@ pub struct Connection<'t, DB: SqlDatabase> {
 /// Why a statement was not executed, or failed.
 #[derive(Debug, Error)]
 pub enum StatementError {
-    /// It could end or change the database transaction.
+    /// The statement could end or change the database transaction.
     #[error(
         "this {word:?} statement is not allowed while applying a transaction, because it could end or change the database transaction; allowed are savepoints that the same call has set, and {}",
         allowed.join(", ")
     )]
     Refused {
-        /// The word that it begins with.
+        /// The statement's first keyword.
         word: String,
-        /// The words that it may begin with.
+        /// The keywords that a statement may start with.
         allowed: &'static [&'static str],
     },
-    /// There is more than one.
+    /// The SQL text contains more than one statement.
     #[error("several statements at once are not allowed while applying a transaction")]
     Several,
-    /// The database transaction will be rolled back already.
+    /// An earlier statement failed with this error, so the database transaction will be rolled back.
     #[error("an earlier statement failed, so this one was not executed: {0}")]
     Ended(String),
     /// The database failed.
@@ -62,7 +61,7 @@ impl<'t, DB: SqlDatabase> Connection<'t, DB> {
     /// Executes a statement.
     ///
     /// # Errors
-    /// When it is refused, or the database fails.
+    /// When the statement is refused or the database fails.
     pub async fn execute<'q>(
         &mut self,
         query: impl Execute<'q, DB>,
@@ -71,11 +70,11 @@ impl<'t, DB: SqlDatabase> Connection<'t, DB> {
         Ok(self.run(statement, 0).await?.0)
     }
 
-    /// Executes a query that finds exactly one row, or takes the first.
+    /// Executes a query and returns its first row.
     ///
     /// # Errors
-    /// When it finds none ([`sqlx::Error::RowNotFound`], after which the connection is still
-    /// usable), is refused, or the database fails.
+    /// When the statement is refused, the database fails, or there is no row. After [`sqlx::Error::RowNotFound`] the
+    /// connection is still usable.
     pub async fn fetch_one<'q>(
         &mut self,
         query: impl Execute<'q, DB>,
@@ -84,10 +83,10 @@ impl<'t, DB: SqlDatabase> Connection<'t, DB> {
         row.ok_or(StatementError::Database(sqlx::Error::RowNotFound))
     }
 
-    /// Executes a query that finds at most one row, or takes the first.
+    /// Executes a query and returns its first row, if any.
     ///
     /// # Errors
-    /// When it is refused, or the database fails.
+    /// When the statement is refused or the database fails.
     pub async fn fetch_optional<'q>(
         &mut self,
         query: impl Execute<'q, DB>,
@@ -96,10 +95,10 @@ impl<'t, DB: SqlDatabase> Connection<'t, DB> {
         Ok(self.run(statement, 1).await?.1.pop())
     }
 
-    /// Executes a query and takes all rows.
+    /// Executes a query and returns all rows.
     ///
     /// # Errors
-    /// When it is refused, or the database fails.
+    /// When the statement is refused or the database fails.
     pub async fn fetch_all<'q>(
         &mut self,
         query: impl Execute<'q, DB>,

@@ -1,4 +1,4 @@
-//! The errors that keep a database from following the log, in words for its operator.
+//! `SqlError`, and its conversion from the errors of `waltz-marks`.
 
 use std::time::Duration;
 
@@ -6,29 +6,28 @@ use thiserror::Error;
 use waltz_client::{CallbackError, CreationId, DatabaseWentBack, Mark, PartitionId, TransactionId};
 use waltz_marks::describe_invalid_mark;
 
-/// Why a database could not be brought up to date. It is given to
-/// [`SqlApply::uncaught_exception`](crate::SqlApply::uncaught_exception) as it is; the
-/// application's own errors are, too.
+/// Why a database could not be brought up to date. Like the application's own errors, it is passed unchanged to
+/// [`SqlApply::uncaught_exception`](crate::SqlApply::uncaught_exception).
 #[derive(Debug, Error)]
 pub enum SqlError {
     /// The database failed, and trying again would not help.
     #[error("could not {action}: {source}")]
     Database {
-        /// What was tried.
+        /// The action that failed.
         action: &'static str,
-        /// Why not.
+        /// The database's error.
         #[source]
         source: sqlx::Error,
     },
-    /// The database failed for longer than it was given.
+    /// Transient failures lasted longer than [`SqlOptions::patience`](crate::SqlOptions::patience).
     #[error("the database has failed for {} ms; last: {reason}", patience.as_millis())]
     Unavailable {
-        /// How long it was tried, at least.
+        /// The timeout that expired.
         patience: Duration,
-        /// What it said last.
+        /// The most recent error.
         reason: String,
     },
-    /// A statement failed, and the application went on as if it had not.
+    /// A statement failed, and the application ignored the error.
     #[error("nothing was applied, as a statement failed: {0}")]
     StatementFailed(String),
     /// The application ended the database transaction. The partition is stopped, for all instances,
@@ -40,21 +39,21 @@ pub enum SqlError {
     TransactionEnded {
         /// The partition.
         partition: PartitionId,
-        /// The first that it applied.
+        /// The first transaction of the batch.
         first: TransactionId,
-        /// The last that it applied.
+        /// The last transaction of the batch.
         last: TransactionId,
     },
-    /// The database lacks what comes before a transaction: it went back in time.
+    /// The database lacks transactions that the client has already applied, as after a failover or a restore.
     #[error(
-        "partition {partition}: the database has applied up to {mark}, and this client everything before {id}: it was set back, by a failover or a restore"
+        "partition {partition}: the database has applied up to {mark}, but this client has applied everything before {id}: the database was set back by a failover or a restore"
     )]
     Gap {
         /// The partition.
         partition: PartitionId,
-        /// What is in the database.
+        /// The mark in the database.
         mark: Mark,
-        /// What would have been next.
+        /// The transaction that the client would apply next.
         id: TransactionId,
     },
     /// The table holds a negative id. Below -1, it was left by [`Self::TransactionEnded`].
@@ -62,32 +61,32 @@ pub enum SqlError {
     NotAMark {
         /// The partition.
         partition: PartitionId,
-        /// What is stored.
+        /// The value in the marks table.
         stored: i64,
     },
-    /// The database follows another log than the one that answered: another instance, on another
-    /// cluster, has stored its own.
-    #[error("partition {partition}: the database follows log {stored}, and log {log} answered")]
+    /// The log id in the database differs from the server's, for example because an instance that is connected to
+    /// another cluster stored it.
+    #[error(
+        "partition {partition}: the database follows log {stored}, but the server has log {log}"
+    )]
     OtherLog {
         /// The partition.
         partition: PartitionId,
-        /// The log that is stored.
+        /// The log id in the marks table.
         stored: CreationId,
-        /// The one that answered.
+        /// The id of the server's log.
         log: CreationId,
     },
-    /// The table holds what is no log.
-    #[error(
-        "partition {partition}: {stored:?} is stored as the log that it follows, which names none"
-    )]
+    /// The `log_id` in the marks table is not a valid log id.
+    #[error("partition {partition}: {stored:?} in the marks table is not a valid log id")]
     NotALog {
         /// The partition.
         partition: PartitionId,
-        /// What is stored.
+        /// The value in the marks table.
         stored: String,
     },
-    /// An id that databases can't store.
-    #[error("partition {partition}: transaction {id} is beyond what the database can count")]
+    /// A transaction id does not fit a `BIGINT`.
+    #[error("partition {partition}: transaction {id} is too large for the marks table")]
     TooLarge {
         /// The partition.
         partition: PartitionId,

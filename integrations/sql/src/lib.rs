@@ -1,29 +1,27 @@
 //! Keeps SQL databases up to date with Waltz: PostgreSQL, MySQL and MariaDB, SQLite.
 //!
-//! A service gives a pool of connections and an application to [`SqlCallbacks`], and these to its
-//! client. Every committed transaction is then applied exactly once, in order, however many
-//! instances of the service share the database and whenever any of them, or the database, stops:
+//! Create [`SqlCallbacks`] from a connection pool and a [`SqlApply`] implementation, and pass them to the client. Every
+//! committed transaction is then applied exactly once and in order, even if several instances share the database, or an
+//! instance or the database crashes:
 //!
-//! - A table has a row for each partition: its id, its high-water mark, and the log that the mark
-//!   belongs to (`log_id`). Another log is refused with `FeedError::OtherLog`; a row that names
-//!   none takes the next one that answers.
-//! - A batch of transactions is applied in one serializable database transaction, which locks the
-//!   row if the mark is right before the batch, has the application [apply](SqlApply::apply) each
-//!   transaction, and moves the mark. What another instance has applied is skipped. [`waltz_marks`]
-//!   has these rules, for the Python and Java clients too.
-//! - Lost connections, deadlocks and serialization failures are tried again after a pause. If it
-//!   is not known whether a commit succeeded, the mark tells.
-//! - If the application fails, its changes are rolled back, [`SqlApply::uncaught_exception`] gets
-//!   the error, and the transaction comes again.
-//! - The data of transactions is loaded before the database transaction begins: no database lock
-//!   is ever held while the log is waited for.
+//! - The marks table has one row per partition, with its high-water mark and the id of the log that the mark belongs to
+//!   (`log_id`). A different log is refused with `FeedError::OtherLog`. A row without a log id adopts the server's.
+//! - Each batch is applied in one serializable database transaction. It locks the row if the mark directly precedes the
+//!   batch, [applies](SqlApply::apply) each transaction, and advances the mark. Transactions that another instance has
+//!   applied are skipped. [`waltz_marks`] implements these rules, also for the Python and Java clients.
+//! - Lost connections, deadlocks and serialization failures are retried with backoff. If the outcome of a commit is
+//!   unknown, the stored mark reveals it.
+//! - If the application fails, its changes are rolled back, [`SqlApply::uncaught_exception`] gets the error, and the
+//!   transaction is retried.
+//! - Transaction data is fetched before the database transaction begins, so no database lock is held while waiting for
+//!   the cluster.
 //!
-//! The application's [`Connection`] takes statements that read and change rows, and savepoints.
-//! It can't commit, roll back or change the isolation.
+//! The application's [`Connection`] can read and change rows and use savepoints. It can't commit, roll back or change
+//! the isolation level.
 //!
-//! Contexts read with [`SqlCallbacks::snapshot`]: one state of the database together with its mark, by which
-//! the log then judges what they decided. If the database lacks what the client has applied, as after a
-//! failover to a copy that lagged behind, the client goes back to where the database is.
+//! Contexts read through [`SqlCallbacks::snapshot`], and their locks are checked against the mark of that snapshot. If
+//! the database lacks transactions that the client has applied, as after a failover to a lagging replica, the client
+//! restarts its feed at the database's mark.
 //!
 //! # PostgreSQL
 //!
@@ -64,15 +62,14 @@
 //! # }
 //! ```
 //!
-//! Two transactions that could not have happened one after the other don't both commit; the second
-//! is tried again. A transaction that can wait for locks of others for long needs a
-//! `lock_timeout`, among the options of the pool.
+//! A database transaction that fails to serialize is retried. If applying may wait a long time for other sessions'
+//! locks, set a `lock_timeout` in the pool's options.
 //!
 //! Behind PgBouncer, use its session mode (`pool_mode = session`), with the setting
-//! `ignore_startup_parameters = extra_float_digits`. **In transaction mode a query can give the rows of
+//! `ignore_startup_parameters = extra_float_digits`. **In transaction mode a query can return the rows of
 //! another client's query, without an error.** `sqlx` prepares a statement in one step and executes it in
 //! the next, and PgBouncer may take another connection in between. `statement-cache-capacity=0` in the URL
-//! of the pool and `persistent(false)` for a query don't help: it is with them that this happens.
+//! of the pool and `persistent(false)` for a query don't help: the problem occurs with these settings.
 //!
 //! # MySQL and MariaDB
 //!
@@ -113,7 +110,7 @@
 //! # }
 //! ```
 //!
-//! Tables have to be InnoDB's, as they are by default: others know no transactions.
+//! Tables must use InnoDB, the default engine, because applying depends on database transactions.
 //!
 //! # SQLite
 //!
@@ -157,7 +154,7 @@
 //!
 //! [`SqlCallbacks::migrate`] switches the file to a write-ahead log, so that reading does not wait
 //! for writing. There is one writer at a time: partitions of one process take turns. Other instances
-//! look again every 50 ms or sooner, and pass over what was applied meanwhile. SQLite's write-ahead log
+//! poll at least every 50 ms, and skip transactions applied meanwhile. SQLite's write-ahead log
 //! [does not work over a network file system](https://sqlite.org/wal.html): the file has to be on a disk of the
 //! machine on which all its instances run.
 

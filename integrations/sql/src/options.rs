@@ -1,11 +1,11 @@
-//! The options of `SqlCallbacks`: how they use their database.
+//! `SqlOptions`: the name of the marks table, batch limits and the retry timeout.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use waltz_marks::{Dialect, Options, TableName};
 
-/// How [`SqlCallbacks`](crate::SqlCallbacks) use their database.
+/// Options for [`SqlCallbacks`](crate::SqlCallbacks).
 ///
 /// ```
 /// use std::time::Duration;
@@ -34,30 +34,29 @@ impl Default for SqlOptions {
 }
 
 impl SqlOptions {
-    /// The table of the high-water marks; `waltz_marks` by default.
+    /// Sets the name of the marks table; `waltz_marks` by default.
     #[must_use]
     pub fn table(mut self, table: TableName) -> Self {
         self.table = table;
         self
     }
 
-    /// How many transactions are applied in one database transaction, at most; 256 by default.
+    /// Sets the maximum number of transactions that are applied in one database transaction; 256 by default.
     #[must_use]
     pub fn max_transactions(mut self, count: NonZeroUsize) -> Self {
         self.max_transactions = count;
         self
     }
 
-    /// A database transaction takes no more transactions once their data has so many bytes; 4 MiB
-    /// by default.
+    /// Sets the data size at which no more transactions are added to a database transaction; 4 MiB by default.
     #[must_use]
     pub fn max_bytes(mut self, bytes: usize) -> Self {
         self.max_bytes = bytes;
         self
     }
 
-    /// How long the database may fail before that is reported; 30 s by default. It is tried again
-    /// after that, too, as the client gives a transaction until it is applied.
+    /// Sets how long transient database errors are retried before they are reported; 30 s by default. The client
+    /// continues to retry the transaction after the report.
     #[must_use]
     pub fn patience(mut self, patience: Duration) -> Self {
         self.patience = patience;

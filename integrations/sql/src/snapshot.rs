@@ -1,4 +1,4 @@
-//! Snapshots for contexts: one state of the database, read together with its mark.
+//! `SqlCallbacks::snapshot`, which gives a context a consistent read of the database together with its mark.
 
 use sqlx::Transaction;
 use waltz_client::{CallbackError, TransactionBuilder};
@@ -9,10 +9,9 @@ use crate::driver::Driver;
 use crate::error::callback_error;
 
 impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
-    /// Begins a transaction for a context to read in, on a connection of the pool. All that is read in it is
-    /// one state of the database, and the builder is told the mark of this state
-    /// ([`TransactionBuilder::computed_at`]): so what the context decides is judged by what it has seen,
-    /// even when the database fails over to an older copy of itself.
+    /// Opens a read transaction for a context, on a connection from the pool. All reads in it see one snapshot, whose
+    /// mark is passed to [`TransactionBuilder::computed_at`]. The context's locks are therefore checked against the
+    /// state that it read, even if the database fails over to a lagging replica.
     ///
     /// ```no_run
     /// # use waltz_client::{CallbackError, PartitionLocalLock, TransactionBuilder};
@@ -30,9 +29,9 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
     /// ```
     ///
     /// # Errors
-    /// When the database fails, or lacks what the client has applied. Contexts pass the error on: in the
-    /// second case it tells the client ([`DatabaseWentBack`](waltz_client::DatabaseWentBack)), which goes back, too, and executes the context
-    /// again.
+    /// When the database fails, or lacks transactions that the client has applied. The context should return the error
+    /// unchanged. In the second case it is [`DatabaseWentBack`](waltz_client::DatabaseWentBack), which makes the client
+    /// restart its feed at the database's mark and execute the context again.
     pub async fn snapshot(
         &self,
         builder: &mut TransactionBuilder,

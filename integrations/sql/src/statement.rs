@@ -1,4 +1,4 @@
-//! A statement as `sqlx` executes it.
+//! Wraps a statement for execution by `sqlx`, and checks the application's statements with the guard.
 
 use sqlx::{Execute, SqlStr};
 use waltz_marks::{Accepted, Guard, Refusal};

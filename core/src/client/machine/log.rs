@@ -1,4 +1,4 @@
-//! The log that the client uses: nodes say which one it is, and that it is gone.
+//! Handles a node's reply about the client's named log: its id, or that it is unknown, deleted or renamed.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The client's machine: it passes each input to the part that it concerns, and keeps connections,
-//! mounts and questions in step with the cluster.
+//! `ClientMachine`, the top level of the client's state machine. It dispatches inputs, and updates connections, mounts
+//! and pending requests when the cluster changes.
 
 mod log;
 mod replies;
@@ -30,7 +30,7 @@ const SCOUT_EVERY: Duration = Duration::from_secs(1);
 /// rules at different moments.
 const TURNED_AWAY: Duration = Duration::from_secs(3);
 
-/// The client's machine.
+/// The client's protocol state machine. It does no I/O.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientMachine {
     base: Base,
@@ -358,8 +358,7 @@ impl ClientMachine {
         if before == 0
             && let Some(unknown) = self.cluster.unknown_among(&self.chosen)
         {
-            let text =
-                "it was chosen, and the cluster does not have it; it is mounted once it is added";
+            let text = "it is configured but does not exist; it will be mounted once it is added";
             self.base.report(Level::Warning, Some(unknown), text.to_owned());
         }
         if self.cluster.count() != before {

@@ -1,4 +1,4 @@
-//! Passes the replies of nodes to the parts of the machine that they concern.
+//! Dispatches the replies of nodes to the client's partitions, pending requests and cluster view.
 
 use bytes::Bytes;
 

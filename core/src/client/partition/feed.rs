@@ -1,15 +1,15 @@
-//! The feed of one partition: committed transactions on their way from the server to the
-//! application.
+//! Buffers one partition's committed transactions until the application has applied them, with credit-based flow
+//! control.
 //!
 //! ```text
 //!   0 ─────── applied ─────────── received ───────────▶ log
 //!       done     └─ in memory, at most the credit ─┘
 //! ```
 //!
-//! Invariants: `applied <= received`; `runs` holds everything between the two without a gap (and
-//! the applied part of its first run); credit lent to the server, bytes in `runs` and bytes freed
-//! but not granted add up to the credit that a mount began with: the configured one, or the bytes
-//! held at that time if a server had overdrawn.
+//! Invariants: `applied <= received`, and `runs` contains everything between the two without a gap (plus the applied
+//! part of its first run). The server's remaining credit, the bytes in `runs`, and the bytes freed but not yet granted
+//! add up to the mount's initial credit. That is the configured credit, or the bytes buffered at the time of mounting
+//! if a server had exceeded its credit.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -229,7 +229,7 @@ impl Feed {
         let is_left = self.is_left_to_newer();
         match self.failing() {
             Some((_, why)) if is_left && !was_left => {
-                let text = format!("{why}; until one has applied it, this client decides nothing");
+                let text = format!("{why}; appends wait until a newer instance has applied it");
                 base.report(Level::Warning, Some(self.partition()), text);
             }
             _ if was_left && !is_left => {

@@ -1,17 +1,17 @@
-//! The log that the application's database follows.
+//! Tracks the id of the log that the application's database follows, so that a mark is never used with a different log.
 //!
 //! ```text
 //!   Unknown ──▶ Told ──▶ Known
 //!      a server names   the application
-//!      its log          has taken that in
+//!      its log          has stored its id
 //! ```
 //!
-//! The application names the log that its mark is of, and a server that has another one refuses the
-//! mount. An application that names none learns which log answered. Nothing is applied or appended
-//! until it has taken that in, so an application that stores marks stores their log first.
+//! The application supplies the log id of its mark, and a server with a different log refuses the mount. An application
+//! without a log id is given the server's. Nothing is applied or appended until it has stored that id, so the id is
+//! always stored before any new mark.
 //!
-//! A log that was recovered by force goes on under another name (`Moving`). An application that has applied
-//! nothing beyond the fork takes that name in and goes on.
+//! A log that was recovered by force continues under a new id (`Moving`). If the application has applied nothing beyond
+//! the fork, it stores the new id and continues.
 
 use super::{Partition, Violation};
 use crate::client::base::Base;
@@ -68,8 +68,7 @@ impl Partition {
     /// Has the application go on with what its log was recovered as: it has applied nothing beyond the fork.
     pub(super) fn follow_fork(&mut self, base: &mut Base, fork: LogFork) {
         self.followed = Followed::Moving(fork);
-        "the application has not taken in yet what its log goes on as"
-            .clone_into(&mut self.problem);
+        "the application has not yet stored the id of the forked log".clone_into(&mut self.problem);
         base.push(ClientEffect::FollowFork { attachment: self.attachment, fork });
     }
 
@@ -88,7 +87,7 @@ impl Partition {
         match self.followed {
             Followed::Unknown => {
                 self.followed = Followed::Told(log);
-                "the application has not taken in yet which log it follows"
+                "the application has not yet stored which log it follows"
                     .clone_into(&mut self.problem);
                 base.push(ClientEffect::Follow { attachment: self.attachment, log });
             }
@@ -128,7 +127,7 @@ impl Partition {
             let (partition, mount, conn) = (self.id(), mount.id, mount.conn);
             base.ask(conn, ClientRequest::Unmount { partition, mount });
         }
-        let text = format!("the application can't take in that it follows log {log}: {error}");
+        let text = format!("the application can't store that it follows log {log}: {error}");
         base.report(Level::Warning, Some(self.id()), text.clone());
         self.unmount(base, text);
         self.retry_at = base.now + self.next_pause(base);

@@ -1,14 +1,14 @@
-//! One partition of a client: its mount, its feed, and the appends that go through it.
+//! The client's state for one partition: its mount, its feed, and its pending appends.
 //!
-//! The rules that tie the three together live here and in `origin` (where the feed starts) and
-//! `mount` (where it comes from); `feed` and `window` (the appends) do not know each other:
+//! `feed` and `window` (the appends) are independent of each other. The rules that connect them are here, in `origin`
+//! (where the feed starts) and in `mount`:
 //!
-//! - the own ReqId in the feed is the commit, and the loss of everything that the mount sent
-//!   earlier; a ReqId with the own client id that is not outstanding is somebody else's;
-//! - `Ready` of a newer mount is the loss of everything outstanding;
-//! - appends go only through a mount that is ready, and name it and its session;
-//! - the client ignores a session lower than one that it has seen;
-//! - nothing is applied or appended before the application knows which log it follows (`followed`).
+//! - An outstanding ReqId in the feed acknowledges that append, and proves that the mount's earlier outstanding appends
+//!   are lost. Any other ReqId with this client's id is treated as another client's.
+//! - `Ready` of a newer mount proves that all outstanding appends are lost.
+//! - Appends are only sent through a ready mount, and carry its id and session.
+//! - The client ignores a session lower than one that it has seen.
+//! - Nothing is applied or appended before the application knows which log it follows (`followed`).
 
 mod feed;
 mod followed;
@@ -107,7 +107,7 @@ impl Partition {
             retry_at: base.now,
             refusals: 0,
             unready_since: base.now,
-            problem: "the application has not said where its database stands".to_owned(),
+            problem: "the application has not reported its high-water mark".to_owned(),
             trimmed: None,
             fork: None,
             warned: None,

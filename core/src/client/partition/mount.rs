@@ -1,6 +1,6 @@
-//! A client's mount of a partition. It is made at the node that serves the partition, and is ready
-//! once the feed has come up to what was committed. It is made again when it is refused, lost or
-//! quiet, or when the partition has moved.
+//! The life cycle of a mount, the client's attachment to a partition's server (leader). A mount is ready once its feed
+//! has caught up with the committed transactions. The client mounts again after a refusal, a lost connection, a silent
+//! server, or a change of server.
 
 use std::time::Duration;
 
@@ -81,14 +81,14 @@ impl Partition {
             (Some((node, _)), Some((_, version)))
                 if base.config.needs_labels && version < Version::LABELS =>
             {
-                self.problem = format!("its server, {node}, tells no labels yet: upgrade it");
+                self.problem = format!("its server, {node}, lacks label support: upgrade it");
             }
             (Some((node, generation)), Some(conn)) if self.origin == Origin::Known => {
                 self.mount_at(base, node, generation, conn);
             }
             // It was asked for the newest mark.
             (Some((node, _)), Some(_)) => self.problem = unanswered_by(node),
-            (Some((node, _)), None) => self.problem = format!("its server, {node}, is not reached"),
+            (Some((node, _)), None) => self.problem = format!("its server, {node}, is unreachable"),
             (None, _) => "no server is assigned to it".clone_into(&mut self.problem),
         }
     }
@@ -128,7 +128,7 @@ impl Partition {
             true => {
                 ClientRequest::MountLog { partition, generation, mount, after, mode, credit, log }
             }
-            // A server of a former release can't tell logs apart.
+            // A server of an older version can't tell logs apart.
             false => ClientRequest::Mount { partition, generation, mount, after, mode, credit },
         };
         base.ask(conn, request);
@@ -265,7 +265,7 @@ impl Partition {
             return;
         }
         self.warned = Some(base.now);
-        let text = "its mount was replaced: somebody asks what became of this client's attempts, \
+        let text = "its mount was replaced: a client is resolving this client's attempts in doubt, \
                     or another client has the same id";
         base.report(Level::Warning, Some(self.id()), text.to_owned());
     }

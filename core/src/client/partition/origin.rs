@@ -1,5 +1,5 @@
-//! The start of a feed: the application says what it has applied, or a server names the newest
-//! mark.
+//! Determines where a partition's feed starts: after the application's high-water mark, or at the end of the log as the
+//! server reports it.
 
 use super::Partition;
 use super::feed::Feed;
@@ -51,7 +51,7 @@ impl Partition {
                 let pause = self.next_pause(base);
                 self.origin = Origin::AskAt(base.now + pause);
                 base.wake_by(base.now + pause);
-                self.problem = format!("the application can't tell its high-water mark: {error}");
+                self.problem = format!("the application can't read its high-water mark: {error}");
                 base.report(Level::Warning, Some(self.id()), self.problem.clone());
             }
         }
@@ -97,7 +97,7 @@ impl Partition {
     /// The application's database lacks what was applied, as after a failover to an older copy of it.
     /// Nothing more is decided on what was read there, and the feed will start where it is now.
     pub(super) fn went_back(&mut self, base: &mut Base, why: &str) {
-        let text = format!("the application's database went back, and the feed does, too: {why}");
+        let text = format!("the application's database went back, so the feed is rewound: {why}");
         base.report(Level::Warning, Some(self.id()), text.clone());
         if let Some(mount) = self.mount {
             let (partition, mount, conn) = (self.id(), mount.id, mount.conn);

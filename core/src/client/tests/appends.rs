@@ -353,7 +353,7 @@ fn a_partition_that_is_lost_for_long_ends_what_was_sent_in_doubt() {
         told.extend(rig.after(seconds(1)));
     }
     told.retain(|one| one.starts_with('c') && !one.starts_with("close"));
-    let why = "its server, node 1, is not reached";
+    let why = "its server, node 1, is unreachable";
     assert_eq!(
         told,
         [

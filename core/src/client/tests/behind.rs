@@ -1,4 +1,4 @@
-//! Tests clients whose application is behind: its database went back, or a newer version of it is needed.
+//! Tests out-of-date applications: the database reverted to an older state, or a transaction needs a newer version.
 
 use super::rig::{ME, OTHER, P, Rig, applied, began, executed, seconds};
 use crate::client::testing::mark;
@@ -7,7 +7,7 @@ use crate::id::Mark;
 
 const NOTHING: [&str; 0] = [];
 const WENT_BACK: &str =
-    "report Warning: the application's database went back, and the feed does, too: it has 0";
+    "report Warning: the application's database went back, so the feed is rewound: it has 0";
 
 fn ran(call: u64, result: Executed) -> ClientInput {
     ClientInput::Executed { call: CallId(call), partition: P, result }
@@ -100,7 +100,7 @@ fn nothing_is_decided_while_a_transaction_is_left_to_a_newer_version() {
     let why = "transaction 1 is left to a newer version of the application: refunded";
     let told = rig.turn([stopped_at(1, left())]);
     let warning =
-        format!("report Warning: {why}; until one has applied it, this client decides nothing");
+        format!("report Warning: {why}; appends wait until a newer instance has applied it");
     assert_eq!(told, [warning]);
     let calls = [rig.append(), rig.submit()];
     assert_eq!(rig.turn(calls), NOTHING);

@@ -1,5 +1,4 @@
-//! Tests withdrawn calls: a record that was not sent never is, and one that was sent is not sent
-//! again.
+//! Tests cancelled calls: an unsent record is never sent, and a sent record is not retried.
 
 use super::rig::{ME, OTHER, P, Rig, applied, cancel, executed, seconds};
 use crate::client::ClientConfig;
@@ -21,7 +20,7 @@ fn what_waits_for_its_mount_is_never_sent() {
     rig.turn(calls);
     assert_eq!(
         rig.turn([cancel(1), cancel(2)]),
-        ["c1 failed: it was withdrawn", "c2 failed: it was withdrawn"]
+        ["c1 failed: it was cancelled", "c2 failed: it was cancelled"]
     );
     rig.mounted(1, 1, 1);
     assert_eq!(rig.make_ready(1, 1, 1, 0), ["#1 append m1 e1 [\"0@none\"]"]);
@@ -39,9 +38,9 @@ fn what_executes_blocks_or_pauses_is_never_sent() {
     assert_eq!(
         rig.turn([cancel(1), cancel(2), cancel(3)]),
         [
-            "c1 failed: it was withdrawn",
-            "c2 failed: it was withdrawn",
-            "c3 failed: it was withdrawn",
+            "c1 failed: it was cancelled",
+            "c2 failed: it was cancelled",
+            "c3 failed: it was cancelled",
         ]
     );
     assert_eq!(rig.turn([executed(1)]), NOTHING, "its execution comes to nothing");
@@ -94,7 +93,7 @@ fn withdrawing_what_executes_makes_room() {
     let mut rig = Rig::ready_with(config);
     let calls = [rig.submit(), rig.submit()];
     assert_eq!(rig.turn(calls), ["execute c1 at none"]);
-    assert_eq!(rig.turn([cancel(1)]), ["c1 failed: it was withdrawn", "execute c2 at none"]);
+    assert_eq!(rig.turn([cancel(1)]), ["c1 failed: it was cancelled", "execute c2 at none"]);
 }
 
 #[test]

@@ -24,7 +24,7 @@ fn addresses_are_dialled_in_turn_with_pauses() {
         rig.after(seconds(3)),
         [
             "close #3: no sign of life",
-            "report Warning: no node is reached, and calls wait: n1: no sign of life",
+            "report Warning: no node is reachable, so calls wait: n1: no sign of life",
             "dial #4 n2",
         ]
     );
@@ -99,7 +99,7 @@ fn a_feed_ends_whose_server_turns_it_away_and_a_service_waits() {
         rig.received(1, &Message::Refused(refusal), Bytes::new());
         assert!(rig.machine.is_spent());
         let is_end =
-            |told: &[String]| told.iter().any(|one| one.contains("turns this client away"));
+            |told: &[String]| told.iter().any(|one| one.contains("denies this client access"));
         let told = rig.after(seconds(2));
         assert!(!is_end(&told), "another node may not have the new rules yet: {told:?}");
         let told = rig.after(seconds(1));
@@ -116,7 +116,7 @@ fn who_insists_on_a_name_loses_its_log_with_it() {
     rig.reply(1, ServerReply::Cluster(view(1, 1)));
     assert_eq!(rig.machine.log_number(), Some(LogId(1)));
     let told = rig.reply(1, ServerReply::Log { result: Err(LogRefusal::Renamed) });
-    assert!(told.iter().any(|one| one.contains("has another name")), "{told:?}");
+    assert!(told.iter().any(|one| one.contains("was renamed")), "{told:?}");
     assert!(rig.machine.is_spent());
 }
 

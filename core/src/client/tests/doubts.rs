@@ -1,4 +1,4 @@
-//! Tests questions about attempts that ended in doubt: the answer is certain, or there is none.
+//! Tests resolving attempts in doubt: the client gives a definite answer or an error.
 
 use super::rig::{CLUSTER, ME, OTHER, P, Rig, began, cancel, executed, seconds};
 use crate::client::{CallId, ClientConfig, ClientInput, InDoubt, Partitions, Start};
@@ -100,14 +100,14 @@ fn what_the_feed_has_passed_unnoticed_is_not_guessed() {
     rig.feed(1, 1, 0, &[(OTHER, 0)]);
     assert_eq!(
         rig.turn([resolve(11, in_doubt(7, Mark::NONE))]),
-        ["c11 unanswered: this client does not know what became of the attempt"]
+        ["c11 unanswered: this client does not know the outcome of the attempt"]
     );
     assert_eq!(rig.turn([resolve(12, in_doubt(7, mark(0)))]), ["c12 Resolved(NotCommitted)"]);
     let mut other = in_doubt(7, mark(0));
     other.req_id.client = OTHER;
     assert_eq!(
         rig.turn([resolve(13, other)]),
-        ["c13 unanswered: this client does not know what became of the attempt"]
+        ["c13 unanswered: this client does not know the outcome of the attempt"]
     );
     other.req_id.partition = PartitionId(9);
     assert_eq!(rig.turn([resolve(14, other)]), ["c14 unanswered: the cluster has no partition p9"]);
@@ -119,7 +119,9 @@ fn an_attempt_in_another_cluster_is_not_told() {
     rig.feed(1, 1, 0, &[(ME, 7)]);
     let elsewhere = InDoubt { cluster: ClusterKey(6), ..in_doubt(7, mark(0)) };
     let (attempt, own) = (ClusterKey(6), CLUSTER);
-    let why = format!("the attempt was sent to cluster {attempt}; this client is of cluster {own}");
+    let why = format!(
+        "the attempt was sent to cluster {attempt}; this client is connected to cluster {own}"
+    );
     assert_eq!(rig.turn([resolve(11, elsewhere)]), [format!("c11 unanswered: {why}")]);
 }
 
@@ -129,13 +131,13 @@ fn a_feed_that_starts_later_does_not_tell() {
     rig.turn([resolve(11, in_doubt(0, Mark::NONE))]);
     let told = rig.turn([super::rig::choose(12, Partitions::none())]);
     assert!(told.contains(
-        &"c11 unanswered: this client does not know what became of the attempt".to_owned()
+        &"c11 unanswered: this client does not know the outcome of the attempt".to_owned()
     ));
     rig.turn([super::rig::choose(13, Partitions::All)]);
     assert_eq!(rig.turn([resolve(14, in_doubt(0, mark(3)))]), NOTHING);
     assert_eq!(
         rig.turn([began(2, Ok(Start::After(mark(5))))])[0],
-        "c14 unanswered: this client does not know what became of the attempt"
+        "c14 unanswered: this client does not know the outcome of the attempt"
     );
 }
 

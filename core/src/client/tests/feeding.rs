@@ -1,4 +1,4 @@
-//! Tests what the application is given, and how much is held for it.
+//! Tests the delivery of transactions to the application, and the feed's flow control.
 
 use super::rig::{ME, OTHER, P, Rig, applied, failed_after, records, seconds};
 use crate::client::ClientConfig;

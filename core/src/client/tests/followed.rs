@@ -43,7 +43,7 @@ fn a_database_that_follows_another_log_is_told_so_and_nothing_is_appended() {
     rig.turn([append]);
     let reason = MountRefusal::OtherLog { client: LOG, log: ANOTHER };
     let told = rig.reply(1, ServerReply::Unmounted { partition: P, mount: MountId(1), reason });
-    let why = "its database follows log 000000000000000a, and log 000000000000000b answered";
+    let why = "its database follows log 000000000000000a, but the server has log 000000000000000b";
     assert!(told[0].starts_with(&format!("report Error: {why}")), "{told:?}");
     assert!(told[1].starts_with(&format!("c1 failed: {why}")), "{told:?}");
     assert_eq!(told[2..], ["broken 1"]);
@@ -114,7 +114,7 @@ fn who_has_applied_something_beyond_a_fork_is_told_where_it_is() {
     let (mut rig, _) = forked(3);
     let told = rig.turn([began(2, stored(4, LOG))]);
     let why = "its database follows log 000000000000000a, which was recovered by force or restored, \
-               and goes on as log 000000000000000b after 2;";
+               and continues as log 000000000000000b after 2;";
     assert!(told[0].starts_with(&format!("report Error: {why}")), "{told:?}");
     assert_eq!(told[1..], ["broken 2"]);
 }

@@ -1,5 +1,4 @@
-//! Tests each rule of the client against a scripted server: inputs go in, and effects come out in
-//! words.
+//! Tests the client's state machine against a scripted server, by comparing its effects as text.
 
 mod appends;
 mod behind;

@@ -56,7 +56,7 @@ fn a_server_that_is_dead_is_not_taken_for_an_application_that_is_silent() {
     let append = rig.append();
     rig.turn([append]);
     let told = rig.after(seconds(3));
-    let why = "its server, node 2, is not reached";
+    let why = "its server, node 2, is unreachable";
     assert!(
         told.iter().any(|text| text.starts_with("c1 failed") && text.ends_with(why)),
         "{told:?}"

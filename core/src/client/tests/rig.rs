@@ -1,4 +1,4 @@
-//! The rig of these tests: a machine, a clock, and the words for its effects.
+//! The test harness: a client state machine, a manual clock, and a text form of its effects.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -67,12 +67,12 @@ impl Rig {
         rig
     }
 
-    /// As [`Self::ready`], but the mount has not been answered.
+    /// Like [`Self::ready`], but the mount has not been answered.
     pub(super) fn mounting(&mut self) {
         self.mounting_after(Mark::NONE);
     }
 
-    /// As [`Self::mounting`]; the application had applied this much.
+    /// Like [`Self::mounting`]; the application had applied this much.
     pub(super) fn mounting_after(&mut self, mark: Mark) {
         self.turn([]);
         self.welcome(1, 1);
@@ -140,7 +140,7 @@ impl Rig {
         self.reply(n, ServerReply::Mounted { partition: P, mount, session })
     }
 
-    /// As [`Self::mounted`], by a server that says which log it has.
+    /// Like [`Self::mounted`], by a server that says which log it has.
     pub(super) fn mounted_log(&mut self, mount: u64, log: CreationId) -> Vec<String> {
         let (mount, session) = (MountId(mount), session(1));
         self.reply(1, ServerReply::MountedLog { partition: P, mount, session, log })

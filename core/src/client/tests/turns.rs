@@ -52,7 +52,7 @@ fn one_that_ends_gives_its_turn_to_the_next() {
     let mut rig = two_of_three_at_one_lock();
     let told = rig.turn([cancel(1)]);
     assert_eq!(told, ["c1 in doubt: 0 after none", "execute c2 at none"]);
-    assert_eq!(rig.turn([cancel(2)]), ["c2 failed: it was withdrawn"]);
+    assert_eq!(rig.turn([cancel(2)]), ["c2 failed: it was cancelled"]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tests clients that have one id by accident.
+//! Tests clients that accidentally have the same id.
 
 use super::rig::{ME, OTHER, P, Rig, seconds};
 use crate::id::MountId;
@@ -61,8 +61,7 @@ fn a_commit_of_the_other_one_decides_nothing() {
 
 #[test]
 fn being_replaced_is_reported_once_in_a_while() {
-    let warning = "report Warning: its mount was replaced: somebody asks what became of this \
-                   client's attempts, or another client has the same id";
+    let warning = "report Warning: its mount was replaced: a client is resolving this client's attempts in doubt, or another client has the same id";
     let mut rig = sent_after(0);
     assert_eq!(rig.reply(1, replaced(1)), [warning]);
     rig.after(seconds(1));

@@ -9,8 +9,7 @@ mod postgres;
 #[cfg(feature = "sqlite")]
 mod sqlite;
 
-/// A database that can follow the log: [`sqlx::Postgres`], [`sqlx::MySql`] (which MariaDB is to
-/// `sqlx`, too) or [`sqlx::Sqlite`].
+/// A supported database: [`sqlx::Postgres`], [`sqlx::MySql`] (also for MariaDB) or [`sqlx::Sqlite`].
 pub trait SqlDatabase: dialect::Dialect {}
 
 impl<DB: dialect::Dialect> SqlDatabase for DB {}

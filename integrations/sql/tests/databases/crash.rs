@@ -1,4 +1,4 @@
-//! Tests instances, connections and databases that go away while they apply.
+//! Tests crashes of instances, connections and databases while transactions are being applied.
 
 use std::time::Duration;
 

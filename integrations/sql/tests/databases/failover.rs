@@ -1,5 +1,5 @@
-//! Tests services whose database goes back while their client runs, as one does that fails over to a copy
-//! which lagged behind.
+//! Tests services whose database reverts to an older state while the client runs, as after a failover to a lagging
+//! replica.
 
 use sqlx::Pool;
 use waltz_client::{

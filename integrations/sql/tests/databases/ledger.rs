@@ -1,6 +1,5 @@
-//! An application that writes down every transaction that it applies. So a transaction that is
-//! applied twice, left out or out of order shows. The application misbehaves where its transactions
-//! say so.
+//! A test application that records every transaction it applies, to reveal duplicates, gaps and reordering.
+//! Transactions can instruct it to misbehave.
 
 use std::sync::Arc;
 

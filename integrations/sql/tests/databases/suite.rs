@@ -172,7 +172,7 @@ async fn a_table_that_is_missing_is_reported<DB: TestDatabase>() {
     let callbacks = books.instance(1).await;
     books.execute("DROP TABLE waltz_marks").await;
     let error = callbacks.high_water_mark(P).await.expect_err("there is no table");
-    assert!(error.to_string().contains("migrate"), "{error}");
+    assert!(error.to_string().contains("migration"), "{error}");
     let (applied, result) = callbacks.apply_batch(&transactions(P, 0..2)).await;
     assert_eq!(applied, 0);
     assert!(matches!(

@@ -44,7 +44,7 @@ pub(crate) trait TestDatabase: SqlDatabase {
         }
     }
 
-    /// As [`Self::integers`], on a connection.
+    /// Like [`Self::integers`], on a connection.
     fn integers_in(
         connection: &mut Self::Connection,
         sql: &str,

@@ -1,6 +1,5 @@
-//! Decides outstanding calls by what servers and the feed say: a record is committed, lost or
-//! refused, or it conflicts. Contexts are executed again where that can help. Appends fail, unless
-//! they got lost and may be sent again.
+//! Resolves appends in flight as committed, lost, refused or conflicting, based on the feed and the server's replies.
+//! Contexts are executed again if that can help. Plain appends fail, unless they were lost and have retries left.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -13,7 +12,7 @@ use crate::id::{Mark, TransactionId};
 use crate::planted::PlantedBug;
 use crate::wire::AppendRefusal;
 
-/// How long a context is held back that found no room, or has read an old state.
+/// How long a context waits after the server was busy, or after it read stale state.
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
 
 impl Window {

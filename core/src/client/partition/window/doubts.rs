@@ -1,5 +1,5 @@
-//! Answers questions about attempts that were given up after they were sent. A question waits until
-//! its attempt is decided. Decisions are remembered for a while, for later questions.
+//! Resolves attempts in doubt, which were given up after they were sent. A request waits until its attempt is decided.
+//! A bounded number of recent outcomes is cached for later requests.
 
 use std::collections::{BTreeMap, VecDeque};
 

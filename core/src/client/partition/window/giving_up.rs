@@ -1,6 +1,5 @@
-//! Ends calls that have no answer: their time is over, they are withdrawn, their mount does not
-//! come, or everything ends. A call that was sent ends in doubt; one that was not has failed for
-//! certain.
+//! Ends undecided calls on a timeout, cancellation, mount timeout or shutdown. A call that was sent ends in doubt; an
+//! unsent call fails definitively.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Checks the invariants of all calls, which hold after every step.
+//! Asserts the invariants of the window of pending calls, which must hold after every step.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The window: all appends and contexts of one partition, from their call until they end.
+//! The window, which tracks the pending appends and contexts of one partition through these states:
 //!
 //! ```text
 //!   submit ──▶ waiting ──▶ executing ──▶ outstanding ──▶ committed (the feed says so)
@@ -8,22 +8,20 @@
 //!                 └────────────────────────────┴─ lost ────────────────────────────────┘
 //! ```
 //!
-//! Appends take only one of these ways back, that of lost records, and only if the application
-//! wants it: the same record is sent to the next server, before all records that were not sent yet.
+//! A plain append is retried only if it was lost and the application has allowed retries. The same record is then sent
+//! to the next server, ahead of all unsent records.
 //!
-//! A context that was executed and needs a lock which another one of this client is changing is
-//! held until its [turn](turns) comes. Then it is waiting again.
+//! An executed context that needs a lock which another context of this client is changing is held until its
+//! [turn](turns), and then returns to `waiting`.
 //!
-//! Invariants: every call is in exactly one of these places until it ends, once. `outstanding` is
-//! ascending by sequence and belongs to one mount: a newer mount sends nothing before its `Ready`,
-//! which ends all older attempts. Only an outstanding attempt can be in the log without this client
-//! knowing. If the application gives one up, its call has ended, and the attempt stays outstanding
-//! until it is decided.
+//! Invariants: every call is in exactly one state, and completes exactly once. `outstanding` is sorted by sequence and
+//! belongs to one mount, because a newer mount sends nothing before its `Ready`, which resolves all older attempts.
+//! Only an outstanding attempt can be in the log without this client knowing. If the application gives one up, the call
+//! completes but the attempt stays outstanding until it is decided.
 //!
-//! A client's id is random. Two clients may still have the same one: where a process was copied, or
-//! where random numbers are not random. Each mount therefore sends sequences that nobody else has
-//! sent under this id, drawn when it is ready: a copy made later has no connection that appends
-//! through this mount.
+//! Client ids are random, but can still collide if a process was cloned or the random source is broken. Each mount
+//! therefore draws a new range of sequence numbers when it becomes ready. A clone that is created later has no
+//! connection on which it could append through that mount.
 
 mod deciding;
 mod doubts;
@@ -89,13 +87,13 @@ pub(super) struct Window {
     doubts: Doubts,
     /// Records to be sent at the end of the turn.
     frame: RunWriter,
-    /// How long the last frame was. The next one gets room for as much at once.
+    /// The size of the last frame, which is preallocated for the next one.
     last_frame_bytes: usize,
     /// When one of them was last decided, or the first one sent.
     progress: Time,
 }
 
-/// One call and what is left of its patience.
+/// One call with its deadline and remaining retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Attempt {
     call: CallId,
@@ -268,7 +266,7 @@ impl Window {
         Attempt { call, kind, deadline, retries: patience.retries, since, is_behind: false }
     }
 
-    /// Moves on what waits, as far as there is room. Without a gate nothing moves.
+    /// Sends or executes waiting calls, up to the limits. Nothing starts without a ready mount (`gate`).
     pub(super) fn pump(&mut self, base: &mut Base, gate: Option<&Gate>, applied: Mark) {
         let free: Vec<_> = std::iter::from_fn(|| self.turns.next()).collect();
         self.wait_again(base, free);
@@ -378,9 +376,9 @@ impl Window {
             self.fail(base, &attempt, Failure::Record(RecordError::LabelsUnknown));
             return false;
         }
-        // A server of a former release would take the record without looking at its condition.
+        // A server of an older version would take the record without looking at its condition.
         if gate.version < Version::QUERIES && draft.labels.has_condition() {
-            let reason = "the partition's server knows no conditions yet; upgrade it first";
+            let reason = "the partition's server does not support conditions; upgrade it first";
             self.fail(base, &attempt, Failure::Refused(AppendRefusal::Limit(reason.to_owned())));
             return false;
         }

@@ -1,23 +1,21 @@
-//! Turns at locks: contexts of one client that need the same lock go one after the other.
+//! Serializes the contexts of one client that need the same lock, to avoid predictable conflicts.
 //!
-//! Of two transactions that are under way, the later one meets a conflict if the earlier one
-//! changes a lock that it checks. Between clients only the log can tell. Within a client the later
-//! one waits here instead, and is executed again when its turn has come. Its locks are only known
-//! once it was executed, so every context is executed once at first.
+//! Of two transactions in flight, the later one conflicts if the earlier one changes a lock that it checks. Between
+//! clients only the server can detect this. Within a client, the later context is held here instead, and is executed
+//! again when its turn comes. Locks are only known after an execution, so the first execution is never held.
 //!
 //! ```text
-//!   executed ── is it free to go? ── yes ─▶ under way, until it is applied or has ended
+//!   executed ── is it free to go? ── yes ─▶ in flight, until it is applied or has ended
 //!                      └─ no ─▶ held ── its turn has come ──▲   (executed again, and sent)
 //! ```
 //!
-//! The log still checks each lock: the decisions made here save attempts, and allow nothing.
+//! This is only an optimization: the server still checks every lock.
 //!
-//! No context waits for ever. One that is under way waits for no other here. All locks of a context
-//! are taken at once. One of the held contexts, the oldest when it was chosen, is *guarded*: no
-//! context that would change a lock that it checks goes before it. A context that executes for long
-//! loses its turn.
+//! There is no deadlock, because a context takes all its locks at once and never waits here while in flight. To prevent
+//! starvation, one held context, the oldest when it was chosen, is *guarded*: no context that would change a lock that
+//! it checks may overtake it. A context that executes for too long loses its turn.
 //!
-//! Invariant: a context that is held is not free to go, once [`Turns::next`] has returned `None`.
+//! Invariant: once [`Turns::next`] has returned `None`, every held context is blocked.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
@@ -85,7 +83,7 @@ pub(super) struct Turns {
     changers: BTreeSet<(LockId, CallId)>,
     /// Nobody gets into the way of this one until it is sent: it is held, or executed again.
     guarded: Option<CallId>,
-    /// Locks that nobody under way changes any more: their checkers may be free to go.
+    /// Locks that nobody in flight changes any more: their checkers may be free to go.
     unchanged: BTreeSet<LockId>,
     /// Locks that are not guarded any more: their changers may be free to go.
     unguarded: BTreeSet<LockId>,
@@ -137,7 +135,7 @@ impl Turns {
         held.map(|(attempt, _)| attempt)
     }
 
-    /// A context whose turn has come. It is under way, and to be executed again.
+    /// A context whose turn has come. It is in flight, and to be executed again.
     pub(super) fn next(&mut self) -> Option<Attempt> {
         if self.held.is_empty() {
             self.unchanged.clear();
@@ -163,7 +161,7 @@ impl Turns {
         std::mem::take(self).held.into_values().map(|(attempt, _)| attempt).collect()
     }
 
-    /// Whether nobody under way changes what this one checks, and it changes nothing guarded.
+    /// Whether nobody in flight changes what this one checks, and it changes nothing guarded.
     fn is_free(&self, call: CallId, needs: &Needs) -> bool {
         if needs.checked().any(|lock| self.changing.contains_key(&lock)) {
             return false;
@@ -228,7 +226,7 @@ impl Turns {
     fn release(&mut self, call: CallId) {
         let Some(needs) = self.under_way.remove(&call) else { return };
         for lock in needs.changed() {
-            let changing = self.changing.get_mut(&lock).expect("who is under way is counted");
+            let changing = self.changing.get_mut(&lock).expect("contexts in flight are counted");
             *changing -= 1;
             if *changing == 0 {
                 self.changing.remove(&lock);
