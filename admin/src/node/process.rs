@@ -37,7 +37,7 @@ fn parse_cpu_time(stat: &str) -> Option<Duration> {
 }
 
 /// Reads a field of a file such as `/proc/meminfo`, in bytes.
-pub(crate) fn parse_memory(status: &str, field: &str) -> Option<u64> {
+pub fn parse_memory(status: &str, field: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(field))?;
     let kibibytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     Some(kibibytes * 1024)

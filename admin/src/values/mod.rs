@@ -37,6 +37,12 @@ pub enum Coordinator {
     Outside(CoordinatorAddress),
 }
 
+impl<'de> serde::Deserialize<'de> for Coordinator {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        parse_coordinator(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+    }
+}
+
 /// Reads where a coordinator is: `HOST:PORT` of some nodes, or the address of one outside.
 ///
 /// # Errors

@@ -9,7 +9,6 @@ use std::path::PathBuf;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde::de::value::MapDeserializer;
-use waltz_admin::node::DEFAULT_CLUSTER;
 use waltz_admin::values::Coordinator;
 
 use super::Section;

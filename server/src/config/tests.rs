@@ -1,3 +1,5 @@
+use waltz_admin::node::DEFAULT_CLUSTER;
+
 use super::*;
 
 fn no_variables() -> std::iter::Empty<(String, String)> {

@@ -11,7 +11,7 @@ use clap::ValueEnum;
 use serde::de::{IntoDeserializer, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use waltz_admin::values::address::{parse_address, parse_listen};
-use waltz_admin::values::{Coordinator, parse_bytes, parse_coordinator, parse_protocol_version};
+use waltz_admin::values::{parse_bytes, parse_protocol_version};
 use waltz_archive::Archive;
 use waltz_core::access::NotALogPattern;
 use waltz_core::cluster::{MAX_LOCALITY_NAME, is_locality_name};
@@ -42,7 +42,6 @@ read_from_text! {
         Err(error) => Err(error.to_string()),
     };
     Bytes: |text| parse_bytes(text).map(Bytes);
-    Coordinator: parse_coordinator;
     HealAfter: |text| match text.trim() {
         "off" => Ok(HealAfter(None)),
         text => parse_duration(text).map(|time| HealAfter(Some(time))),

@@ -7,12 +7,11 @@ use std::path::{Path, PathBuf};
 use std::task::Context;
 use std::time::Duration;
 
+use waltz_admin::node::data_directory::LEFT_OUT;
 use waltz_core::diagnostics::measure::Measurements;
 use waltz_core::node::Node;
 use waltz_core::time::Time;
 use waltz_runtime::Observer;
-
-use super::shards::LEFT_OUT;
 
 /// How often to look.
 const EVERY: Duration = Duration::from_secs(1);

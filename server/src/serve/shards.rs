@@ -3,13 +3,10 @@
 //! The first shard has the configured node id and data directory, so the number of shards can change at any restart. A
 //! surplus shard keeps running until its replicas have moved to other shards.
 
-use std::fs;
-use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use waltz_admin::node::data_directory::{LEFT_OUT, SHARDS_DIRECTORY, left_over};
+use waltz_admin::node::data_directory::{SHARDS_DIRECTORY, left_over};
 use waltz_admin::values::Coordinator;
 use waltz_core::id::{NodeId, SHARD_NUMBERS};
 use waltz_core::io::Address;
