@@ -3,8 +3,10 @@
 //! Requests for one key run in order, and requests for different keys run concurrently. Starting a watch and revoking a
 //! lease are barriers: they wait for all earlier requests, and all later requests wait for them. Later requests also
 //! wait for the first request of a lease, because they may attach keys to that lease.
+//!
+//! The renewal of a lease overtakes queued requests, so that a backlog does not let the lease expire.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -15,7 +17,7 @@ use waltz_core::wire::{FromCoordinator, ToCoordinator};
 use crate::node_end::{Abandoned, Asked, Ended, NodeEnd};
 
 /// How many requests are in flight at once.
-const UNDER_WAY: usize = 64;
+const MAX_IN_FLIGHT: usize = 64;
 
 /// A call to an engine. It fails in bounded time, and the session with it.
 pub(crate) type Call<T> = BoxFuture<'static, Result<T, String>>;
@@ -59,7 +61,8 @@ pub(crate) trait Service: Send {
 pub(crate) async fn serve(engine: impl Service, node: &mut NodeEnd) -> Ended {
     let session = Session {
         engine,
-        under_way: FuturesUnordered::new(),
+        in_flight: FuturesUnordered::new(),
+        backlog: VecDeque::new(),
         busy: HashSet::new(),
         leases: HashSet::new(),
         told: Vec::new(),
@@ -72,7 +75,9 @@ type InFlight<T> = BoxFuture<'static, (Option<Key>, Result<T, String>)>;
 
 struct Session<E: Service> {
     engine: E,
-    under_way: FuturesUnordered<InFlight<E::Outcome>>,
+    in_flight: FuturesUnordered<InFlight<E::Outcome>>,
+    /// Requests that wait until fewer are in flight.
+    backlog: VecDeque<Asked>,
     /// Keys with a request in flight: another one has to wait.
     busy: HashSet<Key>,
     /// Leases that were alive.
@@ -84,22 +89,40 @@ struct Session<E: Service> {
 impl<E: Service> Session<E> {
     async fn serve(mut self, node: &mut NodeEnd) -> Ended {
         loop {
-            let turn = tokio::select! {
-                biased;
-                Some((key, outcome)) = self.under_way.next(), if !self.under_way.is_empty() => {
-                    self.go_on(node, key, outcome).await
-                }
-                news = self.engine.news() => self.hear(node, news).await,
-                asked = node.next(), if self.under_way.len() < UNDER_WAY => match asked {
-                    Ok(Asked::Request(request)) => self.begin(node, request).await,
-                    Ok(Asked::Finish(done)) => self.finish(node, done).await,
-                    Err(Abandoned) => Err(Ended::Abandoned),
-                },
-            };
-            if let Err(ended) = turn {
+            if let Err(ended) = self.turn(node).await {
                 return ended;
             }
         }
+    }
+
+    async fn turn(&mut self, node: &mut NodeEnd) -> Result<(), Ended> {
+        tokio::select! {
+            biased;
+            asked = node.next() => match asked? {
+                Asked::Request(request) if self.is_renewal(&request) => self.begin(node, request).await?,
+                asked => self.backlog.push_back(asked),
+            },
+            Some((key, outcome)) = self.in_flight.next(), if !self.in_flight.is_empty() => {
+                self.go_on(node, key, outcome).await?;
+            }
+            news = self.engine.news() => self.hear(node, news).await?,
+        }
+        while self.in_flight.len() < MAX_IN_FLIGHT {
+            match self.backlog.pop_front() {
+                Some(Asked::Request(request)) => self.begin(node, request).await?,
+                Some(Asked::Finish(done)) => self.finish(node, done).await?,
+                None => break,
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a request only extends a lease that exists and is not about to be revoked.
+    fn is_renewal(&self, request: &ToCoordinator) -> bool {
+        let is_release =
+            |asked: &Asked| matches!(asked, Asked::Request(ToCoordinator::Release { .. }));
+        matches!(request, ToCoordinator::KeepAlive { lease, .. } if self.leases.contains(lease))
+            && !self.backlog.iter().any(is_release)
     }
 
     async fn begin(&mut self, node: &NodeEnd, request: ToCoordinator) -> Result<(), Ended> {
@@ -133,13 +156,13 @@ impl<E: Service> Session<E> {
     }
 
     fn push(&mut self, key: Option<Key>, call: Call<E::Outcome>) {
-        self.under_way.push(async move { (key, call.await) }.boxed());
+        self.in_flight.push(async move { (key, call.await) }.boxed());
     }
 
     /// Waits until nothing that was asked about a key is in flight.
     async fn reserve(&mut self, node: &NodeEnd, key: &Key) -> Result<(), Ended> {
         while self.busy.contains(key) {
-            let Some((key, outcome)) = self.under_way.next().await else { break };
+            let Some((key, outcome)) = self.in_flight.next().await else { break };
             self.go_on(node, key, outcome).await?;
         }
         self.busy.insert(key.clone());
@@ -148,7 +171,7 @@ impl<E: Service> Session<E> {
 
     /// Waits until nothing is in flight.
     async fn settle(&mut self, node: &NodeEnd) -> Result<(), Ended> {
-        while let Some((key, outcome)) = self.under_way.next().await {
+        while let Some((key, outcome)) = self.in_flight.next().await {
             self.go_on(node, key, outcome).await?;
         }
         Ok(())
@@ -194,5 +217,66 @@ impl<E: Service> Session<E> {
             node.answer(told).await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+    use std::time::Duration;
+
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    /// An engine that answers only requests about leases, and counts them.
+    struct Overloaded<'a>(&'a mut usize);
+
+    impl Service for Overloaded<'_> {
+        type Outcome = ();
+        type Notification = ();
+
+        fn begin(&mut self, request: ToCoordinator) -> Call<()> {
+            let ToCoordinator::KeepAlive { .. } = request else { return pending().boxed() };
+            *self.0 += 1;
+            ready(Ok(())).boxed()
+        }
+
+        fn go_on(
+            &mut self,
+            (): (),
+            _: &mut Vec<FromCoordinator>,
+        ) -> Result<Option<Call<()>>, String> {
+            Ok(None)
+        }
+
+        async fn news(&mut self) -> Result<(), String> {
+            pending().await
+        }
+
+        fn hear(&mut self, (): (), _: &mut Vec<FromCoordinator>) -> Result<(), String> {
+            Ok(())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_renewal_overtakes_a_backlog_but_not_a_release() {
+        let ((requests, asked), (events, _received)) =
+            (mpsc::unbounded_channel(), mpsc::channel(1));
+        let ask = |request| requests.send(Asked::Request(request)).unwrap();
+        let lease = LeaseId(1);
+        let renew = || ask(ToCoordinator::KeepAlive { lease, ttl_ms: 3_000 });
+        renew();
+        for request in 0..2 * MAX_IN_FLIGHT as u64 {
+            ask(ToCoordinator::Get { request, key: format!("key/{request}").as_str().into() });
+        }
+        renew();
+        ask(ToCoordinator::Release { lease });
+        renew();
+
+        let (mut renewals, mut node) = (0, NodeEnd::new(asked, events));
+        let session = serve(Overloaded(&mut renewals), &mut node);
+        tokio::time::timeout(Duration::from_secs(1), session).await.unwrap_err();
+        assert_eq!(renewals, 2);
     }
 }
