@@ -71,7 +71,6 @@ impl Archive {
     }
 
     pub(crate) async fn list_batches(&self) -> Result<BatchListing, ArchiveError> {
-        let mut listing = BatchListing::default();
         for _ in 0..MAX_LISTINGS {
             // Another task may add a newer batch to the cache meanwhile, which must stay.
             let earlier: Vec<_> = self.cache().keys().copied().collect();
@@ -85,7 +84,7 @@ impl Archive {
             let mut loads = stream::iter(names.clone())
                 .map(|name| self.load_index(name))
                 .buffered(CONCURRENT_READS);
-            listing = BatchListing::default();
+            let mut listing = BatchListing::default();
             while let Some(loaded) = loads.next().await {
                 match loaded {
                     Ok(batch) => listing.batches.push(batch),
@@ -98,10 +97,17 @@ impl Archive {
                 names.binary_search(name).is_ok() || earlier.binary_search(name).is_err()
             });
             if listing.batches.len() + listing.damaged.len() == names.len() {
-                break;
+                return Ok(listing);
             }
         }
-        Ok(listing)
+        // The transactions of a removed batch are in an object that this listing may not have.
+        let reason = "listed batches keep disappearing before they are read";
+        let source = object_store::Error::Generic { store: "archive", source: reason.into() };
+        Err(ArchiveError::Unreachable {
+            action: "list",
+            object: self.shown(&self.beside(FOLDER)),
+            source,
+        })
     }
 
     /// The batches that count as part of this archive's listings.

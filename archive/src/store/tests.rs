@@ -127,3 +127,13 @@ async fn a_writer_that_knows_its_archive_uses_no_directory_in_its_place() {
     std::fs::rename(&disk, &mount).unwrap();
     archive.write(LOG, name, bytes).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_listing_that_lacks_a_listed_batch_fails() {
+    let directory = tempfile::tempdir().unwrap();
+    let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
+    // This is listed as a batch, which is then not found under its zero-padded name.
+    archive.put_note("batches/0-1-1.batch", "".into()).await.unwrap();
+    let error = archive.pieces(LOG).await.unwrap_err().to_string();
+    assert!(error.contains("keep disappearing"), "{error}");
+}
