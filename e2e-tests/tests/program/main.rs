@@ -50,6 +50,7 @@ mod purses;
 mod quota;
 mod recording;
 mod recover;
+mod released_paths;
 mod replicas;
 mod rereading;
 mod restore;
