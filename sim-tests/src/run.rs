@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use madsim::time::{sleep, timeout};
 use tokio::sync::watch;
 use waltz_core::id::PartitionId;
@@ -195,7 +196,7 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     }
     remains.trace.get_or_init(|| world.trace().clone());
     if request.overrides.restores.is_some_and(|restores| restores != 0) {
-        return restores::perform(&world, plan.planted).await;
+        return extra(|| restores::perform(&world, plan.planted)).await;
     }
     let history = JournalHistory::default();
     let cluster = Cluster::new(world.clone(), plan.clone(), history.clone(), remains.clone());
@@ -203,7 +204,8 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         cluster.boot(index);
     }
     if let Some(pace) = plan.upheaval {
-        let aftermath = disasters::happen(&world, (&cluster, &plan, pace), &history).await;
+        let aftermath =
+            extra(|| disasters::happen(&world, (&cluster, &plan, pace), &history)).await;
         let mut violations = cluster.violations();
         violations.extend(history.violations());
         violations.extend(aftermath.violations);
@@ -259,8 +261,8 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     });
     if plan.copying || plan.databases {
         let (committed, mut violations) = match plan.copying {
-            true => copying::perform(&stage).await,
-            false => crate::databases::perform(&stage).await,
+            true => extra(|| copying::perform(&stage)).await,
+            false => extra(|| crate::databases::perform(&stage)).await,
         };
         violations.extend(chaos.await.expect("the storm ends"));
         violations.extend(cluster.violations());
@@ -334,4 +336,13 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     };
     remains.recordings.gather().await;
     (summary, violations)
+}
+
+/// Starts a scenario that only `--set` selects. Without the feature `extra-scenarios`, no code is generated for it.
+fn extra<'a, F: Future + 'a>(scenario: impl FnOnce() -> F) -> LocalBoxFuture<'a, F::Output> {
+    if cfg!(feature = "extra-scenarios") {
+        Box::pin(scenario())
+    } else {
+        panic!("this scenario needs the feature `extra-scenarios` of waltz-sim-tests")
+    }
 }

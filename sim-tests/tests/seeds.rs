@@ -1,6 +1,7 @@
 //! Runs seed ranges and regression seeds, which must pass, and planted bugs, which must be detected.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
 use std::process::Command;
 
 use waltz_core::explorer::Simulation;
@@ -55,8 +56,24 @@ fn with(overrides: &str) -> impl Fn(u64) -> Request + Sync {
 fn assert_caught(bug: PlantedBug, seeds: u64, request: impl Fn(u64) -> Request + Sync) {
     let planted = Planted::bug(bug);
     let notices = |seed| !run(Request { planted, ..request(seed) }).violations.is_empty();
-    let is_caught = sweep(0..seeds, notices, |noticed| *noticed).values().any(|noticed| *noticed);
-    assert!(is_caught, "{seeds} seeds did not notice {bug:?}");
+    if known_seed(bug).is_some_and(|seed| seed < seeds && notices(seed)) {
+        return;
+    }
+    let found =
+        sweep(0..seeds, notices, |noticed| *noticed).into_iter().find(|(_, noticed)| *noticed);
+    let Some((seed, _)) = found else { panic!("{seeds} seeds did not notice {bug:?}") };
+    // The test harness would hide `eprintln!`.
+    writeln!(
+        std::io::stderr(),
+        "to save time, put this line in sim-tests/tests/planted.txt: {bug:?} {seed}"
+    )
+    .unwrap();
+}
+
+/// The seed that caught a planted bug last time. Trying it first usually saves the search.
+fn known_seed(bug: PlantedBug) -> Option<u64> {
+    let name = format!("{bug:?} ");
+    include_str!("planted.txt").lines().find_map(|line| line.strip_prefix(&name)?.parse().ok())
 }
 
 #[test]
