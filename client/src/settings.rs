@@ -333,7 +333,7 @@ mod tests {
             (b"server = a", 1, "\"a\" has no port"),
             (b"server", 1, "write KEY = VALUE"),
             (b"log = \"a", 1, "a quotation mark is missing"),
-            (b"mount_timeout = soon", 1, "no time; write numbers with a unit of time"),
+            (b"mount_timeout = soon", 1, "not a duration; write numbers with a unit of time"),
             (b"max_pending = -1", 1, "write a number"),
             (b"partitions = 0-3", 1, "write partitions as"),
             (b"token_file = /no/such/file", 1, "/no/such/file: "),

@@ -49,7 +49,7 @@ def test_a_transaction_comes_back_with_all_its_parts(client):
 def test_a_batch_has_its_records(client):
     client.append(0, waltz.batch([(1, "debit"), (2, b"")]))
     assert waltz.records(client.fetch(0, 0).data) == [(1, b"debit"), (2, b"")]
-    with pytest.raises(ValueError, match="no batch"):
+    with pytest.raises(ValueError, match="not a batch"):
         waltz.records(b"{}")
 
 

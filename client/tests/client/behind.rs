@@ -14,7 +14,7 @@ const P: PartitionId = PartitionId(0);
 
 /// The seats that are sold, as a service's database has them, with their mark.
 #[derive(Debug, Clone, Default)]
-struct Voters(Arc<Mutex<State>>);
+struct Seats(Arc<Mutex<State>>);
 
 #[derive(Debug, Clone, Copy, Default)]
 struct State {
@@ -23,13 +23,13 @@ struct State {
     knows_refunds: bool,
 }
 
-impl Voters {
+impl Seats {
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl ClientCallbacks for Voters {
+impl ClientCallbacks for Seats {
     async fn high_water_mark(&self, partition: PartitionId) -> Result<Mark, CallbackError> {
         Ok(if partition == P { self.state().mark } else { Mark::NONE })
     }
@@ -52,7 +52,7 @@ impl ClientCallbacks for Voters {
 }
 
 /// Buys the only seat, as it is in some copy of the database.
-struct Buy(Voters);
+struct Buy(Seats);
 
 impl TransactionContext for Buy {
     fn partition(&self, _: u32) -> PartitionId {
@@ -69,12 +69,12 @@ impl TransactionContext for Buy {
 #[tokio::test(start_paused = true)]
 async fn what_was_read_in_an_old_copy_is_judged_by_the_mark_of_that_copy() {
     let cluster = TestCluster::start();
-    let seats = Voters::default();
+    let seats = Seats::default();
     let client = cluster.client(seats.clone()).await;
     let bought = client.submit(Buy(seats.clone())).await;
     assert!(matches!(bought, Outcome::Committed(_)), "{bought:?}");
 
-    let copy = Voters::default();
+    let copy = Seats::default();
     let once = SubmitOptions::default().retries(0);
     let refused = client.submit_with(Buy(copy.clone()), once).await;
     assert!(matches!(refused, Outcome::Failed(_)), "{refused:?}");
@@ -87,7 +87,7 @@ async fn what_was_read_in_an_old_copy_is_judged_by_the_mark_of_that_copy() {
 #[tokio::test(start_paused = true)]
 async fn a_client_goes_back_with_its_database() {
     let cluster = TestCluster::start();
-    let seats = Voters::default();
+    let seats = Seats::default();
     let client = cluster.client(seats.clone()).await;
     for _ in 0..3 {
         client.append(P, AppendRequest::new("sold")).await.expect("it is committed");
@@ -102,7 +102,7 @@ async fn a_client_goes_back_with_its_database() {
 #[tokio::test(start_paused = true)]
 async fn an_event_of_a_newer_version_waits_and_nothing_is_decided_before_it() {
     let cluster = TestCluster::start();
-    let seats = Voters::default();
+    let seats = Seats::default();
     let client = cluster.client(seats.clone()).await;
     for event in ["sold", "refunded"] {
         let append = client.append(P, AppendRequest::new("").event(event));

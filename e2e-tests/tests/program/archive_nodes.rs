@@ -123,7 +123,7 @@ fn a_log_with_a_past_is_not_trimmed_while_the_archive_is_away() {
     fs::remove_dir(site.path("archive")).unwrap();
     let node = site.start("node", &[]);
     append(&node, 0, 300);
-    site.until_said("node", "is not there; make it, or mount its disk");
+    site.until_said("node", "is not there; create it, or mount its disk");
     assert_eq!(bounds(&node, 0), (0, 600));
     assert!(total(&get(&node, "/metrics").1, "waltz_archive_failed_writes_total") > 0.0);
     fs::create_dir(site.path("archive")).unwrap();
@@ -248,9 +248,9 @@ fn settings_that_do_not_go_together_are_named() {
         assert_fails(&waltz(["serve", "--listen=127.0.0.1:0", &data, one, other]), 2, expected);
     }
     for (other, expected) in [
-        ("--retain-age=1d", "both say how long it is kept"),
+        ("--retain-age=1d", "both set an age limit"),
         ("--archive-lag=0s", "of 100ms at least"),
-        ("--protocol-version=10", "what former releases can't read"),
+        ("--protocol-version=10", "a format that older versions can't read"),
     ] {
         let serve = ["serve", "--listen=127.0.0.1:0", &data, &archive, "--archive-keep=7d", other];
         assert_fails(&waltz(serve), 2, expected);

@@ -173,9 +173,9 @@ fn a_store_that_goes_away_is_waited_for() {
     for command in ["list", "verify"] {
         let said = "can't list s3://backups/of/waltz";
         assert_fails(&rig.run(&["archive", command, ARCHIVE]), 1, said);
-        assert_fails(&rig.run(&["archive", command, ARCHIVE]), 1, "check that it runs");
+        assert_fails(&rig.run(&["archive", command, ARCHIVE]), 1, "check that it is running");
     }
-    assert_fails(&rig.trim(&rig.variables, ARCHIVE, 449), 1, "the store does not serve it");
+    assert_fails(&rig.trim(&rig.variables, ARCHIVE, 449), 1, "the store is unavailable");
     assert_eq!(describe(&rig.node)["start"], 399);
     rig.server.restart().unwrap();
     assert_eq!(feed.end()[..500], before);
@@ -208,7 +208,7 @@ fn an_object_that_was_changed_is_named_and_never_fed() {
 fn who_may_not_read_the_store_is_told_so() {
     let mut rig = Rig::start();
     let wrong = with(&rig.variables, "AWS_SECRET_ACCESS_KEY", "guessed");
-    assert_fails(&rig.trim(&wrong, ARCHIVE, 399), 1, "refuses it to this user");
+    assert_fails(&rig.trim(&wrong, ARCHIVE, 399), 1, "the store denies access");
     assert_eq!(describe(&rig.node)["start"], Value::Null);
     assert!(rig.trim(&rig.variables, ARCHIVE, 399).status.success());
     for command in ["list", "verify"] {
@@ -217,7 +217,7 @@ fn who_may_not_read_the_store_is_told_so() {
         assert_fails(&refused, 1, "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY");
     }
     rig.restart(&wrong);
-    drop(rig.feed_in_vain("refuses it to this user"));
+    drop(rig.feed_in_vain("the store denies access"));
 }
 
 #[test]

@@ -73,7 +73,7 @@ fn a_restore_goes_on_where_it_came_to_and_touches_nothing_else() {
     let elsewhere = ["append", "--partition=1", "--data", "something else"];
     assert!(other.run(elsewhere).status.success());
     let args = ["backup", "restore", "--partition=1", "--from", text(&short)];
-    assert_fails(&other.run(args), 1, "is not the backup's");
+    assert_fails(&other.run(args), 1, "differs from the backup");
     let trim = ["admin", "partition", "trim", "--partition=1", "--to=0", "--yes"];
     assert!(other.run(trim).status.success());
     assert_fails(&other.run(args), 1, "was trimmed");

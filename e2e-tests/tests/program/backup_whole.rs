@@ -37,7 +37,7 @@ fn a_backup_has_what_only_the_archive_has_and_names_what_it_omits() {
     let whole = create(&node, "whole");
     assert_eq!((&whole["records"], &whole["omitted"]), (&json!(100), &json!([])));
     let said = stdout(&done(node.run(["backup", "create", &to("disks"), "--without-archive"])));
-    assert!(said.contains("left out: 20 of log default") && !said.contains("all sound"), "{said}");
+    assert!(said.contains("left out: 20 of log default") && !said.contains("all valid"), "{said}");
 
     // The archive gets a hole from 20 to 36.
     trim("--to=36");

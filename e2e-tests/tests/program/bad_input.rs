@@ -24,7 +24,11 @@ fn wrong_usage_ends_with_2() {
     let scheme = waltz(["status", "--server=http://127.0.0.1:7400"]);
     assert_fails(&scheme, 2, "begins with http://; write an address as HOST:PORT");
     assert_fails(&waltz(["serve", "--coordinator=node-1"]), 2, "write an address as HOST:PORT");
-    assert_fails(&waltz(["serve", "--listen=localhost:7400"]), 2, "is no IP address; listen at");
+    assert_fails(
+        &waltz(["serve", "--listen=localhost:7400"]),
+        2,
+        "is not an IP address; use an address",
+    );
     assert_fails(&waltz(["feed", "--partition=0", "--after=-1"]), 2, "write a transaction id");
     let (oldest, newest) = (Version::OLDEST, Version::NEWEST);
     let spoken = format!("does not speak version 900 of the protocol, only {oldest} to {newest}");
@@ -53,9 +57,9 @@ fn a_data_directory_belongs_to_one_cluster_one_node_and_one_process() {
     assert_fails(&second, 1, "is in use by another process");
     assert_eq!(node.stop(), Some(0));
     let other = waltz(["serve", "--listen=127.0.0.1:0", &directory, "--cluster=two"]);
-    assert_fails(&other, 1, "it is of cluster");
+    assert_fails(&other, 1, "its header has cluster");
     let other = waltz(["serve", "--listen=127.0.0.1:0", &directory, "--cluster=one", "--node=2"]);
-    assert_fails(&other, 1, "it is of node");
+    assert_fails(&other, 1, "its header has node");
 
     let segment = first_segment(data.path());
     let mut bytes = std::fs::read(&segment).unwrap();

@@ -62,9 +62,9 @@ fn everything_wrong_with_a_file_is_listed() {
     let text = stdout(&checked).replace(&file.text(), "waltz.toml");
     for expected in [
         "waltz.toml:2: node.id: ",
-        "waltz.toml:3: no key is called node.lisen; did you mean node.listen?",
+        "waltz.toml:3: unknown key node.lisen; did you mean node.listen?",
         "waltz.toml:5: retention.age: ",
-        "waltz.toml:6: no section is called lgo; did you mean log?",
+        "waltz.toml:6: unknown section lgo; did you mean log?",
     ] {
         assert!(text.contains(expected), "{text:?} does not say {expected:?}");
     }
@@ -112,7 +112,7 @@ fn what_is_wrong_about_a_secured_coordinator_is_found_before_the_node_runs() {
         ),
         (
             "[coordinator_login]\nuser = \"a:b\"\npassword_file = \"/dev/null\"\n",
-            "is no user of a coordinator",
+            "is not a valid coordinator user",
         ),
     ] {
         let file = File::new(&format!("{ETCD}{text}"));
@@ -139,7 +139,10 @@ fn check_refuses_what_serve_refuses_with_the_same_reason() {
     for (text, expected) in [
         (format!("[access]\ntokens = {tokens:?}"), "tokens:1: write a token's hash"),
         (format!("[access]\ntokens = {:?}", authority.path()), "could not read the tokens"),
-        (format!("{secured}[access]\nlogs = [\"reader:orders\"]"), "is no ROLE:LOGS:NAME"),
+        (
+            format!("{secured}[access]\nlogs = [\"reader:orders\"]"),
+            "is not of the form ROLE:LOGS:NAME",
+        ),
         (tls(&ca), "has no usable private key"),
         (format!("[http]\nkey = {key:?}"), "go together"),
         (format!("{secured}[http]\ncertificate = {ca:?}\nkey = {key:?}"), "can't be used together"),

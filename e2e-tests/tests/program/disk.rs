@@ -61,7 +61,11 @@ fn everything_is_shown_and_nothing_changed() {
     let kept = json_lines(&disk("records", data.path(), &["--partition=1", "--json"]));
     let bytes: Vec<_> = kept.iter().map(|row| row["data"].as_str().unwrap().len()).collect();
     assert_eq!(bytes, [5, 6, 5]);
-    assert_fails(&disk("records", data.path(), &["--partition=7"]), 1, "has nothing of partition");
+    assert_fails(
+        &disk("records", data.path(), &["--partition=7"]),
+        1,
+        "has no replica of partition",
+    );
 
     let index = json_lines(&disk("index", data.path(), &["--json"]));
     let ids = |line: &Value| (line["partition"].clone(), line["first"].clone());

@@ -66,8 +66,8 @@ fn all_partitions_are_read_and_go_on_from_the_marks_that_were_shown() {
     let table = stdout(&node.run(["feed", "--all", "--after=end"]));
     let (_, shown) = table.split_once("marks: ").expect("it ends with them");
     assert_eq!(serde_json::from_str::<Value>(shown).unwrap(), marks["marks"]);
-    assert_fails(&node.run(["feed", "--all", "--after=3"]), 1, "an id says nothing of all");
-    assert_fails(&node.run(["feed", "--all", "--marks=7"]), 2, "between single quotes");
+    assert_fails(&node.run(["feed", "--all", "--after=3"]), 1, "applies to one partition only");
+    assert_fails(&node.run(["feed", "--all", "--marks=7"]), 2, "in single quotes");
     assert_fails(&node.run(["feed"]), 2, "--partition <P>");
 }
 

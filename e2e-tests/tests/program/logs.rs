@@ -72,9 +72,7 @@ fn a_partition_has_one_name_wherever_people_read_it() {
     let trim = ["admin", "partition", "trim", "--log=orders", "--partition=1", "--to=0", "--yes"];
     assert!(node.run(trim).status.success());
     let said = std::fs::read_to_string(&log).unwrap();
-    for expected in
-        ["partition=orders/1", "asks for partition orders/1: everything up to 0 trimmed"]
-    {
+    for expected in ["partition=orders/1", "asks to trim partition orders/1 up to 0"] {
         assert!(said.contains(expected), "{said}");
     }
     assert!(!said.contains("partition=16385"), "{said}");
@@ -116,11 +114,15 @@ fn a_role_may_be_for_some_logs() {
     let feed = node.run(["feed", "--log=pay.cards", "--partition=0", "--json", &writer]);
     assert_eq!(fed(&feed).len(), 1);
     for log in ["orders", "default"] {
-        assert_fails(&append(log), 5, "takes the role");
+        assert_fails(&append(log), 5, "requires the role");
         let feed = node.run(["feed", "--log", log, "--partition=0", &writer]);
-        assert_fails(&feed, 5, "takes the role");
+        assert_fails(&feed, 5, "requires the role");
     }
-    assert_fails(&node.run(["admin", "log", "create", "pay.more", &writer]), 5, "takes the role");
+    assert_fails(
+        &node.run(["admin", "log", "create", "pay.more", &writer]),
+        5,
+        "requires the role",
+    );
     let refused = waltz(["token", "admin", "--log", "orders"]);
     assert!(!refused.status.success() && refused.stdout.is_empty());
 }

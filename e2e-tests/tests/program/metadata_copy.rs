@@ -54,7 +54,7 @@ async fn nodes_that_were_given_up_do_not_go_on_by_themselves() {
     let first = start(directory.path(), 1, &["--partitions=1"]);
     let join = format!("--coordinator={}", first.address);
     let [second, third] = [2, 3].map(|node| start(directory.path(), node, &[&join]));
-    load::until_said(directory.path(), 1, "nodes 1, 2 and 3 keep the cluster's record").await;
+    load::until_said(directory.path(), 1, "the metadata voters are now nodes 1, 2 and 3").await;
     let fourth = start(directory.path(), 4, &[&join]);
     run_soon(&first, ["admin", "partition", "assign", "--partition=0", "--set=1,4"]);
     let [one, two, three] =
@@ -71,7 +71,7 @@ async fn nodes_that_were_given_up_do_not_go_on_by_themselves() {
     let _third = start(directory.path(), 3, &[&three, &join]);
     run_soon(&second, ["admin", "partition", "region", "--partition=0", "--to=elsewhere"]);
     fourth.signal(Signal::CONT);
-    let told = "recovered the cluster's record by force without";
+    let told = "recovered the cluster metadata by force without";
     let begun = Instant::now();
     while !(2..=3).any(|node| said(directory.path(), node, told)) {
         assert!(begun.elapsed() < Duration::from_secs(60), "nobody was told");
@@ -133,7 +133,7 @@ async fn a_record_that_was_recovered_by_force_finds_what_disks_have() {
     let first = start(directory.path(), 1, &["--partitions=1"]);
     let join = format!("--coordinator={}", first.address);
     let [second, third] = [2, 3].map(|node| start(directory.path(), node, &[&join]));
-    load::until_said(directory.path(), 1, "nodes 1, 2 and 3 keep the cluster's record").await;
+    load::until_said(directory.path(), 1, "the metadata voters are now nodes 1, 2 and 3").await;
     let fourth = start(directory.path(), 4, &[&join]);
     run_soon(&first, ["admin", "partition", "assign", "--partition=0", "--set=3,4"]);
     let [address, fourth_address] = [&third, &fourth].map(|node| node.address.clone());
@@ -163,7 +163,7 @@ async fn a_recovery_of_the_record_says_which_partitions_are_left_to_recover() {
     let first = start(directory.path(), 1, &["--partitions=2"]);
     let join = format!("--coordinator={}", first.address);
     let others = [2, 3].map(|node| start(directory.path(), node, &[&join]));
-    load::until_said(directory.path(), 1, "nodes 1, 2 and 3 keep the cluster's record").await;
+    load::until_said(directory.path(), 1, "the metadata voters are now nodes 1, 2 and 3").await;
     for (partition, nodes) in [(0, "1,2"), (0, "1"), (1, "1,2,3")] {
         let (partition, nodes) = (format!("--partition={partition}"), format!("--set={nodes}"));
         run_soon(&first, ["admin", "partition", "assign", &partition, &nodes]);
@@ -174,7 +174,7 @@ async fn a_recovery_of_the_record_says_which_partitions_are_left_to_recover() {
     let said = run(&first, recover);
     assert!(said.contains("1 of 2 partitions are open") && said.contains(left), "{said}");
     let again = run(&first, recover);
-    assert!(!again.contains("granted") && again.contains(left), "{again}");
+    assert!(!again.contains("accepted") && again.contains(left), "{again}");
     run(&first, ["admin", "partition", "recover", "--partition=1", "--survivors=1", "--yes"]);
     assert!(run(&first, recover).contains("2 of 2 partitions are open"));
 }
@@ -201,5 +201,5 @@ async fn a_restored_cluster_of_one_node_gets_more_replicas_as_it_grows() {
     run(&first, ["admin", "cluster", "restore", "--yes"]);
     let join = format!("--coordinator={}", first.address);
     let _others = [2, 3].map(|node| start(directory.path(), node, &[&join]));
-    load::until_said(directory.path(), 1, "there are nodes for more replicas").await;
+    load::until_said(directory.path(), 1, "enough nodes are available for more replicas").await;
 }

@@ -208,7 +208,7 @@ async fn pass(cluster: &LocalCluster) {
 
 async fn start(directory: &std::path::Path) -> LocalCluster {
     let cluster = load::start(directory, 3, 1).await;
-    load::until_said(directory, 1, "nodes 1, 2 and 3 keep the cluster's record").await;
+    load::until_said(directory, 1, "the metadata voters are now nodes 1, 2 and 3").await;
     cluster
 }
 

@@ -99,7 +99,7 @@ async fn a_second_process_with_the_number_of_a_node_ends_unless_that_one_is_dead
     assert_fails(
         &refused,
         1,
-        &format!("node 2 runs already, at {address}, and this process, at 127."),
+        &format!("node 2 is already running at {address}, and this process, at 127."),
     );
     assert_eq!(live(&cluster.addresses()[0]), [true; 3]);
 
@@ -131,10 +131,10 @@ fn a_coordinator_that_is_not_reached_is_not_met_with_silence() {
         File::create(&log).unwrap().into(),
     );
     let told = |text: &str| std::fs::read_to_string(&log).unwrap().matches(text).count();
-    while told("no node is found that knows the cluster") == 0 {
+    while told("found no node that knows the cluster") == 0 {
         std::thread::yield_now();
     }
-    let reason = format!("the coordinator is not reached: connecting to {address} failed");
+    let reason = format!("the coordinator is unreachable: connecting to {address} failed");
     assert_eq!(told(&reason), 1, "{}", std::fs::read_to_string(&log).unwrap());
     drop(node);
 }

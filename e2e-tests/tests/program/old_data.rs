@@ -103,7 +103,7 @@ async fn a_cluster_no_longer_needs_its_first_node() {
         &cluster.addresses()[0],
     ]));
     // The other nodes also store the cluster metadata, as soon as one of them could take it over.
-    load::until_said(directory.path(), 1, "nodes 1, 2 and 3 keep the cluster's record").await;
+    load::until_said(directory.path(), 1, "the metadata voters are now nodes 1, 2 and 3").await;
     cluster.kill(0).await.unwrap();
     fs::remove_dir_all(directory.path().join("node-1")).unwrap();
     let servers = format!("--server={}", cluster.addresses()[1..].join(","));

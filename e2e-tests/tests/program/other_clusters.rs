@@ -55,7 +55,7 @@ async fn a_majority_goes_on_when_an_emptied_node_has_founded_a_cluster_before_it
     let first = founder.address.clone();
     let join = format!("--coordinator={first}");
     let others = [2, 3].map(|node| start(node, &join, "127.0.0.1:0"));
-    load::until_said(directory.path(), 1, "nodes 1, 2 and 3 keep the cluster's record").await;
+    load::until_said(directory.path(), 1, "the metadata voters are now nodes 1, 2 and 3").await;
     let assign = ["admin", "partition", "assign", "--partition=0", "--auto", "--replicas=3"];
     assert!(founder.run(assign).status.success());
     append(&first, "before");
@@ -67,7 +67,7 @@ async fn a_majority_goes_on_when_an_emptied_node_has_founded_a_cluster_before_it
     let _emptied = start(1, "--partitions=1", &first);
     load::until_said(directory.path(), 1, "is open at none").await;
     let _others = [(2, &addresses[0]), (3, &addresses[1])].map(|(n, at)| start(n, &join, at));
-    load::until_said(directory.path(), 1, "has made a new cluster").await;
+    load::until_said(directory.path(), 1, "has created a new cluster").await;
     append(&addresses[0], "after");
     assert_eq!(read(&addresses[1]), ["before", "after"]);
 }

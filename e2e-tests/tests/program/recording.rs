@@ -170,7 +170,7 @@ fn a_page_shows_where_a_replay_differs() {
     let (path, written) = (path.to_str().unwrap(), page.to_str().unwrap());
     let replayed = waltz(["replay", path, "--html", written]);
     assert_eq!(replayed.status.code(), Some(4), "{}", stdout(&replayed));
-    assert!(stdout(&replayed).contains("\nthe run is in "), "{}", stdout(&replayed));
+    assert!(stdout(&replayed).contains("\nwrote the trace to "), "{}", stdout(&replayed));
     let page = std::fs::read_to_string(page).unwrap();
     let (_, run) = page.split_once("class=\"run\">").expect("the page has a run");
     let run: Value = serde_json::from_str(run.split_once("</script>").unwrap().0).unwrap();
@@ -197,8 +197,8 @@ fn what_is_damaged_or_cut_is_refused() {
         (&damaged[..], "the recording is damaged in the part at byte"),
         (&bytes[..bytes.len() - 1], "the recording ends early, in the part at byte"),
         (&later, "the recording has format 3, and this program reads format 2"),
-        (&bytes[..5], "this is no recording of a node"),
-        (&[], "this is no recording of a node"),
+        (&bytes[..5], "this is not a flight recording of a node"),
+        (&[], "this is not a flight recording of a node"),
     ] {
         std::fs::write(&path, bytes).unwrap();
         assert_fails(&waltz(["replay", path.to_str().unwrap()]), 1, expected);
@@ -210,6 +210,10 @@ fn what_is_no_recording_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("text");
     std::fs::write(&path, "hello").unwrap();
-    assert_fails(&waltz(["replay", path.to_str().unwrap()]), 1, "this is no recording of a node");
+    assert_fails(
+        &waltz(["replay", path.to_str().unwrap()]),
+        1,
+        "this is not a flight recording of a node",
+    );
     assert_fails(&waltz(["replay", "/does/not/exist"]), 1, "could not read /does/not/exist");
 }

@@ -16,7 +16,7 @@ fn voters(directory: &Path) -> [Node; 3] {
     let [second, third] =
         [2, 3].map(|node| start(directory, node, &["--coordinator", &first.address]));
     wait_until(
-        || said(directory, 1, "nodes 1, 2 and 3 keep the cluster's record"),
+        || said(directory, 1, "the metadata voters are now nodes 1, 2 and 3"),
         "all three vote",
     );
     append(&first, 0, 1);

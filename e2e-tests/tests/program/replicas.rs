@@ -126,7 +126,7 @@ async fn a_lost_majority_is_recovered_from_by_force_after_it_was_told_what_is_lo
         load::grow(addresses.clone(), PARTITION, 500).await;
     })
     .await;
-    assert_fails(&recover("--survivors=1", "--yes"), 1, "a majority of its replicas is there");
+    assert_fails(&recover("--survivors=1", "--yes"), 1, "a majority of its replicas is available");
     for index in [1, 2] {
         lose(&mut cluster, index).await;
     }
@@ -137,8 +137,8 @@ async fn a_lost_majority_is_recovered_from_by_force_after_it_was_told_what_is_lo
     assert_fails(&unasked, 1, "nothing was changed");
     assert_eq!(json_lines(&unasked)[0]["unknown"], json!([2, 3]));
     let planned = recover("--survivors=1", "--dry-run");
-    assert!(stdout(&planned).contains("what only node 2, 3 held will be lost"));
-    assert!(stdout(&planned).contains("planned: partition 0: recovery with what is left"));
+    assert!(stdout(&planned).contains("transactions stored only on node 2, 3 will be lost"));
+    assert!(stdout(&planned).contains("planned: recover partition 0 by force"));
     assert_fails(&recover("--survivors=2", "--yes"), 1, "node 2 is not running");
     let recovered = recover("--survivors=1", "--yes");
     assert!(recovered.status.success(), "{}", String::from_utf8_lossy(&recovered.stderr));
@@ -164,16 +164,20 @@ fn trimmed_transactions_are_gone_and_readers_are_told() {
     let mut node = node(data.path(), &["--partitions=1"]);
     let trim = |to, more| node.run(["admin", "partition", "trim", "--partition=all", to, more]);
     assert_fails(&trim("--to=6", "--json"), 1, "add --yes");
-    assert!(stdout(&trim("--to=6", "--dry-run")).contains("planned: partition 0"));
+    assert!(stdout(&trim("--to=6", "--dry-run")).contains("planned: trim partition 0"));
     assert_eq!(partition(&node.address)["start"], Value::Null);
     assert!(trim("--to=6", "--yes").status.success());
     assert_fails(&trim("--to=10", "--yes"), 1, "the log ends at 9");
-    assert_fails(&node.run(["feed", "--partition=0"]), 1, "what is between was trimmed");
+    assert_fails(&node.run(["feed", "--partition=0"]), 1, "transactions in between were trimmed");
     let feed = node.run(["feed", "--partition=0", "--after=6", "--json"]);
     assert_eq!(json_lines(&feed).len(), 3);
     assert_eq!(node.stop(), Some(0));
     let node = Node::start(data.path(), &["--partitions=1"]);
-    assert_fails(&node.run(["feed", "--partition=0", "--after=5"]), 1, "what is between was");
+    assert_fails(
+        &node.run(["feed", "--partition=0", "--after=5"]),
+        1,
+        "transactions in between were",
+    );
     assert_eq!(partition(&node.address)["start"], 6);
 }
 

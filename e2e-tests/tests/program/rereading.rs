@@ -73,7 +73,7 @@ fn tokens_rules_and_the_filter_are_read_again_and_no_connection_ends() {
     // What is wrong is reported, and the former stays.
     std::fs::write(at("tokens"), "writer nonsense\n").unwrap();
     node.signal(Signal::HUP);
-    wait_until("the node says what is wrong", || logged("the former stay in force"));
+    wait_until("the node says what is wrong", || logged("keeping the previous ones"));
     assert!(appends(&node, &former) && !appends(&node, &latter));
 
     std::fs::write(at("tokens"), format!("{reads}\n{other}\n")).unwrap();
@@ -155,9 +155,9 @@ fn a_reload_never_turns_access_control_off() {
     let node = Node::start_logging(&at("data"), &[&config], log.into());
     let logged = |text: &str| std::fs::read_to_string(at("log")).unwrap().matches(text).count();
     let reload = || {
-        let before = logged("read certificates");
+        let before = logged("reloaded certificates");
         node.signal(Signal::HUP);
-        wait_until("the node has reloaded", || logged("read certificates") > before);
+        wait_until("the node has reloaded", || logged("reloaded certificates") > before);
     };
 
     for cut_short in ["", "[access]\n", "[access]\nadmins = []\ninsecure = true\n"] {

@@ -254,7 +254,7 @@ fn a_follower_takes_over_although_the_archive_is_gone() {
     let site = Site::new();
     let (old, new, archive) = (site.archiving("old"), site.plain("new"), site.archive("old"));
     let take_over = || new.run(["restore", "--take-over", "--without-archive"]);
-    assert_fails(&take_over(), 1, "no copy of an archive");
+    assert_fails(&take_over(), 1, "not a copy of an archive");
     append(&old, 0, 100);
     site.until_whole("old", 100);
     let (_follower, former) = (Follower::start(&new, &archive), identity(&archive));
@@ -282,7 +282,7 @@ fn a_backup_of_everything_is_restored_whole_or_says_what_it_lacks() {
     let wide = Node::start(&site.path("wide"), &["--partitions=2"]);
     assert_fails(&wide.run(["restore", &folder]), 1, "with --partitions 1");
     let new = site.plain("new");
-    assert_fails(&new.run(["restore", &folder, &now()]), 1, "the newest moment that");
+    assert_fails(&new.run(["restore", &folder, &now()]), 1, "the newest restore point of");
     done(new.run(["restore", &folder]));
     assert_eq!((bounds(&new, 0), orders(&new, "orders")), ((100, 100), orders(&old, "orders")));
 

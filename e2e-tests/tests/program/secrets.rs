@@ -171,11 +171,14 @@ fn errors_and_help_do_not_quote_a_misplaced_secret() {
     let etcd = "[cluster]\ncoordinator = \"etcd://127.0.0.1:1\"\n[coordinator_login]";
     let password = authority.path().join("password");
     fs::write(&password, PLANTED).unwrap();
-    check(format!("{etcd}\nuser = \"a:{PLANTED}\"\npassword_file = {password:?}"), "is no user");
+    check(
+        format!("{etcd}\nuser = \"a:{PLANTED}\"\npassword_file = {password:?}"),
+        "is not a valid coordinator user",
+    );
 
     let tokens = authority.path().join("tokens");
     fs::write(&tokens, format!("{token} {}", TokenHash::of(&token))).unwrap();
-    check(format!("[access]\ntokens = {tokens:?}"), "is no role");
+    check(format!("[access]\ntokens = {tokens:?}"), "is not a role");
 
     // A key that has lost its line breaks: first in its file, then in place of the file's name.
     authority.flags("node");

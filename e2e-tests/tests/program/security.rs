@@ -88,12 +88,12 @@ async fn everyone_may_do_what_their_role_allows_and_no_more() {
 
     let denied = run(&address, &reader, &APPEND);
     assert_eq!(denied.status.code(), Some(5));
-    assert!(stdout(&denied).contains("this takes the role writer"), "{}", stdout(&denied));
-    assert_fails(&run(&address, &reader, &CONSUME), 5, "this takes the role writer");
+    assert!(stdout(&denied).contains("this requires the role writer"), "{}", stdout(&denied));
+    assert_fails(&run(&address, &reader, &CONSUME), 5, "this requires the role writer");
     assert_succeeds(&run(&address, &writer, &APPEND));
     assert_succeeds(&run(&address, &writer, &CONSUME));
     assert_succeeds(&run(&address, &reader, &READ));
-    assert_fails(&run(&address, &writer, &TRIM), 5, "this takes the role admin");
+    assert_fails(&run(&address, &writer, &TRIM), 5, "this requires the role admin");
     assert_succeeds(&run(&address, &admin, &TRIM));
     assert_succeeds(&run(&address, &admin, &APPEND));
 
@@ -151,7 +151,7 @@ fn a_token_stands_for_a_certificate() {
     let node = Node::start(directory.path(), &flags);
     let with = |name| vec![ours.trust(), format!("--token-file={}", at(name).display())];
     assert_succeeds(&run(&node.address, &with("good"), &APPEND));
-    assert_fails(&run(&node.address, &with("good"), &TRIM), 5, "this takes the role admin");
+    assert_fails(&run(&node.address, &with("good"), &TRIM), 5, "this requires the role admin");
     assert_fails(&run(&node.address, &with("bad"), &APPEND), 5, "gives no role to this token");
     assert_fails(&run(&node.address, &[ours.trust()], &APPEND), 5, "gives no role");
 }

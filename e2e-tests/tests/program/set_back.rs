@@ -71,7 +71,7 @@ async fn it_does_not_vote_and_nothing_that_was_acknowledged_is_lost() {
     // These two are a majority, and neither disk has what was acknowledged last.
     cluster.restart(1).await.unwrap();
     cluster.restart(2).await.unwrap();
-    load::until_said(directory.path(), 3, "was set back to an older state").await;
+    load::until_said(directory.path(), 3, "was rolled back to an older state").await;
     cluster.restart(0).await.unwrap();
     let client = append(&cluster, 10..15).await;
     let expected: BTreeMap<u64, u64> = (0..15).map(|number| (number, number)).collect();

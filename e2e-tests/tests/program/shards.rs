@@ -179,7 +179,7 @@ fn a_node_that_can_have_no_shards_says_why() {
     let data = format!("--data={}", data.path().display());
     for (flags, expected) in [
         (["--shards=33", "--node=1"], "a node can have 32 at most"),
-        (["--shards=2", "--node=1000"], "number a node with several shards below 1000"),
+        (["--shards=2", "--node=1000"], "a node with several shards needs an id below 1000"),
         (["--shards=2", "--roles=coordinator"], "takes one shard"),
         (["--shards=0", "--node=1"], "--shards"),
     ] {
@@ -194,7 +194,7 @@ async fn a_partition_on_further_shards_is_recovered_with_the_record_that_first_o
     let arguments = vec!["--shards=2".to_owned()];
     let plan = ClusterPlan { arguments, ..load::plan(directory.path(), 3, 1) };
     let mut cluster = LocalCluster::start(&plan).await.unwrap();
-    load::until_said(directory.path(), 1, "nodes 1, 2 and 3 keep the cluster's record").await;
+    load::until_said(directory.path(), 1, "the metadata voters are now nodes 1, 2 and 3").await;
     let server = format!("--server={}", cluster.addresses()[0]);
     let succeeds = |words: &str| {
         let mut command = Command::new(WALTZ);

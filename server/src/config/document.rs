@@ -7,7 +7,7 @@ use super::key::{Initial, Key};
 use super::{SECTIONS, layers, memory};
 
 /// What stands before the tables.
-const BEGIN: &str = "<!-- keys: written by the tests of node/src/config -->\n";
+const BEGIN: &str = "<!-- keys: written by the tests of server/src/config -->\n";
 /// What stands after them.
 const END: &str = "<!-- end of keys -->\n";
 

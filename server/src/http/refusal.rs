@@ -331,7 +331,7 @@ mod tests {
         let revoked = ClientError::Refused(Greeting::Access(AccessRefusal::Token).to_string());
         for (refusal, status) in [
             (Refusal::from(by_server("2000 locks; the server takes 1024")), 413),
-            (by_server("a replica's node keeps no labels yet; upgrade it first").into(), 422),
+            (by_server("a replica's node does not support labels; upgrade it first").into(), 422),
             (no_labels.into(), 422),
             (too_old.into(), 422),
             (survey(revoked).into(), 401),

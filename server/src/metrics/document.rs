@@ -14,7 +14,7 @@ use waltz_runtime_tokio::{FileDisk, JournalStatistics, JournalThread};
 use super::metric::{Kind, Metric};
 use super::{Partitions, Snapshot, encode, metrics};
 
-const BEGIN: &str = "<!-- metrics: written by the tests of node/src/metrics -->\n";
+const BEGIN: &str = "<!-- metrics: written by the tests of server/src/metrics -->\n";
 const END: &str = "<!-- end of metrics -->\n";
 
 fn path() -> PathBuf {

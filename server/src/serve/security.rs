@@ -234,7 +234,9 @@ mod tests {
         assert!(access.may_in("orders", Role::Writer, None, Some(&hash)));
         assert!(!access.may_in("payments", Role::Reader, None, Some(&hash)));
         assert!(tokens(&format!("admin orders {hash}")).unwrap_err().contains("whole cluster"));
-        assert!(tokens(&format!("writer a*b {hash}")).unwrap_err().contains("names no logs"));
+        assert!(
+            tokens(&format!("writer a*b {hash}")).unwrap_err().contains("is not a log pattern")
+        );
 
         let mut access = AccessConfig::default();
         add_log_rule(&mut access, "reader:payments.*:spiffe://example/billing").unwrap();

@@ -346,6 +346,6 @@ mod tests {
         let twice = HEADER.replace("date", "account");
         assert!(error(twice.as_bytes()).starts_with("line 1: expected the columns date,"));
         assert!(error(b"\xef\xbb\xbf\r\n").starts_with("it is empty"));
-        assert!(error(b"PK\x03\x04\0\0").contains("it is no text"), "a workbook");
+        assert!(error(b"PK\x03\x04\0\0").contains("it is not a text file"), "a workbook");
     }
 }

@@ -41,9 +41,9 @@ impl CoordinatorKind {
 /// A coordinator that runs until it is dropped. Its data is deleted with it.
 ///
 /// ```no_run
-/// use waltz_databases::{CoordinatorKind, CoordinatorServer};
+/// use waltz_launcher::{CoordinatorKind, CoordinatorServer};
 ///
-/// # fn main() -> Result<(), waltz_databases::ServerError> {
+/// # fn main() -> Result<(), waltz_launcher::ServerError> {
 /// let server = CoordinatorServer::start(CoordinatorKind::Etcd)?;
 /// assert!(server.address().starts_with("etcd://127.0.0.1:"));
 /// server.pause()?; // it hangs

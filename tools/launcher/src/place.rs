@@ -7,7 +7,7 @@ use std::process::Command;
 /// A machine, or a network namespace that stands for one.
 ///
 /// ```
-/// use waltz_databases::Place;
+/// use waltz_launcher::Place;
 ///
 /// let prefix = ["ip", "netns", "exec", "second"].map(str::to_owned).to_vec();
 /// let second = Place { prefix, host: [10, 0, 0, 2].into() };

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 /// PEM files for mutual TLS. Clients also need a certificate from one of the authorities.
 ///
 /// ```no_run
-/// use waltz_databases::{CoordinatorKind, CoordinatorServer, ServerTls};
+/// use waltz_launcher::{CoordinatorKind, CoordinatorServer, ServerTls};
 ///
-/// # fn main() -> Result<(), waltz_databases::ServerError> {
+/// # fn main() -> Result<(), waltz_launcher::ServerError> {
 /// let tls = ServerTls {
 ///     authorities: "ca.pem".into(),
 ///     certificate: "server.pem".into(),

@@ -181,8 +181,8 @@ fn an_append_is_tried_once() {
     assert_eq!(
         rig.reply(1, refused(1, 0, 2, AppendRefusal::Busy)),
         [
-            "c1 failed: the server refused the record: too many appends are under way in this partition, or its log is at its rate",
-            "c3 failed: the server refused the record: too many appends are under way in this partition, or its log is at its rate",
+            "c1 failed: the server refused the record: too many appends are in flight in this partition, or its log has reached its rate limit",
+            "c3 failed: the server refused the record: too many appends are in flight in this partition, or its log has reached its rate limit",
         ]
     );
 }

@@ -66,7 +66,7 @@ pub type Placed = BTreeMap<PartitionId, Result<ReplicaSet, PlacementError>>;
 /// ```
 /// use std::collections::BTreeMap;
 /// use waltz_core::id::{NodeId, PartitionId, ReplicaSet, StorageId};
-/// use waltz_core::cluster::{Locality, PlacementStorage, PlacementWish, Processes, place};
+/// use waltz_core::cluster::{Locality, PlacementStorage, PlacementRequest, Processes, place};
 ///
 /// let storage = |node: u32, zone: &str| PlacementStorage {
 ///     node: NodeId(node),
@@ -77,7 +77,7 @@ pub type Placed = BTreeMap<PartitionId, Result<ReplicaSet, PlacementError>>;
 /// };
 /// let storages = [storage(1, "a"), storage(2, "a"), storage(3, "b"), storage(4, "c")];
 /// let partition = PartitionId(0);
-/// let wish = PlacementWish { partition, replicas: 3, current: ReplicaSet(Vec::new()) };
+/// let wish = PlacementRequest { partition, replicas: 3, current: ReplicaSet(Vec::new()) };
 /// let placed = place(&storages, &Processes::default(), &BTreeMap::new(), &[wish]);
 /// let nodes: Vec<_> = placed[&partition].as_ref().unwrap().nodes().collect();
 /// assert_eq!(nodes, [1, 3, 4].map(NodeId), "a zone each");

@@ -85,7 +85,7 @@ fn a_cluster_is_made_where_no_node_was_told_to_make_one() {
     assert_fails(&create("--replicas=0"), 2, "0 is not in 1..=7");
     // Until the node has registered there are too few storages.
     while !create("--replicas=1").status.success() {}
-    assert_fails(&create("--replicas=1"), 1, "knows a cluster already, of 3 partitions");
+    assert_fails(&create("--replicas=1"), 1, "a cluster with 3 partitions already exists");
     let append = node.run(["append", "--partition=2", "--data=made"]);
     assert!(append.status.success(), "{}", String::from_utf8_lossy(&append.stderr));
 }

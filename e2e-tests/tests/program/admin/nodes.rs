@@ -62,7 +62,7 @@ async fn a_wiped_node_is_replaced_by_itself_and_a_dead_one_by_others_and_forgott
     verified(&cluster).await;
     wipe(&mut cluster, 2).await;
     while of(lines(&cluster, "storage list").await, 3)["live"] == true {}
-    assert_fails(&admin(&cluster, "storage remove 3 --yes").await, 1, "move that away first");
+    assert_fails(&admin(&cluster, "storage remove 3 --yes").await, 1, "move that replica first");
     lines(&cluster, "storage replace 3 --yes --parallel=4").await;
     assert!(sets(&cluster).await.iter().all(|set| set.len() == 3 && !set.contains(&3)));
     assert!(stdout(&verified(&cluster).await).contains("node 3 is down and has no replicas"));

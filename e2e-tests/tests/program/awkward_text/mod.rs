@@ -77,7 +77,7 @@ fn texts(offset: u64) -> Texts {
 fn assert_names_are_quoted<'a>(messages: impl Iterator<Item = &'a str>) {
     let named = messages.filter(|message| message.contains("audit:") && message.contains(MARKER));
     let named: Vec<_> = named.collect();
-    for verb in ["asks for", "refused"] {
+    for verb in ["asks to", "refused"] {
         assert!(named.iter().any(|message| message.contains(verb)), "no {verb:?} in {named:?}");
     }
     for message in named {

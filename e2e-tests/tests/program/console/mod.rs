@@ -38,9 +38,9 @@ async fn an_operator_sees_a_failover_and_drains_a_node() {
 
     browser.click("Drain…");
     browser.until_shown("waltz admin server drain 1 --detach");
-    browser.until_shown("planned: node 1: drained as a server");
+    browser.until_shown("planned: drain node 1 as a server");
     browser.click("Do it");
-    browser.until_shown("granted: node 1: drained as a server");
+    browser.until_shown("accepted: drain node 1 as a server");
     browser.press("Escape");
     browser.until_shown("serves nothing, drained");
     browser.until_shown("of node 1: all open again");
@@ -199,9 +199,9 @@ fn a_token_is_asked_for_and_stays_in_its_tab() {
     assert_eq!(browser.eval("localStorage.length + document.cookie.length"), 0);
     // A reader sees what an operation would do, and can't do it.
     browser.click("Drain…");
-    browser.until_shown("planned: node 1: drained as a server");
+    browser.until_shown("planned: drain node 1 as a server");
     browser.click("Do it");
-    browser.until_shown("this takes the role admin");
+    browser.until_shown("this requires the role admin");
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn a_proxy_may_have_the_console_below_a_path_and_ask_for_a_sign_in() {
     browser.open(&format!("http://{address}/waltz/"));
     browser.until_shown("2 of 2 partitions in 1 log take appends");
     browser.click("Drain…");
-    browser.until_shown("planned: node 1: drained as a server");
+    browser.until_shown("planned: drain node 1 as a server");
     browser.assert_untroubled();
 }
 

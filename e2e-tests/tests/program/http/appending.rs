@@ -73,7 +73,7 @@ fn many_transactions_of_a_request_keep_their_order_and_end_one_by_one() {
 
     // A request that is wrong appends nothing.
     let wrong = many(&[named(2000), json!({"data": "x"})]).of_status(400);
-    assert_eq!(wrong["error"], "transactions[1]: name its `partition`");
+    assert_eq!(wrong["error"], "transactions[1]: `partition` is missing");
     assert_eq!(many(&vec![named(2000); 1001]).status, 400);
     assert_eq!(post(&address, 0, &json!({"data": "x"})).of_status(201)["id"], 501);
 }

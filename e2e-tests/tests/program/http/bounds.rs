@@ -218,8 +218,8 @@ fn no_query_gets_past_a_bound_or_takes_much_memory() {
         }
         let request = format!("{method} {}&unknown=1", operation.target(&[]));
         let refused = ask(&subject.address, &request, &[BARE], b"").of_status(400);
-        let known = refused["error"].as_str().unwrap().split_once("there are ").unwrap().1;
-        let known: BTreeSet<_> = known.split(", ").filter(|name| *name != "none here").collect();
+        let known = refused["error"].as_str().unwrap().split_once("valid parameters: ").unwrap().1;
+        let known: BTreeSet<_> = known.split(", ").filter(|name| *name != "none").collect();
         let described = parameters.iter().filter(|one| one["in"] == "query");
         let described = described.map(|one| one["name"].as_str().unwrap()).collect();
         assert_eq!(known, described, "{method} {path}");

@@ -88,7 +88,7 @@ fn a_server_of_a_former_protocol_gets_no_condition() {
     assert!(again.status >= 400, "{}", again.status);
     let status = again.status;
     let error = again.of_status(status)["error"].to_string();
-    assert!(error.contains("knows no conditions"), "{error}");
+    assert!(error.contains("does not support conditions"), "{error}");
     let page = get(&address, "/v1/partitions/0/transactions").of_status(200);
     assert_eq!(ids(&page), [0]);
 }

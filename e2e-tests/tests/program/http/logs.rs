@@ -121,15 +121,18 @@ fn operations_are_done_as_by_command() {
     let trim = json!({"operation": "trim", "partitions": "1", "to": 1});
     let first = || get(address, "/v1/partitions/1/transactions/0").status;
     let planned = operate("?dry_run=true", &trim).of_status(200);
-    assert_eq!(planned["lines"], json!(["planned: partition 1: everything up to 1 trimmed"]));
+    assert_eq!(planned["lines"], json!(["planned: trim partition 1 up to 1"]));
     assert_eq!(first(), 200);
     let done = operate("", &trim).of_status(200);
-    assert_eq!(done["lines"], json!(["granted: partition 1: everything up to 1 trimmed"]));
+    assert_eq!(done["lines"], json!(["accepted: trim partition 1 up to 1"]));
     assert_eq!(first(), 410);
     let beyond = json!({"operation": "trim", "partitions": "1", "to": 17});
     let refused = operate("", &beyond).of_status(200);
     assert_eq!(refused["done"], false);
-    assert!(refused["lines"][0].as_str().unwrap().starts_with("refused: partition 1"), "{refused}");
+    assert!(
+        refused["lines"][0].as_str().unwrap().starts_with("could not trim partition 1"),
+        "{refused}"
+    );
     operate("", &json!({"operation": "trim", "partitions": "1", "to": u64::MAX})).of_status(400);
     let alone = json!({"operation": "drain-storage", "node": 1});
     let hindered = operate("?dry_run=true", &alone).of_status(200);

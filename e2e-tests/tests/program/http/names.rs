@@ -56,7 +56,7 @@ async fn a_name_leads_to_the_log_that_has_it_now_at_every_node() {
     for feed in feeds {
         let end = feed.last().expect("it says why it ends");
         assert_eq!(end.name, "failed", "{end:?}");
-        assert!(end.data["error"].as_str().unwrap().contains("another name"), "{end:?}");
+        assert!(end.data["error"].as_str().unwrap().contains("was renamed"), "{end:?}");
     }
 }
 
@@ -158,12 +158,16 @@ fn no_log_gets_a_name_that_a_path_can_not_carry() {
     let made = node.run(["admin", "log", "create", "orders", "--partitions=1"]);
     assert!(made.status.success(), "{made:?}");
     for name in [".", ".."] {
-        assert_fails(&node.run(["admin", "log", "create", name]), 1, "no path can name");
+        assert_fails(
+            &node.run(["admin", "log", "create", name]),
+            1,
+            r#"must not be "default", "." or "..""#,
+        );
         let rename = format!("--rename={name}");
         assert_fails(
             &node.run(["admin", "log", "alter", "orders", &rename]),
             1,
-            "no path can name",
+            r#"must not be "default", "." or "..""#,
         );
     }
 }
