@@ -1,7 +1,8 @@
 //! Lists a cluster's logs with their settings.
 
+use anyhow::Context;
 use serde::Serialize;
-use waltz_client::{Client, Log, LogId, LogSettings};
+use waltz_client::{Client, Log, LogId, LogSettings, NodeInspection};
 use waltz_core::cluster::{Cluster, DEFAULT_LOG};
 
 /// A log and its settings, as JSON.
@@ -48,4 +49,16 @@ pub async fn list(client: &Client, cluster: Cluster) -> anyhow::Result<Vec<(LogI
 pub fn default_log(Cluster { partitions, replicas }: Cluster) -> (LogId, Log) {
     let (name, settings) = (DEFAULT_LOG.to_owned(), LogSettings::default());
     (LogId::DEFAULT, Log { name, partitions, replicas, settings })
+}
+
+/// The partition count and replication factor of the log `default`, from a node's inspection.
+///
+/// # Errors
+/// When the node does not know them. The error distinguishes a new cluster from unavailable metadata.
+pub fn cluster_of(inspection: &NodeInspection) -> anyhow::Result<Cluster> {
+    inspection.cluster.context(match inspection.coordinator {
+        true => "there is no cluster yet: start all of its nodes, or run `waltz admin cluster create`",
+        false => "the node can't read the cluster metadata, because it reaches no coordinator: start a majority \
+                  of the voters, or check etcd or ZooKeeper if the cluster uses one",
+    })
 }

@@ -57,7 +57,7 @@ fn warn_of_silence(status: &ClusterStatus, names: &LogNames) {
 
 fn print_tables(status: &ClusterStatus, output: &mut Output) -> std::io::Result<()> {
     if let Some(cluster) = &status.cluster {
-        output.line(format_args!("cluster {cluster}"))?;
+        output.line(format_args!("hash of the cluster name: {cluster}"))?;
         output.line("")?;
     }
     let mut nodes = Table::new("node, address, live, coordinator, protocol, release, metadata");

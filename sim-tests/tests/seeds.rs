@@ -63,11 +63,7 @@ fn assert_caught(bug: PlantedBug, seeds: u64, request: impl Fn(u64) -> Request +
         sweep(0..seeds, notices, |noticed| *noticed).into_iter().find(|(_, noticed)| *noticed);
     let Some((seed, _)) = found else { panic!("{seeds} seeds did not notice {bug:?}") };
     // The test harness would hide `eprintln!`.
-    writeln!(
-        std::io::stderr(),
-        "to save time, put this line in sim-tests/tests/planted.txt: {bug:?} {seed}"
-    )
-    .unwrap();
+    let _ = writeln!(std::io::stderr(), "add this to sim-tests/tests/planted.txt: {bug:?} {seed}");
 }
 
 /// The seed that caught a planted bug last time. Trying it first usually saves the search.

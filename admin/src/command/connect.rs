@@ -4,11 +4,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use clap::Args;
 use waltz_client::tools::survey::describe;
 use waltz_client::{
-    Client, ClientCallbacks, ClientConfig, NoDatabase, PartitionId, Partitions, TlsFiles,
+    Client, ClientCallbacks, ClientConfig, ConnectError, NoDatabase, PartitionId, Partitions,
+    TlsFiles,
 };
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
 use waltz_core::io::address::Address;
@@ -205,9 +206,15 @@ pub async fn connect(
     config: ClientConfig,
     callbacks: impl ClientCallbacks,
 ) -> anyhow::Result<Client> {
-    Client::connect(config, callbacks)
-        .await
-        .context("could not connect; is a node running there? (start one with `waltz serve`)")
+    Client::connect(config, callbacks).await.map_err(|error| {
+        let context = match error {
+            ConnectError::Unreachable { .. } => {
+                "could not connect; is a node running there? (start one with `waltz serve`)"
+            }
+            _ => "could not connect",
+        };
+        anyhow::Error::from(error).context(context)
+    })
 }
 
 /// Makes sure that the cluster has a partition, so that nobody waits for one that never comes.

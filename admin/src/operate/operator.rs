@@ -15,6 +15,7 @@ use waltz_core::text::lists::{LogNames, listed, number};
 
 use crate::command::exit::Exit;
 use crate::command::output::Output;
+use crate::logs::cluster_of;
 
 /// How long after one the next try comes, where something comes true by itself.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -91,7 +92,14 @@ impl Operator {
                 if matches!(error, OperateError::Denied(_)) {
                     return Err(error.into());
                 }
-                tracing::error!("could not {}: {reason}", request.told(&self.names));
+                let request = request.told(&self.names);
+                match error {
+                    OperateError::TimedOut(_)
+                    | OperateError::Refused(OperatorRefusal::NoCoordinator) => tracing::error!(
+                        "the request to {request} was not confirmed, and may still take effect: {reason}"
+                    ),
+                    _ => tracing::error!("could not {request}: {reason}"),
+                }
                 return Ok(false);
             }
         }
@@ -105,11 +113,9 @@ impl Operator {
     pub async fn cluster(&self) -> anyhow::Result<Cluster> {
         let begun = Instant::now();
         loop {
-            if let Some(cluster) = self.client.inspect(None).await?.cluster {
-                return Ok(cluster);
-            }
-            if begun.elapsed() >= self.timeout {
-                bail!("there is no cluster yet");
+            let cluster = cluster_of(&self.client.inspect(None).await?);
+            if cluster.is_ok() || begun.elapsed() >= self.timeout {
+                return cluster;
             }
             tokio::time::sleep(PAUSE).await;
         }

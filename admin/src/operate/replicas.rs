@@ -77,10 +77,8 @@ pub async fn replace(
         _ => exchanged(&layout, &shards, with)?,
     };
     if !moves.is_empty() {
-        let question = format!(
-            "give up the replicas that node {node} had, and create {} new ones?",
-            moves.len()
-        );
+        let question =
+            format!("give up the replicas that {node} had, and create {} new ones?", moves.len());
         operator.confirm(&question)?;
     }
     Ok(moves)

@@ -21,7 +21,7 @@ use waltz_client::{
     RetentionHolds,
 };
 use waltz_core::cluster::{DEFAULT_LOG, MAX_PARTITIONS, MAX_REPLICAS, replicas_beside};
-use waltz_core::text::duration::parse_duration;
+use waltz_core::text::duration::{format_duration, parse_duration};
 
 use super::operator::ChangeArgs;
 
@@ -213,6 +213,14 @@ async fn create(args: CreateArgs) -> anyhow::Result<Exit> {
     let log = Log { name: args.name.clone(), partitions: args.partitions, replicas, settings };
     let granted = operator.ask(OperatorRequest::CreateLog { log }).await?;
     if granted && !operator.dry_run {
+        if args.replicas.is_none()
+            && !operator.json
+            && require_nodes(&operator, replicas)
+                .await
+                .is_err_and(|error| error.is::<OperatorRefusal>())
+        {
+            operator.output.line(format_args!("there are too few nodes for {replicas} replicas; partitions get the rest when nodes join"))?;
+        }
         let made = timeout(operator.timeout, until_made(&operator, &args.name)).await;
         if !made.is_ok_and(|made| made.is_ok()) {
             tracing::warn!("the log has no partitions yet; check with `waltz status`");
@@ -339,7 +347,7 @@ async fn show(server: &ServerArgs, name: Option<&str>) -> anyhow::Result<Exit> {
             id.0.to_string(),
             log.partitions.to_string(),
             log.replicas.to_string(),
-            or_default(retain_age.map(|age| humantime::format_duration(age).to_string())),
+            or_default(retain_age.map(format_duration)),
             or_default(retain_bytes.map(|bytes| bytes.to_string())),
             or_default(quota_bytes.map(|bytes| bytes.to_string())),
             region.clone().unwrap_or_else(|| "any".to_owned()),

@@ -13,7 +13,9 @@ use serde::Serialize;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::{Output, Table};
 use waltz_admin::values::shown_moment;
-use waltz_archive::{Archive, Archived, Inventory, LogLine, RestoreWindow};
+use waltz_archive::{Archive, Inventory, LogLine, RestoreWindow};
+#[doc(hidden)]
+pub use waltz_archive::{Archived, Upload};
 
 #[derive(Debug, Subcommand)]
 pub enum ArchiveCommand {

@@ -8,9 +8,11 @@ use waltz_admin::command::output::Output;
 use waltz_client::PartitionId;
 use waltz_core::coordinator::Change;
 use waltz_core::diagnostics::transcript::entry_text;
+use waltz_core::id::LogId;
 use waltz_core::journal::{EntryHead, FoundBatch, FoundEntry};
 use waltz_core::metadata_quorum::changes_in;
 use waltz_core::record::{RecordView, parse};
+use waltz_core::text::lists::number;
 
 use super::DirectoryArgs;
 use super::records::parse_partition;
@@ -148,7 +150,8 @@ fn print(args: &DumpArgs, output: &mut Output, line: EntryLine<'_>) -> std::io::
     let partition = match entry.partition() {
         None => "-".to_owned(),
         Some(PartitionId::RECORD) => "meta".to_owned(),
-        Some(partition) => partition.to_string(),
+        Some(partition) if partition.log() == LogId::DEFAULT => partition.to_string(),
+        Some(partition) => number(partition),
     };
     let damaged = if *damaged { ", DAMAGED" } else { "" };
     let text = entry_text(entry);

@@ -202,7 +202,7 @@ pub enum Failure {
     /// The application no longer wants it.
     #[error("it was cancelled")]
     Cancelled,
-    /// The application's database is from another cluster or another time.
+    /// The application's database is from another cluster, or the log was reset to an earlier state.
     #[error(
         "this client has applied up to {client} and the log ends at {log}: its database is from another cluster, or the log was reset to an earlier state"
     )]

@@ -56,6 +56,27 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// Formats a duration in units of at most a day, so that [`parse_duration`] reads it back.
+///
+/// ```
+/// use waltz_core::text::duration::{format_duration, parse_duration};
+///
+/// for text in ["365d", "1h30m", "2s500ms", "0s"] {
+///     assert_eq!(format_duration(parse_duration(text).unwrap()), text);
+/// }
+/// ```
+pub fn format_duration(duration: Duration) -> String {
+    let (mut text, mut rest) = (String::new(), duration.as_nanos());
+    for (names, seconds) in UNITS.iter().rev().skip_while(|(names, _)| names[0] != "d") {
+        let unit = Duration::from_secs_f64(*seconds).as_nanos();
+        if rest >= unit {
+            text += &format!("{}{}", rest / unit, names[0]);
+            rest %= unit;
+        }
+    }
+    if text.is_empty() { "0s".to_owned() } else { text }
+}
+
 /// What is before the first such letter, and the rest.
 fn split(text: &str, is_next: impl Fn(char) -> bool) -> (&str, &str) {
     text.split_at(text.find(is_next).unwrap_or(text.len()))

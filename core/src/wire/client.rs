@@ -453,7 +453,7 @@ pub enum MountRefusal {
     },
     /// The client has seen more than a log that a quorum has just confirmed.
     #[error(
-        "the client is at {client} and the log, confirmed by a quorum, ends at {log}: the client's database is from another cluster or another time"
+        "the client is at {client} and the log, confirmed by a quorum, ends at {log}: the client's database is from another cluster, or the log was reset to an earlier state"
     )]
     AheadOfLog {
         /// What the client says it has applied.

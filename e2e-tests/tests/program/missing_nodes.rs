@@ -66,6 +66,8 @@ async fn commands_tell_what_is_known_and_what_is_not() {
     let append =
         waltz(["append", "--partition=0", "--data=b", "--timeout=2s", "--server", &addresses[0]]);
     assert_fails(&append, 1, "does not know the cluster yet");
+    let list = waltz(["admin", "log", "list", "--timeout=1s", "--server", &addresses[0]]);
+    assert_fails(&list, 1, "reaches no coordinator");
     assert_fails(&soon(["status", "--server", &addresses[1]]), 1, "is a node running there?");
     cluster.stop(PATIENCE).await.unwrap();
 }

@@ -99,7 +99,9 @@ async fn everyone_may_do_what_their_role_allows_and_no_more() {
 
     // Nobody that no rule is about, and a node is no client.
     for name in ["stranger", "node"] {
-        assert_fails(&run(&address, &ours.flags(name), &APPEND), 5, "gives no role");
+        let refused = run(&address, &ours.flags(name), &APPEND);
+        assert_fails(&refused, 5, "gives no role");
+        assert!(!String::from_utf8_lossy(&refused.stderr).contains("is a node running"));
     }
     cluster.stop(std::time::Duration::from_secs(10)).await.unwrap();
 }

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use waltz_core::coordinator::{Key, LeaseId, check_request};
 use waltz_core::wire::{FromCoordinator, ToCoordinator};
 
-use crate::node_end::{Abandoned, Asked, Ended, NodeEnd};
+use crate::node_end::{Asked, Ended, NodeEnd};
 
 /// How many requests are in flight at once.
 const MAX_IN_FLIGHT: usize = 64;

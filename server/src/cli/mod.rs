@@ -20,12 +20,12 @@ use waltz_bench::{bench, demo};
 #[cfg(feature = "replay")]
 #[doc(hidden)]
 pub use waltz_cli::replay;
-use waltz_cli::restore;
+
 use waltz_cli::signals::{interruptible, until_stopped};
 // The paths that these modules had in 0.1.1.
 #[doc(hidden)]
 pub use waltz_cli::{
-    admin, append, archive, backup, consumer, disk, feed, progress, status, token,
+    admin, append, archive, backup, consumer, disk, feed, progress, restore, status, token,
 };
 
 use crate::serve;

@@ -4,12 +4,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::Context;
 use axum::http::request::Parts;
 use axum::response::Response;
 use serde::Serialize;
 use tokio::task::yield_now;
-use waltz_admin::logs::list;
+use waltz_admin::logs::{cluster_of, list};
 use waltz_client::tools::survey::ask_all;
 use waltz_client::{Client, HotLock, LockId, PartitionId};
 
@@ -58,7 +57,7 @@ pub(super) async fn tell(caller: &Caller, request: &Parts) -> Result<Response, R
         let view = client.cluster().await?;
         let ask = |client: Client, node| async move { client.hot_locks(Some(node)).await };
         let answers = ask_all(client, &view, ask).await?;
-        let cluster = client.inspect(None).await?.cluster.context("there is no cluster yet")?;
+        let cluster = cluster_of(&client.inspect(None).await?)?;
         anyhow::Ok((answers, list(client, cluster).await?))
     };
     let (answers, logs) = told.await?;

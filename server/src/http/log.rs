@@ -137,7 +137,7 @@ pub(super) async fn scan(
 /// Nobody can have seen that much.
 fn beyond(mark: Mark) -> Refusal {
     let error = format!(
-        "the log ends before transaction {mark}: that mark is from another cluster or another time"
+        "the log ends before transaction {mark}: that mark is from another cluster, or the log was reset to an earlier state"
     );
     Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, error)
 }

@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use waltz_admin::checks::{Check, Outcome, check};
 use waltz_admin::command::output::push_json_line;
-use waltz_admin::logs::{LogLine, list};
+use waltz_admin::logs::{LogLine, cluster_of, list};
 use waltz_admin::status::{
     ClusterStatus, ConsumerLine, PartitionLine, ReplicaLine, date_consumers,
 };
@@ -134,7 +134,7 @@ async fn gather(caller: &Caller) -> anyhow::Result<Bytes> {
     let client = &caller.client;
     let survey = Survey::take(client).await?;
     let inspection = client.inspect(None).await.context("could not list the cluster's nodes")?;
-    let logs = list(client, inspection.cluster.context("there is no cluster yet")?).await?;
+    let logs = list(client, cluster_of(&inspection)?).await?;
     let mut status = ClusterStatus::of(&survey);
     date_consumers(client, &survey.view, &mut status.partitions).await?;
     let overview = Overview {
@@ -232,8 +232,8 @@ impl<'a> Replica<'a> {
 /// When no node tells.
 pub(super) async fn logs(caller: &Caller) -> Result<Response, Refusal> {
     let logs = async {
-        let cluster = caller.client.inspect(None).await?.cluster;
-        list(&caller.client, cluster.context("there is no cluster yet")?).await
+        let inspection = caller.client.inspect(None).await?;
+        list(&caller.client, cluster_of(&inspection)?).await
     };
     let logs = logs.await?;
     Ok(json(&logs.iter().map(|(id, log)| LogLine::of(*id, log)).collect::<Vec<_>>()))

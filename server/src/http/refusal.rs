@@ -200,7 +200,7 @@ impl From<AppendError> for Refusal {
                 AppendRefusal::Limit(_) if refusal.is_over_limit() => Self::too_large(refusal),
                 AppendRefusal::Limit(_) => Self::rejected(refusal),
                 AppendRefusal::Ahead { .. } => Self::rejected(format_args!(
-                    "{refusal}: the mark is from another cluster or another time"
+                    "{refusal}: the mark is from another cluster, or the log was reset to an earlier state"
                 )),
             },
             AppendError::Refused(RefusedAppend::Record(error)) => match error {

@@ -31,6 +31,8 @@ use std::thread;
 
 use anyhow::Context;
 use clap::Args;
+#[doc(hidden)]
+pub use coordinator::{Connect, outside};
 use descriptors::Shares;
 pub use node::{Conflict, limits, node_config};
 use ready::{Addresses, announce};

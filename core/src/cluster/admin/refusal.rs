@@ -120,7 +120,10 @@ pub enum OperatorRefusal {
     #[error("too many requests wait for the coordinator; try again later")]
     Busy,
     /// There is no cluster yet.
-    #[error("the coordinator knows no cluster: create one, or restore the one it has lost")]
+    #[error(
+        "the node knows no cluster: if it reaches no coordinator, start a majority of the voters; otherwise create \
+         a cluster, or restore its lost metadata"
+    )]
     NoCluster,
     /// There is a cluster already.
     #[error("a cluster with {partitions} partitions already exists")]

@@ -60,11 +60,7 @@ async fn a_deleted_cluster_serves_nothing_and_is_on_its_disks() {
     assert_eq!(sets(&cluster).await.len(), 4);
     lines(&cluster, "cluster delete --yes").await;
     assert_fails(&admin(&cluster, "partition list").await, 1, "the cluster has no partitions");
-    assert_fails(
-        &admin(&cluster, "cluster delete --yes").await,
-        1,
-        "the coordinator knows no cluster",
-    );
+    assert_fails(&admin(&cluster, "cluster delete --yes").await, 1, "the node knows no cluster");
     let create = admin(&cluster, "cluster create --partitions=4 --replicas=3").await;
     assert_fails(&create, 1, "belongs to a cluster that the coordinator does not know");
     lines(&cluster, "cluster restore --yes").await;
