@@ -15,7 +15,7 @@ use waltz_admin::values::log_mark::{FeedFailure, LogMark};
 use waltz_admin::values::parse_moment;
 use waltz_client::tools::silence::silence;
 use waltz_client::{
-    Client, Feed, FeedAll, FeedError, FeedOptions, FeedStart, HistoryOptions, LockId, Mark, Marks,
+    BackwardSearch, Client, Feed, FeedAll, FeedError, FeedOptions, FeedStart, LockId, Mark, Marks,
     NoDatabase, PartitionId, Partitions, Query, Start, Transaction, TransactionId,
 };
 
@@ -286,15 +286,11 @@ impl FeedArgs {
         (partition, end): (PartitionId, Mark),
         count: usize,
     ) -> Result<Vec<Transaction>, FeedError> {
-        if let Some(query) = self.query().filter(|_| self.header.is_empty()) {
-            let last = HistoryOptions::new().with_readers().upto(end).newest_first();
-            // It fails where the log was trimmed, and on nodes of an older version.
-            if let Ok(last) = client.history_with(partition, &query, last.limit(count as u64)).await
-            {
-                return Ok(last.transactions.into_iter().rev().collect());
-            }
+        let mut search = BackwardSearch::new(client, partition, end, count, self.passes());
+        if let Some(query) = self.query() {
+            search.use_index(query, true);
         }
-        client.last_before(partition, end, count, self.passes()).await
+        search.collect().await
     }
 }
 

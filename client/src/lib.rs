@@ -124,6 +124,8 @@ pub use history::HistoryOptions;
 pub use lock::PartitionLocalLock;
 pub use marks::Marks;
 pub use named::NamedLog;
+#[doc(hidden)]
+pub use newest::BackwardSearch;
 pub use partitioning::{Layout, LayoutError, Layouts, partition_of};
 pub use search::History;
 #[cfg(any(feature = "json", feature = "postcard"))]

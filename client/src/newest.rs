@@ -1,31 +1,22 @@
-//! Reads a partition backwards: its last transactions, or the last ones that pass a filter.
+//! Searches a partition backwards, newest transactions first. The search uses the index where it can, and otherwise
+//! scans the log in growing windows.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use waltz_core::client::Start;
 use waltz_core::id::{Mark, PartitionId, TransactionId};
+use waltz_core::query::Query;
 
 use crate::client::Client;
 use crate::error::{FeedError, FetchError};
 use crate::feed::{Feed, FeedOptions};
+use crate::history::HistoryOptions;
 use crate::transaction::Transaction;
 
-/// How many transactions are looked at first. Each further look back is at twice as many.
-const FIRST_LOOK: u64 = 256;
-/// How many are looked at together, at most.
-const LONGEST_LOOK: u64 = 1 << 16;
-
-type Filter = Arc<dyn Fn(&Transaction) -> bool + Send + Sync>;
-
-/// Some consecutive transactions of a partition.
-#[derive(Clone, Copy)]
-struct Chunk {
-    partition: PartitionId,
-    after: Mark,
-    /// The last one.
-    last: TransactionId,
-}
+/// How many transactions the first step examines. Each later step examines twice as many, up to the maximum.
+const FIRST_WINDOW: u64 = 256;
+const MAX_WINDOW: u64 = 1 << 15;
 
 impl Client {
     /// Returns the last `count` transactions that pass a filter, oldest first, up to a mark or up to the end of the
@@ -58,69 +49,144 @@ impl Client {
     ) -> Result<Vec<Transaction>, FeedError> {
         let end = end.into();
         let log_end = self.end_of(partition).await.map_err(unread)?;
-        let mut end = match end {
+        let end = match end {
             Start::Newest => log_end,
             Start::After(mark) => mark.min(log_end),
         };
-        let passes: Filter = Arc::new(passes);
-        let (mut found, mut look) = (VecDeque::new(), FIRST_LOOK);
-        while let Some(last) = end.id().filter(|_| found.len() < count) {
-            let after = Mark::before(TransactionId(end.count().saturating_sub(look)));
-            let piece = Chunk { partition, after, last };
-            let (start, mut older) = self.look(piece, count - found.len(), &passes).await?;
-            older.append(&mut found);
-            found = older;
-            end = start;
-            look = LONGEST_LOOK.min(2 * look);
-        }
-        Ok(found.into())
+        BackwardSearch::new(self, partition, end, count, passes).collect().await
+    }
+}
+
+/// A search for the last transactions that pass a filter. The command line and the HTTP interface share it.
+pub struct BackwardSearch<'a> {
+    client: &'a Client,
+    partition: PartitionId,
+    passes: Arc<dyn Fn(&Transaction) -> bool + Send + Sync>,
+    /// Finds the candidates until the index fails.
+    index: Option<(Query, HistoryOptions)>,
+    needs_data: bool,
+    /// Transactions up to this mark have not been examined yet.
+    upto: Mark,
+    /// How many more matches are wanted.
+    wanted: usize,
+    window: u64,
+}
+
+impl<'a> BackwardSearch<'a> {
+    /// Starts a search for `wanted` transactions up to a committed mark.
+    pub fn new(
+        client: &'a Client,
+        partition: PartitionId,
+        upto: Mark,
+        wanted: usize,
+        passes: impl Fn(&Transaction) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let (passes, window) = (Arc::new(passes), FIRST_WINDOW);
+        Self { client, partition, passes, index: None, needs_data: false, upto, wanted, window }
     }
 
-    /// Returns the mark at which the backward scan continues, and the last matches in a chunk.
-    async fn look(
-        &self,
-        mut piece: Chunk,
-        count: usize,
-        passes: &Filter,
-    ) -> Result<(Mark, VecDeque<Transaction>), FeedError> {
-        let mut found = VecDeque::new();
-        let mut before = piece.after;
-        let mut feed = self.read(piece, passes);
+    /// Gets candidates from the index. The query has to match every transaction that passes the filter.
+    pub fn use_index(&mut self, query: Query, with_readers: bool) {
+        let options = HistoryOptions::new().newest_first().partial().without_archive();
+        self.index = Some((query, if with_readers { options.with_readers() } else { options }));
+    }
+
+    /// Gives the filter each transaction's data. A scan reads no data, so the search stops where the log was trimmed.
+    pub fn include_data(&mut self) {
+        self.needs_data = true;
+        if self.index.is_none() {
+            self.use_index(Query::new(), false);
+        }
+    }
+
+    /// The mark at which another search would continue.
+    pub fn remaining(&self) -> Mark {
+        self.upto
+    }
+
+    /// Runs the search to its end, and returns the matches oldest first.
+    ///
+    /// # Errors
+    /// When the partition can't be read.
+    pub async fn collect(mut self) -> Result<Vec<Transaction>, FeedError> {
+        let mut all = Vec::new();
+        while let Some(found) = self.step().await? {
+            all.extend(found);
+        }
+        all.reverse();
+        Ok(all)
+    }
+
+    /// Examines one window, and returns its matches newest first. Returns `None` once the search is complete.
+    ///
+    /// # Errors
+    /// When the partition can't be read.
+    pub async fn step(&mut self) -> Result<Option<Vec<Transaction>>, FeedError> {
+        let Some(last) = self.upto.id().filter(|_| self.wanted > 0) else { return Ok(None) };
+        let (reached, found) = match self.look_up().await? {
+            Some(page) => page,
+            None => self.scan(last).await?,
+        };
+        self.wanted -= found.len();
+        // The window may have more matches than were wanted.
+        let oldest = found.last().filter(|_| self.wanted == 0);
+        self.upto = oldest.map_or(reached, |oldest| Mark::before(oldest.id()));
+        self.window = MAX_WINDOW.min(2 * self.window);
+        Ok(Some(found))
+    }
+
+    /// Returns `None` where there is no index: in the archive, and on nodes before 0.1.1.
+    async fn look_up(&mut self) -> Result<Option<(Mark, Vec<Transaction>)>, FeedError> {
+        let Some((query, options)) = &self.index else { return Ok(None) };
+        let options = options.clone().upto(self.upto).limit(self.window);
+        match self.client.history_with(self.partition, query, options).await {
+            Ok(page) => {
+                let found = page.transactions.into_iter().filter(|one| (self.passes)(one));
+                Ok(Some((page.after, found.take(self.wanted).collect())))
+            }
+            Err(_) if !self.needs_data => {
+                self.index = None;
+                Ok(None)
+            }
+            Err(FeedError::Trimmed { .. }) => Ok(Some((Mark::NONE, Vec::new()))),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Scans the window that ends with `last`. Returns where the next window ends, and the matches.
+    async fn scan(&self, last: TransactionId) -> Result<(Mark, Vec<Transaction>), FeedError> {
+        let mut after = Mark::before(TransactionId(self.upto.count().saturating_sub(self.window)));
+        let (mut reached, mut found, mut feed) = (after, VecDeque::new(), self.read(after, last));
         loop {
-            match feed.next().await {
-                Some(Ok(transaction)) => {
+            match feed.next().await.unwrap_or(Err(FeedError::Closed)) {
+                Ok(transaction) => {
                     let id = transaction.id();
-                    if passes(&transaction) {
-                        if found.len() == count {
-                            found.pop_front();
-                        }
-                        found.push_back(transaction.loaded_by(self.loader()));
+                    if (self.passes)(&transaction) {
+                        found.push_front(transaction.loaded_by(self.client.loader()));
+                        found.truncate(self.wanted);
                     }
-                    if id == piece.last {
-                        return Ok((before, found));
+                    if id == last {
+                        return Ok((reached, found.into()));
                     }
                 }
-                Some(Err(FeedError::Trimmed { start, .. })) if start > piece.after => {
-                    before = Mark::NONE;
+                Err(FeedError::Trimmed { start, .. }) if start.includes(last) => {
+                    return Ok((Mark::NONE, Vec::new()));
+                }
+                Err(FeedError::Trimmed { start, .. }) if start > after => {
+                    (after, reached, feed) = (start, Mark::NONE, self.read(start, last));
                     found.clear();
-                    if start.includes(piece.last) {
-                        return Ok((before, found));
-                    }
-                    piece.after = start;
-                    feed = self.read(piece, passes);
                 }
-                Some(Err(error)) => return Err(error),
-                None => return Err(FeedError::Closed),
+                Err(error) => return Err(error),
             }
         }
     }
 
-    /// Its last transaction passes in any case, and tells that there are no more.
-    fn read(&self, piece: Chunk, passes: &Filter) -> Feed {
-        let Chunk { partition, after, last } = piece;
-        let passes = passes.clone();
-        let options = FeedOptions::new().headers_only();
-        self.feed_with(partition, after, options.filter(move |one| one.id() == last || passes(one)))
+    /// The feed always delivers `last`, which marks the end of the window.
+    fn read(&self, after: Mark, last: TransactionId) -> Feed {
+        let passes = self.passes.clone();
+        let options =
+            FeedOptions::new().headers_only().filter(move |one| one.id() == last || passes(one));
+        self.client.feed_with(self.partition, after, options)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Searches a partition backwards for interactive use, newest transactions first. Locks and events use the index, and
 //! other filters scan the log. A search has a time limit, and returns the mark from which to continue.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use axum::http::request::Parts;
@@ -12,16 +12,14 @@ use tokio::time::Instant;
 use waltz_admin::values::lock_name::lock_or_hash;
 use waltz_admin::values::log_mark::LogMark;
 use waltz_admin::values::{TIME_FORMS, parse_moment};
-use waltz_client::{
-    FeedError, HistoryOptions, Mark, PartitionId, Query as LogQuery, Transaction, TransactionId,
-};
+use waltz_client::{BackwardSearch, Client, Mark, PartitionId, Transaction};
 
 use super::answer::json;
 use super::bounds::{ADDRESS_BYTES, REPEATS};
 use super::callers::Caller;
 use super::filter::Filter;
 use super::history::{PartitionReader, read_marks};
-use super::log::{AT_ONCE, scan};
+use super::log::AT_ONCE;
 use super::query::Query;
 use super::refusal::Refusal;
 use super::transaction_json::{Form, Whole, data_of};
@@ -30,10 +28,7 @@ use super::transaction_json::{Form, Whole, data_of};
 const USUAL: usize = 50;
 const MOST: usize = 200;
 /// How long to look before telling how far that is.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// How many transactions are looked at together first, where most may not fit. Later ones are more.
-const FIRST_STEP: u64 = 1 << 10;
-const LAST_STEP: u64 = 1 << 15;
+const TIME_LIMIT: Duration = Duration::from_secs(2);
 /// Data is added until an answer has so many bytes of it.
 const ENOUGH_BYTES: usize = 4 << 20;
 
@@ -86,13 +81,15 @@ pub(super) async fn backwards(
         Some(Upto::Mark(mark)) => history.compare(mark).await?.min(newest),
         Some(Upto::Moment(moment)) => caller.client.mark_before(partition, moment).await?,
     };
-    let until = Instant::now() + PATIENCE;
-    let mut search =
-        Search { caller, partition, wanted, text, limit, until, ids: Vec::new(), upto };
-    if !search.look_up().await? {
-        search.scan().await?;
+    let until = Instant::now() + TIME_LIMIT;
+    let mut search = search(&caller.client, partition, (upto, limit), wanted, text);
+    let mut ids = Vec::new();
+    while Instant::now() < until
+        && let Some(found) = search.step().await?
+    {
+        ids.extend(found.iter().map(Transaction::id));
     }
-    let Search { ids, upto: searched, .. } = search;
+    let searched = search.remaining();
     let found = stream::iter(ids).map(|id| caller.client.fetch(partition, id));
     let found: Vec<_> = found.buffered(AT_ONCE).try_collect().await?;
     let mut length = 0;
@@ -114,108 +111,28 @@ fn lock_names(request: &Parts) -> BTreeMap<String, String> {
     names.filter_map(|name| Some((lock_or_hash(&name).ok()?.to_string(), name.into()))).collect()
 }
 
-/// A running search.
-struct Search<'a> {
-    caller: &'a Caller,
+/// Starts a search for the transactions that pass a filter, and whose data contains `text`.
+fn search(
+    client: &Client,
     partition: PartitionId,
-    wanted: Filter,
-    /// What the data has to have in it.
+    (upto, limit): (Mark, usize),
+    filter: Filter,
     text: Option<String>,
-    limit: usize,
-    until: Instant,
-    /// What was found, the newest first.
-    ids: Vec<TransactionId>,
-    /// Up to here nobody has looked yet.
-    upto: Mark,
-}
-
-impl Search<'_> {
-    fn goes_on(&self) -> bool {
-        self.ids.len() < self.limit && self.upto > Mark::NONE && Instant::now() < self.until
+) -> BackwardSearch<'_> {
+    let (query, with_readers, needs_data) =
+        (filter.index_query(), filter.with_readers(), text.is_some());
+    let passes = move |one: &Transaction| {
+        let contains = |text| String::from_utf8_lossy(one.view().data()).contains(text);
+        filter.has(one) && text.as_deref().is_none_or(contains)
+    };
+    let mut search = BackwardSearch::new(client, partition, upto, limit, passes);
+    if let Some(query) = query {
+        search.use_index(query, with_readers);
     }
-
-    /// Searches through the index, which does not support archives or older nodes. Returns false if a scan is needed.
-    async fn look_up(&mut self) -> Result<bool, Refusal> {
-        let Some(query) = self.wanted.index_query().or(self.text.as_ref().map(|_| LogQuery::new()))
-        else {
-            return Ok(false);
-        };
-        let pages = HistoryOptions::new().newest_first().partial().without_archive();
-        let pages = if self.wanted.with_readers() { pages.with_readers() } else { pages };
-        while self.goes_on() {
-            let page = pages.clone().upto(self.upto);
-            let history = match self.caller.client.history_with(self.partition, &query, page).await
-            {
-                Ok(history) => history,
-                Err(_) if self.text.is_none() => return Ok(false),
-                // A scan has no data to look for a text in.
-                Err(FeedError::Trimmed { .. }) => {
-                    self.upto = Mark::NONE;
-                    break;
-                }
-                Err(error) => return Err(error.into()),
-            };
-            self.upto = history.after;
-            for transaction in history.transactions.iter().filter(|one| self.wanted.has(one)) {
-                let data = transaction.bytes().await?;
-                if self
-                    .text
-                    .as_ref()
-                    .is_none_or(|text| String::from_utf8_lossy(&data).contains(text))
-                {
-                    self.ids.push(transaction.id());
-                }
-                if self.ids.len() == self.limit {
-                    self.upto = Mark::before(transaction.id());
-                    break;
-                }
-            }
-        }
-        Ok(true)
+    if needs_data {
+        search.include_data();
     }
-
-    /// Looks at every transaction.
-    async fn scan(&mut self) -> Result<(), Refusal> {
-        let mut start = Mark::NONE;
-        let mut step = if self.wanted.is_all() { self.limit as u64 } else { FIRST_STEP };
-        while self.goes_on() && self.upto > start {
-            let after = start.max(mark_of(self.upto.count().saturating_sub(step)));
-            let (mut some, left) = (VecDeque::new(), self.limit - self.ids.len());
-            let see = |transaction: &Transaction| {
-                if self.wanted.has(transaction) {
-                    some.push_back(transaction.id());
-                }
-                if some.len() > left {
-                    some.pop_front();
-                }
-            };
-            match scan(&self.caller.client, self.partition, after, self.upto, see).await {
-                Ok(()) => {}
-                // The log begins later.
-                Err(Refusal { body, .. }) if body.start.is_some_and(|id| id >= after.count()) => {
-                    start = Mark::at(TransactionId(body.start.unwrap_or_default()));
-                    continue;
-                }
-                Err(refusal) => return Err(refusal),
-            }
-            // Where there were more than are wanted, those before the oldest one are for the next search.
-            self.upto = match some.front() {
-                Some(oldest) if some.len() == left => Mark::before(*oldest),
-                _ => after,
-            };
-            self.ids.extend(some.into_iter().rev());
-            step = (step * 2).min(LAST_STEP);
-        }
-        if self.upto <= start {
-            self.upto = Mark::NONE;
-        }
-        Ok(())
-    }
-}
-
-/// The mark of a log's first so many transactions.
-fn mark_of(count: u64) -> Mark {
-    Mark::before(TransactionId(count))
+    search
 }
 
 fn read_upto(text: &str) -> Result<Upto, String> {
@@ -233,6 +150,8 @@ fn read_limit(text: &str) -> Result<usize, String> {
 
 #[cfg(test)]
 mod tests {
+    use waltz_client::TransactionId;
+
     use super::*;
 
     #[test]
