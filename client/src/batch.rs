@@ -83,7 +83,7 @@ impl Batch {
         Self(bytes)
     }
 
-    /// Adds a record.
+    /// Adds a record with an application-defined number as its header. The whole batch is one transaction.
     ///
     /// # Panics
     /// If the data is longer than 4 GiB, which no transaction can hold.

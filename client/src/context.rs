@@ -168,8 +168,8 @@ impl TransactionBuilder {
     /// declared marks and [`Self::high_water_mark`] is used.
     ///
     /// The state may be older than [`Self::high_water_mark`], for example on a lagging read replica. But if the
-    /// database that this client applies to is older, it has lost transactions: return
-    /// [`DatabaseWentBack`](crate::DatabaseWentBack).
+    /// database that this client applies to is older, it has lost transactions. The context should then return
+    /// [`DatabaseWentBack`](crate::DatabaseWentBack) from [`TransactionContext::execute`].
     pub fn computed_at(&mut self, mark: Mark) -> &mut Self {
         self.computed_at = self.computed_at.into_iter().chain([mark]).min();
         self

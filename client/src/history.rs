@@ -77,7 +77,8 @@ impl HistoryOptions {
         self
     }
 
-    /// Requires the log to have this id. Pass the [`History::log`] that the marks belong to.
+    /// Fails with [`FeedError::OtherLog`] unless the log has this id. Pass the [`History::log`] of the read that
+    /// returned the marks for [`Self::after`] and [`Self::upto`].
     #[must_use]
     pub fn log(self, log: CreationId) -> Self {
         Self { log: Some(log), ..self }

@@ -44,7 +44,8 @@ impl Marks {
         self.0.get(&partition)?.log
     }
 
-    /// Sets the mark up to which a partition was read, and the id of its log. Without an id, any log is accepted.
+    /// Sets the last transaction that was read from a partition, and the id of its log. A feed that resumes from these
+    /// marks fails if the log has another id. `None` skips that check.
     pub fn set(&mut self, partition: PartitionId, mark: Mark, log: Option<CreationId>) {
         self.0.insert(partition, Place { mark, log });
     }

@@ -1,9 +1,9 @@
 //! The client's metrics and spans, reported through the `metrics` and `tracing` facades and documented in
 //! `docs/client-metrics.md`.
 //!
-//! Each client registers its instruments once; without a recorder they do nothing. The driver accumulates counts, and
-//! updates each counter at most once per turn. The auxiliary state machines that run feeds and resolve attempts in
-//! doubt report nothing, because their transactions are not applied.
+//! Each client registers its instruments once; without a recorder they do nothing. The client's background task
+//! updates each counter at most once per iteration of its loop. The metrics describe the application's own appends and
+//! callbacks, so the internal clients that only read the log report nothing.
 
 use metrics::{
     Counter, Gauge, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram,

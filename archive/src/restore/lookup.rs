@@ -1,4 +1,5 @@
-//! Reads the manifests around a time, and finds from them and from the objects where each partition ended then.
+//! Finds each partition's last transaction at the target time of a restore. The manifests before and after that time
+//! bound the search, and the times of the archived records decide it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -84,7 +84,7 @@ class AppendsFailed(WaltzError):
 
 
 class WouldDeadlock(WaltzError):
-    """The call would wait for the callback or decision that makes it. Make it in another thread or task."""
+    """A callback or decision function made a call that would wait for that function. Use another thread or task."""
 
 
 class DatabaseError(WaltzError):

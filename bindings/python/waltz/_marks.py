@@ -97,7 +97,7 @@ class Marks(Generic[L]):
         self.has_one_writer = bool(self._machine.get().ask("has_one_writer"))
 
     def sleep(self, seconds: float) -> None:
-        """Pauses between two attempts."""
+        """Pauses before a failed database operation is retried."""
         time.sleep(seconds)
 
     def load(self, transactions: Sequence[Transaction]) -> list[int]:

@@ -3,10 +3,11 @@
 //!
 //! - `metadata/`: the schema of the keys, each node's cached copy ([`Directory`]), and changes to one key ([`Edit`]).
 //! - `agent/`: the [`Agent`] of each node, which registers the node, renews its lease, updates the cache, chooses
-//!   session epochs, and retries edits until they are written.
+//!   the epochs (like Raft terms) in which it leads partitions, and retries edits until they are written.
 //! - `controller.rs`: creates partitions and assigns them to servers. It runs in one agent: that of the node that hosts
 //!   the coordinator or, with etcd or ZooKeeper, that of the node that holds the leased controller key.
-//! - `placement/`: the policies that choose servers ([`assign`]), disks for replicas, and voters.
+//! - `placement/`: the policies that choose servers ([`assign`]), disks for replicas, and the voters that
+//!   replicate the metadata.
 //! - `admin/`: admin requests, their validation, and their translation into edits.
 //! - `retention/`: the consumers and retention holds that block trimming.
 //!

@@ -1,5 +1,5 @@
-//! How a voter becomes the coordinator: it opens a session on the metadata log, replays the log, and then handles the
-//! session's replication events.
+//! How a voter becomes the coordinator: it opens a session (like winning a Raft term) on the metadata log, replays
+//! the log, and then handles the session's replication events.
 
 use std::sync::Arc;
 

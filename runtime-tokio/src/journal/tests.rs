@@ -1,4 +1,4 @@
-//! Tests the threads over real files, through a disk whose syncs a test can hold back and count.
+//! Tests the journal's I/O threads over real files, through a disk whose syncs a test can hold back and count.
 
 use std::collections::HashSet;
 use std::fs::File;

@@ -1,4 +1,5 @@
-//! Tests that contexts of one client that want the same lock wait for each other.
+//! Tests that one client's transaction contexts (callbacks that compute a transaction) take turns when they need the
+//! same lock, instead of conflicting with each other.
 
 use super::rig::{ME, OTHER, P, Rig, applied, cancel, seconds};
 use crate::client::{CallId, ClientInput, Draft, Executed};

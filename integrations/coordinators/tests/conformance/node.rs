@@ -1,4 +1,4 @@
-//! A node that makes one request after the other, over a connection that may be lost.
+//! A stand-in for a node, which sends one request at a time to a coordinator while tests break the connection.
 
 use std::future::poll_fn;
 use std::time::Duration;
