@@ -138,7 +138,7 @@ impl From<Batch> for Bytes {
     }
 }
 
-/// Reads and writes the records of a batch as a transaction's data.
+/// The serializer that packs several application records into one transaction's data, and unpacks them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Batches;
 

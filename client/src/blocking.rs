@@ -216,7 +216,7 @@ impl Client {
         FeedAll { feed, runtime: self.runtime.clone() }
     }
 
-    /// Like [`crate::Client::outcome_of`].
+    /// Finds out whether an attempt in doubt was committed, like [`crate::Client::outcome_of`].
     ///
     /// # Errors
     /// When the outcome can't be determined in time, or the log was trimmed.

@@ -28,7 +28,8 @@ pub fn partition_of(key: impl AsRef<[u8]>, partitions: u32) -> PartitionId {
     PartitionId((product >> u64::BITS) as u32)
 }
 
-/// An index into an application's [`Layouts`], counted from 0. Store it with each key that is created under it.
+/// One version of an application's mapping from keys to partitions: an index into its [`Layouts`], counted from 0.
+/// Store it with each key that is created under it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Layout(pub u16);
 

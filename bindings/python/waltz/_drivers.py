@@ -75,7 +75,7 @@ def text_of(sql: Any, cursor: Any) -> str:
 
 
 def describe(error: BaseException, *, from_driver: bool) -> Failure:
-    """Finds the driver's error inside the wrappers of frameworks.
+    """Describes an error for the retry rules, after unwrapping the driver's error from a framework's exception.
 
     `from_driver` says that no application code ran, so an `OSError` concerns the database connection.
     """

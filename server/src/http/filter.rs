@@ -46,11 +46,6 @@ impl Filter {
         Ok(Self { headers, labels, selection: Selection::read(query)? })
     }
 
-    /// Whether all transactions are wanted.
-    pub(super) fn is_all(&self) -> bool {
-        self.headers.is_empty() && self.labels.is_empty() && self.selection.is_none()
-    }
-
     /// The query that finds candidates in the log's index. Without one, every transaction has to be looked at:
     /// there are no events and locks, or more than a query may have.
     pub(super) fn index_query(&self) -> Option<LogQuery> {

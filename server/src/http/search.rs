@@ -8,7 +8,7 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde::Serialize;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use waltz_admin::values::lock_name::lock_or_hash;
 use waltz_admin::values::log_mark::LogMark;
 use waltz_admin::values::{TIME_FORMS, parse_moment};
@@ -29,6 +29,8 @@ const USUAL: usize = 50;
 const MOST: usize = 200;
 /// How long to look before telling how far that is.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
+/// A scan would wait for an unavailable partition or archive without limit.
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Data is added until an answer has so many bytes of it.
 const ENOUGH_BYTES: usize = 4 << 20;
 
@@ -84,8 +86,9 @@ pub(super) async fn backwards(
     let until = Instant::now() + TIME_LIMIT;
     let mut search = search(&caller.client, partition, (upto, limit), wanted, text);
     let mut ids = Vec::new();
+    let stalled = |_| Refusal::later("the partition could not be read in time; try again");
     while Instant::now() < until
-        && let Some(found) = search.step().await?
+        && let Some(found) = timeout(STEP_TIMEOUT, search.step()).await.map_err(stalled)??
     {
         ids.extend(found.iter().map(Transaction::id));
     }
