@@ -30,7 +30,7 @@ const MOST: usize = 200;
 /// How long to look before telling how far that is.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
 /// A scan would wait for an unavailable partition or archive without limit.
-const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Data is added until an answer has so many bytes of it.
 const ENOUGH_BYTES: usize = 4 << 20;
 
