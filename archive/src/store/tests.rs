@@ -132,8 +132,11 @@ async fn a_writer_that_knows_its_archive_uses_no_directory_in_its_place() {
 async fn a_listing_that_lacks_a_listed_batch_fails() {
     let directory = tempfile::tempdir().unwrap();
     let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
-    // This is listed as a batch, which is then not found under its zero-padded name.
-    archive.put_note("batches/0-1-1.batch", "".into()).await.unwrap();
+    // Listings include subfolders, so this batch is listed and then not found.
+    archive
+        .put_note("batches/moved/0-00000000000000000001-0000000000000001.batch", "".into())
+        .await
+        .unwrap();
     let error = archive.pieces(LOG).await.unwrap_err().to_string();
     assert!(error.contains("keep disappearing"), "{error}");
 }
