@@ -109,7 +109,7 @@ fn a_server_that_hangs_is_given_up_in_time() {
         1,
         "line 2 may or may not be committed: node 1, which serves partition 0, did not",
     );
-    assert_fails(&output, 1, "lines read: 2, committed: 1, in doubt: 1 (2); nothing behind them");
+    assert_fails(&output, 1, "lines read: 2, committed: 1, in doubt: 1 (2); no later lines");
 }
 
 #[test]

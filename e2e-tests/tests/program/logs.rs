@@ -81,7 +81,7 @@ fn a_partition_has_one_name_wherever_people_read_it() {
     assert!(metrics.contains(committed), "{metrics}");
     let prefer = ["admin", "server", "prefer", "1", "--partition=all", "--dry-run"];
     let planned = stdout(&node.run(prefer));
-    assert!(planned.contains("preferred for partitions 0-3,orders/0-1"), "{planned}");
+    assert!(planned.contains("prefer node 1 for partitions 0-3,orders/0-1"), "{planned}");
     let status = stdout(&node.run(["admin", "server", "list"]));
     assert!(status.contains("0-3,orders/0-1"), "{status}");
 }

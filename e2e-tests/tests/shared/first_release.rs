@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 const BLOCK: u64 = 4096;
 
 pub(crate) fn sample(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/program/former").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/program/old_data").join(name)
 }
 
 /// A data directory, put together from its chunks: its files end with the last one.

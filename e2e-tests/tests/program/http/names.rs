@@ -109,7 +109,8 @@ fn a_mark_of_a_deleted_log_is_refused_by_the_next_one_of_its_name() {
             let end = first(address, path, last_id);
             assert_eq!((end.name.as_str(), &end.data["after"]), ("other-log", &json!(2)));
         }
-        let reason = if mark == "2" { "another log was called \"orders\"" } else { "of log" };
+        let reason =
+            if mark == "2" { "another log was called \"orders\"" } else { "belongs to log" };
         let of_log = ["--log=orders", "--partition=0"];
         let run = |args: &[&str]| node.run::<5>([args, &of_log].concat().try_into().unwrap());
         assert_fails(&run(&["feed", "--json", &format!("--after={mark}")]), 1, reason);
