@@ -19,7 +19,7 @@ impl LockId {
     /// little-endian bytes.
     ///
     /// ```
-    /// use waltz_core::locks::id::{LockId, LockKind};
+    /// use waltz_core::locks::{LockId, LockKind};
     /// assert_ne!(LockId::new("account", 1), LockId::new("account", 2));
     /// assert_eq!(LockId::new("account", 1), LockId::new("account", 1));
     /// ```
