@@ -126,3 +126,8 @@ def _code(error: BaseException) -> int | None:
 def _valid_unicode(text: str) -> str:
     """Replaces lone surrogates, which the native library rejects."""
     return text if text.isascii() else text.encode(errors="replace").decode()
+
+
+def sqlite_access(*, read_only: bool) -> str:
+    """The statement that makes a SQLite connection refuse or accept writes. SQLite has no read-only transactions."""
+    return f"PRAGMA query_only = {int(read_only)}"

@@ -45,8 +45,3 @@ class Guard:
 def refused_call(call: str) -> DatabaseError:
     """The error for a method of a driver or framework that would end Waltz's transaction."""
     return DatabaseError(f"{call} would end the database transaction, which Waltz does itself")
-
-
-def refused_write() -> DatabaseError:
-    """The error for changes in a snapshot that the database itself has not refused."""
-    return DatabaseError("a snapshot is read-only, so its changes were rolled back: change rows in `apply`")

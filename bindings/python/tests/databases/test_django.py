@@ -174,11 +174,22 @@ def test_views_submit_decisions_and_read_their_writes(orm, cluster):
             assert Entry.objects.count() == number + 1
         with pytest.raises(waltz.DatabaseError, match="ATOMIC_REQUESTS"), db_transaction.atomic():
             waltz.django.submit(0, count)
-        with pytest.raises((waltz.DatabaseError, django.db.DatabaseError), match=r"(?i)read.only"):
+        with pytest.raises((waltz.DatabaseError, django.db.DatabaseError), match=r"(?i)read.?only"):
             waltz.django.submit(0, lambda _: Entry.objects.create(id=10))
         with pytest.raises(waltz.DatabaseError, match="'other'"):
             waltz.django.submit(0, lambda _: Entry.objects.using("other").count())
     assert state(orm) == ([0, 1, 2], 3)
+
+
+@only_sqlite
+def test_a_write_in_a_snapshot_is_refused_as_such_while_another_connection_writes(orm):
+    with contextlib.closing(waltz.django.Database(then())) as database, contextlib.closing(orm.connect()) as other:
+        database.position(0)
+        with database.snapshot():
+            assert Entry.objects.count() == 0
+        other.execute("BEGIN IMMEDIATE")
+        with pytest.raises(django.db.DatabaseError, match="readonly"), database.snapshot():
+            Entry.objects.create(id=Entry.objects.count())
 
 
 @only_sqlite

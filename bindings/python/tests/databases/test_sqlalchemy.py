@@ -198,7 +198,7 @@ def test_a_snapshot_reads_one_state_and_cannot_write(store, engine, transactions
         with pytest.raises(exc.ResourceClosedError):
             session.get(Entry, 1)
         with (
-            pytest.raises((waltz.DatabaseError, exc.DBAPIError), match=r"(?i)read.only"),
+            pytest.raises((waltz.DatabaseError, exc.DBAPIError), match=r"(?i)read.?only"),
             database.snapshot() as session,
         ):
             session.add(Entry(id=10))

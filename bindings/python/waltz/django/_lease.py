@@ -9,10 +9,9 @@ from django.db import transaction as django_transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from .._callbacks import logger
-from .._drivers import NoConnection, disable_autocommit
+from .._drivers import NoConnection, disable_autocommit, sqlite_access
 from .._errors import DatabaseError
 from .._functions import finished
-from .._guard import refused_write
 from .._marks import Lease, Mode, execute_on
 from .._native import Transaction
 from .._pool import Pool, Pooled
@@ -45,6 +44,8 @@ class OrmLease(Lease):
         self._others = {alias: connections[alias] for alias in connections}
         self._pooled = self._pool.take(for_snapshot=mode == "read")
         connections[self._alias] = self._connection = self._pooled.connection
+        if self._connection.vendor == "sqlite":
+            self.execute(sqlite_access(read_only=mode == "read"))
         if mode != "autocommit":
             self._atomic.enter_context(django_transaction.atomic(self._alias))
             if self._connection.vendor == "sqlite":
@@ -95,7 +96,6 @@ class OrmLease(Lease):
     def lend(self) -> Iterator[None]:
         """Lets the application use the ORM, and then checks that the transaction can still commit."""
         connection = self._connection
-        changes = self._sqlite_changes()
         with contextlib.ExitStack() as wrappers:
             wrappers.enter_context(connection.execute_wrapper(self._guarded))
             for other in self._others.values():
@@ -113,12 +113,6 @@ class OrmLease(Lease):
             raise DatabaseError("an `atomic()` block was entered and not left, or the reverse")
         if self._mode == "read" and connection.run_on_commit:
             raise DatabaseError("a snapshot never commits, so `on_commit` can't be used in it: use it in `apply`")
-        if self._mode == "read" and self._sqlite_changes() != changes:
-            raise refused_write()
-
-    def _sqlite_changes(self) -> int:
-        """SQLite has no read-only transactions, but counts the rows that a connection has changed."""
-        return int(getattr(self._connection.connection, "total_changes", 0))
 
     def _guarded(self, execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
         self.guard.check(sql, context["cursor"].cursor)

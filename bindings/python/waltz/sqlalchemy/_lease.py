@@ -13,9 +13,9 @@ from sqlalchemy import Connection, Engine, Pool, PoolProxiedConnection, Table, e
 from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.orm import Session
 
-from .._drivers import NoConnection, disable_autocommit, is_autocommit
+from .._drivers import NoConnection, disable_autocommit, is_autocommit, sqlite_access
 from .._errors import DatabaseError
-from .._guard import refused_call, refused_write
+from .._guard import refused_call
 from .._marks import Lease, Marks, Mode, execute_on
 from .._native import Transaction
 from .._process import PerProcess
@@ -80,6 +80,7 @@ class SessionLease(Lease):
         if self._engine.dialect.name == "sqlite":
             # Many applications send BEGIN from a listener, but the state machine has to send its own.
             pooled.rollback()
+            execute_on(pooled, sqlite_access(read_only=mode == "read"))
         self.connection.lease = self
         event.listen(self.connection, "commit", self._before_commit)
 
@@ -118,7 +119,6 @@ class SessionLease(Lease):
     def lend(self, session: Session) -> Iterator[None]:
         """Lets the application use a new session of this connection, then flushes and closes the session."""
         self._is_lent = True
-        changes = self._sqlite_changes()
         try:
             session.connection(bind_arguments={"bind": self.connection})
             joined = session.get_transaction()
@@ -131,18 +131,12 @@ class SessionLease(Lease):
             session.flush()
             while (savepoint := session.get_nested_transaction()) is not None:
                 savepoint.commit()
-            if self._mode == "read" and self._sqlite_changes() != changes:
-                raise refused_write()
         finally:
             self._is_lent = False
             if not self.guard.is_inherited:
                 # After a failure, rolling back to open savepoints may fail too, which must not hide the cause.
                 with contextlib.suppress(Exception):
                     session.close()
-
-    def _sqlite_changes(self) -> int:
-        """SQLite has no read-only transactions, but counts the rows that a connection has changed."""
-        return int(getattr(self._driver, "total_changes", 0)) if self._mode == "read" else 0
 
     def _dbapi(self) -> PoolProxiedConnection:
         """The DB-API connection, which is not affected by what SQLAlchemy believes about the transaction."""
