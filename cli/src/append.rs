@@ -27,12 +27,11 @@ use waltz_admin::command::connect::{ServerArgs, connect, require_partition};
 use waltz_admin::command::exit::{Exit, is_denied_append};
 use waltz_admin::command::output::{Output, complain, complain_in_lines};
 use waltz_admin::command::window::Window;
-use waltz_admin::values::lock_name::LockName;
 use waltz_admin::values::log_mark::{LogMark, reach};
 use waltz_client::tools::silence::unanswered;
 use waltz_client::{
-    Append, AppendError, AppendRequest, Client, CreationId, LockId, NoDatabase, PartitionId,
-    Partitions, RefusedAppend, ReservedLabel, TransactionId,
+    Append, AppendError, AppendRequest, Client, CreationId, LockId, LockKind, NoDatabase,
+    PartitionId, Partitions, RefusedAppend, ReservedLabel, Tag, TransactionId,
 };
 use waltz_core::limits::Limits;
 use waltz_core::record::{HEADER_BYTES, RecordError};
@@ -74,15 +73,19 @@ pub struct AppendArgs {
     /// Refuse the transaction if this lock was changed after --at; otherwise change it. A lock is a name
     /// with a number or a key, as in `account:7` or `user=ada`
     #[arg(long, value_name = "LOCK")]
-    write_lock: Vec<LockName>,
+    write_lock: Vec<Tag>,
 
     /// Refuse the transaction if this lock was changed after --at
     #[arg(long, value_name = "LOCK")]
-    read_lock: Vec<LockName>,
+    read_lock: Vec<Tag>,
 
     /// Change this lock without checking it for conflicts
     #[arg(long, value_name = "LOCK")]
-    append_lock: Vec<LockName>,
+    append_lock: Vec<Tag>,
+
+    /// Store the text of each lock, so that readers see it. It can never be erased
+    #[arg(long)]
+    tags: bool,
 
     /// The last transaction seen when this one was computed: an id, `none`, or ID@LOG_ID as in 17@00000000000000c5
     /// [default: the newest]
@@ -340,14 +343,12 @@ impl Appender {
         for (name, text) in &self.args.label {
             request = request.label(name, text);
         }
-        for lock in &self.args.write_lock {
-            request = request.write_lock(lock.id);
-        }
-        for lock in &self.args.read_lock {
-            request = request.read_lock(lock.id);
-        }
-        for lock in &self.args.append_lock {
-            request = request.append_lock(lock.id);
+        let AppendArgs { write_lock, read_lock, append_lock, tags, .. } = &self.args;
+        for (kind, locks) in LockKind::ALL.into_iter().zip([write_lock, read_lock, append_lock]) {
+            for tag in locks {
+                request =
+                    if *tags { request.tag(kind, tag) } else { request.lock(kind, tag.lock()) };
+            }
         }
         if let Some(at) = self.args.at {
             request = request.at(at.mark);
@@ -358,7 +359,7 @@ impl Appender {
     /// As it was given on the command line; the log knows its hash only.
     fn lock_name(&self, id: LockId) -> String {
         let mut locks = self.args.write_lock.iter().chain(&self.args.read_lock);
-        locks.find(|lock| lock.id == id).map_or_else(|| id.to_string(), |lock| lock.text.clone())
+        locks.find(|lock| lock.lock().id() == id).map_or_else(|| id.to_string(), Tag::to_string)
     }
 
     /// Prints an answer, and tells what became of the record.

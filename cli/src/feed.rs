@@ -10,13 +10,14 @@ use serde::Serialize;
 use waltz_admin::command::connect::{ServerArgs, connect, require_partition};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::{Output, reader_gone};
-use waltz_admin::values::lock_name::lock_or_hash;
+use waltz_admin::values::lock_name::key_or_hash;
 use waltz_admin::values::log_mark::{FeedFailure, LogMark};
 use waltz_admin::values::parse_moment;
 use waltz_client::tools::silence::silence;
 use waltz_client::{
-    BackwardSearch, Client, Feed, FeedAll, FeedError, FeedOptions, FeedStart, LockId, Mark, Marks,
-    NoDatabase, PartitionId, Partitions, Query, Start, Transaction, TransactionId,
+    BackwardSearch, Client, Feed, FeedAll, FeedError, FeedOptions, FeedStart, Mark, Marks,
+    NoDatabase, PartitionId, PartitionLocalLock, Partitions, Query, Start, Transaction,
+    TransactionId,
 };
 
 use crate::row::Row;
@@ -57,8 +58,8 @@ pub struct FeedArgs {
     last: Option<usize>,
 
     /// Show only transactions with this lock, such as `account:17` or `user=ada`, or its hash
-    #[arg(long, value_name = "LOCK", value_parser = lock_or_hash)]
-    lock: Option<LockId>,
+    #[arg(long, value_name = "LOCK", value_parser = key_or_hash)]
+    lock: Option<PartitionLocalLock>,
 
     /// Show only transactions with this event; may be given more than once
     #[arg(long, value_name = "NAME")]
@@ -258,7 +259,7 @@ impl FeedArgs {
         let lock = self.lock;
         let (events, headers) = (self.event.clone(), self.header.clone());
         move |one| {
-            lock.is_none_or(|wanted| one.locks().iter().any(|(_, lock)| *lock == wanted))
+            lock.is_none_or(|wanted| one.has_lock(wanted))
                 && (headers.is_empty() || headers.contains(&one.header()))
                 && (events.is_empty() || events.iter().any(|event| one.event() == Some(event)))
         }

@@ -21,6 +21,11 @@ pub(crate) struct Row {
     time: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     event: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tags: Vec<String>,
+    /// The first and last id of its atomic group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    group: Option<[u64; 2]>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     labels: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,6 +56,8 @@ impl Row {
             header: transaction.header(),
             time: transaction.time().map(|time| format_rfc3339_micros(time).to_string()),
             event: transaction.event().map(str::to_owned),
+            tags: transaction.tags().map(str::to_owned).collect(),
+            group: transaction.group().map(|ids| [ids.start().0, ids.end().0]),
             labels: transaction.labels().map(|(name, text)| (name.into(), text.into())).collect(),
             data: text.map(str::to_owned),
             data_base64: bytes.map(|bytes| BASE64_STANDARD.encode(bytes)),
@@ -67,7 +74,11 @@ impl fmt::Display for Row {
         let labels =
             self.labels.iter().map(|(name, text)| format!("{}={}", Quoted(name), Quoted(text)));
         let event = self.event.iter().map(|event| Quoted(event).to_string());
-        let words: Vec<_> = event.chain(labels).collect();
+        let tags = self.tags.iter().map(|tag| match tag.split_once('=') {
+            Some((name, key)) => format!("#{}={}", Quoted(name), Quoted(key)),
+            None => format!("#{}", Quoted(tag)),
+        });
+        let words: Vec<_> = event.chain(tags).chain(labels).collect();
         if !words.is_empty() {
             write!(f, "  [{}]", words.join(" "))?;
         }

@@ -14,6 +14,7 @@ use waltz_core::client::{
 use waltz_core::cluster::{Log, MetadataCopy, RetentionHolds};
 use waltz_core::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_core::locks::HotLock;
+use waltz_core::planted::Planted;
 use waltz_core::wire::{
     ClusterView, ConsumerStatus, Lineages, NodeInfo, NodeInspection, NodeStatus, NodeTrend,
     OperatorRequest, Version,
@@ -79,6 +80,7 @@ pub struct Client {
     pub(crate) calls: CallSender,
     pub(crate) shared: Arc<Shared>,
     clock: Clock,
+    pub(crate) planted: Planted,
 }
 
 impl Client {
@@ -135,7 +137,8 @@ impl Client {
         let (calls, receiver) = call_queue();
         let shared = Shared::new(config.max_pending, config.max_pending_bytes, telemetry);
         let id = ClientId(runtime.random());
-        let client = Self { id, calls, shared, clock: Clock::of(runtime.clone()) };
+        let client =
+            Self { id, calls, shared, clock: Clock::of(runtime.clone()), planted: config.planted };
         let handles = driver::Handles {
             calls: receiver,
             weak: client.calls.downgrade(),
@@ -246,7 +249,7 @@ impl Client {
         if let Some(reserved) = request.reserved_label {
             return Append::ended(AppendError::invalid(reserved));
         }
-        let admitted = self.shared.room.admit(request.draft.data.len(), &self.calls);
+        let admitted = self.shared.room.admit(request.draft.data_bytes(), &self.calls);
         self.append_within(admitted, partition, request)
     }
 
@@ -263,7 +266,7 @@ impl Client {
         }
         // What the caller has seen counts, not what is applied while it waits.
         request.at = request.at.or_else(|| self.high_water_mark(partition));
-        let admitted = self.shared.room.admit_when_ready(request.draft.data.len(), &self.calls);
+        let admitted = self.shared.room.admit_when_ready(request.draft.data_bytes(), &self.calls);
         self.append_within(admitted.await, partition, request)
     }
 
@@ -388,7 +391,7 @@ impl Client {
         let (calls, receiver) = call_queue();
         self.begin(Begun::idle(log.to_owned(), receiver, calls.downgrade()));
         let shared = Shared::new(0, 0, Telemetry::silent());
-        Self { id: self.id, calls, shared, clock: self.clock.clone() }
+        Self { id: self.id, calls, shared, clock: self.clock.clone(), planted: self.planted }
     }
 
     /// Has transactions load their data by this client.

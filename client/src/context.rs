@@ -8,7 +8,7 @@ use bytes::Bytes;
 use thiserror::Error;
 use waltz_core::client::{CallLimits, Conflict, Draft, InDoubt};
 use waltz_core::id::{Mark, PartitionId};
-use waltz_core::locks::{LockId, LockKind};
+use waltz_core::locks::{LockId, LockKind, Tag};
 use waltz_core::query::Query;
 use waltz_core::record::ReservedLabel;
 
@@ -197,7 +197,20 @@ impl TransactionBuilder {
 
     /// Adds a lock of the given kind.
     pub fn lock(&mut self, kind: LockKind, lock: impl Into<LockId>) -> &mut Self {
-        self.draft.locks.push((kind, lock.into()));
+        self.draft.add_lock(kind, lock);
+        self
+    }
+
+    /// Adds a lock of the given kind, and stores its text for readers.
+    pub fn tag(&mut self, kind: LockKind, tag: &Tag) -> &mut Self {
+        self.draft.add_tag(kind, tag);
+        self
+    }
+
+    /// Ends this transaction and starts another one, which later calls describe. All of them are appended as one
+    /// [atomic group](AppendRequest::followed_by).
+    pub fn next_transaction(&mut self) -> &mut Self {
+        self.draft.extend_group(Draft::default());
         self
     }
 
@@ -306,7 +319,37 @@ impl AppendRequest {
     /// Adds a lock of the given kind.
     #[must_use]
     pub fn lock(mut self, kind: LockKind, lock: impl Into<LockId>) -> Self {
-        self.draft.locks.push((kind, lock.into()));
+        self.draft.add_lock(kind, lock);
+        self
+    }
+
+    /// Adds a lock of the given kind, and stores its text for readers.
+    #[must_use]
+    pub fn tag(mut self, kind: LockKind, tag: &Tag) -> Self {
+        self.draft.add_tag(kind, tag);
+        self
+    }
+
+    /// Combines both requests into an atomic group: their transactions get consecutive ids and one commit time, and
+    /// either all of them are committed or none. The append returns the id of the last one.
+    ///
+    /// The locks of all members are checked against the oldest mark that was [set](Self::at), and members don't conflict
+    /// with each other. The whole group must fit the limit of one record. Later calls such as [`Self::event`] change its
+    /// last member.
+    ///
+    /// ```
+    /// use waltz_client::AppendRequest;
+    ///
+    /// let order = AppendRequest::new("17").event("placed").followed_by(AppendRequest::new("17").event("paid"));
+    /// # let _ = order;
+    /// ```
+    #[must_use]
+    pub fn followed_by(mut self, next: Self) -> Self {
+        self.draft.extend_group(next.draft);
+        self.at = self.at.into_iter().chain(next.at).min();
+        self.patience.timeout = next.patience.timeout.or(self.patience.timeout);
+        self.patience.retries = next.patience.retries.or(self.patience.retries);
+        self.reserved_label = self.reserved_label.or(next.reserved_label);
         self
     }
 

@@ -1,18 +1,14 @@
-//! Queries by lock and event (`Client::history`), and conditional appends that fail if a query has new matches
-//! (`Client::append_unless`).
+//! Queries by lock and event: `Client::history` and its options.
 
 mod archived;
 
-use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_core::id::{CreationId, Mark, PartitionId};
+use waltz_core::planted::PlantedBug;
 use waltz_core::query::{Order, Query, Search};
 
 use crate::client::Client;
-use crate::context::{AppendRequest, EmptyCondition};
-use crate::error::{AppendError, FeedError};
+use crate::error::FeedError;
 use crate::search::{History, page};
-
-/// How often an append goes again with a newer mark, where the log grows faster than it is searched.
-const NEWER_MARKS: usize = 8;
 
 /// Options for [`Client::history_with`]. By default the whole history is read, oldest first.
 ///
@@ -150,6 +146,9 @@ impl Client {
             false => page(&self.calls, partition, search.clone(), log).await,
         };
         let mut search = Search { query: query.clone(), ..search };
+        if self.planted.has(PlantedBug::IgnoreDigests) {
+            search.query = query.alternatives().iter().cloned().collect();
+        }
         let mut history = next(&search, log).await?;
         search.upto = history.newest;
         let mut found = history.transactions.len();
@@ -164,52 +163,6 @@ impl Client {
             history.transactions.extend(more.transactions);
             history.after = history.after.min(more.after);
             history.mark = history.mark.max(more.mark);
-        }
-    }
-
-    /// Appends one record, unless a transaction that matches `query` was committed after the mark `after`. The record's
-    /// write and read locks are checked against the same mark.
-    ///
-    /// The mark may be of any age. If the server's lock table no longer reaches back to it, the client searches the log
-    /// and then resends the record.
-    ///
-    /// # Errors
-    /// As for [`Self::append`]. [`AppendError::Conflict`] names a matching transaction. It can be a false positive only
-    /// if the log can't be searched, as after a trim, or keeps growing faster than it is searched. A query without
-    /// alternatives would protect nothing, and is refused.
-    pub async fn append_unless(
-        &self,
-        partition: PartitionId,
-        mut request: AppendRequest,
-        query: &Query,
-        mut after: Mark,
-    ) -> Result<TransactionId, AppendError> {
-        if let Err(empty) = EmptyCondition::check(query) {
-            return Err(AppendError::invalid(empty));
-        }
-        request.draft.labels.add_condition(query);
-        let mut newer_marks = 0..NEWER_MARKS;
-        loop {
-            let precaution = match self.append(partition, request.clone().at(after)).await {
-                Err(precaution @ AppendError::Conflict { exact: false, .. }) => precaution,
-                ended => return ended,
-            };
-            let checked = request.draft.locks.iter().filter(|(kind, _)| kind.checks());
-            let all =
-                checked.fold(query.clone(), |all, (_, lock)| all.or(Query::new().lock(*lock)));
-            let newest =
-                HistoryOptions::new().after(after).newest_first().limit(1).without_archive();
-            let history = self.history_with(partition, &all, newest).await;
-            let (Ok(history), Some(_)) = (history, newer_marks.next()) else {
-                return Err(precaution);
-            };
-            let newest = history.transactions.first();
-            if let Some((newest, lock)) =
-                newest.and_then(|one| Some((one, one.conflict_with(&all)?)))
-            {
-                return Err(AppendError::Conflict { id: newest.id(), lock, exact: true });
-            }
-            after = history.mark;
         }
     }
 }

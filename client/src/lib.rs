@@ -61,6 +61,7 @@ mod channel;
 mod client;
 mod closure;
 mod compat;
+mod conditional;
 mod consumers;
 mod context;
 mod driver;
@@ -71,7 +72,6 @@ mod error;
 mod feed;
 mod health;
 mod history;
-mod lock;
 mod marks;
 mod named;
 mod newest;
@@ -109,6 +109,9 @@ pub use client::Client;
 pub use closure::{Decided, Deciding, Decision};
 #[doc(hidden)]
 pub use compat::*;
+#[doc(hidden)]
+pub use conditional::ConditionalAppend;
+pub use conditional::{AppendedOnce, OnceError, RequestName};
 pub use context::{
     AppendRequest, EmptyCondition, SubmitOptions, TransactionBuilder, TransactionContext,
 };
@@ -121,7 +124,6 @@ pub use error::{
 pub use feed::{Feed, FeedAll, FeedOptions};
 pub use health::{Health, PartitionHealth, PartitionState};
 pub use history::HistoryOptions;
-pub use lock::PartitionLocalLock;
 pub use marks::Marks;
 pub use named::NamedLog;
 #[doc(hidden)]
@@ -156,7 +158,7 @@ pub use waltz_core::id::{
 pub use waltz_core::io::Address;
 pub use waltz_core::io::tls::{CertificateFiles, TlsFiles};
 pub use waltz_core::limits::Limits;
-pub use waltz_core::locks::{HotLock, LockId, LockKind};
+pub use waltz_core::locks::{HotLock, LockId, LockKind, NotALock, PartitionLocalLock, Tag};
 pub use waltz_core::log::lineage::Lineage;
 pub use waltz_core::planted::Planted;
 pub use waltz_core::query::{Alternative, Query, QueryError};

@@ -27,8 +27,65 @@ pub struct History {
     pub log: CreationId,
 }
 
+/// The size of a server's page. Pages that the client assembles are cut to the same size.
+pub(crate) const PAGE_BYTES: usize = 256 << 10;
+
 /// The first page of a search, in this log if one is named.
+///
+/// A large query takes several requests. Each searches only the range that all earlier ones have covered. Servers
+/// match locks by id, so the transactions of colliding keys are dropped here.
 pub(crate) async fn page(
+    calls: &CallSender,
+    partition: PartitionId,
+    search: Search,
+    followed: Option<CreationId>,
+) -> Result<History, FeedError> {
+    search.query.check().map_err(|error| FeedError::Failed(error.to_string()))?;
+    let mut merged: Option<History> = None;
+    for query in search.query.requests() {
+        let (after, upto, log) = match &merged {
+            Some(merged) => (merged.after, merged.mark, Some(merged.log)),
+            None => (search.after, search.upto, followed),
+        };
+        let mut page =
+            request(calls, partition, Search { query, after, upto, ..search }, log).await?;
+        page.transactions.retain(|one| search.query.matches(&one.view(), search.with_readers));
+        if let Some(earlier) = merged {
+            page.merge(earlier, &search);
+        }
+        merged = Some(page);
+    }
+    Ok(merged.expect("a query has at least one request"))
+}
+
+impl History {
+    /// Adds the matches of a page that covers at least this page's range, and cuts the result to one page.
+    fn merge(&mut self, earlier: Self, search: &Search) {
+        let is_covered =
+            |one: &Transaction| !self.after.includes(one.id()) && self.mark.includes(one.id());
+        self.transactions.extend(earlier.transactions.into_iter().filter(is_covered));
+        self.transactions.sort_by_key(Transaction::id);
+        self.transactions.dedup_by_key(|one| one.id());
+        self.newest = earlier.newest;
+        if search.order == Order::NewestFirst {
+            self.transactions.reverse();
+        }
+        let mut bytes = 0;
+        let surplus = self.transactions.iter().enumerate().find(|(index, one)| {
+            bytes += one.fed_bytes();
+            *index as u64 >= search.limit || *index > 0 && bytes > PAGE_BYTES
+        });
+        if let Some((index, one)) = surplus {
+            match search.order {
+                Order::OldestFirst => self.mark = Mark::before(one.id()),
+                Order::NewestFirst => self.after = one.id().mark(),
+            }
+            self.transactions.truncate(index);
+        }
+    }
+}
+
+async fn request(
     calls: &CallSender,
     partition: PartitionId,
     search: Search,

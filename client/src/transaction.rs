@@ -1,6 +1,7 @@
 //! One committed transaction, as an application sees it.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::panic::RefUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,9 +10,11 @@ use std::time::{Duration, SystemTime};
 use bytes::{Bytes, BytesMut};
 use waltz_core::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
 use waltz_core::limits::Limits;
-use waltz_core::locks::{LockId, LockKind};
+use waltz_core::locks::{LockId, LockKind, PartitionLocalLock};
 use waltz_core::query::Query;
-use waltz_core::record::{NewRecord, RecordError, RecordHead, RecordView, Run, append_with_id};
+use waltz_core::record::{
+    Labels, NewRecord, RecordError, RecordHead, RecordView, Run, append_with_id,
+};
 use waltz_core::time::WallTime;
 
 use crate::context::AppendRequest;
@@ -43,7 +46,8 @@ impl fmt::Debug for Transaction {
 
 impl Transaction {
     /// Creates the transaction that a request would become, to test callbacks without a cluster. It has no commit time.
-    /// Unless the request sets a mark, [`Self::computed_at`] is the mark just before `id`.
+    /// Unless the request sets a mark, [`Self::computed_at`] is the mark just before `id`. Of a group, it takes the
+    /// last member.
     ///
     /// ```
     /// use waltz_client::{AppendRequest, PartitionId, Transaction, TransactionId};
@@ -171,6 +175,38 @@ impl Transaction {
     /// The transaction's locks, with their kinds.
     pub fn locks(&self) -> Vec<(LockKind, LockId)> {
         self.view().locks().collect()
+    }
+
+    /// Whether the transaction has this lock, of any kind. Unlike a comparison of ids, it tells colliding keys apart.
+    pub fn has_lock(&self, lock: PartitionLocalLock) -> bool {
+        self.view().exact_locks().any(|(_, own)| own.has_key_of(lock))
+    }
+
+    /// The texts of the locks that were added as [tags](crate::Tag), such as `order=17`.
+    pub fn tags(&self) -> impl Iterator<Item = &str> {
+        self.view().labels().tags()
+    }
+
+    /// The ids of the transaction's [atomic group](AppendRequest::followed_by). `None` if it was appended alone.
+    pub fn group(&self) -> Option<RangeInclusive<TransactionId>> {
+        self.view().group().map(|group| group.first..=group.last)
+    }
+
+    /// Whether the next transaction belongs to the same atomic group.
+    pub fn group_continues(&self) -> bool {
+        self.view().group_continues()
+    }
+
+    /// Returns a request to append this transaction again, with its data, header, locks, tags and labels. Its group and
+    /// its condition are left out.
+    ///
+    /// # Errors
+    /// When the data can't be fetched.
+    pub async fn to_request(&self) -> Result<AppendRequest, FetchError> {
+        let mut request = AppendRequest::new(self.bytes().await?).header(self.header());
+        request.draft.locks = self.locks();
+        request.draft.labels = Labels::from(self.view().labels()).without_condition();
+        Ok(request)
     }
 
     /// The event name, if one was set.

@@ -132,6 +132,12 @@ impl Simulation {
             | ShareProcess
             | KeepLogName
             | ConditionSeesNewest
+            | PlantedBug::SplitGroup
+            | PlantedBug::CheckLastOfGroup
+            | PlantedBug::TrimInsideGroup
+            | PlantedBug::ApplyPartOfGroup
+            | PlantedBug::IgnoreDigests
+            | PlantedBug::SkipRequestSearch
             | SearchSkipsTrimmed
             | SearchWithoutRound
             | ResumeAtLogEnd

@@ -27,6 +27,11 @@ impl Limits {
         record: (8 << 20) - crate::record::TIME_BYTES as u32,
         locks: u16::MAX as u32,
     };
+
+    /// The maximum size of an atomic group: the sum of its plain records, with their timestamps.
+    pub fn group(&self) -> u32 {
+        self.record.min(self.frame_payload / 2)
+    }
 }
 
 impl Default for Limits {

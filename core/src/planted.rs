@@ -127,6 +127,18 @@ pub enum PlantedBug {
     KeepLogName,
     /// A condition looks at the newest change of a lock alone, so an older match passes.
     ConditionSeesNewest,
+    /// A server sends each member of an atomic group in a run of its own.
+    SplitGroup,
+    /// A server checks only the locks of the last member of an atomic group.
+    CheckLastOfGroup,
+    /// A server trims without regard to atomic groups.
+    TrimInsideGroup,
+    /// SQL callbacks commit a database transaction in the middle of an atomic group.
+    ApplyPartOfGroup,
+    /// A client returns a history as the server has matched it, by the ids of locks alone.
+    IgnoreDigests,
+    /// A client does not search for an earlier attempt of a named request.
+    SkipRequestSearch,
     /// An index stays as it is when a new session cuts its log, and so misses the records that follow.
     IndexSurvivesCut,
     /// An index stays as it is when its replica begins anew with another log.
@@ -195,7 +207,7 @@ pub enum PlantedBug {
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 86] = [
+    pub const ALL: [Self; 92] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -250,6 +262,12 @@ impl PlantedBug {
         Self::ShareProcess,
         Self::KeepLogName,
         Self::ConditionSeesNewest,
+        Self::SplitGroup,
+        Self::CheckLastOfGroup,
+        Self::TrimInsideGroup,
+        Self::ApplyPartOfGroup,
+        Self::IgnoreDigests,
+        Self::SkipRequestSearch,
         Self::IndexSurvivesCut,
         Self::IndexSurvivesReset,
         Self::TrustShedIndex,

@@ -45,4 +45,5 @@ pub async fn own_log(node: &str, name: &str) -> anyhow::Result<ClientConfig> {
 #[doc = include_str!("../../docs/guide-applying.md")]
 #[doc = include_str!("../../docs/guide-carriers.md")]
 #[doc = include_str!("../../docs/guide-failures.md")]
+#[doc = include_str!("../../docs/guide-events.md")]
 mod guide {}

@@ -196,7 +196,7 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     }
     remains.trace.get_or_init(|| world.trace().clone());
     if request.overrides.restores.is_some_and(|restores| restores != 0) {
-        return extra(|| restores::perform(&world, plan.planted)).await;
+        return extra(|| restores::perform(&world, &plan)).await;
     }
     let history = JournalHistory::default();
     let cluster = Cluster::new(world.clone(), plan.clone(), history.clone(), remains.clone());

@@ -46,6 +46,14 @@ const OF_DATABASES: [PlantedBug; 5] = [
     PlantedBug::IgnoreCaughtDeadlock,
 ];
 
+const OF_GROUPS: [PlantedBug; 5] = [
+    PlantedBug::SplitGroup,
+    PlantedBug::CheckLastOfGroup,
+    PlantedBug::TrimInsideGroup,
+    PlantedBug::IgnoreDigests,
+    PlantedBug::SkipRequestSearch,
+];
+
 /// The request for each seed, with the overrides that `--set` would give.
 fn with(overrides: &str) -> impl Fn(u64) -> Request + Sync {
     let overrides: Overrides = overrides.parse().expect("the overrides are known");
@@ -126,6 +134,7 @@ fn rules_without_a_smaller_simulation_show_in_clusters() {
         PlantedBug::ReuseLogName,
         PlantedBug::ShareProcess,
         PlantedBug::ConditionSeesNewest,
+        PlantedBug::ApplyPartOfGroup,
         PlantedBug::SearchSkipsTrimmed,
         PlantedBug::SearchWithoutRound,
         PlantedBug::ResumeAtLogEnd,
@@ -138,6 +147,7 @@ fn rules_without_a_smaller_simulation_show_in_clusters() {
     let shown = |bug: &PlantedBug| {
         Simulation::of(*bug).is_none()
             && !elsewhere.contains(bug)
+            && !OF_GROUPS.contains(bug)
             && !OF_DATABASES.contains(bug)
             && !RESTORE_BUGS.contains(bug)
     };
@@ -155,6 +165,18 @@ fn histories_are_complete_and_conditions_are_exact() {
         // About one seed in a hundred has a replaced server that is still asked.
         assert_caught(bug, 1_000, with("histories=1"));
     }
+}
+
+#[test]
+fn groups_are_atomic_and_keys_and_request_names_are_exact() {
+    assert_all_hold(0..100, with("groups=1,histories=1"));
+    assert_all_hold(0..20, with("groups=1,histories=1,archiving=1"));
+    assert_all_hold(0..20, with("groups=1,databases=1"));
+    assert_all_hold(0..10, with("groups=1,restores=1"));
+    for bug in OF_GROUPS {
+        assert_caught(bug, 200, with("groups=1,histories=1"));
+    }
+    assert_caught(PlantedBug::ApplyPartOfGroup, 20, with("groups=1,databases=1"));
 }
 
 #[test]

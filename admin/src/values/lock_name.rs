@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use waltz_core::locks::{LockId, NotALock};
+use waltz_core::locks::{LockId, NotALock, PartitionLocalLock};
 
 /// A lock with the text that names it, `NAME:NUMBER` or `NAME=KEY`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,9 +26,17 @@ impl FromStr for LockName {
 /// # Errors
 /// When it is neither.
 pub fn lock_or_hash(text: &str) -> Result<LockId, NotALock> {
+    key_or_hash(text).map(PartitionLocalLock::id)
+}
+
+/// Like [`lock_or_hash`], but a name keeps its digest, so that it matches no other key.
+///
+/// # Errors
+/// When it is neither.
+pub fn key_or_hash(text: &str) -> Result<PartitionLocalLock, NotALock> {
     let is_hash = text.len() == 16 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
     match u64::from_str_radix(text, 16) {
-        Ok(hash) if is_hash => Ok(LockId(hash)),
+        Ok(hash) if is_hash => Ok(LockId(hash).into()),
         _ => text.parse(),
     }
 }

@@ -186,6 +186,7 @@ impl ObjectFormat {
 pub struct ObjectWriter {
     first: TransactionId,
     next: TransactionId,
+    is_inside_group: bool,
     out: Out,
 }
 
@@ -219,7 +220,7 @@ impl ObjectWriter {
             }
             ObjectFormat::Compressed => Out::Compressed(BlockWriter::new(&fields, packer)),
         };
-        Self { first, next: first, out }
+        Self { first, next: first, is_inside_group: false, out }
     }
 
     /// Adds the log's next record.
@@ -228,7 +229,7 @@ impl ObjectWriter {
     /// When it is another one.
     pub fn push(&mut self, record: &RecordView<'_>) {
         assert_eq!(record.id(), self.next, "an archive object has consecutive ids");
-        self.next = self.next.next();
+        (self.next, self.is_inside_group) = (self.next.next(), record.group_continues());
         match &mut self.out {
             Out::Plain(records, bytes) => {
                 records.push(&record.to_plain()).expect(IN_MEMORY);
@@ -238,7 +239,7 @@ impl ObjectWriter {
         }
     }
 
-    /// Adds the log's next records, until the object has `most_bytes` of records.
+    /// Adds the log's next records, until the object has `most_bytes` of records and its last group is complete.
     ///
     /// # Panics
     /// When the run does not start at the next id.
@@ -247,17 +248,23 @@ impl ObjectWriter {
         match &mut self.out {
             Out::Compressed(blocks) if fits => {
                 assert_eq!(run.first, self.next, "an archive object has consecutive ids");
-                self.next = run.last().next();
+                (self.next, self.is_inside_group) = (run.last().next(), run.ends_inside_group());
                 blocks.push_run(run);
             }
             _ => {
                 for record in run.records() {
-                    if self.unpacked_bytes() < most_bytes {
+                    if self.unpacked_bytes() < most_bytes || self.is_inside_group {
                         self.push(&record);
                     }
                 }
             }
         }
+    }
+
+    /// Whether the next record belongs to the same atomic group as the last one. An object must not end there, because
+    /// a restore can begin or end with any object.
+    pub(crate) fn is_inside_group(&self) -> bool {
+        self.is_inside_group
     }
 
     /// The id of the record that comes next.

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt, StreamExt, TryFutureExt};
 use waltz_client::{
@@ -17,7 +17,7 @@ use super::target::{AHEAD, Asker};
 use crate::read::chain::Packed;
 use crate::{Progress, State, StatePartition, VerifiedObject};
 
-/// The bytes of one request at most, unless it has a single record.
+/// The bytes of one request at most, unless it has a single record or has to complete a group.
 const BATCH_BYTES: u32 = 900 << 10;
 /// So much of an object is unpacked at a time. With large records, that fills one request.
 const UNPACKED_BYTES: usize = 860 << 10;
@@ -166,12 +166,37 @@ impl Batch {
         if after == end {
             return Ok(Self { previous, records: Bytes::new(), last: after });
         }
-        let found = with(wanted, next, held).await?;
-        let (piece, last) =
-            found.with_context(|| format!("the archive lacks transaction {next}"))?;
-        let (records, last) = plain_records(piece, next, end.min(*last));
+        let (mut records, mut last, group_end) = part(wanted, next, end, held).await?;
+        // A server takes only whole groups. The rest of this one may be in further parts of the object.
+        if last < group_end {
+            ensure!(
+                group_end <= end,
+                "its last transaction, {end}, is inside an atomic group; restore to an earlier time"
+            );
+            let mut whole = BytesMut::from(records);
+            while last < group_end {
+                let (more, reached, _) = part(wanted, last.next(), group_end, held).await?;
+                whole.extend_from_slice(&more);
+                last = reached;
+            }
+            records = whole.freeze();
+        }
         Ok(Self { previous, records, last })
     }
+}
+
+/// Reads some records from `first` on. Also returns the last of them, and the end of that record's atomic group.
+async fn part(
+    wanted: &mut StatePartition,
+    first: TransactionId,
+    to: Mark,
+    held: &mut Held,
+) -> anyhow::Result<(Bytes, Mark, Mark)> {
+    let found = with(wanted, first, held).await?;
+    let (object, end) = found.with_context(|| format!("the archive lacks transaction {first}"))?;
+    let (records, last) = plain_records(object, first, to.min(*end));
+    let group = last.id().and_then(|id| object.views(id).next()?.group());
+    Ok((records, last, group.map_or(last, |group| group.last.mark())))
 }
 
 /// One batch of an object's records, and the last of them. A copy takes no bundles.

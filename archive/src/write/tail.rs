@@ -54,7 +54,7 @@ impl Tail {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.writer.unpacked_bytes() >= self.most_bytes
+        self.writer.unpacked_bytes() >= self.most_bytes && !self.writer.is_inside_group()
     }
 
     /// Takes the next records that fit, and discards those after `last`. It may be dropped while it waits for them.

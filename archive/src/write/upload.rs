@@ -162,7 +162,13 @@ impl Upload<'_> {
         let mut archived = Archived::default();
         loop {
             self.fill(&mut tail).await?;
-            let Some((piece, bytes)) = tail.cut().end() else { return Ok(archived) };
+            let object = tail.cut();
+            ensure!(
+                !object.is_inside_group(),
+                "transactions {to} and {} belong to one atomic group; choose an id that ends a group",
+                to.next()
+            );
+            let Some((piece, bytes)) = object.end() else { return Ok(archived) };
             assert!(piece.last <= to, "an upload ends where it was told to");
             let archive = &archive.without_batches();
             store(archive, (log, piece), &bytes).await?;

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use bytes::Bytes;
 use clap::Args;
 use tokio::time::sleep;
 use waltz_admin::command::connect::{ServerArgs, connect, require_partition};
@@ -138,6 +137,8 @@ async fn compare(
                 && there.event() == kept.event()
                 && there.labels().eq(kept.labels())
                 && there.locks() == kept.locks()
+                && there.tags().eq(kept.tags())
+                && there.group_continues() == kept.group_continues()
                 && there.bytes().await? == kept.bytes().await?;
             ensure!(
                 is_same,
@@ -162,40 +163,38 @@ async fn append(
 ) -> anyhow::Result<()> {
     let bar = progress("transactions appended");
     let mut next = there;
-    let mut record = reader.next_record()?;
-    while record.is_some() {
+    let mut unit = Unit::read(reader).await?;
+    while unit.is_some() {
         let at = Mark::before(TransactionId(next));
         let (mut batch, mut bytes) = (Vec::new(), 0);
-        let belongs = |record: &Bytes, count: usize, bytes: usize| {
-            let fits = count < BATCH && bytes + record.len() <= BATCH_BYTES;
-            count == 0 || fits && !checks_locks(record)
+        let belongs = |unit: &Unit, count: usize, bytes: usize| {
+            let fits = count < BATCH && bytes + unit.bytes <= BATCH_BYTES;
+            count == 0 || fits && !unit.checks_locks
         };
-        while let Some(one) = record.take_if(|one| belongs(one, batch.len(), bytes)) {
-            bytes += one.len();
-            batch.push(request(&Transaction::of_record(one)?).await?.at(at));
-            record = reader.next_record()?;
+        while let Some(one) = unit.take_if(|one| belongs(one, batch.len(), bytes)) {
+            (bytes, next) = (bytes + one.bytes, next + one.count);
+            batch.push((next - 1, one.request.at(at)));
+            unit = Unit::read(reader).await?;
         }
-        append_batch(client, partition, next, &batch).await?;
-        next += batch.len() as u64;
-        bar.inc(batch.len() as u64);
+        append_batch(client, partition, &batch).await?;
+        bar.set_position(next - there);
     }
     bar.finish_and_clear();
     Ok(())
 }
 
-/// Appends transactions that get the ids from `next` on, as soon as the log takes them.
+/// Appends requests as soon as the log takes them, and checks that each gets its id.
 ///
 /// On a single thread, the client sends what it is given at once as one message. A log that is at its rate takes such a message or
 /// refuses all of it, so that the transactions stay in their order.
 async fn append_batch(
     client: &Client,
     partition: PartitionId,
-    next: u64,
-    batch: &[AppendRequest],
+    batch: &[(u64, AppendRequest)],
 ) -> anyhow::Result<()> {
     let ended = loop {
         let calls: Vec<_> =
-            batch.iter().map(|request| client.append(partition, request.clone())).collect();
+            batch.iter().map(|(_, request)| client.append(partition, request.clone())).collect();
         let mut ended = Vec::with_capacity(calls.len());
         for call in calls {
             ended.push(call.await);
@@ -205,7 +204,7 @@ async fn append_batch(
         }
         sleep(BUSY_PAUSE).await;
     };
-    for (expected, ended) in (next..).zip(ended) {
+    for (&(expected, _), ended) in batch.iter().zip(ended) {
         let id = ended.with_context(|| {
             format!("transaction {expected} could not be appended; run the command again")
         })?;
@@ -222,18 +221,35 @@ fn is_busy(ended: &Result<TransactionId, AppendError>) -> bool {
     matches!(ended, Err(AppendError::Refused(RefusedAppend::Server(AppendRefusal::Busy))))
 }
 
-fn checks_locks(record: &Bytes) -> bool {
-    let transaction = Transaction::of_record(record.clone());
-    transaction.is_ok_and(|transaction| transaction.locks().iter().any(|(kind, _)| kind.checks()))
+/// One transaction of the backup, or one atomic group.
+#[derive(Default)]
+struct Unit {
+    request: AppendRequest,
+    count: u64,
+    bytes: usize,
+    checks_locks: bool,
 }
 
-/// The same transaction once more.
-async fn request(transaction: &Transaction) -> anyhow::Result<AppendRequest> {
-    let request = AppendRequest::new(transaction.bytes().await?)
-        .header(transaction.header())
-        .event(transaction.event().unwrap_or_default());
-    let request =
-        transaction.labels().fold(request, |request, (name, text)| request.label(name, text));
-    let locks = transaction.locks().into_iter();
-    Ok(locks.fold(request, |request, (kind, lock)| request.lock(kind, lock)))
+impl Unit {
+    async fn read(reader: &mut BackupReader) -> anyhow::Result<Option<Self>> {
+        let mut unit = Self::default();
+        while let Some(record) = reader.next_record()? {
+            unit.bytes += record.len();
+            let transaction = Transaction::of_record(record)?;
+            let request = transaction.to_request().await?;
+            unit.request =
+                if unit.count == 0 { request } else { unit.request.followed_by(request) };
+            unit.count += 1;
+            unit.checks_locks |= transaction.locks().iter().any(|(kind, _)| kind.checks());
+            if !transaction.group_continues() {
+                return Ok(Some(unit));
+            }
+        }
+        ensure!(
+            unit.count == 0,
+            "the backup ends inside an atomic group, whose {} transactions were not restored",
+            unit.count
+        );
+        Ok(None)
+    }
 }

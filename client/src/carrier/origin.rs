@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
 use waltz_core::id::{CreationId, PartitionId, TransactionId};
 
-use crate::lock::PartitionLocalLock;
+use waltz_core::locks::PartitionLocalLock;
 
 /// Identifies the source transaction of a [`Delivery`](crate::Delivery), permanently and across logs. It is displayed
 /// and serialized as a string:

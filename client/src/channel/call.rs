@@ -114,23 +114,30 @@ pub(crate) enum Question {
     Choose(Partitions),
 }
 
-/// Asks the driver; a driver that is gone counts as closed.
-pub(crate) async fn ask(calls: &CallSender, question: Question) -> Result<Answer, Unanswered> {
+/// Asks the driver at once, before the future is polled. A driver that is gone counts as closed.
+pub(crate) fn ask(
+    calls: &CallSender,
+    question: Question,
+) -> impl Future<Output = Result<Answer, Unanswered>> + use<> {
     let (done, answer) = oneshot::channel();
-    calls.send(Call::Ask { question, done }).map_err(|_| Unanswered::Closed)?;
-    answer.await.unwrap_or(Err(Unanswered::Closed))
+    // A call that comes too late is dropped, which closes its channel.
+    drop(calls.send(Call::Ask { question, done }));
+    async { answer.await.unwrap_or(Err(Unanswered::Closed)) }
 }
 
-/// Fetches a whole record.
-pub(crate) async fn fetch(
+/// Fetches a whole record. The request is sent before the future is polled.
+pub(crate) fn fetch(
     calls: &CallSender,
     partition: PartitionId,
     id: TransactionId,
-) -> Result<Bytes, FetchError> {
-    match ask(calls, Question::Fetch { partition, id }).await {
-        Ok(Answer::Record(record)) => Ok(record),
-        Ok(other) => unreachable!("a fetch is answered by a record, not {other:?}"),
-        Err(why) => Err(FetchError::new(partition, id, why)),
+) -> impl Future<Output = Result<Bytes, FetchError>> + use<> {
+    let answer = ask(calls, Question::Fetch { partition, id });
+    async move {
+        match answer.await {
+            Ok(Answer::Record(record)) => Ok(record),
+            Ok(other) => unreachable!("a fetch is answered by a record, not {other:?}"),
+            Err(why) => Err(FetchError::new(partition, id, why)),
+        }
     }
 }
 

@@ -9,12 +9,11 @@ use super::{History, page};
 use crate::client::Client;
 use crate::error::FeedError;
 use crate::feed::FeedOptions;
+use crate::search::PAGE_BYTES;
 use crate::transaction::Transaction;
 
 /// A page goes over so many transactions at most.
 const TRANSACTIONS: u64 = 1 << 18;
-/// The bytes of a partial history, as of a server's page.
-const PARTIAL_BYTES: usize = 256 << 10;
 
 impl Client {
     /// The first page of a search, wherever that lies.
@@ -49,7 +48,7 @@ impl Client {
             Order::OldestFirst => (search.after, mark(search.after.count() + count)),
             Order::NewestFirst => (mark(end.count() - count), end),
         };
-        let most_bytes = if is_partial { PARTIAL_BYTES } else { usize::MAX };
+        let most_bytes = if is_partial { PAGE_BYTES } else { usize::MAX };
         self.scan(partition, search, most_bytes, history).await
     }
 

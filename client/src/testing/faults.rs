@@ -50,12 +50,14 @@ impl Faults {
             return Passed { frame: Some(frame), replies: Vec::new() };
         };
         let (mut kept, mut count, mut replies) = (BytesMut::new(), 0, Vec::new());
-        for record in records(&frame.payload) {
+        let records: Vec<_> = records(&frame.payload).collect();
+        for group in records.split_inclusive(|record| !record.group_continues()) {
+            let record = group[group.len() - 1];
             let sequence = record.req_id().sequence;
             let reply = match self.fate(&record, random) {
                 Fate::Passes => {
-                    kept.extend_from_slice(&record.to_plain());
-                    count += 1;
+                    group.iter().for_each(|member| kept.extend_from_slice(&member.to_plain()));
+                    count += group.len() as u32;
                     continue;
                 }
                 Fate::GetsLost => {

@@ -80,8 +80,8 @@ async fn a_history_that_would_lack_something_fails() {
     );
     let other = read(HistoryOptions::new().log(CreationId(1))).await;
     assert!(matches!(other, Err(FeedError::OtherLog { .. })), "{other:?}");
-    let long = client.history(P, &(0..200).map(account).fold(Query::new(), Query::lock)).await;
-    assert!(long.expect_err("it is too long").to_string().contains("the limit is 128"));
+    let long = client.history(P, &(0..9000).map(account).fold(Query::new(), Query::lock)).await;
+    assert!(long.expect_err("it is too long").to_string().contains("the limit is 8192"));
 
     client.operate(OperatorRequest::Trim { partition: P, start: mark(500) }).await.expect("it can");
     let trimmed = Err(FeedError::Trimmed { partition: P, client: Mark::NONE, start: mark(500) });

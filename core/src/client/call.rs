@@ -9,9 +9,10 @@ use thiserror::Error;
 use crate::access::AccessRefusal;
 use crate::cluster::{Log, MetadataCopy, RetentionHolds};
 use crate::id::{ClusterKey, CreationId, LogId, Mark, NodeId, PartitionId, ReqId, TransactionId};
-use crate::locks::{HotLock, LockId, LockKind};
+use crate::locks::{HotLock, LockId};
 use crate::query::Page;
-use crate::record::{Labels, RecordError, Records, said_count};
+pub use crate::record::Draft;
+use crate::record::{RecordError, Records, said_count};
 use crate::wire::{
     AppendRefusal, ClusterView, ConsumerStatus, FetchRefusal, Lineages, NodeInfo, NodeInspection,
     NodeStatus, NodeTrend, OperatorRefusal, Refusal, TooLong, Version,
@@ -20,19 +21,6 @@ use crate::wire::{
 /// Numbers the calls of one client; ascending in the order they were made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallId(pub u64);
-
-/// The contents of a record before it is sent and gets a ReqId.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Draft {
-    /// 32 bits for the application's own use.
-    pub header: u32,
-    /// The locks that the record checks or changes.
-    pub locks: Vec<(LockKind, LockId)>,
-    /// The labels and the event name.
-    pub labels: Labels,
-    /// The application's bytes.
-    pub data: Bytes,
-}
 
 /// The timeout and retry limit of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -92,10 +92,10 @@ impl Requests {
         partition: PartitionId,
         search: Search,
     ) {
-        match search.query.check() {
+        match search.query.check_request() {
             Ok(()) => _ = self.add(base, What::Search { call, partition, search }),
             Err(error) => {
-                let refusal = FetchRefusal::Failed(error.to_string());
+                let refusal = FetchRefusal::Failed(error);
                 base.answer(call, Err(Unanswered::Refused(refusal)));
             }
         }

@@ -10,7 +10,8 @@ use thiserror::Error;
 use crate::codec::hash::{StableHasher, stable_hash};
 
 /// Identifies a lock, a key for optimistic conflict detection within a partition. It is a 64-bit hash of a name and a
-/// number or key.
+/// number or key. Different keys can have the same id: for exact histories, append and query with a
+/// [`PartitionLocalLock`](super::PartitionLocalLock).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LockId(pub u64);
 
@@ -67,15 +68,29 @@ impl FromStr for LockId {
     type Err = NotALock;
 
     fn from_str(text: &str) -> Result<Self, NotALock> {
-        let keyed =
-            text.split_once('=').map(|(name, key)| (name, LockId::keyed(name, key.as_bytes())));
-        let numbered = || {
-            let (name, number) = text.rsplit_once(':')?;
-            Some((name, LockId::new(name, number.parse().ok()?)))
-        };
-        let lock = keyed.or_else(numbered).filter(|(name, _)| !name.is_empty());
-        lock.map(|(_, id)| id).ok_or_else(|| NotALock(text.to_owned()))
+        Ok(match split(text)? {
+            (name, Key::Number(number)) => Self::new(name, number),
+            (name, Key::Text(key)) => Self::keyed(name, key.as_bytes()),
+        })
     }
+}
+
+/// What follows the name in a lock's text.
+pub(super) enum Key<'a> {
+    Number(u64),
+    Text(&'a str),
+}
+
+pub(super) fn split(text: &str) -> Result<(&str, Key<'_>), NotALock> {
+    let keyed = text.split_once('=').map(|(name, key)| (name, Key::Text(key)));
+    let numbered = || {
+        let (name, number) = text.rsplit_once(':')?;
+        Some((name, Key::Number(number.parse().ok()?)))
+    };
+    keyed
+        .or_else(numbered)
+        .filter(|(name, _)| !name.is_empty())
+        .ok_or_else(|| NotALock(text.to_owned()))
 }
 
 impl fmt::Display for LockId {

@@ -17,6 +17,7 @@
 mod changes;
 mod hot;
 mod id;
+mod key;
 mod table;
 #[cfg(any(test, feature = "planted-bugs"))]
 pub(crate) mod testing;
@@ -26,12 +27,18 @@ mod tests;
 use changes::Changes;
 pub use hot::{HotLock, HotLocks};
 pub use id::{LockId, LockKind, NotALock};
+pub(crate) use key::LockDigest;
+pub use key::{PartitionLocalLock, Tag};
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Mark, TransactionId};
 use crate::planted::{Planted, PlantedBug};
 use crate::query::{Condition, HashedAlternative};
 use crate::record::RecordView;
+
+/// How many lookups the conditions of one append may take, for each record of the window. No condition of up to this
+/// many parts needs more. One that does gets an inexact conflict, so that it can't stall the node.
+const LOOKUPS_PER_RECORD: u64 = 128;
 
 /// Limits the suffix of a partition's log that the lock table covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,19 +115,31 @@ impl LockTable {
     /// The newest conflict of its write and read locks, and of its condition.
     #[inline]
     pub fn check(&self, record: &RecordView<'_>) -> Result<(), LockConflict> {
-        let depends = record.lock_count() > 0 || record.is_labelled();
-        if depends { self.check_locks_and_condition(record) } else { Ok(()) }
+        self.check_all(std::slice::from_ref(record))
     }
 
-    fn check_locks_and_condition(&self, record: &RecordView<'_>) -> Result<(), LockConflict> {
+    /// Like [`Self::check`], for the records of one group. They don't conflict with each other.
+    #[inline]
+    pub(crate) fn check_all(&self, records: &[RecordView<'_>]) -> Result<(), LockConflict> {
+        let mut lookups = self.window.records.saturating_mul(LOOKUPS_PER_RECORD);
+        let dependent =
+            records.iter().filter(|record| record.lock_count() > 0 || record.is_labelled());
+        let conflicts = dependent.filter_map(|record| self.check_one(record, &mut lookups).err());
+        conflicts.max_by_key(|conflict| conflict.id).map_or(Ok(()), Err)
+    }
+
+    fn check_one(&self, record: &RecordView<'_>, lookups: &mut u64) -> Result<(), LockConflict> {
         let computed_at = record.computed_at();
         let condition = record.labels().condition().and_then(Condition::parse).unwrap_or_default();
         let checked = record.locks().filter(|(kind, _)| kind.checks());
         let locks = checked.map(|(_, lock)| (lock, self.changes.newest(lock)));
-        let matches = condition.0.iter().map(|one| self.newest_match(one, computed_at));
+        let matches = condition.0.iter().map(|one| self.newest_match(one, computed_at, lookups));
         let newest =
             locks.chain(matches).reduce(|one, next| if next.1 > one.1 { next } else { one });
         let Some((lock, at)) = newest else { return Ok(()) };
+        if let Some(id) = self.last.id().filter(|_| *lookups == 0 && self.last > computed_at) {
+            return Err(LockConflict { id, lock, exact: false });
+        }
         let is_unknown = |id: &TransactionId| {
             !computed_at.includes(*id) && !self.planted.has(PlantedBug::IgnoreLockFloor)
         };
@@ -132,7 +151,12 @@ impl LockTable {
     }
 
     /// The newest record after a mark that matches an alternative, if the table knows one; and a lock to name it by.
-    fn newest_match(&self, alternative: &HashedAlternative, after: Mark) -> (LockId, Mark) {
+    fn newest_match(
+        &self,
+        alternative: &HashedAlternative,
+        after: Mark,
+        lookups: &mut u64,
+    ) -> (LockId, Mark) {
         let HashedAlternative { events, locks } = alternative;
         let newest_event = events.iter().map(|event| (*event, self.events.newest(*event)));
         let newest_event = newest_event.max_by_key(|(_, at)| *at);
@@ -144,8 +168,10 @@ impl LockTable {
         }
         let mut at = self.changes.newest(lock);
         while at > after
+            && *lookups > 0
             && let Some(former) = self.changes.before(lock, at)
         {
+            *lookups = lookups.saturating_sub((locks.len() + events.len()) as u64);
             let is_changed = |lock: &LockId| self.changes.before(*lock, at).is_some();
             let is_its = |event: &LockId| self.events.before(*event, at).is_some();
             if locks.iter().all(is_changed) && (events.is_empty() || events.iter().any(is_its)) {

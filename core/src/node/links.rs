@@ -30,6 +30,7 @@ use crate::cluster::Scope;
 use crate::diagnostics::measure::Connections;
 use crate::id::{ClientId, ClusterKey, NodeId, PartitionId};
 use crate::io::{Address, ConnectionId, Context, Effect, Level};
+use crate::record::without_digests_and_groups;
 use crate::text::repeats::Repeats;
 use crate::time::Time;
 use crate::wire::{
@@ -345,6 +346,11 @@ impl Links {
         let Some(message) = message.in_words_of(link.version) else { return 0 };
         link.sent = cx.now;
         let is_client = matches!(link.state, State::Client(_));
+        // If this node is the one that is held back, its client may be a current one, such as its own archiver.
+        let (payload, removed) = match is_client && link.version < Version::HOLDS.min(self.newest) {
+            true => without_digests_and_groups(payload),
+            false => (payload, 0),
+        };
         let (payload, spared) = records_for(link.version, is_client, payload);
         let named = match &*message {
             Message::Server(reply) if link.scope != Scope::default() || is_of_all(reply) => {
@@ -360,7 +366,7 @@ impl Links {
             Message::Refused(Refusal::Version { oldest, newest }).frame()
         });
         cx.effects.push(Effect::Send { conn, frame });
-        spared
+        removed + spared
     }
 
     pub(super) fn on_opened(

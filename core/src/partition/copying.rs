@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::instructions::Instructions;
 use super::server::PartitionOutputs;
 use super::serving::Serving;
-use crate::id::{Mark, ReqId};
+use crate::id::{Mark, ReqId, TransactionId};
 use crate::io::ConnectionId;
 use crate::io::outputs::OutboundMessage;
 use crate::planted::PlantedBug;
@@ -91,6 +91,7 @@ impl Serving {
             assert_eq!(id, record.id(), "a copied record keeps its id");
             self.times.note(record.time());
             self.locks.note(id, record);
+            self.boundaries.note(id, record);
             self.copying.last = Some(record.req_id());
         }
         self.counts.appended += records.len() as u64;
@@ -139,11 +140,30 @@ impl Serving {
             if (record.id(), record.req_id().partition) != (next, self.partition.within_log()) {
                 return Err(refused(format!("another record is in the place of {next}")));
             }
+            if record.group().is_some() && !self.sequencer.speaks(Version::HOLDS) {
+                return Err(refused(
+                    "a replica's node does not support atomic groups; upgrade it first".to_owned(),
+                ));
+            }
+            if (record.position().index > 0)
+                != records.last().is_some_and(RecordView::group_continues)
+            {
+                return Err(refused(split_group(next)));
+            }
             records.push(record);
             (rest, next) = (left, next.next());
         }
+        if records.last().is_some_and(RecordView::group_continues) {
+            return Err(refused(split_group(next)));
+        }
         Ok(records)
     }
+}
+
+fn split_group(id: TransactionId) -> String {
+    format!(
+        "the copied records split an atomic group before transaction {id}; restore with the cluster's version of `waltz`"
+    )
 }
 
 fn answer(

@@ -1,24 +1,19 @@
 //! Handles the control-plane input of a partition's server: the target replica set and consumer marks from the cluster
-//! metadata, and trim requests.
+//! metadata.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::inherited::Question;
-use super::mounts::MountsOutputs;
 use super::retention::RetentionConfig;
 use super::server::{PartitionOutput, PartitionOutputs, PartitionServer, State};
-use super::serving::{RETENTION_READ, WAITING_READ};
 use crate::cluster::{LogSettings, Target};
 use crate::id::{Fork, Mark, NodeId, ReplicaSet};
-use crate::io::outputs::OutboundMessage;
-use crate::io::{ConnectionId, Context};
+use crate::io::Context;
 use crate::log::SetChange;
 use crate::log::lineage::{Descent, Forks};
-use crate::planted::PlantedBug;
 use crate::sequencer::{Driver, Sequencer};
-use crate::wire::{OperatorRefusal, OperatorRequest, PartitionStatus, ServerReply};
+use crate::wire::PartitionStatus;
 
 /// A partition's desired state in the cluster metadata, apart from its server assignment.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -121,117 +116,6 @@ impl PartitionServer {
             self.hint = change.clone();
             outputs.push(PartitionOutput::SetCommitted(change));
         }
-    }
-
-    /// An operator asks the partition's server itself.
-    pub(super) fn on_operator(
-        &mut self,
-        cx: &mut Context<'_>,
-        conn: ConnectionId,
-        call: u64,
-        request: &OperatorRequest,
-        outputs: &mut PartitionOutputs,
-    ) {
-        let committed = self.sequencer().map_or(Mark::NONE, Sequencer::committed);
-        let result = match request {
-            OperatorRequest::Trim { start, .. } if *start > committed => {
-                Err(OperatorRefusal::BeyondLog { committed })
-            }
-            // Replicas are in a short backoff after their disks were full. The client retries.
-            OperatorRequest::Trim { .. }
-                if !self.can_trim() && self.sequencer().is_some_and(Sequencer::is_full) =>
-            {
-                Err(OperatorRefusal::NotOwner)
-            }
-            OperatorRequest::Trim { .. } if !self.can_trim() => {
-                let reason = "too many of the partition's replicas are unavailable";
-                Err(OperatorRefusal::Refused { reason: reason.to_owned() })
-            }
-            OperatorRequest::Trim { start, .. } => {
-                self.trim(cx, *start, outputs);
-                Ok(())
-            }
-            _ => Err(OperatorRefusal::NotOwner),
-        };
-        let reply = ServerReply::Operated { call, result };
-        outputs.send(OutboundMessage::reply(conn, reply));
-    }
-
-    /// Trims what the configuration lets go at the end of a turn. Nothing goes unless the instructions are
-    /// `current`: a consumer may have been registered that this server has not heard of. Nor if they are about
-    /// what the log was before a fork: consumers may have applied less of it as it is now.
-    pub fn trim_due(
-        &mut self,
-        cx: &mut Context<'_>,
-        current: bool,
-        outputs: &mut PartitionOutputs,
-    ) {
-        let State::Serving(serving) = &mut self.state else {
-            return;
-        };
-        if serving.planted.has(PlantedBug::TrimUnconsumed) {
-            serving.retention.consumed(None);
-        }
-        let due = serving.retention.due(cx.now, serving.locks.floor());
-        let current = current && self.instructions.fork == serving.sequencer.set().version.fork();
-        let slowest = self.instructions.kept_for.first();
-        assert!(
-            slowest.is_none_or(|slowest| due <= *slowest)
-                || serving.planted.has(PlantedBug::TrimUnconsumed),
-            "up to {due} would be trimmed by itself, and the log is kept from {slowest:?} on"
-        );
-        if current && due > serving.sequencer.start() && serving.sequencer.can_trim() {
-            self.trim(cx, due, outputs);
-        }
-        self.look_back(cx, outputs);
-        self.look_for_consumers(cx, outputs);
-    }
-
-    /// Finds out since when consumers are behind.
-    fn look_for_consumers(&mut self, cx: &mut Context<'_>, outputs: &mut PartitionOutputs) {
-        let State::Serving(serving) = &mut self.state else {
-            return;
-        };
-        let committed = serving.sequencer.committed();
-        if let Some(id) = serving.waiting.question(cx.now, committed) {
-            self.with_sequencer(cx, outputs, |sequencer, said| {
-                sequencer.read(WAITING_READ, id, id.mark(), 1, said);
-            });
-        }
-    }
-
-    /// Finds out what of the log is due that is older than the session.
-    fn look_back(&mut self, cx: &mut Context<'_>, outputs: &mut PartitionOutputs) {
-        let State::Serving(serving) = &mut self.state else {
-            return;
-        };
-        let start = serving.sequencer.start();
-        let Some(question) = serving.retention.question(cx.now, cx.time, start) else {
-            return;
-        };
-        self.with_sequencer(cx, outputs, |sequencer, said| match question {
-            Question::Age(id) => sequencer.read(RETENTION_READ, id, id.mark(), 1, said),
-            Question::Size { keep } => sequencer.weigh(keep, said),
-        });
-    }
-
-    fn can_trim(&self) -> bool {
-        self.sequencer().is_some_and(Sequencer::can_trim)
-    }
-
-    /// Moves the log's start: for replicas, for the lock table and for whoever reads.
-    fn trim(&mut self, cx: &mut Context<'_>, start: Mark, outputs: &mut PartitionOutputs) {
-        self.with_sequencer(cx, outputs, |sequencer, said| sequencer.trim(start, said));
-        let State::Serving(serving) = &mut self.state else {
-            return;
-        };
-        let start = serving.sequencer.start();
-        serving.locks.trim(start);
-        serving.retention.trimmed(start);
-        serving.waiting.expect(&self.instructions.kept_for, start);
-        let mut said = MountsOutputs::new();
-        serving.mounts.trimmed(start, &mut said);
-        self.settle_mounts(cx, said, outputs);
     }
 
     /// The nodes that the partition has or will have to do with.

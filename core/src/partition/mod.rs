@@ -4,7 +4,9 @@
 //! attached clients and their feeds, and [`retention`] decides what to trim. Trimmed records are read from the archive,
 //! if there is one. [`server`] combines the components with a replication session and a lock table.
 
+mod admission;
 mod archive;
+mod boundaries;
 mod copying;
 mod counting;
 mod inherited;
@@ -24,4 +26,5 @@ pub mod tail;
 #[cfg(any(test, feature = "planted-bugs"))]
 pub(crate) mod testing;
 mod times;
+mod trimming;
 mod waiting;

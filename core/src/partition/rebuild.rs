@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::archive::Archive;
+use super::boundaries::Boundaries;
 use super::copying::Copying;
 use super::counting::Admissions;
 use super::mounts::Mounts;
@@ -49,7 +50,8 @@ impl PartitionServer {
         };
         let locks = LockTable::new(self.config.locks, floor).with_planted(planted);
         let (locks, times) = (Box::new(locks), Times::default());
-        self.state = State::Rebuilding { sequencer, locks, times, last: None };
+        let boundaries = Box::new(Boundaries::new(Mark::before(first)));
+        self.state = State::Rebuilding { sequencer, locks, boundaries, times, last: None };
         self.opening = Opening::default();
         // The log is committed, and so is the set it ends with, whoever changed it.
         self.on_set_committed(set, outputs);
@@ -72,7 +74,7 @@ impl PartitionServer {
             return;
         }
         outputs.push(PartitionOutput::Serving);
-        let State::Rebuilding { sequencer, locks, times, last } =
+        let State::Rebuilding { sequencer, locks, boundaries, times, last } =
             std::mem::replace(&mut self.state, State::Seeking)
         else {
             unreachable!("checked above");
@@ -92,6 +94,7 @@ impl PartitionServer {
             partition: self.partition,
             sequencer,
             locks: *locks,
+            boundaries: *boundaries,
             mounts: mounts.with_start(start).with_planted(planted),
             searches: Searches::default(),
             archive: Archive::new(),
@@ -117,11 +120,12 @@ impl PartitionServer {
         next: &mut SequencerOutputs,
         outputs: &mut PartitionOutputs,
     ) {
-        if let State::Rebuilding { locks, times, last, .. } = &mut self.state {
+        if let State::Rebuilding { locks, boundaries, times, last, .. } = &mut self.state {
             for record in run.records() {
                 times.note(record.time());
                 *last = Some(record.req_id());
                 locks.note(record.id(), &record);
+                boundaries.note(record.id(), &record);
             }
         }
         self.opening = Opening::default();

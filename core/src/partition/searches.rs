@@ -93,8 +93,8 @@ impl Serving {
             search.upto > committed && !self.planted.has(PlantedBug::SearchWithoutRound);
         search.upto = search.upto.min(committed);
         let mut call = SearchCall { conn, call, search, round: 0, page: None };
-        if let Err(error) = call.search.query.check() {
-            return outputs.send(call.refused(FetchRefusal::Failed(error.to_string())));
+        if let Err(error) = call.search.query.check_request() {
+            return outputs.send(call.refused(FetchRefusal::Failed(error)));
         }
         if self.searches.waiting.len() >= WAITING {
             // Its client asks again in a moment.

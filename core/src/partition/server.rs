@@ -18,12 +18,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::admission::Append;
+use super::boundaries::{Boundaries, TrimRequest};
 use super::instructions::Instructions;
 use super::mounts::{MountName, MountRequest, MountsConfig, MountsOutputs, NamedLog};
 use super::refuse::refuse;
 use super::replica_timeout::Opening;
 use super::retention::RetentionConfig;
-use super::serving::{Append, Serving};
+use super::serving::Serving;
 use super::times::Times;
 use crate::cluster::CopyStep;
 use crate::diagnostics::measure::PartitionCounts;
@@ -39,7 +41,10 @@ use crate::log::lineage::{ForkPoint, Lineage};
 use crate::planted::{Planted, PlantedBug};
 use crate::sequencer::{Driver, Sequencer, SequencerConfig, SequencerOutput, SequencerOutputs};
 use crate::time::Time;
-use crate::wire::{ClientRequest, MountRefusal, OperatorRequest, ReplicaRequest, Version};
+use crate::wire::{
+    ClientRequest, MountRefusal, OperatorRefusal, OperatorRequest, ReplicaRequest, ServerReply,
+    Version,
+};
 
 /// How a partition is served.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,6 +116,7 @@ pub(super) enum State {
     Rebuilding {
         sequencer: Box<Sequencer>,
         locks: Box<LockTable>,
+        boundaries: Box<Boundaries>,
         times: Times,
         last: Option<ReqId>,
     },
@@ -263,8 +269,12 @@ impl PartitionServer {
                 serving.copy((conn, call), (after, previous), &records, &mut next, outputs);
                 return self.settle(cx, next, outputs);
             }
-            ClientRequest::Operate { call, request } => {
-                return self.on_operator(cx, conn, call, &request, outputs);
+            ClientRequest::Operate { call, request: OperatorRequest::Trim { start, .. } } => {
+                return self.on_trim_request(cx, TrimRequest { conn, call, start }, outputs);
+            }
+            ClientRequest::Operate { call, .. } => {
+                let reply = ServerReply::Operated { call, result: Err(OperatorRefusal::NotOwner) };
+                return outputs.send(OutboundMessage::reply(conn, reply));
             }
             ClientRequest::Describe
             | ClientRequest::Status { .. }
@@ -366,6 +376,9 @@ impl PartitionServer {
             self.counts = Some(serving.counts);
             serving.searches.end(outputs);
             serving.copying.end(outputs);
+            for request in serving.boundaries.requests {
+                request.answer(Err(OperatorRefusal::NotOwner), outputs);
+            }
             serving.mounts.end(reason, &mut said);
             outputs.pass_on(said);
         }

@@ -1,5 +1,5 @@
-//! The `Serving` state of a partition's server: it validates appends, assigns their ids or refuses them, and passes
-//! committed records to the clients' feeds.
+//! The `Serving` state of a partition's server, which passes commits and read results from the replication session to
+//! the clients' feeds and the other components.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,31 +8,32 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::archive::Archive;
+use super::boundaries::Boundaries;
 use super::copying::Copying;
 use super::counting::Admissions;
-use super::mounts::{MountName, Mounts, MountsOutput, MountsOutputs};
+use super::mounts::{Mounts, MountsOutput, MountsOutputs};
 use super::retention::Retention;
 use super::searches::Searches;
-use super::server::{PartitionOutput, PartitionOutputs};
+use super::server::PartitionOutputs;
 use super::times::Times;
 use super::waiting::Waiting;
 use crate::diagnostics::measure::PartitionCounts;
-use crate::id::{Generation, Mark, PartitionId, SessionId};
+use crate::id::{Mark, PartitionId};
 use crate::io::outputs::OutboundMessage;
 use crate::io::{ArchiveRead, ArchiveTicket};
-use crate::limits::Limits;
 use crate::locks::LockTable;
 use crate::planted::{Planted, PlantedBug};
-use crate::query::Condition;
-use crate::record::{RecordView, Run, TIME_BYTES, parse};
+use crate::record::Run;
 use crate::sequencer::{Sequencer, SequencerOutput, SequencerOutputs};
-use crate::time::{Time, WallTime};
-use crate::wire::{AppendRefusal, ReplicaRequest, ServerReply, ToReplica, Version};
+use crate::time::Time;
+use crate::wire::{ReplicaRequest, ToReplica};
 
 /// The number under which records are read for [`Retention`]; mounts count theirs from 1.
 pub(super) const RETENTION_READ: u64 = 0;
 /// The number under which they are read for [`Waiting`].
 pub(super) const WAITING_READ: u64 = u64::MAX;
+/// The number under which they are read for [`Boundaries`].
+pub(super) const BOUNDARY_READ: u64 = u64::MAX - 1;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Serving {
@@ -44,6 +45,7 @@ pub(super) struct Serving {
     pub(super) archive: Archive,
     pub(super) retention: Retention,
     pub(super) waiting: Waiting,
+    pub(super) boundaries: Boundaries,
     pub(super) times: Times,
     pub(super) copying: Copying,
     pub(super) admissions: Admissions,
@@ -56,16 +58,6 @@ pub(super) struct Serving {
     pub(super) planted: Planted,
 }
 
-/// Who appends, and under what names.
-pub(super) struct Append {
-    pub(super) name: MountName,
-    pub(super) session: SessionId,
-    pub(super) count: u32,
-    pub(super) at: Time,
-    /// What the clocks show.
-    pub(super) shown: Option<WallTime>,
-}
-
 impl Serving {
     pub(super) fn deadline(&self, patience: Duration) -> Option<Time> {
         let unanswered = self.quorum_deadline(patience);
@@ -75,6 +67,7 @@ impl Serving {
             self.archive.retry_at,
             self.retention.deadline(),
             self.waiting.deadline(),
+            self.boundaries.deadline(),
             unanswered,
         ];
         waits.into_iter().flatten().min()
@@ -119,6 +112,12 @@ impl Serving {
             }
             SequencerOutput::ReadFailed { asked: WAITING_READ, .. } => {
                 self.waiting.on_read(now, None);
+            }
+            SequencerOutput::Records { asked: BOUNDARY_READ, run, .. } => {
+                self.boundaries.on_read(Ok(run.records().next().and_then(|record| record.group())));
+            }
+            SequencerOutput::ReadFailed { asked: BOUNDARY_READ, reason } => {
+                self.boundaries.on_read(Err(reason))
             }
             SequencerOutput::Weighed { surplus } => self.retention.on_size(surplus),
             SequencerOutput::Records { asked, run, done } => {
@@ -196,169 +195,4 @@ impl Serving {
         let (partition, session) = (self.partition, self.sequencer.session());
         OutboundMessage::ReadArchive { ticket: ArchiveTicket { partition, session, request }, read }
     }
-
-    /// Numbers the records of one frame, or says of each why not.
-    pub(super) fn append(
-        &mut self,
-        append: &Append,
-        payload: &[u8],
-        generation: Generation,
-        limits: &Limits,
-        outputs: &mut PartitionOutputs,
-    ) {
-        let before = self.sequencer.sequenced();
-        self.number(append, payload, generation, limits, outputs);
-        let last = self.sequencer.sequenced();
-        if last > before {
-            self.mounts.numbered(append.name.client, last);
-        }
-    }
-
-    fn number(
-        &mut self,
-        append: &Append,
-        payload: &[u8],
-        generation: Generation,
-        limits: &Limits,
-        outputs: &mut PartitionOutputs,
-    ) {
-        let Append { name, session, count, .. } = *append;
-        let MountName { conn, client, mount } = name;
-        let admitted = self.mounts.admits(name, session);
-        let violation = |reason: String| PartitionOutput::Violation { conn, reason };
-        // The frame bounds what is parsed; the limits are then applied to each record, so that one
-        // too large is refused by its name and the others are not harmed.
-        let knows_history = self.times.are_kept() || self.sequencer.speaks(Version::HISTORY);
-        let time = if knows_history { self.times.next(append.shown) } else { None };
-        let is_full = self.sequencer.is_full();
-        let mut held = 0;
-        for record in parse(payload) {
-            let record = match record {
-                Ok(record) => record,
-                Err(error) => return outputs.push(violation(error.to_string())),
-            };
-            held += 1;
-            let req_id = record.req_id();
-            if req_id.client != client || req_id.partition != self.partition.within_log() {
-                return outputs
-                    .push(violation(format!("{req_id} has the wrong client or partition")));
-            }
-            if admitted && !self.mounts.is_new(client, req_id.sequence) {
-                return outputs.push(violation(format!("{req_id} is out of sequence")));
-            }
-            let refusal = if !admitted || req_id.generation != generation {
-                Some(AppendRefusal::Stale)
-            } else if let Some(reason) = self.copying.refusal() {
-                Some(AppendRefusal::Limit(reason.to_owned()))
-            } else if record.is_labelled() && !self.sequencer.speaks(Version::LABELS) {
-                let reason = "a replica's node does not support labels; upgrade it first";
-                Some(AppendRefusal::Limit(reason.to_owned()))
-            } else if !knows_history && record.plain_bytes() > Limits::default().record as usize {
-                // Some replica may not take it before its node is upgraded.
-                Some(AppendRefusal::Busy)
-            } else {
-                self.refusal(&record, is_full, limits)
-            };
-            match refusal {
-                Some(reason) => {
-                    self.count_refusal(&reason);
-                    let partition = self.partition;
-                    let (first, last) = (req_id.sequence, req_id.sequence);
-                    let reply =
-                        ServerReply::AppendRefused { partition, mount, first, last, reason };
-                    outputs.send(OutboundMessage::reply(conn, reply));
-                }
-                None => self.sequence(append, &record, time, outputs),
-            }
-        }
-        if held != count {
-            outputs.push(violation(format!("a frame of {count} records holds {held}")));
-        }
-    }
-
-    /// Why a record of an admitted mount is not numbered, whatever its locks say. Locks are checked
-    /// for changes after the mark it names, so a mark beyond what is committed would pass them all.
-    fn refusal(
-        &self,
-        record: &RecordView<'_>,
-        is_full: bool,
-        limits: &Limits,
-    ) -> Option<AppendRefusal> {
-        let (computed_at, log) = (record.computed_at(), self.sequencer.committed());
-        if let Some(error) = over_limit(record, limits) {
-            Some(AppendRefusal::Limit(error))
-        } else if computed_at > log {
-            Some(AppendRefusal::Ahead { computed_at, log })
-        } else if is_full {
-            Some(AppendRefusal::Full)
-        } else if !self.sequencer.has_room() {
-            Some(AppendRefusal::Busy)
-        } else {
-            None
-        }
-    }
-
-    fn count_refusal(&mut self, reason: &AppendRefusal) {
-        let refused = &mut self.counts.refused;
-        match reason {
-            AppendRefusal::Stale => refused.stale += 1,
-            AppendRefusal::Limit(_) => refused.limit += 1,
-            AppendRefusal::Ahead { .. } => refused.ahead += 1,
-            AppendRefusal::Busy => refused.busy += 1,
-            AppendRefusal::Full => refused.full += 1,
-            // Who may not append is refused before it comes to a partition.
-            AppendRefusal::Access(_) => {}
-        }
-    }
-
-    fn sequence(
-        &mut self,
-        append: &Append,
-        record: &RecordView<'_>,
-        time: Option<WallTime>,
-        outputs: &mut PartitionOutputs,
-    ) {
-        match self.locks.check(record) {
-            Ok(()) => {
-                let mut sent = SequencerOutputs::new();
-                let id = self.sequencer.append(record, time, &mut sent);
-                self.counts.appended += 1;
-                self.copying.last = Some(record.req_id());
-                self.admissions.admitted(id, append.at);
-                if !self.planted.has(PlantedBug::IgnoreInFlightLocks) {
-                    self.locks.note(id, record);
-                }
-                assert!(sent.news.is_empty(), "an append has nothing to say but to replicas");
-                // A full run leaves at once.
-                if !sent.letters.is_empty() {
-                    outputs.pass_on(sent);
-                }
-            }
-            Err(conflict) => {
-                let (sequence, mut said) = (record.req_id().sequence, MountsOutputs::new());
-                match conflict.exact {
-                    true => self.counts.conflicts += 1,
-                    false => self.counts.cautious_conflicts += 1,
-                }
-                self.counts.hot_locks.note(&conflict);
-                self.mounts.conflict(append.name, sequence, conflict, &mut said);
-                let news = outputs.pass_on(said);
-                assert!(news.is_empty(), "a conflict has nothing to say but to its client");
-            }
-        }
-    }
-}
-
-fn over_limit(record: &RecordView<'_>, limits: &Limits) -> Option<String> {
-    let (bytes, locks) = (record.plain_bytes(), record.lock_count());
-    // With its time it must fit a frame.
-    let most = limits.record.min(limits.frame_payload.saturating_sub(TIME_BYTES as u32));
-    if bytes > most as usize {
-        return Some(format!("{bytes} bytes; the server takes {most}"));
-    }
-    if record.labels().condition().is_some_and(|text| Condition::parse(text).is_none()) {
-        return Some(AppendRefusal::LONG_CONDITION.to_owned());
-    }
-    (locks > limits.locks as usize)
-        .then(|| format!("{locks} locks; the server takes {}", limits.locks))
 }

@@ -5,44 +5,53 @@
 
 mod condition;
 mod search;
+mod split;
 #[cfg(test)]
 mod tests;
+
+use std::collections::BTreeMap;
 
 pub use condition::{Condition, HashedAlternative};
 pub use search::{Order, Page, Search};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::locks::{LockId, LockKind};
+use crate::locks::{LockDigest, LockId, PartitionLocalLock};
 use crate::record::RecordView;
 
-/// How many alternatives, events and locks a query has at most, all together. With [`NAME_BYTES`] this keeps
-/// a search within the head of a frame.
-const PARTS: usize = 128;
-/// How long the names of its events are at most, all together.
-const NAME_BYTES: usize = 2048;
+/// The most alternatives, events and locks of a query, all together.
+const PARTS: usize = 8192;
+/// The most bytes of a query's event names, all together.
+const NAME_BYTES: usize = 256 << 10;
 
 /// Selects transactions by event name and by the locks that they changed. A transaction matches the query if it matches
 /// any of the query's alternatives.
 ///
 /// ```
-/// use waltz_core::locks::LockId;
+/// use waltz_core::locks::PartitionLocalLock;
 /// use waltz_core::query::Query;
 ///
-/// let (course, student) = (LockId::new("course", 7), LockId::new("student", 12));
+/// let (course, student) = (PartitionLocalLock::new("course", 7), PartitionLocalLock::new("student", 12));
 /// let capacity = Query::new().event("defined").event("resized").lock(course);
 /// let subscribed = Query::new().event("subscribed").lock(course).lock(student);
 /// assert_eq!(capacity.or(subscribed).alternatives().len(), 2);
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Query(Vec<Alternative>);
+#[serde(transparent)]
+pub struct Query {
+    alternatives: Vec<Alternative>,
+    /// The digests of locks, by the indexes of their alternative and of the lock within it. They are not sent: a server
+    /// matches by id, and the client drops the records of other keys.
+    #[serde(skip)]
+    digests: BTreeMap<(usize, usize), LockDigest>,
+}
 
 /// One branch of a [`Query`]. A transaction must satisfy both `events` and `locks` to match it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Alternative {
     /// The transaction must have one of these event names. An empty list matches every transaction.
     pub events: Vec<String>,
-    /// The transaction must have changed all of these locks.
+    /// The transaction must have changed all of these locks. Ids alone can collide; [`Query::lock`] is exact.
     pub locks: Vec<LockId>,
 }
 
@@ -52,7 +61,7 @@ pub enum QueryError {
     /// The total number of alternatives, events and locks exceeds [`Query::MAX_PARTS`].
     #[error("a query has {0} alternatives, events and locks; the limit is {PARTS}: ask for less")]
     Parts(usize),
-    /// The total length of the event names exceeds 2048 bytes.
+    /// The total length of the event names exceeds 256 KiB.
     #[error("the event names of a query total {0} bytes; the limit is {NAME_BYTES}")]
     Names(usize),
 }
@@ -63,7 +72,7 @@ impl Query {
 
     /// Creates a query that matches all transactions. Narrow it with [`Self::event`] and [`Self::lock`].
     pub fn new() -> Self {
-        Self(vec![Alternative::default()])
+        Self::from_iter([Alternative::default()])
     }
 
     /// Matches transactions that have any of `events` and changed any of `locks`. An empty list matches every
@@ -73,46 +82,70 @@ impl Query {
     /// When the query would be over a limit. Each lock needs its own copy of all events, so the size is checked
     /// before the query is built.
     pub fn any_of(events: &[String], locks: &[LockId]) -> Result<Self, QueryError> {
+        Self::any_of_keys(events, &locks.iter().copied().map(Into::into).collect::<Vec<_>>())
+    }
+
+    /// Like [`Self::any_of`], but tells apart locks whose ids collide.
+    ///
+    /// # Errors
+    /// When the query would be over a limit.
+    pub fn any_of_keys(
+        events: &[String],
+        locks: &[PartitionLocalLock],
+    ) -> Result<Self, QueryError> {
         let copies = locks.len().max(1);
         let names: usize = events.iter().map(String::len).sum();
         let parts = copies.saturating_mul(1 + events.len()).saturating_add(locks.len());
         check_size(parts, copies.saturating_mul(names))?;
-        let with = |locks| Alternative { events: events.to_vec(), locks };
-        Ok(match locks {
-            [] => Self(vec![with(Vec::new())]),
-            locks => locks.iter().map(|lock| with(vec![*lock])).collect(),
-        })
+        let of_events = events.iter().fold(Self::new(), Self::event);
+        Ok(locks
+            .iter()
+            .map(|lock| of_events.clone().lock(*lock))
+            .reduce(Self::or)
+            .unwrap_or(of_events))
     }
 
     /// Adds an accepted event name to every alternative. With several names, a transaction needs only one of them.
     #[must_use]
     pub fn event(mut self, name: impl Into<String>) -> Self {
         let name = name.into();
-        self.0.iter_mut().for_each(|alternative| alternative.events.push(name.clone()));
+        self.alternatives.iter_mut().for_each(|alternative| alternative.events.push(name.clone()));
         self
     }
 
     /// Adds a required lock to every alternative. With several locks, a transaction must have changed all of them.
     #[must_use]
     pub fn lock(mut self, lock: impl Into<LockId>) -> Self {
-        let lock = lock.into();
-        self.0.iter_mut().for_each(|alternative| alternative.locks.push(lock));
+        let PartitionLocalLock { id, digest } = PartitionLocalLock::of(lock);
+        for (index, alternative) in self.alternatives.iter_mut().enumerate() {
+            if digest != LockDigest::UNKNOWN {
+                self.digests.insert((index, alternative.locks.len()), digest);
+            }
+            alternative.locks.push(id);
+        }
         self
     }
 
     /// Returns the union of this query and `other`.
     #[must_use]
     pub fn or(mut self, other: Self) -> Self {
-        self.0.extend(other.0);
+        let offset = self.alternatives.len();
+        self.digests.extend(
+            other
+                .digests
+                .into_iter()
+                .map(|((index, lock), digest)| ((index + offset, lock), digest)),
+        );
+        self.alternatives.extend(other.alternatives);
         self
     }
 
     /// Returns the query's alternatives.
     pub fn alternatives(&self) -> &[Alternative] {
-        &self.0
+        &self.alternatives
     }
 
-    /// Checks the query against the size limits that nodes enforce.
+    /// Checks the query against the size limits.
     ///
     /// # Errors
     /// Returns the limit that the query exceeds.
@@ -122,23 +155,43 @@ impl Query {
 
     /// How many alternatives, events and locks it has.
     pub(crate) fn parts(&self) -> usize {
-        self.0.iter().map(|one| 1 + one.events.len() + one.locks.len()).sum()
+        self.alternatives.iter().map(Alternative::parts).sum()
     }
 
     /// How long the names of its events are together.
     pub(crate) fn name_bytes(&self) -> usize {
-        self.0.iter().flat_map(|one| &one.events).map(String::len).sum()
+        self.alternatives.iter().map(Alternative::name_bytes).sum()
     }
 
     /// Whether `record` matches. If `with_readers` is set, read locks count as well as changed locks.
     pub fn matches(&self, record: &RecordView<'_>, with_readers: bool) -> bool {
-        self.0.iter().any(|alternative| alternative.matches(record, with_readers))
+        self.first_match(record, with_readers).is_some()
+    }
+
+    fn first_match(&self, record: &RecordView<'_>, with_readers: bool) -> Option<&Alternative> {
+        let has_lock = |place, lock| {
+            record.locks().enumerate().any(|(index, (kind, id))| {
+                id == lock
+                    && (with_readers || kind.changes())
+                    && self
+                        .digests
+                        .get(&place)
+                        .is_none_or(|digest| digest.agrees_with(record.digest(index)))
+            })
+        };
+        let matched =
+            self.alternatives.iter().enumerate().find(|(index, Alternative { events, locks })| {
+                let is_named = |event: &[u8]| events.iter().any(|name| name.as_bytes() == event);
+                locks.iter().enumerate().all(|(nth, lock)| has_lock((*index, nth), *lock))
+                    && (events.is_empty() || record.labels().event_bytes().is_some_and(is_named))
+            });
+        matched.map(|(_, alternative)| alternative)
     }
 
     /// If `record` matches, returns the id that a [`LockConflict`](crate::locks::LockConflict) with it reports: the
     /// matching alternative's first lock, or else the id of the matched event, or else 0.
     pub fn lock_of(&self, record: &RecordView<'_>) -> Option<LockId> {
-        let matched = self.0.iter().find(|alternative| alternative.matches(record, false))?;
+        let matched = self.first_match(record, false)?;
         let event = record.labels().event_id().filter(|_| !matched.events.is_empty());
         Some(matched.locks.first().copied().or(event).unwrap_or(LockId(0)))
     }
@@ -153,12 +206,12 @@ fn check_size(parts: usize, names: usize) -> Result<(), QueryError> {
 }
 
 impl Alternative {
-    fn matches(&self, record: &RecordView<'_>, with_readers: bool) -> bool {
-        let counts = |kind: LockKind| with_readers || kind.changes();
-        let has = |lock: &LockId| record.locks().any(|(kind, its)| its == *lock && counts(kind));
-        let is_named = |event: &[u8]| self.events.iter().any(|name| name.as_bytes() == event);
-        self.locks.iter().all(has)
-            && (self.events.is_empty() || record.labels().event_bytes().is_some_and(is_named))
+    fn parts(&self) -> usize {
+        1 + self.events.len() + self.locks.len()
+    }
+
+    fn name_bytes(&self) -> usize {
+        self.events.iter().map(String::len).sum()
     }
 }
 
@@ -171,6 +224,6 @@ impl Default for Query {
 /// Without an alternative, nothing matches.
 impl FromIterator<Alternative> for Query {
     fn from_iter<All: IntoIterator<Item = Alternative>>(alternatives: All) -> Self {
-        Self(alternatives.into_iter().collect())
+        Self { alternatives: alternatives.into_iter().collect(), digests: BTreeMap::new() }
     }
 }

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
 use crate::limits::Limits;
-use crate::locks::{LockTable, LockWindow};
+use crate::locks::{LockKind, LockTable, LockWindow};
 use crate::record::{Labels, NewRecord};
 use crate::wire::{ClientRequest, Message};
 
@@ -38,13 +38,30 @@ fn a_condition_has_one_text() {
 
 #[test]
 fn the_longest_search_needs_no_role() {
-    let query = (2..PARTS).fold(Query::new(), |query, _| query.lock(LockId(u64::MAX)));
-    let query = query.event("e".repeat(NAME_BYTES));
-    assert_eq!(query.check(), Ok(()));
-    assert_eq!(query.clone().event("").check(), Err(QueryError::Parts(PARTS + 1)));
+    let query = (2..128).fold(Query::new(), |query, _| query.lock(LockId(u64::MAX)));
+    let query = query.event("e".repeat(2048));
+    assert_eq!(query.check_request(), Ok(()));
+    assert!(query.clone().event("").check_request().is_err());
     let (partition, search) = (PartitionId(u32::MAX), Search::new(query));
     let message = Message::Client(ClientRequest::Search { partition, call: u64::MAX, search });
     assert!(message.framed(Bytes::new()).unwrap().payload.is_empty(), "it is no long message");
+}
+
+#[test]
+fn a_condition_that_takes_too_many_lookups_conflicts_inexactly() {
+    let mut table = LockTable::new(LockWindow { records: 100, locks: 1000 }, Mark::NONE);
+    for id in 0..100 {
+        table.note(
+            TransactionId(id),
+            &view(&record(Labels::NONE, &[(LockKind::Append, LockId(id % 2))], 0)),
+        );
+    }
+    let check = |alternatives, computed_at| {
+        let (mut labels, both) = (Labels::default(), Query::new().lock(LockId(0)).lock(LockId(1)));
+        (0..alternatives).for_each(|_| labels.add_condition(&both));
+        table.check(&view(&record(&labels, &[], computed_at))).map_err(|conflict| conflict.exact)
+    };
+    assert_eq!([check(42, 0), check(2000, 0), check(2000, 98)], [Ok(()), Err(false), Ok(())]);
 }
 
 fn alternative() -> impl Strategy<Value = Alternative> {
@@ -56,7 +73,7 @@ proptest! {
     #[test]
     fn the_lock_table_names_the_newest_match_in_its_window(
         log in vec(("[abc]?", vec((0..3_usize, 0..4_u64), 0..4)), 1..30),
-        query in vec(alternative(), 1..3).prop_map(Query),
+        query in vec(alternative(), 1..3).prop_map(Query::from_iter),
         (window, behind) in (1..40_u64, 0..30_u64),
     ) {
         let mut table = LockTable::new(LockWindow { records: window, locks: 1000 }, Mark::NONE);

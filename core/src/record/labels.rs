@@ -6,17 +6,26 @@
 //!   length u32, name; length u32, text      in UTF-8, little-endian
 //! ```
 //!
-//! The label without a name is the name of the record's event. The one called `\0unless` is its
-//! [condition](crate::query::Condition). Applications see neither among their labels, and
-//! [cannot set](ReservedLabel) a label of either name.
+//! Some labels are fields of the log's own. Applications don't see them among their labels, and
+//! [cannot set](ReservedLabel) a label with such a name.
+//!
+//! | name | text |
+//! |---|---|
+//! | empty | the name of the record's event |
+//! | `\0group` | the record's position in an atomic group, as `INDEX/LENGTH` |
+//! | `\0k` | a digest of 24 bytes for each lock, in the record's order; zeros for a lock that has none |
+//! | `\0tags` | for each [tag](crate::locks::Tag), its length in decimal, `:` and its text |
+//! | `\0unless` | the record's [condition](crate::query::Condition) |
 
 use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 
 use bytes::{BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::locks::LockId;
+use super::{Draft, GroupPosition};
+use crate::locks::{LockDigest, LockId, LockKind, Tag};
 use crate::query::{Condition, Query};
 
 /// How many bytes say how long something is.
@@ -25,17 +34,25 @@ pub(crate) const LENGTH_BYTES: usize = 4;
 const EVENT: &str = "";
 /// The name of the label that is the condition.
 const CONDITION: &str = "\0unless";
+const GROUP: &str = "\0group";
+/// Most records with locks have this label, so its name is short.
+const DIGESTS: &str = "\0k";
+const TAGS: &str = "\0tags";
+/// The reserved names, and the fields that they hold.
+const RESERVED: [(&str, &str); 5] = [
+    (EVENT, "event"),
+    (GROUP, "group"),
+    (DIGESTS, "lock digests"),
+    (TAGS, "tags"),
+    (CONDITION, "condition"),
+];
 
-/// A label has a name under which the log stores a field of its own: the empty name is the event, and `\0unless`
-/// is the condition. The label would replace that field, so the transaction is refused.
+/// A label has a name under which the log stores a field of its own, such as the empty name for the event. The label
+/// would replace that field, so the transaction is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error(
-    "the label name {:?} is reserved for the transaction's {}; choose another name",
-    if *.is_event { EVENT } else { CONDITION },
-    if *.is_event { "event" } else { "condition" }
-)]
+#[error("the label name {:?} is reserved for the transaction's {}; choose another name", .field.0, .field.1)]
 pub struct ReservedLabel {
-    is_event: bool,
+    field: &'static (&'static str, &'static str),
 }
 
 impl ReservedLabel {
@@ -45,37 +62,70 @@ impl ReservedLabel {
     /// When the name is reserved.
     #[inline]
     pub fn check(name: &str) -> Result<(), Self> {
-        match name {
-            EVENT | CONDITION => Err(Self { is_event: name == EVENT }),
-            _ => Ok(()),
-        }
+        RESERVED
+            .iter()
+            .find(|(reserved, _)| *reserved == name)
+            .map_or(Ok(()), |field| Err(Self { field }))
     }
 }
 
 /// The labels of a record that is being built.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
-pub struct Labels(BTreeMap<String, String>);
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Labels {
+    texts: BTreeMap<String, String>,
+    /// The digests of the record's first locks, in the order in which the locks were added.
+    #[serde(skip)]
+    digests: Vec<LockDigest>,
+    /// The earlier members of the group that the record ends. They are kept here because applications build and match
+    /// [`Draft`] by its four public fields.
+    #[serde(skip)]
+    pub(crate) preceding: Vec<Draft>,
+}
+
+/// Ignores the digests, as a comparison of locks does.
+impl PartialEq for Labels {
+    fn eq(&self, other: &Self) -> bool {
+        self.texts == other.texts && self.preceding == other.preceding
+    }
+}
+
+impl Eq for Labels {}
+
+impl Hash for Labels {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.texts.hash(state);
+    }
+}
 
 impl Labels {
     /// A record without labels has these.
-    pub const NONE: &'static Self = &Self(BTreeMap::new());
+    pub const NONE: &'static Self =
+        &Self { texts: BTreeMap::new(), digests: Vec::new(), preceding: Vec::new() };
 
     /// Names the event; an empty name is none.
     pub fn set_event(&mut self, name: impl Into<String>) {
-        self.0.insert(EVENT.to_owned(), name.into());
-        self.0.retain(|label, text| label != EVENT || !text.is_empty());
+        self.texts.insert(EVENT.to_owned(), name.into());
+        self.texts.retain(|label, text| label != EVENT || !text.is_empty());
     }
 
     /// Has the record refused if something that matches a query was committed since it was computed. Each of
     /// several queries counts.
     pub fn add_condition(&mut self, query: &Query) {
-        let text = self.0.entry(CONDITION.to_owned()).or_default();
+        let text = self.texts.entry(CONDITION.to_owned()).or_default();
         text.push_str(&Condition::from(query).to_string());
+    }
+
+    /// Removes the condition.
+    #[must_use]
+    pub fn without_condition(mut self) -> Self {
+        self.texts.remove(CONDITION);
+        self
     }
 
     /// Whether there is a condition.
     pub fn has_condition(&self) -> bool {
-        self.0.contains_key(CONDITION)
+        self.texts.contains_key(CONDITION)
     }
 
     /// Sets a label, replacing any label of the same name.
@@ -89,32 +139,95 @@ impl Labels {
     ) -> Result<(), ReservedLabel> {
         let name = name.into();
         ReservedLabel::check(&name)?;
-        self.0.insert(name, text.into());
+        self.texts.insert(name, text.into());
         Ok(())
     }
 
-    /// Whether there are none.
+    /// Stores the digest of the newest lock, which has this index.
+    pub(crate) fn add_digest(&mut self, index: usize, digest: LockDigest) {
+        if digest != LockDigest::UNKNOWN {
+            self.digests.resize(index, LockDigest::UNKNOWN);
+            self.digests.push(digest);
+        }
+    }
+
+    pub(crate) fn digest(&self, index: usize) -> LockDigest {
+        self.digests.get(index).copied().unwrap_or(LockDigest::UNKNOWN)
+    }
+
+    pub(crate) fn without_digests(&self) -> Self {
+        Self { texts: self.texts.clone(), ..Self::default() }
+    }
+
+    pub(crate) fn add_tag(&mut self, tag: &Tag) {
+        self.texts
+            .entry(TAGS.to_owned())
+            .or_default()
+            .push_str(&format!("{}:{tag}", tag.as_str().len()));
+    }
+
+    pub(crate) fn in_group(&self, position: GroupPosition) -> Self {
+        let mut labels = Self { digests: self.digests.clone(), ..self.without_digests() };
+        labels.texts.insert(GROUP.to_owned(), position.to_string());
+        labels
+    }
+
+    /// Whether there are none. Lock digests don't count.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.texts.is_empty()
     }
 
-    /// How long they are, encoded, in bytes.
+    /// Their encoded length in bytes, without lock digests.
     #[inline]
-    pub(crate) fn encoded_bytes(&self) -> usize {
+    pub(crate) fn text_bytes(&self) -> usize {
         let one = |(name, text): (&String, &String)| 2 * LENGTH_BYTES + name.len() + text.len();
-        if self.is_empty() { 0 } else { LENGTH_BYTES + self.0.iter().map(one).sum::<usize>() }
+        if self.is_empty() { 0 } else { LENGTH_BYTES + self.texts.iter().map(one).sum::<usize>() }
     }
 
-    /// Appends them to `out`. A record that they fit in is shorter than what a length can say.
-    pub(crate) fn encode(&self, out: &mut BytesMut) {
-        if !self.is_empty() {
-            out.put_u32_le((self.encoded_bytes() - LENGTH_BYTES) as u32);
-        }
-        for text in self.0.iter().flat_map(|(name, text)| [name, text]) {
-            out.put_u32_le(text.len() as u32);
-            out.put_slice(text.as_bytes());
+    /// Their encoded length in bytes, in a record with so many locks.
+    #[inline]
+    pub(crate) fn encoded_bytes(&self, locks: usize) -> usize {
+        match self.has_digests(locks) {
+            true => self.text_bytes().max(LENGTH_BYTES) + digest_label_bytes(locks),
+            false => self.text_bytes(),
         }
     }
+
+    fn has_digests(&self, locks: usize) -> bool {
+        locks > 0 && !self.digests.is_empty()
+    }
+
+    /// Appends them to `out`. The limit on records keeps all lengths within a `u32`.
+    pub(crate) fn encode(&self, locks: &[(LockKind, LockId)], out: &mut BytesMut) {
+        let Some(length) = self.encoded_bytes(locks.len()).checked_sub(LENGTH_BYTES) else {
+            return;
+        };
+        out.put_u32_le(length as u32);
+        let mut texts = self.texts.iter().peekable();
+        while let Some((name, text)) = texts.next_if(|(name, _)| name.as_str() < DIGESTS) {
+            put(name, out);
+            put(text, out);
+        }
+        if self.has_digests(locks.len()) {
+            put(DIGESTS, out);
+            out.put_u32_le((locks.len() * LockDigest::BYTES) as u32);
+            for kind in LockKind::ALL {
+                for index in (0..locks.len()).filter(|index| locks[*index].0 == kind) {
+                    out.put_slice(&self.digest(index).0);
+                }
+            }
+        }
+        texts.flat_map(|(name, text)| [name, text]).for_each(|text| put(text, out));
+    }
+}
+
+fn digest_label_bytes(locks: usize) -> usize {
+    2 * LENGTH_BYTES + DIGESTS.len() + locks * LockDigest::BYTES
+}
+
+fn put(text: &str, out: &mut BytesMut) {
+    out.put_u32_le(text.len() as u32);
+    out.put_slice(text.as_bytes());
 }
 
 /// The labels of a verified record.
@@ -165,10 +278,50 @@ impl<'a> LabelsView<'a> {
 
     /// The text of the condition, which [`Condition::parse`] reads.
     pub fn condition(self) -> Option<&'a str> {
+        self.reserved_text(CONDITION)
+    }
+
+    /// The texts of the tags, in the order in which they were added.
+    pub fn tags(self) -> impl Iterator<Item = &'a str> {
+        let mut rest = self.reserved_text(TAGS).unwrap_or_default();
+        std::iter::from_fn(move || {
+            let (length, after) = rest.split_once(':')?;
+            let (tag, after) = after.split_at_checked(length.parse().ok()?)?;
+            rest = after;
+            Some(tag)
+        })
+    }
+
+    #[inline]
+    pub(super) fn position(self) -> GroupPosition {
+        self.reserved_text(GROUP).and_then(GroupPosition::parse).unwrap_or(GroupPosition::ALONE)
+    }
+
+    pub(super) fn digests(self) -> &'a [[u8; LockDigest::BYTES]] {
+        self.reserved(DIGESTS).unwrap_or_default().as_chunks().0
+    }
+
+    /// How many bytes the digests add to a record with so many locks.
+    pub(super) fn digest_bytes(self, locks: usize) -> usize {
+        let bytes = digest_label_bytes(locks);
+        match self.digests().len() == locks && locks > 0 {
+            true if bytes == self.0.len() => self.encoded_bytes(),
+            true => bytes,
+            false => 0,
+        }
+    }
+
+    #[inline]
+    fn reserved_text(self, name: &str) -> Option<&'a str> {
+        std::str::from_utf8(self.reserved(name)?).ok()
+    }
+
+    #[inline]
+    fn reserved(self, wanted: &str) -> Option<&'a [u8]> {
         let mut rest = self.0;
         let mut pairs = std::iter::from_fn(|| Some((take(&mut rest)?, take(&mut rest)?)));
-        let (name, text) = pairs.find(|(name, _)| *name >= CONDITION.as_bytes())?;
-        (name == CONDITION.as_bytes()).then(|| std::str::from_utf8(text).ok())?
+        let (name, text) = pairs.find(|(name, _)| name.iter().ge(wanted.as_bytes()))?;
+        (name == wanted.as_bytes()).then_some(text)
     }
 
     /// The text of a label.
@@ -176,7 +329,7 @@ impl<'a> LabelsView<'a> {
         self.iter().find(|(label, _)| *label == name).map(|(_, text)| text)
     }
 
-    /// The labels with their names, ascending; without the event's and the condition.
+    /// The labels with their names, ascending; without the reserved ones.
     pub fn iter(self) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.pairs().filter(|(name, _)| ReservedLabel::check(name).is_ok())
     }
@@ -187,9 +340,16 @@ impl<'a> LabelsView<'a> {
     }
 }
 
+/// Copies all labels but the position in a group, which only an append assigns.
 impl From<LabelsView<'_>> for Labels {
     fn from(view: LabelsView<'_>) -> Self {
-        Self(view.pairs().map(|(name, text)| (name.to_owned(), text.to_owned())).collect())
+        let texts = view.pairs().filter(|(name, _)| ![GROUP, DIGESTS].contains(name));
+        let texts = texts.map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
+        Self {
+            texts,
+            digests: view.digests().iter().copied().map(LockDigest).collect(),
+            preceding: Vec::new(),
+        }
     }
 }
 
@@ -218,8 +378,8 @@ mod tests {
 
     fn encoded(labels: &Labels) -> BytesMut {
         let mut bytes = BytesMut::new();
-        labels.encode(&mut bytes);
-        assert_eq!(bytes.len(), labels.encoded_bytes());
+        labels.encode(&[], &mut bytes);
+        assert_eq!(bytes.len(), labels.encoded_bytes(0));
         bytes
     }
 

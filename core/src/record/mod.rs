@@ -16,12 +16,16 @@
 //! Within a log, timestamps never decrease, and records without a timestamp come first.
 
 mod bundle;
+mod draft;
+mod group;
 mod labels;
 mod plain;
 mod run;
 mod writer;
 
 use bytes::{Bytes, BytesMut};
+pub use draft::Draft;
+pub(crate) use group::GroupPosition;
 pub use labels::{Labels, LabelsView, ReservedLabel};
 pub use plain::{HEADER_BYTES, NewRecord, TIME_BYTES, append_with_id};
 pub(crate) use run::said_count;
@@ -30,8 +34,8 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 pub use writer::{Encoding, RunWriter};
 
-use crate::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
-use crate::locks::{LockId, LockKind};
+use crate::id::{ClientId, Generation, IdRange, Mark, PartitionId, ReqId, TransactionId};
+use crate::locks::{LockDigest, LockId, LockKind, PartitionLocalLock};
 use crate::time::WallTime;
 use crate::version::Version;
 
@@ -240,6 +244,51 @@ impl<'a> RecordView<'a> {
         })
     }
 
+    /// Like [`Self::locks`], with the digest of each lock that was stored with one.
+    pub fn exact_locks(&self) -> impl Iterator<Item = (LockKind, PartitionLocalLock)> + use<'a> {
+        let record = *self;
+        self.locks().enumerate().map(move |(index, (kind, id))| {
+            (kind, PartitionLocalLock { id, digest: record.digest(index) })
+        })
+    }
+
+    /// The digest of the lock with this index.
+    pub(crate) fn digest(&self, index: usize) -> LockDigest {
+        let digests = self.labels().digests();
+        if digests.len() == self.lock_count() {
+            LockDigest(digests[index])
+        } else {
+            LockDigest::UNKNOWN
+        }
+    }
+
+    /// How many of its bytes are there for lock digests.
+    pub(crate) fn digest_bytes(&self) -> usize {
+        self.labels().digest_bytes(self.lock_count())
+    }
+
+    /// Whether it has labels other than lock digests.
+    pub(crate) fn has_text_labels(&self) -> bool {
+        self.head.labels_bytes as usize > self.digest_bytes()
+    }
+
+    /// The ids of all records that were appended atomically with this one. `None` if it was appended alone.
+    pub fn group(&self) -> Option<IdRange> {
+        let position = self.position();
+        (position != GroupPosition::ALONE).then(|| position.ids(self.id()))
+    }
+
+    /// Whether the next record belongs to the same group.
+    #[inline]
+    pub fn group_continues(&self) -> bool {
+        !self.position().is_last()
+    }
+
+    #[inline]
+    pub(crate) fn position(&self) -> GroupPosition {
+        if self.is_labelled() { self.labels().position() } else { GroupPosition::ALONE }
+    }
+
     /// How many locks it names, all kinds together.
     pub fn lock_count(&self) -> usize {
         self.head.lock_count()
@@ -306,7 +355,30 @@ pub fn known_to(peer: Version, records: &Bytes) -> Bytes {
     bytes.freeze()
 }
 
+/// Removes lock digests and group positions from verified records. Clients before protocol 14 would pass them to their
+/// applications as labels. Also returns by how many bytes the plain records have shrunk.
+pub(crate) fn without_digests_and_groups(records: Bytes) -> (Bytes, usize) {
+    let all = || Records::of_verified(&records);
+    if all().all(|record| record.digest_bytes() == 0 && record.group().is_none()) {
+        return (records, 0);
+    }
+    let former_bytes = all().map(|record| record.plain_bytes()).sum();
+    let (mut bytes, mut before_data) = (BytesMut::with_capacity(former_bytes), BytesMut::new());
+    for record in all() {
+        let labels = Labels::from(record.labels()).without_digests();
+        before_data.clear();
+        before_data.extend_from_slice(&record.body[..record.lock_count() * 8]);
+        labels.encode(&[], &mut before_data);
+        let head = RecordHead { labels_bytes: labels.text_bytes() as u32, ..record.head };
+        plain::write(&head, [&before_data, record.data()], &mut bytes);
+    }
+    let removed = former_bytes - bytes.len();
+    (bytes.freeze(), removed)
+}
+
 #[cfg(test)]
 mod bundle_tests;
+#[cfg(test)]
+pub(crate) mod group_tests;
 #[cfg(test)]
 mod tests;

@@ -134,7 +134,10 @@ pub struct NewRecord<'a> {
 impl NewRecord<'_> {
     /// How long the record is, encoded, in bytes.
     pub fn encoded_bytes(&self) -> usize {
-        HEADER_BYTES + self.locks.len() * 8 + self.labels.encoded_bytes() + self.data.len()
+        HEADER_BYTES
+            + self.locks.len() * 8
+            + self.labels.encoded_bytes(self.locks.len())
+            + self.data.len()
     }
 
     /// Appends the encoded record to `out`, with no id yet: the server assigns it.
@@ -151,8 +154,12 @@ impl NewRecord<'_> {
 
     /// What it says beside its locks, labels and data, if it is within the limits.
     #[inline(always)]
-    pub(super) fn head(&self, limits: &Limits) -> Result<RecordHead, RecordError> {
-        let length = self.encoded_bytes();
+    pub(crate) fn head(&self, limits: &Limits) -> Result<RecordHead, RecordError> {
+        let mut length = self.encoded_bytes();
+        // Lock digests don't count towards the limit, as long as the record fits a frame.
+        if length > limits.record as usize && length + TIME_BYTES <= limits.frame_payload as usize {
+            length -= self.labels.encoded_bytes(self.locks.len()) - self.labels.text_bytes();
+        }
         if length > limits.record as usize {
             return Err(RecordError::TooLong { length, limit: limits.record });
         }
@@ -166,7 +173,7 @@ impl NewRecord<'_> {
             header: self.header,
             computed_at: self.computed_at,
             locks: LockKind::ALL.map(|kind| self.locks_of(kind).count() as u16),
-            labels_bytes: self.labels.encoded_bytes() as u32,
+            labels_bytes: self.labels.encoded_bytes(self.locks.len()) as u32,
             ..RecordHead::NONE
         })
     }
@@ -176,7 +183,7 @@ impl NewRecord<'_> {
         for lock in LockKind::ALL.into_iter().flat_map(|kind| self.locks_of(kind)) {
             out.put_u64_le(lock.0);
         }
-        self.labels.encode(out);
+        self.labels.encode(self.locks, out);
     }
 
     fn locks_of(&self, kind: LockKind) -> impl Iterator<Item = LockId> {

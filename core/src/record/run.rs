@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bundle::{self, Bundled};
 use super::writer::{Encoding, RunWriter};
-use super::{HEADER_BYTES, RecordError, RecordView, plain, u32_at};
+use super::{HEADER_BYTES, LabelsView, RecordError, RecordView, plain, u32_at};
 use crate::id::{Mark, SessionId, TransactionId};
 
 /// Records of consecutive ids that one session sequenced, end to end in one buffer.
@@ -24,6 +24,8 @@ pub struct Run {
     pub bytes: Bytes,
     /// How long its records are when plain.
     pub(super) plain_bytes: usize,
+    /// If the run ends inside a group: how many members of that group precede its end.
+    pub(super) unfinished: u32,
 }
 
 impl Run {
@@ -37,7 +39,7 @@ impl Run {
         count: u32,
         bytes: Bytes,
     ) -> Result<Self, RecordError> {
-        let (mut held, mut plain_bytes) = (0, 0);
+        let (mut held, mut plain_bytes, mut labels) = (0, 0, LabelsView::default());
         for record in parse(&bytes) {
             let record = record?;
             let expected = TransactionId(first.0.wrapping_add(u64::from(held)));
@@ -45,22 +47,20 @@ impl Run {
                 return Err(RecordError::Order { found: record.id(), expected });
             }
             held += 1;
+            labels = record.labels();
             plain_bytes += record.plain_bytes();
         }
         if held != count || count == 0 {
             return Err(RecordError::Count { said: count, held });
         }
-        Ok(Self { session, first, count, bytes, plain_bytes })
+        let unfinished = labels.position().unfinished();
+        Ok(Self { session, first, count, bytes, plain_bytes, unfinished })
     }
 
     /// Records from `first` on that were verified before.
     pub(crate) fn of_verified(session: SessionId, first: TransactionId, bytes: Bytes) -> Self {
-        let (mut count, mut plain_bytes) = (0, 0);
-        for record in Records::of_verified(&bytes) {
-            count += 1;
-            plain_bytes += record.plain_bytes();
-        }
-        Self { session, first, count, bytes, plain_bytes }
+        let (count, plain_bytes, unfinished) = measure(Records::of_verified(&bytes));
+        Self { session, first, count, bytes, plain_bytes, unfinished }
     }
 
     /// The mark that the run reaches.
@@ -73,6 +73,22 @@ impl Run {
         self.plain_bytes
     }
 
+    /// The last mark up to the run's end that is not inside a group. It may be before the run.
+    pub fn last_boundary(&self) -> Mark {
+        Mark::before(TransactionId(self.last().count().saturating_sub(self.unfinished.into())))
+    }
+
+    /// Whether the record after the run belongs to the same group as the run's last record.
+    pub fn ends_inside_group(&self) -> bool {
+        self.unfinished > 0
+    }
+
+    /// The run without the incomplete groups at its start and end.
+    pub(crate) fn whole_groups(&self) -> Option<Self> {
+        let first = self.records().find(|record| record.position().index == 0)?;
+        self.slice(first.id(), self.last_boundary())
+    }
+
     /// Its records, in order. The bytes were verified when the run was made.
     pub fn records(&self) -> Records<'_> {
         Records::of_verified(&self.bytes)
@@ -83,7 +99,8 @@ impl Run {
         self.part(from, to, usize::MAX)
     }
 
-    /// The same, of which as many records as fit in `max_bytes` when plain, but at least one.
+    /// Like [`Self::slice`], but only as many records as fit in `max_bytes` when plain. It takes at least one record,
+    /// and exceeds `max_bytes` to complete a group.
     pub fn part(&self, from: TransactionId, to: Mark, max_bytes: usize) -> Option<Self> {
         let (first, last) = (self.first.max(from), self.last().min(to));
         if last.next() <= first {
@@ -108,11 +125,10 @@ impl Run {
             let records = records.skip((first.0 - rest.0) as usize);
             records.take((last.next().0 - first.0) as usize).take_while(move |record| {
                 bytes += record.plain_bytes();
-                std::mem::take(&mut is_first) || bytes <= max_bytes
+                std::mem::take(&mut is_first) || bytes <= max_bytes || record.position().index > 0
             })
         };
-        let (count, plain_bytes) = records()
-            .fold((0, 0), |(count, bytes), record| (count + 1, bytes + record.plain_bytes()));
+        let (count, plain_bytes, unfinished) = measure(records());
         let (mut end, mut left) = (start, count);
         while first == rest && left > 0 {
             let (length, count) = extent(&self.bytes[end..]);
@@ -123,7 +139,14 @@ impl Run {
         }
         if first == rest && left == 0 {
             let bytes = self.bytes.slice(start..end);
-            return Some(Self { session: self.session, first, count, bytes, plain_bytes });
+            return Some(Self {
+                session: self.session,
+                first,
+                count,
+                bytes,
+                plain_bytes,
+                unfinished,
+            });
         }
         // It begins or ends within a bundle.
         let mut writer = RunWriter::new(Encoding::Bundled);
@@ -153,6 +176,16 @@ impl Run {
         }
         writer.finish(self.session).expect("a run has a record")
     }
+}
+
+/// Returns `count`, `plain_bytes` and `unfinished` of the run of these records.
+fn measure<'a>(records: impl Iterator<Item = RecordView<'a>>) -> (u32, usize, u32) {
+    let (mut count, mut plain_bytes, mut labels) = (0, 0, LabelsView::default());
+    for record in records {
+        (count, plain_bytes, labels) =
+            (count + 1, plain_bytes + record.plain_bytes(), record.labels());
+    }
+    (count, plain_bytes, labels.position().unfinished())
 }
 
 /// How long the bundle or plain record is that begins here, and how many records it has. It was verified before.

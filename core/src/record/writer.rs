@@ -35,6 +35,7 @@ pub struct RunWriter {
     count: u32,
     plain_bytes: usize,
     next: TransactionId,
+    unfinished: u32,
     bundle: Option<OpenBundle>,
     /// Locks and labels of a record while it is added.
     before_data: BytesMut,
@@ -44,7 +45,16 @@ impl RunWriter {
     /// A run of records that are encoded like this.
     pub fn new(encoding: Encoding) -> Self {
         let (bytes, before_data, next) = (BytesMut::new(), BytesMut::new(), TransactionId(0));
-        Self { encoding, bytes, count: 0, plain_bytes: 0, next, bundle: None, before_data }
+        Self {
+            encoding,
+            bytes,
+            count: 0,
+            plain_bytes: 0,
+            next,
+            unfinished: 0,
+            bundle: None,
+            before_data,
+        }
     }
 
     /// How many records it has.
@@ -102,6 +112,7 @@ impl RunWriter {
         let plain_bytes = head.plain_bytes(body_bytes);
         (self.next, self.count) = (head.id.next(), self.count + 1);
         self.plain_bytes += plain_bytes;
+        self.unfinished = RecordView::new(*head, body[0]).position().unfinished();
         let is_bundled = self.encoding == Encoding::Bundled && body_bytes <= LONGEST_BODY;
         if is_bundled
             && let Some(bundle) = &mut self.bundle
@@ -132,7 +143,14 @@ impl RunWriter {
     pub fn finish(&mut self, session: SessionId) -> Option<Run> {
         let (count, plain_bytes, bytes) = (self.count, self.plain_bytes, self.finish_bytes());
         let first = TransactionId(self.next.0 - u64::from(count));
-        (count > 0).then_some(Run { session, first, count, bytes, plain_bytes })
+        (count > 0).then_some(Run {
+            session,
+            first,
+            count,
+            bytes,
+            plain_bytes,
+            unfinished: self.unfinished,
+        })
     }
 
     /// The same of records that belong to no session: only their bytes.

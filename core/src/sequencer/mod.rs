@@ -59,6 +59,7 @@ use crate::id::{CreationId, Mark, NodeId, PartitionId, ReplicaSet, SessionId, Tr
 use crate::io::outputs::OutboundMessage;
 use crate::log::lineage::ForkPoint;
 use crate::log::{LogSummary, SetChange};
+use crate::planted::PlantedBug;
 use crate::query::Page;
 use crate::record::{Encoding, RecordView, Run, TIME_BYTES};
 use crate::time::{Time, WallTime};
@@ -207,7 +208,10 @@ impl Sequencer {
     ) -> TransactionId {
         assert!(self.is_open(), "ids are given out in an open session only");
         let bytes = record.plain_bytes() + TIME_BYTES;
-        if self.pipeline.building_bytes() + bytes > self.config.run_bytes {
+        // A group stays in one run, which replicas store and acknowledge as a whole.
+        let is_full = self.pipeline.building_bytes() + bytes > self.config.run_bytes;
+        let splits = self.config.planted.has(PlantedBug::SplitGroup) && record.position().index > 0;
+        if is_full && record.position().index == 0 || splits {
             self.flush(outputs);
         }
         if !self.pipeline.is_building() {

@@ -325,6 +325,10 @@ impl Sequencer {
         let progress = self.progress(node);
         assert!(due <= progress.sent_version, "records follow the changes of the set before them");
         let copying = progress.stage == Stage::Copying;
+        assert!(
+            !run.ends_inside_group() || self.config.planted.has(PlantedBug::SplitGroup),
+            "a replica is sent whole groups"
+        );
         let Run { session: origin, first, count, .. } = run;
         let request = if copying {
             ReplicaRequest::Copy { origin, first, count }

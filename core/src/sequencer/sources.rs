@@ -63,7 +63,9 @@ impl Sequencer {
             return;
         };
         let is_next = |run: &Run| run.first == read.next && read.search.is_none();
-        let fits = |run: Run| run.slice(read.next, read.to).filter(is_next);
+        let catches_up = matches!(read.purpose, ReadPurpose::CatchUp(_));
+        let is_whole = |run: &Run| !(catches_up && run.ends_inside_group());
+        let fits = |run: Run| run.slice(read.next, read.to).filter(is_next).filter(is_whole);
         let run = run.and_then(|run| fits(run).ok_or_else(|| "not what was asked".to_owned()));
         let run = run.and_then(|run| self.is_of_the_log(run));
         let Some(read) = self.reads.asked_of(request, node) else {

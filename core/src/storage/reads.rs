@@ -233,7 +233,7 @@ impl Read {
         for run in &contents.sound {
             let part = run.part(left.next, end, left.bytes);
             let Some(part) = part.filter(|part| part.first == left.next) else { continue };
-            // One record always comes, however long it is.
+            // One record or group always comes, however long it is.
             if part.plain_bytes() > left.bytes && left.next != self.query.first {
                 return false;
             }

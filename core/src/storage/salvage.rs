@@ -2,7 +2,7 @@
 //!
 //! Records after the first corrupt one are trusted only if the length fields still form a chain up to the exact end of
 //! the body. Otherwise application data that looks like a record could be mistaken for one. A corrupt bundle is lost as
-//! a whole.
+//! a whole, and so is a group with a corrupt member.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -51,10 +51,13 @@ impl Contents {
         let whole = std::mem::take(&mut self.lost);
         let mut next = run.first;
         for stretch in sound_stretches(session, run, body) {
-            let Stretch { first, count, start, end } = stretch;
-            self.lose(next, first);
-            next = TransactionId(first.0 + u64::from(count));
-            self.sound.push(Run::of_verified(session, first, body.slice(start..end)));
+            let Stretch { first, start, end } = stretch;
+            let valid = Run::of_verified(session, first, body.slice(start..end));
+            if let Some(whole) = valid.whole_groups() {
+                self.lose(next, whole.first);
+                next = whole.last().next();
+                self.sound.push(whole);
+            }
         }
         self.lose(next, whole[0].last.next());
     }
@@ -69,7 +72,6 @@ impl Contents {
 /// Valid records side by side: bytes `start..end` of the body.
 struct Stretch {
     first: TransactionId,
-    count: u32,
     start: usize,
     end: usize,
 }
@@ -85,10 +87,8 @@ fn sound_stretches(session: SessionId, run: StoredRun, body: &Bytes) -> Vec<Stre
             _ if !is_sound => {
                 first_bad.get_or_insert(stretches.len());
             }
-            Some(stretch) if stretch.end == start => {
-                (stretch.count, stretch.end) = (stretch.count + count, end);
-            }
-            _ => stretches.push(Stretch { first, count, start, end }),
+            Some(stretch) if stretch.end == start => stretch.end = end,
+            _ => stretches.push(Stretch { first, start, end }),
         }
         (start, held) = (end, held.saturating_add(count));
     }
@@ -105,6 +105,8 @@ mod tests {
 
     use super::*;
     use crate::journal::Place;
+    use crate::record::Encoding;
+    use crate::record::group_tests::groups;
     use crate::storage::testing::{run, session};
 
     const RUN: StoredRun = StoredRun {
@@ -124,6 +126,20 @@ mod tests {
             starts.push(starts.last().unwrap() + length);
         }
         starts
+    }
+
+    #[test]
+    fn a_corrupt_member_loses_its_whole_group() {
+        let whole = groups(Encoding::Plain, &[2, 3, 2]).bytes;
+        let mut body = BytesMut::from(&whole[..]);
+        body[starts(&whole)[3] + 20] ^= 1;
+        let contents = Contents::of(
+            session(1),
+            StoredRun { first: TransactionId(0), count: 7, ..RUN },
+            &body.freeze(),
+        );
+        assert_eq!(contents.lost, [IdRange { first: TransactionId(2), last: TransactionId(4) }]);
+        assert!(contents.sound.iter().map(|run| (run.first.0, run.count)).eq([(0, 2), (5, 2)]));
     }
 
     #[test]

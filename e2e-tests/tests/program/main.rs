@@ -30,6 +30,7 @@ mod feeds;
 #[path = "../shared/first_release.rs"]
 mod first_release;
 mod full_disk;
+mod groups;
 mod health;
 mod history;
 mod http;

@@ -11,7 +11,7 @@ use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::failure::Severity;
 use crate::marks::Options;
-use crate::operation::{Mode, Reply, Step};
+use crate::operation::{Loaded, Mode, Reply, Step};
 use crate::progress::Progress;
 use crate::session::{Session, Setback, bigint, retry};
 use crate::statement::{Layout, Purpose, claim_of};
@@ -62,11 +62,15 @@ impl<E> Session<E> {
         first: TransactionId,
         count: NonZeroUsize,
     ) -> Applied<E> {
-        let length = match self.load(count).await {
-            Ok(length) => length,
+        let boundaries = match self.load(count).await {
+            Ok(boundaries) => boundaries,
             Err(error) => return Applied { count: 0, error: Some(error) },
         };
-        let (mut progress, mut together) = (Progress::new(length), self.options().apply_together);
+        let Some(&length) = boundaries.last() else {
+            return Applied { count: 0, error: Some(Error::IncompleteGroup { partition, first }) };
+        };
+        let (mut progress, mut together) =
+            (Progress::new(boundaries), self.options().apply_together);
         while let Some(indexes) = progress.next() {
             let id = |index: usize| TransactionId(first.0.saturating_add(index as u64));
             let (start, first, last) = (indexes.start, id(indexes.start), id(indexes.end - 1));
@@ -97,29 +101,36 @@ impl<E> Session<E> {
         Applied { count, error }
     }
 
-    /// Loads data before any lock is taken in the database. Returns how many transactions fit a batch.
-    async fn load(&mut self, count: NonZeroUsize) -> Result<usize, Error<E>> {
-        let most = count.min(self.options().max_transactions).get();
-        let (mut length, mut bytes) = (0, 0_usize);
-        while length < most {
-            let wanted = length..most.min(length + LOADS_AT_ONCE);
-            let sizes = match self.port.ask(Step::Load(wanted.clone())).await {
-                Reply::Loaded(sizes) if !sizes.is_empty() => sizes,
+    /// Loads data before any lock is taken in the database. Returns the lengths at which the batch may be cut without
+    /// splitting an atomic group. The last one is the length of the batch, which exceeds its limits only to complete a
+    /// group.
+    async fn load(&mut self, count: NonZeroUsize) -> Result<Vec<usize>, Error<E>> {
+        let &Options { max_transactions, max_bytes, planted, .. } = self.options();
+        let (most, count) = (count.min(max_transactions).get(), count.get());
+        let (mut boundaries, mut length, mut bytes) = (Vec::new(), 0, 0_usize);
+        while length < count {
+            let end = if length < most { most } else { count };
+            let wanted = length..end.min(length + LOADS_AT_ONCE);
+            let loaded = match self.port.ask(Step::Load(wanted.clone())).await {
+                Reply::Loaded(loaded) if !loaded.is_empty() => loaded,
                 // The transactions before the failed one are applied first.
-                Reply::Failed(..) if length > 0 => break,
+                Reply::Failed(..) if !boundaries.is_empty() => break,
                 Reply::Failed(failure, cause) => {
                     return Err(Error::Application { reason: failure.message, cause });
                 }
-                _ => vec![0; wanted.len()],
+                _ => vec![Loaded::default(); wanted.len()],
             };
-            for size in sizes.into_iter().take(wanted.len()) {
-                (length, bytes) = (length + 1, bytes.saturating_add(size));
-                if bytes >= self.options().max_bytes {
-                    return Ok(length);
+            for one in loaded.into_iter().take(wanted.len()) {
+                (length, bytes) = (length + 1, bytes.saturating_add(one.bytes));
+                if !one.group_continues || planted.has(PlantedBug::ApplyPartOfGroup) {
+                    boundaries.push(length);
+                    if length >= most || bytes >= max_bytes {
+                        return Ok(boundaries);
+                    }
                 }
             }
         }
-        Ok(length)
+        Ok(boundaries)
     }
 
     /// Runs one database transaction: see the crate's documentation.

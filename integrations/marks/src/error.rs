@@ -10,6 +10,16 @@ use crate::statement::claimed_from;
 /// Why an operation failed. `E` is the driver's own error type, which is handed back unchanged.
 #[derive(Debug, Error)]
 pub enum Error<E> {
+    /// The callbacks were given only a part of an atomic group, so they can't apply it in one database transaction.
+    #[error(
+        "transaction {first} of partition {partition} belongs to an atomic group, and came without the rest of it; callbacks that wrap the database's must pass on whole batches"
+    )]
+    IncompleteGroup {
+        /// The partition.
+        partition: PartitionId,
+        /// The first transaction that was given.
+        first: TransactionId,
+    },
     /// The application failed to apply a transaction, or its data could not be loaded.
     #[error("{reason}")]
     Application {

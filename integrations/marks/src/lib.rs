@@ -58,7 +58,7 @@ pub use error::{Error, describe_invalid_mark};
 pub use failure::{Failure, FailureKind};
 pub use guard::{Accepted, Guard, Refusal};
 pub use marks::{Marks, Options};
-pub use operation::{Cell, Mode, Next, Operation, Reply, Rows, Step};
+pub use operation::{Cell, Loaded, Mode, Next, Operation, Reply, Rows, Step};
 pub use position::Position;
 pub use statement::{Layout, Purpose, Statement};
 pub use table::{TableName, TableNameError};

@@ -65,8 +65,8 @@ pub enum Mode {
 pub enum Reply<E> {
     /// The step succeeded, and has no result.
     Done,
-    /// The data sizes in bytes of the requested transactions, or of a non-empty prefix of them.
-    Loaded(Vec<usize>),
+    /// The requested transactions, or a non-empty prefix of them.
+    Loaded(Vec<Loaded>),
     /// The result of a statement.
     Rows(Rows),
     /// The application wants the transactions one by one.
@@ -190,4 +190,13 @@ impl<E> Port<E> {
     fn lock(&self) -> MutexGuard<'_, Exchange<E>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// A transaction that a driver has loaded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Loaded {
+    /// The length of its data.
+    pub bytes: usize,
+    /// Whether the next transaction belongs to the same atomic group.
+    pub group_continues: bool,
 }

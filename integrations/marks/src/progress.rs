@@ -9,6 +9,8 @@ use std::ops::Range;
 
 #[derive(Debug)]
 pub(crate) struct Progress<E> {
+    /// The indexes at which a database transaction may end, ascending.
+    boundaries: Vec<usize>,
     length: usize,
     applied: usize,
     end: usize,
@@ -18,14 +20,20 @@ pub(crate) struct Progress<E> {
 }
 
 impl<E> Progress<E> {
-    pub(crate) fn new(length: usize) -> Self {
-        Self { length, applied: 0, end: length, failure: None, one_by_one: false }
+    pub(crate) fn new(boundaries: Vec<usize>) -> Self {
+        let length = boundaries.last().copied().unwrap_or(0);
+        Self { boundaries, length, applied: 0, end: length, failure: None, one_by_one: false }
     }
 
     /// What to apply in the next database transaction.
     pub(crate) fn next(&self) -> Option<Range<usize>> {
-        let end = if self.one_by_one { self.end.min(self.applied + 1) } else { self.end };
+        let end = if self.one_by_one { self.end.min(self.next_boundary()) } else { self.end };
         (self.applied < end).then_some(self.applied..end)
+    }
+
+    fn next_boundary(&self) -> usize {
+        let next = self.boundaries.partition_point(|boundary| *boundary <= self.applied);
+        self.boundaries.get(next).copied().unwrap_or(self.length)
     }
 
     /// All of it is applied.
@@ -43,15 +51,16 @@ impl<E> Progress<E> {
     }
 
     /// The application refused the transaction at an index of what was tried: what comes before
-    /// it is applied without it.
+    /// its atomic group is applied without it.
     pub(crate) fn rejected(&mut self, index: usize, error: E) {
-        self.end = self.applied + index;
+        let before = self.boundaries.iter().rfind(|boundary| **boundary <= self.applied + index);
+        self.end = self.applied.max(before.copied().unwrap_or(0));
         self.failure = Some(error);
     }
 
     /// The database refused them together without saying which it was.
     pub(crate) fn not_committed(&mut self, error: E) {
-        if self.next().is_some_and(|range| range.len() == 1) {
+        if self.next().is_some_and(|range| range.end == self.next_boundary()) {
             self.rejected(0, error);
         }
         self.one_by_one = true;
@@ -69,7 +78,7 @@ mod tests {
 
     #[test]
     fn what_precedes_a_refused_transaction_is_applied_alone() {
-        let mut progress = Progress::new(5);
+        let mut progress = Progress::new((1..=5).collect());
         assert_eq!(progress.next(), Some(0..5));
         progress.rejected(3, "no");
         assert_eq!(progress.next(), Some(0..3));
@@ -82,7 +91,7 @@ mod tests {
 
     #[test]
     fn what_another_instance_applied_has_not_failed() {
-        let mut progress = Progress::new(5);
+        let mut progress = Progress::new((1..=5).collect());
         progress.rejected(3, "no");
         progress.applied_elsewhere(2);
         assert_eq!(progress.next(), Some(2..3));
@@ -94,7 +103,7 @@ mod tests {
 
     #[test]
     fn a_refused_commit_is_tracked_down_to_one_transaction() {
-        let mut progress = Progress::new(3);
+        let mut progress = Progress::new((1..=3).collect());
         progress.not_committed("deferred");
         assert_eq!(progress.next(), Some(0..1));
         progress.applied();

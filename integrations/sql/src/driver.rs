@@ -162,8 +162,11 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>, T: Send> Driver<'a, DB, A, T> {
         for loaded in join_all(loads).await {
             match loaded {
                 Ok((transaction, size)) => {
+                    sizes.push(waltz_marks::Loaded {
+                        bytes: size,
+                        group_continues: transaction.group_continues(),
+                    });
                     self.loaded.push(transaction);
-                    sizes.push(size);
                 }
                 Err(error) if sizes.is_empty() => return rejected(error.into()),
                 Err(_) => break,

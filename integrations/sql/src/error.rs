@@ -132,6 +132,10 @@ pub(crate) fn sql_error(error: MarksError) -> SqlError {
         MarksError::OtherLog { partition, stored, log, .. } => {
             SqlError::OtherLog { partition, stored, log }
         }
+        MarksError::IncompleteGroup { .. } => database(
+            "apply a transaction",
+            Cause::Database(sqlx::Error::InvalidArgument(error.to_string())),
+        ),
         MarksError::RowChanged { .. } => {
             database("store which log is followed", Cause::Database(sqlx::Error::RowNotFound))
         }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer};
 use waltz_admin::values::log_mark::LogMark;
 use waltz_client::{
-    AppendRequest, Batch, Limits, LockId, LockKind, Mark, PartitionId, Query as LogQuery,
+    AppendRequest, Batch, Limits, LockId, LockKind, PartitionId, Query as LogQuery, Tag,
 };
 
 use super::bounds::{ADDRESS_BYTES, REPEATS, REQUEST_NAME_BYTES};
@@ -32,6 +32,8 @@ pub(super) struct Wanted {
     pub(super) locks: Vec<(LockKind, LockId)>,
     /// The write, read and append locks as the caller wrote them, in the order of `locks`.
     lock_names: [Texts; 3],
+    /// Whether the log stores the names of the locks.
+    tags: bool,
     /// What the caller had seen when it computed the transaction; where it does not matter, none.
     pub(super) at: Option<LogMark>,
     pub(super) request: Option<RequestName>,
@@ -51,6 +53,7 @@ pub(super) struct Posted {
     write: Texts,
     read: Texts,
     append: Texts,
+    tags: bool,
     unless: Option<PostedQuery>,
     data: Option<String>,
     data_base64: Option<String>,
@@ -110,6 +113,7 @@ impl Wanted {
             write: lock_names(&mut query, "write")?,
             read: lock_names(&mut query, "read")?,
             append: lock_names(&mut query, "append")?,
+            tags: query.one("tags", str::parse)?.unwrap_or_default(),
             unless: query.text("unless", ADDRESS_BYTES, PostedQuery::parse)?,
             ..Posted::default()
         };
@@ -159,8 +163,19 @@ impl Wanted {
                 )))
             }
             _ => {
-                let Posted { header, event, labels, .. } = posted;
-                Ok(Self { header, event, labels, data, locks, lock_names, at, request, unless })
+                let Posted { header, event, labels, tags, .. } = posted;
+                Ok(Self {
+                    header,
+                    event,
+                    labels,
+                    data,
+                    locks,
+                    lock_names,
+                    tags,
+                    at,
+                    request,
+                    unless,
+                })
             }
         }
     }
@@ -189,31 +204,28 @@ impl Wanted {
         Ok(())
     }
 
-    /// The request to the cluster, computed at a mark.
-    pub(super) fn at(&self, at: Option<Mark>) -> AppendRequest {
+    /// The request to the cluster, without its mark, name and condition.
+    pub(super) fn to_request(&self) -> AppendRequest {
         let mut request =
             AppendRequest::new(self.data.clone()).header(self.header).event(&self.event);
         for (name, text) in self.labels.iter() {
             request = request.label(name, text);
         }
-        for (kind, lock) in &self.locks {
-            request = request.lock(*kind, *lock);
+        for ((kind, _), name) in self.locks.iter().zip(self.lock_names.iter().flat_map(Texts::iter))
+        {
+            let tag: Tag = name.parse().expect("`new` has parsed it");
+            request =
+                if self.tags { request.tag(*kind, &tag) } else { request.lock(*kind, tag.lock()) };
         }
-        if let Some(name) = self.request {
-            request = request.write_lock(name.lock);
-        }
-        match at {
-            Some(at) => request.at(at),
-            None => request,
-        }
+        request
     }
 
     /// A lock as the caller wrote it.
-    pub(super) fn name_of(&self, lock: LockId) -> String {
+    pub(super) fn name_of(&self, lock: LockId) -> Option<&str> {
         let mut written = self.locks.iter().zip(self.lock_names.iter().flat_map(Texts::iter));
         let written = written.find(|((_, id), _)| *id == lock).map(|(_, name)| name);
         let in_condition = || Some(self.unless.as_ref()?.1.name_of(lock)?.as_str());
-        written.or_else(in_condition).map_or_else(|| lock.to_string(), str::to_owned)
+        written.or_else(in_condition)
     }
 }
 
@@ -254,7 +266,7 @@ fn bytes(text: Option<String>, base64: Option<String>) -> Result<Bytes, Refusal>
 #[cfg(test)]
 mod tests {
     use axum::http::header::CONTENT_TYPE;
-    use waltz_client::{BatchRecord, PartitionLocalLock, TransactionId};
+    use waltz_client::{BatchRecord, Mark, PartitionLocalLock, TransactionId};
 
     use super::*;
 
@@ -280,8 +292,8 @@ mod tests {
         let expected = AppendRequest::new("25").header(3).write_lock(account).append_lock(user);
         for wanted in [read_json(json).unwrap(), bare] {
             assert_eq!(wanted.at, seen);
-            assert_eq!(wanted.at(None), expected);
-            assert_eq!(wanted.name_of(account.id()), "account:7");
+            assert_eq!(wanted.to_request(), expected);
+            assert_eq!(wanted.name_of(account.id()), Some("account:7"));
         }
     }
 

@@ -1,17 +1,4 @@
-//! Idempotent appends over HTTP: a transaction is appended at most once per request name.
-//!
-//! A caller whose connection breaks may retry, possibly at another node. All attempts write the same lock, which is
-//! derived from the request name. The first attempt commits. Later attempts conflict on that lock, and the conflict is
-//! reported as success.
-//!
-//! ```text
-//!   made_at           at                    end of the log
-//!  ─────│──────────────│──────────────────────│
-//!       │── searched ──│── checked by locks ──│     any earlier attempt is in one of these ranges
-//! ```
-//!
-//! Marks only grow, and everything before `at` is committed, so no attempt can appear there later. If `at` is older
-//! than the lock table's window, the log is also searched after `at`.
+//! Performs the append of an HTTP request through the client, and translates its outcome into a status.
 
 use std::time::Duration;
 
@@ -19,21 +6,20 @@ use axum::http::StatusCode;
 use serde::Serialize;
 use tokio::time::Instant;
 use waltz_client::{
-    AppendError, ClientError, LockId, Mark, PartitionId, Query, Resolution, Transaction,
-    TransactionId,
+    AppendError, AppendRequest, AppendedOnce, ClientError, ConditionalAppend, LockId, OnceError,
+    PartitionId, Query, Resolution, TransactionId,
 };
 
 use super::append_request::Wanted;
 use super::callers::Caller;
 use super::history::PartitionReader;
-use super::log::{look_up, scan};
 use super::refusal::{Conflict, Refusal};
 
 /// How long to try. Who asks is told after that, so that they can ask again.
 pub(super) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A transaction in the log, as its caller is told.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, Serialize)]
 pub(super) struct InLog {
     partition: u32,
     pub(super) id: u64,
@@ -45,12 +31,6 @@ pub(super) struct InLog {
     repeated: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Appended {
-    id: TransactionId,
-    is_repeated: bool,
-}
-
 /// Appends a transaction, or finds it appended, and says in which log.
 ///
 /// # Errors
@@ -60,197 +40,108 @@ pub(super) async fn append(
     partition: PartitionId,
     wanted: &Wanted,
 ) -> Result<InLog, Refusal> {
-    let attempt = Attempt::prepare(caller, partition, wanted, Instant::now() + PATIENCE).await?;
-    let first = attempt.send().await?;
-    attempt.settle(first).await
+    let attempt = Attempt::prepare(
+        caller,
+        partition,
+        std::slice::from_ref(wanted),
+        Instant::now() + PATIENCE,
+    )
+    .await?;
+    attempt.settle(attempt.send().await).await
 }
 
-/// One transaction of a caller. Its steps are apart so that many can be sent together, in their order.
+/// One transaction or atomic group of a caller. The steps are separate so that many can be sent together, in order.
 pub(super) struct Attempt<'a> {
     caller: &'a Caller,
     partition: PartitionId,
-    wanted: &'a Wanted,
-    until: Instant,
-    at: Option<Mark>,
+    members: &'a [Wanted],
+    append: ConditionalAppend<'a>,
     log: Option<String>,
-    /// Where an earlier attempt of the request stands, if that is before `at`.
-    found: Option<TransactionId>,
 }
 
-/// What came of sending a transaction once.
-pub(super) struct Sent(Result<Appended, Obstacle>);
-
-/// What stands against a transaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Obstacle {
-    id: TransactionId,
-    lock: LockId,
-    exact: bool,
-}
+/// The result of sending it once.
+pub(super) type Sent = Result<AppendedOnce, AppendError>;
 
 impl<'a> Attempt<'a> {
-    /// Does all that has to be done before the transaction is sent.
+    /// Does all that has to be done before it is sent. `members` is not empty, and at most one has a request name.
     ///
     /// # Errors
     /// When it is over a limit, its marks are not of this log, or the log can't be searched.
     pub(super) async fn prepare(
         caller: &'a Caller,
         partition: PartitionId,
-        wanted: &'a Wanted,
+        members: &'a [Wanted],
         until: Instant,
     ) -> Result<Self, Refusal> {
-        wanted.check_size(caller.record_limit)?;
-        let mut attempt =
-            Self { caller, partition, wanted, until, at: None, log: None, found: None };
-        attempt.time_left()?;
+        members.iter().try_for_each(|wanted| wanted.check_size(caller.record_limit))?;
+        time_left(until)?;
         let (log, _) = caller.follow(partition).await?;
         let mut history = PartitionReader::new(caller, partition, log, false);
-        if let Some(at) = wanted.at {
-            attempt.at = Some(history.take(at).await?);
-        }
-        if let (Some(request), Some(at)) = (wanted.request, attempt.at) {
-            let made_at = history.take(request.made_at).await?;
-            attempt.found = attempt.search(request.lock, made_at, at).await?.request;
-        }
-        attempt.log = history.log();
-        Ok(attempt)
-    }
-
-    /// Sends the transaction when this is first polled, unless it was found.
-    ///
-    /// # Errors
-    /// As [`append`].
-    pub(super) async fn send(&self) -> Result<Sent, Refusal> {
-        Ok(Sent(match self.found {
-            Some(id) => Ok(Appended { id, is_repeated: true }),
-            None => self.once(self.at).await?.map(|id| Appended { id, is_repeated: false }),
-        }))
-    }
-
-    /// Finds out what it means if something stood against it.
-    ///
-    /// # Errors
-    /// As [`append`].
-    pub(super) async fn settle(&self, Sent(sent): Sent) -> Result<InLog, Refusal> {
-        let appended = match (sent, self.wanted.request, self.at) {
-            (Ok(appended), ..) => appended,
-            (Err(standing), Some(request), Some(at)) => {
-                self.named(request.lock, at, standing).await?
+        let (mut requests, mut name) = (Vec::new(), None);
+        for wanted in members {
+            requests.push(match wanted.at {
+                Some(at) => wanted.to_request().at(history.take(at).await?),
+                None => wanted.to_request(),
+            });
+            if let Some(request) = wanted.request {
+                name = Some(request.name.since(history.take(request.made_at).await?));
             }
-            (Err(standing), ..) => return Err(self.refuse(&standing)),
-        };
-        let Appended { id, is_repeated } = appended;
-        let (partition, log) = (self.partition.0, self.log.clone());
-        Ok(InLog { partition, id: id.0, log, repeated: is_repeated })
-    }
-
-    /// Goes on with what has a name, and was refused at a mark.
-    async fn named(
-        &self,
-        name: LockId,
-        mut at: Mark,
-        mut standing: Obstacle,
-    ) -> Result<Appended, Refusal> {
-        let repeated = |id| Ok(Appended { id, is_repeated: true });
-        loop {
-            if standing.exact && standing.lock == name {
-                return repeated(standing.id);
-            }
-            self.time_left()?;
-            // Only the newest change is told of, and the request may stand before it.
-            let searched = standing.id.mark();
-            match self.search(name, at, searched).await? {
-                SearchOutcome { request: Some(id), .. } => return repeated(id),
-                SearchOutcome { changed: Some(standing), .. } => return Err(self.refuse(&standing)),
-                // A false-positive conflict: no lock has changed up to that mark.
-                SearchOutcome { .. } => at = searched,
-            }
-            standing = match self.once(Some(at)).await? {
-                Ok(id) => return Ok(Appended { id, is_repeated: false }),
-                Err(standing) => standing,
-            };
         }
-    }
-
-    fn time_left(&self) -> Result<Duration, Refusal> {
-        match self.until.saturating_duration_since(Instant::now()) {
-            Duration::ZERO => Err(Refusal::later("the transaction could not be appended in time")),
-            left => Ok(left),
-        }
-    }
-
-    /// Looks for the request, and for changes of the transaction's locks.
-    async fn search(
-        &self,
-        name: LockId,
-        after: Mark,
-        upto: Mark,
-    ) -> Result<SearchOutcome, Refusal> {
-        let checked = self.wanted.locks.iter().filter(|(kind, _)| kind.checks());
-        let checked = checked.map(|(_, lock)| Query::new().lock(*lock));
-        let unless = self.wanted.unless.iter().map(|(query, _)| query.clone());
-        let (request, against) = (Query::new().lock(name), checked.chain(unless).reduce(Query::or));
-        let mut found = SearchOutcome::default();
-        let mut see = |transaction: &Transaction| {
-            let id = transaction.id();
-            if transaction.matches(&request) {
-                found.request = Some(id);
-            }
-            if let Some(lock) = against.as_ref().and_then(|query| transaction.conflict_with(query))
-            {
-                let newest = found.changed.filter(|known| known.id > id);
-                found.changed = newest.or(Some(Obstacle { id, lock, exact: true }));
-            }
-        };
-        let queries = [Some(&request), against.as_ref()].into_iter().flatten().collect();
-        if let Some(newest) =
-            look_up(&self.caller.client, self.partition, after, upto, queries).await
-        {
-            newest.iter().for_each(&mut see);
-            return Ok(found);
-        }
-        scan(&self.caller.client, self.partition, after, upto, see).await.map_err(
-            |mut refusal| {
-                if refusal.status == StatusCode::GONE {
-                    let name = "it is no longer possible to check whether this request was already appended";
-                    refusal.body.error = format!("{name}: {}", refusal.body.error);
-                }
-                refusal
-            },
-        )?;
-        Ok(found)
-    }
-
-    /// Appends once: the id, or what stands against it.
-    async fn once(&self, at: Option<Mark>) -> Result<Result<TransactionId, Obstacle>, Refusal> {
+        let request =
+            requests.into_iter().reduce(AppendRequest::followed_by).expect("there is a member");
         // What got lost is sent again, with the same mark.
-        let request = self.wanted.at(at).retries(u32::MAX).timeout(self.time_left()?);
-        let (client, partition) = (&self.caller.client, self.partition);
-        let appended = match (&self.wanted.unless, at) {
-            (Some((query, _)), Some(at)) => {
-                client.append_unless(partition, request, query, at).await
+        let request = request.retries(u32::MAX).timeout(time_left(until)?);
+        let unless = members
+            .iter()
+            .filter_map(|wanted| Some(wanted.unless.as_ref()?.0.clone()))
+            .reduce(Query::or);
+        let mut append =
+            ConditionalAppend::new(&caller.client, partition, request, name, unless.as_ref())?;
+        append.look_back().await?;
+        Ok(Self { caller, partition, members, append, log: history.log() })
+    }
+
+    /// Sends it when the future is first polled, unless it was found in the log.
+    pub(super) async fn send(&self) -> Sent {
+        self.append.send().await
+    }
+
+    /// Resolves a conflict or an outcome in doubt.
+    ///
+    /// # Errors
+    /// As [`append`].
+    pub(super) async fn settle(&self, sent: Sent) -> Result<InLog, Refusal> {
+        let AppendedOnce { id, is_repeated } = match self.append.settle(sent).await {
+            Ok(appended) => appended,
+            Err(OnceError::Append(AppendError::Conflict { id, lock, exact })) => {
+                return Err(self.refuse(id, lock, exact));
             }
-            _ => client.append(partition, request).await,
-        };
-        match appended {
-            Ok(id) => Ok(Ok(id)),
-            Err(AppendError::Conflict { id, lock, exact }) => Ok(Err(Obstacle { id, lock, exact })),
-            Err(AppendError::InDoubt(in_doubt)) => {
+            Err(OnceError::Append(AppendError::InDoubt(in_doubt))) => {
                 match self.caller.client.outcome_of(&in_doubt).await {
-                    Ok(Resolution::Committed(id)) => Ok(Ok(id)),
+                    Ok(Resolution::Committed(id)) => AppendedOnce { id, is_repeated: false },
                     Ok(Resolution::NotCommitted) => {
-                        Err(Refusal::later("the transaction got lost, and is not in the log"))
+                        return Err(Refusal::later(
+                            "the transaction got lost, and is not in the log",
+                        ));
                     }
-                    Err(error) => Err(self.doubt(&error)),
+                    Err(error) => return Err(self.doubt(&error)),
                 }
             }
-            Err(AppendError::Abandoned) => Err(self.doubt(&ClientError::Closed)),
-            Err(error) => Err(error.into()),
-        }
+            Err(OnceError::Append(AppendError::Abandoned)) => {
+                return Err(self.doubt(&ClientError::Closed));
+            }
+            Err(error) => return Err(error.into()),
+        };
+        Ok(InLog {
+            partition: self.partition.0,
+            id: id.0,
+            log: self.log.clone(),
+            repeated: is_repeated,
+        })
     }
 
     fn doubt(&self, error: &ClientError) -> Refusal {
-        match self.wanted.request {
+        match self.members.iter().find_map(|wanted| wanted.request) {
             Some(_) => Refusal::later(format_args!(
                 "it is not known yet whether the transaction is in the log: {error}; send it again as it \
                  is, and it is appended once"
@@ -265,10 +156,12 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    fn refuse(&self, Obstacle { id, lock, exact }: &Obstacle) -> Refusal {
-        let is_checked = self.wanted.locks.iter().any(|(kind, its)| kind.checks() && its == lock);
-        let is_matched = self.wanted.unless.is_some() && !is_checked;
-        let (lock, exact) = (self.wanted.name_of(*lock), *exact);
+    fn refuse(&self, id: TransactionId, lock: LockId, exact: bool) -> Refusal {
+        let mut locks = self.members.iter().flat_map(|wanted| &wanted.locks);
+        let is_checked = locks.any(|(kind, its)| kind.checks() && *its == lock);
+        let is_matched = self.members.iter().any(|wanted| wanted.unless.is_some()) && !is_checked;
+        let name = self.members.iter().find_map(|wanted| wanted.name_of(lock));
+        let lock = name.map_or_else(|| lock.to_string(), str::to_owned);
         let what = match (is_matched, exact) {
             (false, true) => format!("{lock} was changed by transaction {id}"),
             (false, false) => format!("{lock} may have been changed up to transaction {id}"),
@@ -282,11 +175,9 @@ impl<'a> Attempt<'a> {
     }
 }
 
-/// What a search found.
-#[derive(Debug, Default)]
-struct SearchOutcome {
-    /// The transaction of the request.
-    request: Option<TransactionId>,
-    /// The newest change of a lock that is checked.
-    changed: Option<Obstacle>,
+fn time_left(until: Instant) -> Result<Duration, Refusal> {
+    match until.saturating_duration_since(Instant::now()) {
+        Duration::ZERO => Err(Refusal::later("the transaction could not be appended in time")),
+        left => Ok(left),
+    }
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use waltz_admin::values::lock_name::lock_or_hash;
-use waltz_client::{LockId, Query as LogQuery, QueryError, Transaction};
+use waltz_admin::values::lock_name::key_or_hash;
+use waltz_client::{PartitionLocalLock, Query as LogQuery, QueryError, Transaction};
 
 use super::bounds::{ADDRESS_BYTES, REPEATS, WORD_BYTES};
 use super::parse;
@@ -26,7 +26,7 @@ pub(super) enum Selection {
     Query(LogQuery),
     /// Any of the parameters `event` with any of the parameters `lock`. Both lists are sorted. They are kept
     /// apart because the equivalent query has the size of their product.
-    AnyOf { events: Vec<String>, locks: Vec<LockId> },
+    AnyOf { events: Vec<String>, locks: Vec<PartitionLocalLock> },
 }
 
 impl Filter {
@@ -74,8 +74,8 @@ impl Selection {
         let events = query.all("event", REPEATS, ADDRESS_BYTES)?;
         let mut events: Vec<String> = events.into_iter().map(Into::into).collect();
         let locks = query.all("lock", REPEATS, ADDRESS_BYTES)?;
-        let locks = locks.iter().map(|text| lock_or_hash(text)).collect::<Result<_, _>>();
-        let mut locks: Vec<LockId> = locks.map_err(Refusal::wrong)?;
+        let locks = locks.iter().map(|text| key_or_hash(text)).collect::<Result<_, _>>();
+        let mut locks: Vec<PartitionLocalLock> = locks.map_err(Refusal::wrong)?;
         events.sort_unstable();
         locks.sort_unstable();
         let posted = query.text("query", ADDRESS_BYTES, PostedQuery::parse)?;
@@ -96,7 +96,7 @@ impl Selection {
     pub(super) fn query(&self) -> Result<LogQuery, QueryError> {
         match self {
             Self::Query(query) => Ok(query.clone()),
-            Self::AnyOf { events, locks } => LogQuery::any_of(events, locks),
+            Self::AnyOf { events, locks } => LogQuery::any_of_keys(events, locks),
         }
     }
 
@@ -106,9 +106,12 @@ impl Selection {
             Self::AnyOf { events, locks } => {
                 let is_named =
                     |event| events.binary_search_by(|name| name.as_str().cmp(event)).is_ok();
-                let is_listed = |(_, lock): &(_, LockId)| locks.binary_search(lock).is_ok();
+                let is_listed = |(_, lock)| {
+                    let same_id = &locks[locks.partition_point(|one| *one < lock)..];
+                    same_id.iter().take_while(|one| **one == lock).any(|one| one.has_key_of(lock))
+                };
                 (events.is_empty() || transaction.event().is_some_and(is_named))
-                    && (locks.is_empty() || transaction.locks().iter().any(is_listed))
+                    && (locks.is_empty() || transaction.view().exact_locks().any(is_listed))
             }
         }
     }

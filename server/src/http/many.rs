@@ -1,4 +1,5 @@
-//! Appends several transactions from one HTTP request. Each is committed or refused independently.
+//! Appends several transactions from one HTTP request. Each is committed or refused independently, unless the request
+//! is `atomic`.
 
 use axum::http::request::Parts;
 use axum::response::Response;
@@ -21,16 +22,27 @@ use super::refusal::{Body, Refusal};
 #[serde(deny_unknown_fields)]
 struct Envelope<T> {
     transactions: List<T, TRANSACTIONS>,
+    #[serde(default)]
+    atomic: bool,
 }
 
-/// Whether a transaction is well-formed. Nothing else of it is kept.
+/// The most alternatives, events and locks in all conditions of one request, which bounds its memory.
+const CONDITION_PARTS: usize = 128 * TRANSACTIONS;
+
+/// A transaction, or the members of an atomic group.
+pub(super) type Unit = (PartitionId, Vec<Wanted>);
+
+/// Whether a transaction is well-formed, and the size of its condition. Nothing else of it is kept.
 #[derive(Deserialize)]
 #[serde(from = "Posted")]
-struct Checked(Result<(), Refusal>);
+struct Checked(Result<usize, Refusal>);
 
 impl From<Posted> for Checked {
     fn from(posted: Posted) -> Self {
-        Self(Wanted::among_many(posted).map(drop))
+        Self(
+            Wanted::among_many(posted)
+                .map(|(_, wanted)| wanted.unless.map_or(0, |(_, query)| query.parts)),
+        )
     }
 }
 
@@ -53,29 +65,51 @@ struct Ended {
 ///
 /// # Errors
 /// What is wrong with the request, or with the first one that is wrong.
-pub(super) fn read(request: &Parts, body: &[u8]) -> Result<Vec<(PartitionId, Wanted)>, Refusal> {
+pub(super) fn read(request: &Parts, body: &[u8]) -> Result<Vec<Unit>, Refusal> {
     Query::of(&request.uri).end()?;
     // The first pass holds one transaction at a time, so refusing a malformed request takes little memory.
-    for (index, Checked(checked)) in parse(body)?.into_iter().enumerate() {
-        checked.map_err(|mut refusal| {
+    let mut parts = 0;
+    for (index, Checked(checked)) in parse(body)?.transactions.0.into_iter().enumerate() {
+        parts += checked.map_err(|mut refusal| {
             refusal.body.error = format!("transactions[{index}]: {}", refusal.body.error);
             refusal
         })?;
     }
-    parse(body)?.into_iter().map(Wanted::among_many).collect()
+    if parts > CONDITION_PARTS {
+        return Err(Refusal::too_large(format_args!(
+            "the conditions have {parts} alternatives, events and locks in all; the limit is {CONDITION_PARTS}"
+        )));
+    }
+    let Envelope { transactions: List(transactions), atomic } = parse(body)?;
+    let mut units: Vec<Unit> = Vec::new();
+    for posted in transactions {
+        let (partition, wanted) = Wanted::among_many(posted)?;
+        match units.last_mut().filter(|_| atomic) {
+            None => units.push((partition, vec![wanted])),
+            Some((first, _)) if *first != partition => {
+                return Err(Refusal::wrong(
+                    "the transactions of an atomic request must have the same partition",
+                ));
+            }
+            Some(_) if wanted.request.is_some() => {
+                return Err(Refusal::wrong(
+                    "an atomic request has one name: set `request` only in its first transaction",
+                ));
+            }
+            Some((_, members)) => members.push(wanted),
+        }
+    }
+    Ok(units)
 }
 
-fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Vec<T>, Refusal> {
-    match serde_json::from_slice(body) {
-        Ok(Envelope { transactions: List(transactions) }) => Ok(transactions),
-        Err(error) => Err(Refusal::wrong(format_args!(
-            "the body is not a valid JSON list of `transactions`: {error}"
-        ))),
-    }
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Envelope<T>, Refusal> {
+    serde_json::from_slice(body).map_err(|error| {
+        Refusal::wrong(format_args!("the body is not a valid JSON list of `transactions`: {error}"))
+    })
 }
 
 /// Sends them together, in their order. What has to search the log does so one at a time.
-pub(super) async fn append(caller: &Caller, all: &[(PartitionId, Wanted)]) -> Response {
+pub(super) async fn append(caller: &Caller, all: &[Unit]) -> Response {
     let until = Instant::now() + PATIENCE;
     let mut attempts = Vec::with_capacity(all.len());
     for (partition, wanted) in all {
@@ -83,17 +117,22 @@ pub(super) async fn append(caller: &Caller, all: &[(PartitionId, Wanted)]) -> Re
     }
     let sent = join_all(attempts.iter().map(send).collect::<Vec<_>>()).await;
     let mut results = Vec::with_capacity(all.len());
-    for (attempt, sent) in attempts.into_iter().zip(sent) {
-        results.push(match async { attempt?.settle(sent?).await }.await {
-            Ok(appended) => Ended { status: 201, appended: Some(appended), refused: None },
+    for ((attempt, sent), (_, members)) in attempts.into_iter().zip(sent).zip(all) {
+        let ended = async { attempt?.settle(sent?).await }.await;
+        // The outcome of a group has the id of its last member.
+        results.extend((0..members.len() as u64).rev().map(|following| match ended.clone() {
+            Ok(mut appended) => {
+                appended.id = appended.id.saturating_sub(following);
+                Ended { status: 201, appended: Some(appended), refused: None }
+            }
             Err(Refusal { status, body, .. }) => {
                 Ended { status: status.as_u16(), appended: None, refused: Some(body) }
             }
-        });
+        }));
     }
     json(&Answered { results })
 }
 
 async fn send(attempt: &Result<Attempt<'_>, Refusal>) -> Result<Sent, Refusal> {
-    attempt.as_ref().map_err(Refusal::clone)?.send().await
+    Ok(attempt.as_ref().map_err(Refusal::clone)?.send().await)
 }

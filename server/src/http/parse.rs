@@ -4,13 +4,10 @@ use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use waltz_admin::values::log_mark::LogMark;
-use waltz_client::{LockId, PartitionId, PartitionLocalLock, TransactionId};
+use waltz_client::{PartitionId, TransactionId};
 
 use super::bounds::{REQUEST_NAME_BYTES, WORD_BYTES};
 use super::refusal::Refusal;
-
-/// What locks of requests are called, so that they are none of an application's.
-const REQUEST_LOCK: &str = "waltz-request";
 
 /// A mark as a number or a text, such as the id of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,11 +86,10 @@ pub(super) fn check_label_name(name: &str) -> Result<(), Refusal> {
 
 /// The name that a caller gave to a request, for ever: `MARK.NAME`. The mark is what the caller had seen
 /// when it made the name up, so whatever has the name in the log stands after it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct RequestName {
     pub(super) made_at: LogMark,
-    /// A lock that all attempts of the request change, and nobody else.
-    pub(super) lock: LockId,
+    pub(super) name: waltz_client::RequestName,
 }
 
 impl RequestName {
@@ -102,10 +98,7 @@ impl RequestName {
         let parts = text.split_once('.').filter(|(_, name)| !name.is_empty());
         let made_at = parts.and_then(|(mark, _)| mark.parse().ok());
         match made_at {
-            Some(made_at) => {
-                let lock = PartitionLocalLock::keyed(REQUEST_LOCK, text).id();
-                Ok(Self { made_at, lock })
-            }
+            Some(made_at) => Ok(Self { made_at, name: waltz_client::RequestName::new(text) }),
             None => Err(Refusal::wrong(format_args!(
                 "{text:?} is not a valid request name; write the last transaction that you have \
                  seen, a dot and something unique, such as 17.9f3c2ab1 (none.9f3c2ab1 if you have \

@@ -10,7 +10,8 @@ use waltz_admin::command::exit::explain;
 use waltz_admin::values::log_mark::{AmbiguousMark, FeedFailure};
 use waltz_client::{
     AccessRefusal, AppendError, AppendRefusal, ClientError, ConnectError, FeedError, FetchError,
-    Mark, OperateError, OperatorRefusal, RecordError, Refusal as Greeting, RefusedAppend,
+    Mark, OnceError, OperateError, OperatorRefusal, RecordError, Refusal as Greeting,
+    RefusedAppend,
 };
 
 /// Seconds after which to ask again what can't be answered now.
@@ -238,6 +239,19 @@ impl From<FeedError> for Refusal {
             FeedError::Trimmed { start, .. } => Self::trimmed(error, start),
             FeedError::AheadOfLog { .. } | FeedError::OtherLog { .. } => Self::rejected(error),
             FeedError::TimedOut(_) | FeedError::Failed(_) | FeedError::Closed => Self::later(error),
+        }
+    }
+}
+
+impl From<OnceError> for Refusal {
+    fn from(error: OnceError) -> Self {
+        match error {
+            OnceError::Append(error) => error.into(),
+            OnceError::Search(ref cause) => {
+                let mut refusal = Self::from(cause.clone());
+                refusal.body.error = error.to_string();
+                refusal
+            }
         }
     }
 }

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use humantime::format_rfc3339_micros;
 use serde::Serialize;
-use waltz_client::{Batch, FetchError, LockKind, Transaction};
+use waltz_client::{Batch, FetchError, LockId, LockKind, Transaction};
 
 /// How data is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -47,6 +47,11 @@ pub(super) struct Shown<'a> {
     event: Option<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     labels: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tags: Vec<String>,
+    /// The first and last id of its atomic group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    group: Option<[u64; 2]>,
     #[serde(flatten)]
     content: Option<Content<'a>>,
 }
@@ -85,6 +90,8 @@ impl<'a> Shown<'a> {
             time: transaction.time().map(|time| format_rfc3339_micros(time).to_string()),
             event: transaction.event().map(str::to_owned),
             labels: transaction.labels().map(|(name, text)| (name.into(), text.into())).collect(),
+            tags: transaction.tags().map(str::to_owned).collect(),
+            group: transaction.group().map(|ids| [ids.start().0, ids.end().0]),
             content,
         }
     }
@@ -123,19 +130,24 @@ pub(super) struct Whole<'a> {
 #[derive(Debug, Serialize)]
 struct ShownLock {
     kind: &'static str,
-    /// Its hash: the log does not know how it is called.
+    /// Its hash.
     id: String,
+    /// Its text, if it was stored as a tag.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
 }
 
 impl<'a> Whole<'a> {
     pub(super) fn new(transaction: &Transaction, data: &'a bytes::Bytes, form: Form) -> Self {
-        let lock = |(kind, id): (LockKind, waltz_client::LockId)| {
+        let tags: BTreeMap<LockId, _> =
+            transaction.tags().filter_map(|tag| Some((tag.parse().ok()?, tag))).collect();
+        let lock = |(kind, id): (LockKind, LockId)| {
             let kind = match kind {
                 LockKind::Write => "write",
                 LockKind::Read => "read",
                 LockKind::Append => "append",
             };
-            ShownLock { kind, id: id.to_string() }
+            ShownLock { kind, id: id.to_string(), name: tags.get(&id).map(|tag| (*tag).to_owned()) }
         };
         Self {
             shown: Shown::new(transaction, data, form),

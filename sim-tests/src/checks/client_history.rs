@@ -49,7 +49,8 @@ fn places(
 ) -> (Places, Vec<String>) {
     let (mut places, mut broken) = (Places::new(), Vec::new());
     for (partition, log) in logs {
-        for stored in *log {
+        // The last member of a group stands for its operation.
+        for stored in log.iter().filter(|stored| !stored.record().group_continues()) {
             let record = stored.record();
             let place = (*partition, record.id());
             let number = Number::of(record.data());

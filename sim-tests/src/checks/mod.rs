@@ -5,6 +5,7 @@
 
 mod archive;
 mod client_history;
+mod groups;
 mod histories;
 mod p10_bounded_memory;
 mod p1_dense_ids;
@@ -93,7 +94,7 @@ type Check = fn(&Evidence) -> Vec<String>;
 
 /// Every broken promise, in words.
 pub(crate) fn all(evidence: &Evidence) -> Vec<String> {
-    let checks: [(&str, Check); 13] = [
+    let checks: [(&str, Check); 14] = [
         ("promise 1", p1_dense_ids::check),
         ("promise 2", p2_on_a_quorum::check),
         ("promise 3", p3_prefix_agreement::check),
@@ -106,6 +107,7 @@ pub(crate) fn all(evidence: &Evidence) -> Vec<String> {
         ("promise 10", p10_bounded_memory::check),
         ("client history", client_history::check),
         ("histories", histories::check),
+        ("groups", groups::check),
         ("archive", archive::check),
     ];
     let broken = checks.into_iter().flat_map(|(promise, check)| {

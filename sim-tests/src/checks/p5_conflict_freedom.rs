@@ -19,6 +19,8 @@ pub(super) fn check(evidence: &Evidence) -> Vec<String> {
         let mut changed: BTreeMap<LockId, TransactionId> = BTreeMap::new();
         for stored in log {
             let record = stored.record();
+            // The members of a group don't conflict with each other.
+            let first = record.group().map_or(record.id(), |group| group.first);
             for (kind, lock) in record.locks() {
                 let latest = changed.get(&lock).filter(|_| kind.checks());
                 if let Some(latest) = latest.filter(|id| !record.computed_at().includes(**id)) {
@@ -33,7 +35,7 @@ pub(super) fn check(evidence: &Evidence) -> Vec<String> {
             if let Some(condition) = record.labels().condition() {
                 let condition = Condition::parse(condition).expect("a server has read it");
                 let (id, computed_at) = (record.id(), record.computed_at());
-                let unseen = log[..id.0 as usize].iter().skip(computed_at.count() as usize);
+                let unseen = log[..first.0 as usize].iter().skip(computed_at.count() as usize);
                 let matched =
                     unseen.map(Stored::record).find(|one| matches(&condition, one, false));
                 broken.extend(matched.map(|matched| {
@@ -41,8 +43,14 @@ pub(super) fn check(evidence: &Evidence) -> Vec<String> {
                     format!("{partition} {id} was computed at {computed_at}, and {matched} matches its condition")
                 }));
             }
-            let changes = record.locks().filter(|(kind, _)| kind.changes());
-            changed.extend(changes.map(|(_, lock)| (lock, record.id())));
+            if record.group_continues() {
+                continue;
+            }
+            for record in log[first.0 as usize..=record.id().0 as usize].iter().map(Stored::record)
+            {
+                let changes = record.locks().filter(|(kind, _)| kind.changes());
+                changed.extend(changes.map(|(_, lock)| (lock, record.id())));
+            }
         }
     }
     broken

@@ -18,8 +18,9 @@ use super::histories::matches;
 use crate::disk_log::Stored;
 use crate::operations::Met;
 use crate::plan::FaultKind;
+use crate::workloads::groups::MOST_MEMBERS;
 
-/// More records than clients have in flight in one partition.
+/// More appends than clients have in flight in one partition.
 const IN_FLIGHT: u64 = 32;
 
 pub(super) fn check(evidence: &Evidence) -> Vec<String> {
@@ -32,7 +33,11 @@ pub(super) fn check(evidence: &Evidence) -> Vec<String> {
     let false_ones = evidence.clients.met.iter().filter_map(|met| {
         let log = logs.get(&met.partition).copied().unwrap_or_default();
         let floor = *floors.entry(met.partition).or_insert_with(|| {
-            let window = highest_floor(log, evidence.plan.locks);
+            let window = highest_floor(
+                log,
+                evidence.plan.locks,
+                IN_FLIGHT * if evidence.plan.groups { MOST_MEMBERS } else { 1 },
+            );
             window.max(evidence.start(met.partition))
         });
         let is_lacking = evidence.start(met.partition) > met.computed_at
@@ -63,11 +68,11 @@ fn judge(met: &Met, log: &[Stored], floor: Mark) -> Option<String> {
 }
 
 /// The highest mark below which a lock table of this log may know nothing.
-fn highest_floor(log: &[Stored], window: LockWindow) -> Mark {
-    let last = log.len() as u64 + IN_FLIGHT;
+fn highest_floor(log: &[Stored], window: LockWindow, in_flight: u64) -> Mark {
+    let last = log.len() as u64 + in_flight;
     let by_records = last.saturating_sub(window.records);
     // A record in flight changes a few locks; the table forgets as many older changes.
-    let mut changes = IN_FLIGHT as usize * LOCKS_IN_FLIGHT;
+    let mut changes = in_flight as usize * LOCKS_IN_FLIGHT;
     let mut by_locks = 0;
     for (id, stored) in log.iter().enumerate().rev() {
         changes += stored.record().locks().filter(|(kind, _)| kind.changes()).count();

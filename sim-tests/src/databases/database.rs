@@ -20,6 +20,8 @@ struct Partition {
     next_id: Option<i64>,
     log: Option<CreationId>,
     rows: Vec<TransactionId>,
+    /// Whether the last row is followed by another member of its atomic group.
+    group_continues: bool,
 }
 
 type Tables = BTreeMap<PartitionId, Partition>;
@@ -177,6 +179,9 @@ impl State {
         match changed.next_id.unwrap_or(0) {
             ..0 if self.tampered.contains(&partition) => {}
             ..0 => self.report(format!("{partition} is stopped, and the application is correct")),
+            next if changed.group_continues => {
+                self.report(format!("{partition} has next_id {next}, inside a group"))
+            }
             next if changed.rows.iter().map(|id| id.0).eq(0..next.cast_unsigned()) => {}
             next => {
                 let rows: Vec<_> = changed.rows.iter().map(|id| id.0).collect();
@@ -245,13 +250,18 @@ impl Connection {
         &self,
         partition: PartitionId,
         id: TransactionId,
+        group_continues: bool,
     ) -> Result<(), Failure> {
         self.round_trip().await?;
         if self.database.strikes(40) {
             self.database.lock().end(self.number, false)?;
             return Err(error(1213, "deadlock"));
         }
-        self.change(partition, |stored| stored.rows.push(id)).await
+        self.change(partition, |stored| {
+            stored.rows.push(id);
+            stored.group_continues = group_continues;
+        })
+        .await
     }
 
     pub(super) fn count_rows(&self, partition: PartitionId) -> Result<usize, Failure> {

@@ -41,6 +41,8 @@ pub(crate) fn prepare(plan: &mut Plan) {
 pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     let mut random = stage.world.random();
     let database = Database::new(Random::new(random.bits()));
+    let members = if stage.plan.groups { 3 } else { 1 };
+    let work = move |client, service, random| work(client, service, random, members);
     for instance in 0..stage.plan.services {
         drop(start(stage, &database, instance, work));
     }
@@ -71,7 +73,7 @@ fn start<F: Future<Output = ()> + Send + 'static>(
     stage: &Stage,
     database: &Database,
     instance: u32,
-    job: fn(Client, Service, Random) -> F,
+    job: impl FnOnce(Client, Service, Random) -> F + Send + 'static,
 ) -> madsim::task::JoinHandle<()> {
     let (config, database, planted) = (stage.client_config(), database.clone(), stage.plan.planted);
     database.disconnect(instance);
@@ -84,12 +86,14 @@ fn start<F: Future<Output = ()> + Send + 'static>(
 }
 
 /// Makes decisions, and appends bursts that the instances apply as batches.
-async fn work(client: Client, service: Service, mut random: Random) {
+async fn work(client: Client, service: Service, mut random: Random, members: usize) {
     loop {
         sleep(random.between(Duration::ZERO, PAUSE)).await;
         let partition = PartitionId((random.bits() % u64::from(PARTITIONS)) as u32);
         for _ in 0..random.bits() % 6 {
             let append = AppendRequest::new("").lock(LockKind::Append, rows_lock());
+            let append =
+                (1..members).fold(append.clone(), |group, _| group.followed_by(append.clone()));
             client.append(partition, append.timeout(PAUSE)).detach();
         }
         let options = SubmitOptions::default().timeout(PAUSE);

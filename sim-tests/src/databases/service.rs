@@ -10,7 +10,7 @@ use waltz_client::{
 };
 use waltz_core::time::Time;
 use waltz_marks::{
-    Applied, Dialect, Error, Failure, FailureKind, Guard, Marks, Next, Operation, Options,
+    Applied, Dialect, Error, Failure, FailureKind, Guard, Loaded, Marks, Next, Operation, Options,
     Position, Reply, Step,
 };
 
@@ -56,7 +56,13 @@ impl Service {
             };
             let done = |()| Reply::Done;
             let performed = match (step, &connection) {
-                (Step::Load(range), None) => Ok(Reply::Loaded(vec![1; range.len()])),
+                (Step::Load(range), None) => {
+                    let loaded = |one: &Transaction| Loaded {
+                        bytes: 1,
+                        group_continues: one.group_continues(),
+                    };
+                    Ok(Reply::Loaded(batch[range].iter().map(loaded).collect()))
+                }
                 (Step::Sleep(pause), None) => {
                     sleep(pause).await;
                     Ok(Reply::Done)
@@ -96,7 +102,7 @@ impl Service {
         let failure =
             |text: &dyn ToString| Failure::new(FailureKind::Application, text.to_string());
         guard.check("INSERT INTO applied VALUES (?)").map_err(|refusal| failure(&refusal))?;
-        if let Err(error) = connection.insert(partition, id).await {
+        if let Err(error) = connection.insert(partition, id, transaction.group_continues()).await {
             guard.statement_failed(&error);
             let is_caught = self.database.strikes(2);
             return if is_caught { Ok(()) } else { Err(error) };

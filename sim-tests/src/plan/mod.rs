@@ -132,6 +132,8 @@ pub struct Plan {
     pub outside: bool,
     /// Whether what is trimmed is in an archive, from which everyone can be fed.
     pub archive: bool,
+    /// Whether the workloads of histories, databases and restores append atomic groups.
+    pub groups: bool,
     /// Whether the servers write it by themselves.
     pub archiving: bool,
     /// Whether logs are copied into the cluster, in place of the workload.
@@ -203,6 +205,7 @@ impl Plan {
             archive,
             archiving: false,
             copying: false,
+            groups: false,
             databases: false,
             retention: retention::draw(seed, is_trimmed),
             logs: false,

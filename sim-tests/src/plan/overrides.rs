@@ -73,6 +73,9 @@ pub struct Overrides {
     pub logs: Option<u32>,
     /// Clients read by locks and events, and append with conditions: 1 or 0.
     pub histories: Option<u32>,
+    /// 1: the workloads of `histories`, `databases` and `restores` append atomic groups. That of `histories` also uses
+    /// colliding keys and request names.
+    pub groups: Option<u32>,
     /// Any number selects the disaster scenario: recoveries, restores, deletions and renames, without other faults.
     pub upheaval: Option<u32>,
     /// The same for so many hours, with quiet times between.
@@ -152,6 +155,11 @@ impl Overrides {
         if self.histories.is_some_and(|histories| histories != 0) {
             plan.workload = WorkloadKind::Histories;
         }
+        if self.groups.is_some_and(|groups| groups != 0) {
+            plan.groups = true;
+            // Older versions refuse groups.
+            plan.faults.remove(&FaultKind::Roll);
+        }
         if self.story.is_some() {
             story::prepare(plan);
         }
@@ -163,7 +171,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 25] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 26] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -185,6 +193,7 @@ impl Overrides {
             ("calm", self.calm),
             ("logs", self.logs),
             ("histories", self.histories),
+            ("groups", self.groups),
             ("disasters", self.upheaval),
             ("hours", self.hours),
             ("shards", self.shards),
@@ -215,6 +224,7 @@ impl Overrides {
             "calm" => Some(&mut self.calm),
             "logs" => Some(&mut self.logs),
             "histories" => Some(&mut self.histories),
+            "groups" => Some(&mut self.groups),
             // `upheaval` is the older name, which saved commands may still use.
             "disasters" | "upheaval" => Some(&mut self.upheaval),
             "hours" => Some(&mut self.hours),

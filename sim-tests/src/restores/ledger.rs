@@ -14,6 +14,10 @@ use super::image::{Entry, Image, LogImage, PartitionImage, Shape};
 
 pub(super) const NEVER: WallTime = WallTime(u64::MAX);
 
+/// Bits of a transaction's serial number that give its position in an atomic group.
+pub(super) const NOT_FIRST: u64 = 1 << 63;
+pub(super) const NOT_LAST: u64 = 1 << 62;
+
 /// From the beginning of a request to its answer.
 pub(super) type Span = RangeInclusive<WallTime>;
 
@@ -218,6 +222,9 @@ impl Ledger {
     ) -> anyhow::Result<()> {
         let is_dense = found.entries.is_sorted_by(|one, next| one.id.next() == next.id);
         ensure!(is_dense, "the ids of {partition} are not dense");
+        let is_split = found.entries.first().is_some_and(|first| first.serial & NOT_FIRST != 0)
+            || found.entries.last().is_some_and(|last| last.serial & NOT_LAST != 0);
+        ensure!(!is_split, "{partition} has only a part of an atomic group");
         for entry in &found.entries {
             let append = self.appends.get(&(partition, entry.serial));
             let append = append.with_context(|| format!("nobody appended {entry:?}"))?;

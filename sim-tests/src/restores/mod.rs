@@ -38,6 +38,7 @@ use waltz_core::time::WallTime;
 use waltz_runtime::{Runtime, Timer};
 use waltz_runtime_sim::{Event, SimRuntime, SimWorld};
 
+use crate::plan::Plan;
 use crate::run::Summary;
 
 /// The planted bugs that only these runs find.
@@ -84,6 +85,8 @@ struct Scene {
     world: SimWorld,
     runtime: SimRuntime,
     planted: Planted,
+    /// How many transactions each append has.
+    group_length: u64,
     serial: Rc<Cell<u64>>,
     committed: Rc<Cell<u64>>,
     boots: Rc<Cell<u64>>,
@@ -136,14 +139,22 @@ async fn retry<T>(mut attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow
 }
 
 /// Runs the scenario. Returns its summary and the first broken promise.
-pub(crate) async fn perform(world: &SimWorld, planted: Planted) -> (Summary, Vec<String>) {
+pub(crate) async fn perform(world: &SimWorld, plan: &Plan) -> (Summary, Vec<String>) {
+    let (planted, group_length) = (plan.planted, if plan.groups { 3 } else { 1 });
     world.clocks().synchronize();
     let shared = world.clone();
     let ended = world.start(&Address(HOST.to_owned()), move |host| async move {
         spawn_local(async move {
             let (serial, committed, boots) = Default::default();
-            let scene =
-                Scene { world: shared, runtime: host.runtime(), planted, serial, committed, boots };
+            let scene = Scene {
+                world: shared,
+                runtime: host.runtime(),
+                planted,
+                group_length,
+                serial,
+                committed,
+                boots,
+            };
             let violation =
                 all_clusters(&scene).await.err().map(|error| format!("promise 11: {error:#}"));
             let summary = Summary {

@@ -4,9 +4,11 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use madsim::task::{JoinHandle, spawn_local};
-use waltz_client::{AppendRequest, Client, LogId, NoDatabase, PartitionId, Partitions};
+use waltz_client::{
+    AppendRequest, Client, LogId, NoDatabase, PartitionId, Partitions, TransactionId,
+};
 
-use super::ledger::{Append, Ledger, NEVER};
+use super::ledger::{Append, Ledger, NEVER, NOT_FIRST, NOT_LAST};
 use super::site::Site;
 use super::{Scene, retry};
 
@@ -59,12 +61,20 @@ impl Drop for Writer {
 async fn append(scene: &Scene, client: &Client, log: LogId, ledger: &RefCell<Ledger>) {
     let (serial, number) = (scene.serial(), scene.below(client.partitions() as usize) as u32);
     let (partition, begun) = (PartitionId::of(log, number), scene.now());
-    let note = |answered, id| {
-        let append = Append { partition, span: begun..=answered, id, given_up: None };
-        ledger.borrow_mut().appends.insert((partition, serial), append);
+    let last = scene.group_length - 1;
+    let serial_of = |index| {
+        serial | if index > 0 { NOT_FIRST } else { 0 } | if index < last { NOT_LAST } else { 0 }
+    };
+    let note = |answered, id: Option<TransactionId>| {
+        for index in 0..=last {
+            let id = id.map(|id| TransactionId(id.0 - last + index));
+            let append = Append { partition, span: begun..=answered, id, given_up: None };
+            ledger.borrow_mut().appends.insert((partition, serial_of(index)), append);
+        }
     };
     note(NEVER, None);
-    let request = AppendRequest::new(serial.to_le_bytes().to_vec());
+    let member = |index| AppendRequest::new(serial_of(index).to_le_bytes().to_vec());
+    let request = (1..=last).map(member).fold(member(0), AppendRequest::followed_by);
     if let Ok(id) = client.append(PartitionId(number), request).await {
         note(scene.now(), Some(id));
         scene.committed.update(|count| count + 1);

@@ -121,6 +121,22 @@ impl<S: State> ClientCallbacks for Callbacks<S> {
         Ok(self.0.mark(partition))
     }
 
+    async fn apply_batch(&self, batch: &[Transaction]) -> (usize, Result<(), CallbackError>) {
+        if let Some(last) = batch.last().filter(|last| last.group_continues()) {
+            self.0.object(format!(
+                "groups: a batch ends inside a group, at {} {}",
+                last.partition(),
+                last.id()
+            ));
+        }
+        for (index, transaction) in batch.iter().enumerate() {
+            if let Err(error) = self.apply_transaction(transaction).await {
+                return (index, Err(error));
+            }
+        }
+        (batch.len(), Ok(()))
+    }
+
     async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
         let data = transaction.bytes().await?;
         if !self.0.pace.is_zero() {

@@ -10,6 +10,7 @@ use waltz_core::id::TransactionId;
 use waltz_core::query::{Order, Search};
 
 use super::drive::{Step, Workload};
+use super::groups::{MOST_MEMBERS, collide};
 use super::instance::Instance;
 use super::intent::{Intent, Timeout};
 
@@ -24,6 +25,7 @@ const UNTIL_REPAIRED: Duration = Duration::from_millis(200);
 pub(super) struct Histories {
     /// Whether all nodes can search, so that every search succeeds in the end.
     pub(super) is_upgraded: bool,
+    pub(super) has_groups: bool,
 }
 
 fn lock(step: &mut Step) -> LockId {
@@ -41,7 +43,8 @@ fn query(step: &mut Step) -> Query {
 
 fn wish(step: &mut Step) -> Intent {
     let kinds = [LockKind::Append, LockKind::Append, LockKind::Write, LockKind::Read];
-    let locks = (0..step.below(3)).map(|_| (kinds[step.below(4) as usize], lock(step))).collect();
+    let locks =
+        (0..step.below(3)).map(|_| (kinds[step.below(4) as usize], lock(step).into())).collect();
     Intent { locks, body: vec![7; step.below(300) as usize], ..Intent::default() }
 }
 
@@ -72,7 +75,18 @@ impl Workload for Histories {
     type State = ();
 
     async fn step(&self, instance: &Instance<()>, mut step: Step) {
-        let (partition, wish) = (step.partition(), wish(&mut step));
+        let (partition, mut wish) = (step.partition(), wish(&mut step));
+        if self.has_groups {
+            wish.following =
+                (0..step.below(MOST_MEMBERS)).map(|_| self::wish(&mut step).locks).collect();
+            // Large members are stored one by one, and exceed small credits and reads.
+            wish.body.resize([wish.body.len(), 5000][step.below(2) as usize], 7);
+            match step.below(8) {
+                0 => return collide(instance, partition, &mut step).await,
+                1 => return instance.append_named(partition, wish).await,
+                _ => {}
+            }
+        }
         let (applied, mut search) = (instance.app().mark(partition), Search::new(query(&mut step)));
         let earlier = Mark::before(TransactionId(step.below(applied.count() + 1)));
         let conditional = Intent { unless: Some(search.query.clone()), ..wish.clone() };

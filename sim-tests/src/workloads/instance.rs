@@ -8,7 +8,7 @@ use madsim::time::{sleep, timeout};
 use tokio::sync::oneshot;
 use waltz_client::{
     AppendError, Client, ClientConfig, Conflict, FeedError, History, HistoryOptions, Mark, Outcome,
-    PartitionId, Partitions, SubmitOptions,
+    PartitionId, Partitions, RequestName, SubmitOptions,
 };
 use waltz_core::io::Address;
 use waltz_core::query::{Order, Search};
@@ -241,6 +241,32 @@ impl<S: State> Instance<S> {
         };
         self.operations.end(number, ending.clone());
         ending
+    }
+
+    /// Sends an intent three times under one request name: twice concurrently, and then with a newer mark.
+    pub(crate) async fn append_named(&self, partition: PartitionId, wish: Intent) {
+        let number = self.numbers.next();
+        let Living { client, life } = self.clients.now();
+        self.operations.begin(number, partition, life);
+        let data = wish.data(number);
+        self.operations.sends(number, &data);
+        let name = RequestName::new(&number.0.to_string()).since(self.app.mark(partition));
+        let attempt = || {
+            let request =
+                wish.request(data.clone(), self.app.event_in(&data), self.app.mark(partition));
+            client.append_once(partition, request, name, None)
+        };
+        let (first, second) = futures_util::future::join(attempt(), attempt()).await;
+        let results = [first, second, attempt().await];
+        let mut ids = results.iter().flatten().map(|appended| appended.id);
+        let id = ids.next();
+        if ids.any(|other| Some(other) != id) {
+            self.app.object(format!("promise 4: operation {} has ended as {results:?}", number.0));
+        }
+        self.operations.end(
+            number,
+            id.map_or_else(|| Ending::Never(format!("{results:?}")), Ending::Committed),
+        );
     }
 
     /// Reads a history.

@@ -4,15 +4,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use waltz_client::{AppendRequest, LockId, LockKind, Mark, Query, TransactionBuilder};
+use waltz_client::{
+    AppendRequest, LockId, LockKind, Mark, PartitionLocalLock, Query, TransactionBuilder,
+};
 
+use super::groups::header_of;
 use crate::operations::Number;
+
+pub(super) type Locks = Vec<(LockKind, PartitionLocalLock)>;
 
 /// What an operation wants in the log.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Intent {
     pub(crate) header: u32,
-    pub(crate) locks: Vec<(LockKind, LockId)>,
+    pub(crate) locks: Locks,
+    /// The locks of further members of an atomic group. All members have the same data.
+    pub(crate) following: Vec<Locks>,
     /// Its condition.
     pub(crate) unless: Option<Query>,
     pub(crate) body: Vec<u8>,
@@ -20,7 +27,7 @@ pub(crate) struct Intent {
 
 impl Intent {
     pub(crate) fn lock(mut self, kind: LockKind, name: &str, number: u64) -> Self {
-        self.locks.push((kind, LockId::new(name, number)));
+        self.locks.push((kind, LockId::new(name, number).into()));
         self
     }
 
@@ -29,26 +36,43 @@ impl Intent {
         [&number.0.to_le_bytes(), &self.body[..]].concat()
     }
 
+    /// The header and locks of each transaction.
+    fn members(&self) -> impl Iterator<Item = (u32, &Locks)> {
+        let length = self.following.len() + 1;
+        let header = move |index| if length == 1 { self.header } else { header_of(index, length) };
+        (0..).map(header).zip([&self.locks].into_iter().chain(&self.following))
+    }
+
     /// All that must not have been committed since it was computed, if it has a condition.
     pub(super) fn checked(&self) -> Option<Query> {
-        let locks = self.locks.iter().filter(|(kind, _)| kind.checks());
+        let locks = self.members().flat_map(|(_, locks)| locks).filter(|(kind, _)| kind.checks());
         Some(locks.fold(self.unless.clone()?, |all, (_, lock)| all.or(Query::new().lock(*lock))))
     }
 
     /// Asks for it in an append that was computed at this mark.
     pub(super) fn request(&self, data: Vec<u8>, event: String, computed_at: Mark) -> AppendRequest {
-        let request = AppendRequest::new(data).header(self.header).event(event).at(computed_at);
-        self.locks.iter().fold(request, |request, (kind, lock)| request.lock(*kind, *lock))
+        let data = bytes::Bytes::from(data);
+        let members = self.members().map(|(header, locks)| {
+            let request = AppendRequest::new(data.clone()).header(header).event(&event);
+            locks.iter().fold(request, |request, (kind, lock)| request.lock(*kind, *lock))
+        });
+        members.reduce(AppendRequest::followed_by).expect("there is a member").at(computed_at)
     }
 
     /// Asks for it in a context that executes.
     pub(super) fn build(&self, data: Vec<u8>, event: String, builder: &mut TransactionBuilder) {
-        builder.header(self.header).event(event).data_bytes(data);
+        let data = bytes::Bytes::from(data);
         if let Some(query) = &self.unless {
             builder.unless(query);
         }
-        for (kind, lock) in &self.locks {
-            builder.lock(*kind, *lock);
+        for (index, (header, locks)) in self.members().enumerate() {
+            if index > 0 {
+                builder.next_transaction();
+            }
+            builder.header(header).event(&event).data_bytes(data.clone());
+            for (kind, lock) in locks {
+                builder.lock(*kind, *lock);
+            }
         }
     }
 }

@@ -7,6 +7,7 @@ mod drive;
 mod family;
 mod flood;
 pub(crate) mod followers;
+pub(crate) mod groups;
 pub(crate) mod histories;
 mod hot_lock;
 mod instance;
@@ -155,7 +156,7 @@ pub(crate) async fn perform(stage: &Stage) -> Finished {
         WorkloadKind::Storms => drive(stage, storms::Storms).await,
         WorkloadKind::Histories => {
             let is_upgraded = !stage.plan.faults.contains_key(&FaultKind::Roll);
-            drive(stage, histories::Histories { is_upgraded }).await
+            drive(stage, histories::Histories { is_upgraded, has_groups: stage.plan.groups }).await
         }
         WorkloadKind::Flood => drive(stage, flood::Flood).await,
     };

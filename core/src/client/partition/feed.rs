@@ -10,6 +10,9 @@
 //! part of its first run). The server's remaining credit, the bytes in `runs`, and the bytes freed but not yet granted
 //! add up to the mount's initial credit. That is the configured credit, or the bytes buffered at the time of mounting
 //! if a server had exceeded its credit.
+//!
+//! The application gets whole atomic groups. A server sends a group in parts only when it reads from the archive. If
+//! the credit runs out before the last part, it is raised.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -26,6 +29,8 @@ use crate::wire::ClientRequest;
 /// The first pause before a transaction that failed to apply comes again; it doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// The step by which the credit is raised to complete a group, in bytes.
+const GROUP_CREDIT: usize = 64 << 10;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Feed {
@@ -133,9 +138,15 @@ impl Feed {
         self.owned.iter().find_map(|(id, owner)| (*owner == call).then_some(*id))
     }
 
+    /// The mark up to which whole groups were received.
+    fn complete(&self) -> Mark {
+        self.runs.back().map_or(self.received, Run::last_boundary)
+    }
+
     /// Gives the application what is ready, if it is.
     pub(super) fn pump(&mut self, base: &mut Base) {
-        if self.applying || self.runs.is_empty() {
+        let complete = self.complete();
+        if self.applying || complete <= self.applied {
             return;
         }
         if let Some(pause) = self.pause {
@@ -147,11 +158,14 @@ impl Feed {
         }
         let (mut batch, mut bytes) = (Vec::new(), 0);
         for run in &self.runs {
-            if bytes >= base.config.batch_bytes as usize {
+            bytes += run.plain_bytes();
+            let is_last = bytes >= base.config.batch_bytes as usize
+                && run.last_boundary().includes(run.first.max(self.applied.next()));
+            let end = if is_last { run.last_boundary() } else { complete };
+            batch.extend(run.slice(self.applied.next(), end));
+            if is_last {
                 break;
             }
-            bytes += run.plain_bytes();
-            batch.extend(run.slice(self.applied.next(), run.last()));
         }
         let last = batch.last().map_or(self.applied, Run::last);
         let mut owned = Vec::new();
@@ -243,7 +257,14 @@ impl Feed {
     /// Grants freed bytes again, once they are worth a message. A server never waits for less:
     /// it still holds the rest, or what it sent is yet to be freed.
     pub(super) fn grant(&mut self, base: &mut Base, conn: ConnectionId, mount: MountId) {
-        if self.freed == 0 || self.freed < base.config.credit_bytes as usize / 4 {
+        let is_starved =
+            self.lent <= 0 && self.applied < self.received && self.complete() <= self.applied;
+        if is_starved {
+            let missing =
+                (GROUP_CREDIT + self.lent.unsigned_abs() as usize).saturating_sub(self.freed);
+            self.freed += missing;
+            self.credit += missing as i64;
+        } else if self.freed == 0 || self.freed < base.config.credit_bytes as usize / 4 {
             return;
         }
         let bytes = u32::try_from(self.freed).unwrap_or(u32::MAX);

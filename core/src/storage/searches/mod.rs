@@ -74,7 +74,7 @@ impl Asked {
         } else if *upto > readable {
             format!("durable records end at {readable}")
         } else {
-            return self.search.query.check().err().map(|error| self.failed(error.to_string()));
+            return self.search.query.check_request().err().map(|error| self.failed(error));
         };
         Some(self.failed(reason))
     }

@@ -25,6 +25,12 @@ fn shown_by(bug: PlantedBug) -> Option<&'static str> {
         PlantedBug::ReuseLogName
         | PlantedBug::ShareProcess
         | PlantedBug::ClaimAnyMark
+        | PlantedBug::SplitGroup
+        | PlantedBug::CheckLastOfGroup
+        | PlantedBug::TrimInsideGroup
+        | PlantedBug::ApplyPartOfGroup
+        | PlantedBug::IgnoreDigests
+        | PlantedBug::SkipRequestSearch
         | PlantedBug::MarkBeforeApply
         | PlantedBug::SkipSavepointCheck
         | PlantedBug::TrustLostCommit

@@ -25,6 +25,7 @@
 
 mod deciding;
 mod doubts;
+mod framing;
 mod giving_up;
 mod invariants;
 mod turns;
@@ -39,18 +40,15 @@ use crate::client::base::Base;
 use crate::client::call::{CallId, CallLimits, Draft, Ending, Executed, Failure};
 use crate::client::io::ClientEffect;
 use crate::client::partition::QUIET;
-use crate::id::{Generation, Mark, MountId, PartitionId, ReqId, SessionId, TransactionId};
+use crate::id::{Generation, Mark, MountId, PartitionId, SessionId, TransactionId};
 use crate::io::ConnectionId;
 use crate::planted::PlantedBug;
-use crate::record::{Encoding, NewRecord, RecordError, RunWriter};
+use crate::record::{Encoding, RunWriter};
 use crate::time::Time;
-use crate::wire::{AppendRefusal, ClientRequest, Message, Version};
+use crate::wire::Version;
 
 /// How many bits of a sequence count attempts; those above are drawn for each mount.
 const COUNT_BITS: u32 = 32;
-/// Where a frame of appends is cut, in bytes.
-const FRAME_BYTES: usize = 1 << 20;
-
 /// For how long others of this client wait for a context that is executed.
 const SLOW: Duration = Duration::from_secs(1);
 
@@ -372,44 +370,12 @@ impl Window {
         draft: &Draft,
         at: Mark,
     ) -> bool {
-        if !draft.labels.is_empty() && gate.version < Version::LABELS {
-            self.fail(base, &attempt, Failure::Record(RecordError::LabelsUnknown));
+        if let Err(failure) = self.add_to_frame(base, gate, draft, at) {
+            self.fail(base, &attempt, failure);
             return false;
         }
-        // A server of an older version would take the record without looking at its condition.
-        if gate.version < Version::QUERIES && draft.labels.has_condition() {
-            let reason = "the partition's server does not support conditions; upgrade it first";
-            self.fail(base, &attempt, Failure::Refused(AppendRefusal::Limit(reason.to_owned())));
-            return false;
-        }
-        let sequence = self.next_sequence;
-        let req_id = ReqId {
-            client: base.id,
-            generation: gate.generation,
-            partition: self.partition,
-            sequence,
-        };
-        let record = NewRecord {
-            req_id,
-            header: draft.header,
-            computed_at: at,
-            locks: &draft.locks,
-            labels: &draft.labels,
-            data: &draft.data,
-        };
-        let most = FRAME_BYTES.min(base.config.limits.frame_payload as usize);
-        if self.frame.count() > 0 && self.frame.plain_bytes() + record.encoded_bytes() > most {
-            self.send(base, gate);
-        }
-        if self.frame.count() == 0 {
-            self.frame = RunWriter::new(Encoding::known_to(gate.version));
-            self.frame.reserve(self.last_frame_bytes);
-        }
-        if let Err(error) = self.frame.push_new(&record, &base.config.limits) {
-            self.fail(base, &attempt, Failure::Record(error));
-            return false;
-        }
-        self.next_sequence += 1;
+        // A group is tracked by its last record.
+        let sequence = self.next_sequence - 1;
         if self.outstanding.is_empty() {
             self.progress = base.now;
             base.wake_by(base.now + base.config.nudge_interval.min(QUIET));
@@ -417,20 +383,6 @@ impl Window {
         let (generation, given_up) = (gate.generation, false);
         self.outstanding.push_back(Outstanding { sequence, generation, attempt, given_up });
         true
-    }
-
-    /// Sends the records of this turn as one frame.
-    pub(super) fn send(&mut self, base: &mut Base, gate: &Gate) {
-        let Some(run) = self.frame.finish(gate.session) else { return };
-        self.last_frame_bytes = run.bytes.len();
-        let message = Message::Client(ClientRequest::Append {
-            partition: self.partition,
-            mount: gate.mount,
-            session: gate.session,
-            count: run.count,
-        });
-        let frame = message.with(run.bytes);
-        base.push(ClientEffect::Send { conn: gate.conn, frame });
     }
 
     /// The mount is gone: what was not sent yet goes the way of what got lost.

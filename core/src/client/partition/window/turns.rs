@@ -31,7 +31,7 @@ pub(super) struct Needs(Vec<(LockKind, LockId)>);
 
 impl Needs {
     pub(super) fn of(draft: &Draft) -> Self {
-        Self(draft.locks.clone())
+        Self(draft.members().flat_map(|member| &member.locks).copied().collect())
     }
 
     fn checked(&self) -> impl Iterator<Item = LockId> + '_ {

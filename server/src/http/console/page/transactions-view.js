@@ -151,7 +151,7 @@ export class TransactionsView {
     const title = make('h2', '', `${log} ${partition}, transaction ${id}`);
     if (told instanceof Error) return this.#details.replaceChildren(title, make('p', 'wrong-text', told.message));
     const locks = told.locks.map((lock) => {
-      const name = this.#search?.names[lock.id] ?? lock.id;
+      const name = lock.name ?? this.#search?.names[lock.id] ?? lock.id;
       const link = make('a', '', make('code', '', name));
       link.href = `#${this.name}?${new URLSearchParams({ log, partition, lock: name })}`;
       link.title = 'Find the transactions with this lock';
@@ -183,9 +183,9 @@ function howFar(pending) {
   return `back to transaction ${number(parseInt(upto, 10) + 1)} of partition ${partition}`;
 }
 
-/** The locks that were asked for by their names, and how many others there are. */
+/** The locks that are tags or were asked for by their names, and how many others there are. */
 function called(locks, names) {
-  const known = locks.map((lock) => names[lock.id]).filter(Boolean);
+  const known = locks.map((lock) => lock.name ?? names[lock.id]).filter(Boolean);
   if (!known.length) return locks.length ? count(locks.length, 'lock') : '';
   return known.length < locks.length ? `${known.join(', ')} and ${number(locks.length - known.length)} more` : known.join(', ');
 }

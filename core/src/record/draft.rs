@@ -1,0 +1,69 @@
+//! `Draft`: a record, or an atomic group of records, that a client has built and not sent yet.
+
+use bytes::Bytes;
+
+use super::Labels;
+use crate::locks::{LockId, LockKind, PartitionLocalLock, Tag};
+
+/// The contents of a record before it is sent and gets a ReqId.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Draft {
+    /// 32 bits for the application's own use.
+    pub header: u32,
+    /// The locks that the record checks or changes.
+    pub locks: Vec<(LockKind, LockId)>,
+    /// The labels and the event name.
+    pub labels: Labels,
+    /// The application's bytes.
+    pub data: Bytes,
+}
+
+impl Draft {
+    /// Adds a lock. A [`PartitionLocalLock`] keeps its digest.
+    #[inline]
+    pub fn add_lock(&mut self, kind: LockKind, lock: impl Into<LockId>) {
+        let lock = PartitionLocalLock::of(lock);
+        self.labels.add_digest(self.locks.len(), lock.digest);
+        self.locks.push((kind, lock.id));
+    }
+
+    /// Adds a lock, and stores its text.
+    pub fn add_tag(&mut self, kind: LockKind, tag: &Tag) {
+        self.add_lock(kind, tag.lock());
+        self.labels.add_tag(tag);
+    }
+
+    /// Adds the records of `next` to the group. The last of them takes the place of this record.
+    pub fn extend_group(&mut self, mut next: Self) {
+        let (mut preceding, between) = (
+            std::mem::take(&mut self.labels.preceding),
+            std::mem::take(&mut next.labels.preceding),
+        );
+        preceding.push(std::mem::replace(self, next));
+        preceding.extend(between);
+        self.labels.preceding = preceding;
+    }
+
+    /// All records of the group in order, or only this record.
+    #[inline]
+    pub fn members(&self) -> impl Iterator<Item = &Self> {
+        self.labels.preceding.iter().chain([self])
+    }
+
+    /// The write and read locks of all members.
+    pub fn checked_locks(&self) -> impl Iterator<Item = PartitionLocalLock> {
+        self.members().flat_map(|member| {
+            let checked = member.locks.iter().enumerate().filter(|(_, (kind, _))| kind.checks());
+            checked.map(|(index, &(_, id))| PartitionLocalLock {
+                id,
+                digest: member.labels.digest(index),
+            })
+        })
+    }
+
+    /// The length of the data of all members.
+    #[inline]
+    pub fn data_bytes(&self) -> usize {
+        self.members().map(|member| member.data.len()).sum()
+    }
+}
