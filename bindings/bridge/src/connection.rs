@@ -6,8 +6,9 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::{Mutex, mpsc};
 use tracing::Dispatch;
 use waltz_client::{
-    Client, ClientCallbacks, ClientConfig, ConnectError, FeedMode, Health, HistoryOptions,
-    NoDatabase, Partitions, Resolution, SubmitOptions, TransactionId, read_settings,
+    AppendRequest, Client, ClientCallbacks, ClientConfig, ConnectError, FeedMode, Health,
+    HistoryOptions, NoDatabase, Partitions, RequestName, Resolution, SubmitOptions, TransactionId,
+    read_settings,
 };
 
 use crate::asking::Asking;
@@ -107,23 +108,36 @@ impl Connection {
         })
     }
 
-    fn append(&self, client: &Client, mut arguments: Arguments) -> Result<Call, Fault> {
+    fn append(
+        &self,
+        client: &Client,
+        name: Option<RequestName>,
+        mut arguments: Arguments,
+    ) -> Result<Call, Fault> {
         let (partition, at) = (arguments.partition()?, arguments.optional(Arguments::mark)?);
         let patience = CallOptions::take(&mut arguments)?;
         let mut draft = Draft::take(&mut arguments)?;
         let unless = draft.unless.take();
         let request = patience.of_append(draft.into_request());
-        Ok(match (unless, at) {
-            (None, None) => Call::append(client.append(partition, request)),
-            (None, Some(at)) => Call::append(client.append(partition, request.at(at))),
-            (Some(query), Some(at)) => {
+        let request = at.into_iter().fold(request, AppendRequest::at);
+        Ok(match (name, unless, at) {
+            (_, Some(_), None) => {
+                return Err(Fault::invalid("a condition needs `at`, the mark of what was read"));
+            }
+            (None, None, _) => Call::append(client.append(partition, request)),
+            (None, Some(query), Some(at)) => {
                 let client = client.clone();
                 self.engine.spawn_in_order(async move {
                     Ok(client.append_unless(partition, request, &query, at).await?)
                 })
             }
-            (Some(_), None) => {
-                return Err(Fault::invalid("a condition needs `at`, the mark of what was read"));
+            (Some(name), unless, _) => {
+                let client = client.clone();
+                self.engine.spawn_in_order(async move {
+                    let appended =
+                        client.append_once(partition, request, name, unless.as_ref()).await?;
+                    Ok(list![appended.id, appended.is_repeated])
+                })
             }
         })
     }
@@ -232,7 +246,12 @@ impl Target for Connection {
         }
         let client = self.client.get().ok_or_else(Fault::closed)?;
         Ok(match name {
-            "append" => self.append(client, arguments)?,
+            "append" => self.append(client, None, arguments)?,
+            "append_once" => {
+                let name =
+                    RequestName::new(&arguments.text("a request name")?).since(arguments.mark()?);
+                self.append(client, Some(name), arguments)?
+            }
             "submit" => self.submit(client, arguments)?,
             "id" => Call::answer(client.id().0),
             "cluster" => Call::answer(client.cluster_key().map(|key| key.to_string())),

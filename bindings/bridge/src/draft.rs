@@ -1,28 +1,64 @@
 //! Parses the arguments of an append: data, labels, locks, conditions, timeout and retries.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use waltz_client::{
-    Alternative, AppendRequest, EmptyCondition, LockId, LockKind, Query, ReservedLabel,
-    SubmitOptions, TransactionBuilder,
+    AppendRequest, EmptyCondition, LockKind, PartitionLocalLock, Query, ReservedLabel,
+    SubmitOptions, Tag, TransactionBuilder,
 };
 
 use crate::fault::Fault;
 use crate::value::{Arguments, Value};
 
-/// A transaction that is not in the log yet.
+/// A transaction, or an atomic group, that is not in the log yet.
 pub(crate) struct Draft {
+    first: Member,
+    following: Vec<Member>,
+    pub(crate) unless: Option<Query>,
+}
+
+struct Member {
     data: Bytes,
     header: u32,
     event: Option<String>,
     labels: Vec<(String, String)>,
-    locks: Vec<(LockKind, LockId)>,
-    pub(crate) unless: Option<Query>,
+    locks: Vec<(LockKind, PartitionLocalLock, Option<Tag>)>,
 }
 
 impl Draft {
+    /// Takes the fields of a transaction, and then a list with the fields of each further member of its group.
     pub(crate) fn take(arguments: &mut Arguments) -> Result<Self, Fault> {
+        let mut unless = None;
+        let first = Member::take(arguments, &mut unless)?;
+        let following = arguments
+            .each("a group", |it| Member::take(&mut it.list("a transaction")?, &mut unless))?;
+        Ok(Self { first, following, unless })
+    }
+
+    /// All but its condition.
+    pub(crate) fn into_request(self) -> AppendRequest {
+        self.following
+            .into_iter()
+            .map(Member::into_request)
+            .fold(self.first.into_request(), AppendRequest::followed_by)
+    }
+
+    pub(crate) fn build(self, builder: &mut TransactionBuilder) {
+        self.first.build(builder);
+        for member in self.following {
+            member.build(builder.next_transaction());
+        }
+        if let Some(query) = &self.unless {
+            builder.unless(query);
+        }
+    }
+}
+
+impl Member {
+    /// Its condition is added to `unless`.
+    fn take(arguments: &mut Arguments, unless: &mut Option<Query>) -> Result<Self, Fault> {
         let (data, header) = (arguments.bytes("data")?, arguments.number("a header")?);
         let event = arguments.optional(|it| it.text("the name of an event"))?;
         let labels = arguments.pairs("a label")?;
@@ -30,30 +66,49 @@ impl Draft {
             ReservedLabel::check(name).map_err(Fault::invalid)?;
         }
         let mut locks = Vec::new();
-        for kind in [LockKind::Write, LockKind::Read, LockKind::Append] {
-            locks.extend(arguments.each("locks", |it| Ok((kind, take_lock(it)?)))?);
+        for kind in LockKind::ALL {
+            locks.extend(arguments.each("locks", |it| Ok((kind, take_lock(it)?, None)))?);
         }
-        Ok(Self { data, header, event, labels, locks, unless: arguments.optional(take_condition)? })
+        *unless =
+            unless.take().into_iter().chain(arguments.optional(take_condition)?).reduce(Query::or);
+        let tags = arguments.each("tags", take_tag)?;
+        if !tags.is_empty() {
+            // A tag that is none of the other locks is an append lock.
+            let indexes: HashMap<_, _> =
+                locks.iter().map(|(_, lock, _)| lock.id()).zip(0_usize..).collect();
+            for tag in tags {
+                match indexes
+                    .get(&tag.lock().id())
+                    .filter(|index| locks[**index].1.has_key_of(tag.lock()))
+                {
+                    Some(index) => locks[*index].2 = Some(tag),
+                    None => locks.push((LockKind::Append, tag.lock(), Some(tag))),
+                }
+            }
+        }
+        Ok(Self { data, header, event, labels, locks })
     }
 
-    /// All but its condition.
-    pub(crate) fn into_request(self) -> AppendRequest {
+    fn into_request(self) -> AppendRequest {
         let mut request = AppendRequest::new(self.data).header(self.header);
         request = self.event.into_iter().fold(request, AppendRequest::event);
         request = self.labels.into_iter().fold(request, |it, (name, text)| it.label(name, text));
-        self.locks.into_iter().fold(request, |it, (kind, lock)| it.lock(kind, lock))
+        self.locks.into_iter().fold(request, |it, (kind, lock, tag)| match tag {
+            Some(tag) => it.tag(kind, &tag),
+            None => it.lock(kind, lock),
+        })
     }
 
-    pub(crate) fn build(self, builder: &mut TransactionBuilder) {
+    fn build(self, builder: &mut TransactionBuilder) {
         builder.data_bytes(self.data).header(self.header).event(self.event.unwrap_or_default());
         for (name, text) in self.labels {
             builder.label(name, text);
         }
-        for (kind, lock) in self.locks {
-            builder.lock(kind, lock);
-        }
-        if let Some(query) = &self.unless {
-            builder.unless(query);
+        for (kind, lock, tag) in self.locks {
+            match tag {
+                Some(tag) => builder.tag(kind, &tag),
+                None => builder.lock(kind, lock),
+            };
         }
     }
 }
@@ -82,16 +137,37 @@ impl CallOptions {
 }
 
 /// Takes a list of a name and a number or a key.
-pub(crate) fn take_lock(arguments: &mut Arguments) -> Result<LockId, Fault> {
+fn take_name_and_key(arguments: &mut Arguments) -> Result<(String, Value), Fault> {
     let wrong = |_| Fault::invalid("locks come in a list, and each has a name and a number or key");
     let mut lock = arguments.pair("a lock").map_err(wrong)?;
-    let name = lock.text("the name of a lock")?;
-    match lock.value() {
-        Value::Number(number) => Ok(LockId::new(&name, number.cast_unsigned())),
-        Value::Text(key) => Ok(LockId::keyed(&name, key.as_bytes())),
-        Value::Bytes(key) => Ok(LockId::keyed(&name, &key)),
-        _ => Err(Fault::invalid(format!("the lock {name} needs a number, a string or bytes"))),
+    Ok((lock.text("the name of a lock")?, lock.value()))
+}
+
+pub(crate) fn take_lock(arguments: &mut Arguments) -> Result<PartitionLocalLock, Fault> {
+    match take_name_and_key(arguments)? {
+        (name, Value::Number(number)) => Ok(PartitionLocalLock::new(&name, number.cast_unsigned())),
+        (name, Value::Text(key)) => Ok(PartitionLocalLock::keyed(&name, key)),
+        (name, Value::Bytes(key)) => Ok(PartitionLocalLock::keyed(&name, key)),
+        (name, _) => {
+            Err(Fault::invalid(format!("the lock {name} needs a number, a string or bytes")))
+        }
     }
+}
+
+fn take_tag(arguments: &mut Arguments) -> Result<Tag, Fault> {
+    let text = match take_name_and_key(arguments)? {
+        (name, _) if name.contains('=') => {
+            return Err(Fault::invalid(format!(
+                "the name of a tag can't contain `=`, as {name:?} does"
+            )));
+        }
+        (name, Value::Number(number)) => format!("{name}:{}", number.cast_unsigned()),
+        (name, Value::Text(key)) => format!("{name}={key}"),
+        (name, _) => {
+            return Err(Fault::invalid(format!("the tag {name} needs a number or a string")));
+        }
+    };
+    text.parse().map_err(Fault::invalid)
 }
 
 /// Takes the query of `unless`.
@@ -106,9 +182,10 @@ pub(crate) fn take_query(arguments: &mut Arguments) -> Result<Query, Fault> {
     let alternatives = arguments.each("a query", |alternatives| {
         let mut alternative = alternatives.pair("an alternative of a query")?;
         let events = alternative.each("events", |it| it.text("the name of an event"))?;
-        Ok(Alternative { events, locks: alternative.each("locks", take_lock)? })
+        let of_events = events.into_iter().fold(Query::new(), Query::event);
+        Ok(alternative.each("locks", take_lock)?.into_iter().fold(of_events, Query::lock))
     })?;
-    let query = Query::from_iter(alternatives);
+    let query = alternatives.into_iter().fold(Query::from_iter([]), Query::or);
     query.check().map_err(Fault::invalid)?;
     Ok(query)
 }

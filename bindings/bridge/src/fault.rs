@@ -6,8 +6,8 @@ use std::fmt;
 use tokio::task::JoinError;
 use waltz_client::{
     AppendError, AppendRefusal, ClientError, ClientId, ClusterKey, Conflict, ConnectError,
-    FeedError, FetchError, Generation, InDoubt, Mark, OperateError, OperatorRefusal, PartitionId,
-    Refusal, RefusedAppend, ReqId, SubmitError, TransactionId, WaitError,
+    FeedError, FetchError, Generation, InDoubt, Mark, OnceError, OperateError, OperatorRefusal,
+    PartitionId, Refusal, RefusedAppend, ReqId, SubmitError, TransactionId, WaitError,
 };
 
 use crate::value::{Value, list};
@@ -163,6 +163,17 @@ impl From<AppendError> for Fault {
             AppendError::Abandoned => Kind::InDoubt(None),
         };
         Self::new(kind, error)
+    }
+}
+
+impl From<OnceError> for Fault {
+    fn from(error: OnceError) -> Self {
+        match error {
+            OnceError::Append(error) => error.into(),
+            OnceError::Search(ref cause) => {
+                Self { message: error.to_string(), ..cause.clone().into() }
+            }
+        }
     }
 }
 

@@ -30,7 +30,7 @@ impl Target for Library {
             "check_marks_table" => {
                 Call::answer(crate::marks::take_table(&mut arguments).map(drop)?)
             }
-            "lock" => Call::answer(take_lock(&mut arguments)?.0),
+            "lock" => Call::answer(take_lock(&mut arguments)?.id().0),
             "partition_of" => match (arguments.bytes("a key")?, arguments.number("partitions")?) {
                 (_, 0) => return Err(Fault::invalid("a log has at least one partition")),
                 (key, partitions) => Call::answer(partition_of(key, partitions)),

@@ -13,8 +13,8 @@ use std::time::Instant;
 use waltz_client::{LogFork, TransactionId};
 use waltz_core::time::Time;
 use waltz_marks::{
-    Applied, Cell, Failure, FailureKind, Guard, Marks, Mode, Next, Operation, Options, Position,
-    Refusal, Reply, Rows, Step, TableName,
+    Applied, Cell, Failure, FailureKind, Guard, Loaded, Marks, Mode, Next, Operation, Options,
+    Position, Refusal, Reply, Rows, Step, TableName,
 };
 
 use crate::call::Call;
@@ -199,7 +199,13 @@ fn take_reply(given: &mut Arguments) -> Result<Reply<i64>, Fault> {
             first: given.each("a row", take_cell)?,
         }),
         sizes => {
-            Reply::Loaded(Arguments::from(vec![sizes]).each("sizes", |it| it.number("a size"))?)
+            let mut groups = given.list("which groups continue")?;
+            Reply::Loaded(Arguments::from(vec![sizes]).each("sizes", |it| {
+                Ok(Loaded {
+                    bytes: it.number("a size")?,
+                    group_continues: groups.flag("whether a group continues")?,
+                })
+            })?)
         }
     })
 }

@@ -68,6 +68,18 @@ impl Transaction {
         locks.map(|(kind, lock)| (lock_kind_name(kind), lock.0)).collect()
     }
 
+    /// The texts of the locks that were stored as tags, such as `order=17`.
+    #[getter]
+    fn tags(&self) -> Vec<&str> {
+        self.transaction.tags().collect()
+    }
+
+    /// Whether the next transaction belongs to the same atomic group.
+    #[getter]
+    fn group_continues(&self) -> bool {
+        self.transaction.group_continues()
+    }
+
     /// The mark of the state from which the transaction was computed.
     #[getter]
     fn computed_at(&self) -> i64 {

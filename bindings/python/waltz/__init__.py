@@ -14,6 +14,7 @@ from ._callbacks import Callbacks
 from ._client import Client, Feed, connect
 from ._database import Database
 from ._decision import Decided, Decision
+from ._draft import AppendedOnce, Draft
 from ._errors import (
     AppendsFailed,
     Closed,
@@ -41,6 +42,7 @@ from ._values import END, NOTHING, History, Lock, Match, Position, Record, batch
 __all__ = [
     "END",
     "NOTHING",
+    "AppendedOnce",
     "AppendsFailed",
     "AsyncClient",
     "AsyncFeed",
@@ -54,6 +56,7 @@ __all__ = [
     "Decided",
     "Decision",
     "Denied",
+    "Draft",
     "Feed",
     "Health",
     "History",

@@ -9,6 +9,7 @@ from typing import Any, TypeVar, overload
 from ._callbacks import Callbacks, in_callback, logger
 from ._connection import Connection, Reading, Server, positions_of
 from ._decision import Decided, Decision, Submission, decided, is_lazy_value
+from ._draft import AppendedOnce, Draft
 from ._errors import ApplicationFailed, WaltzError
 from ._functions import refuse_generator, resolved
 from ._loop import Calls
@@ -163,6 +164,7 @@ class AsyncClient(Connection):
         write_locks: Iterable[Lock] | None = None,
         read_locks: Iterable[Lock] | None = None,
         append_locks: Iterable[Lock] | None = None,
+        tags: Iterable[Lock] | None = None,
         unless: Query | None = None,
         at: int | None = None,
         timeout: float | None = None,
@@ -175,10 +177,41 @@ class AsyncClient(Connection):
         arguments = (
             partition, None if at is None else checked_mark(at), None if timeout is None else micros(timeout), retries,
             data, header, event, label_pairs(labels),
-            write_locks, read_locks, append_locks, None if unless is None else alternatives(unless),
+            write_locks, read_locks, append_locks, None if unless is None else alternatives(unless), tags,
         )  # fmt: skip
         id: int = await self._calls.ask(self._native, "append", arguments)
         return id
+
+    async def append_group(
+        self,
+        partition: int,
+        drafts: Iterable[Draft],
+        *,
+        unless: Query | None = None,
+        at: int | None = None,
+        timeout: float | None = None,
+        retries: int | None = None,
+    ) -> int:
+        """Appends all `drafts` with consecutive ids, or none of them. Returns the id of the last one."""
+        id: int = await self._ask("append", *self._group_arguments(partition, drafts, unless, at, timeout, retries))
+        return id
+
+    async def append_once(
+        self,
+        partition: int,
+        request: str,
+        drafts: Draft | Iterable[Draft],
+        *,
+        since: int = NOTHING,
+        unless: Query | None = None,
+        at: int | None = None,
+        timeout: float | None = None,
+        retries: int | None = None,
+    ) -> AppendedOnce:
+        """Appends a transaction or group at most once per `request` name, like `Client.append_once`."""
+        arguments = self._group_arguments(partition, drafts, unless, at, timeout, retries)
+        id, repeated = await self._ask("append_once", request, checked_mark(since), *arguments)
+        return AppendedOnce(id, bool(repeated))
 
     async def outcome_of(self, attempt: str) -> int | None:
         """Resolves an `InDoubt.attempt`: returns the transaction id, or `None` if it definitely did not commit."""

@@ -153,7 +153,10 @@ class Worker:
         try:
             while applied < len(ready):
                 self._native.check_process()
-                some = ready[applied : applied + _APPLIED_AT_ONCE]
+                end = applied + _APPLIED_AT_ONCE
+                while end < len(ready) and ready[end - 1].group_continues:
+                    end += 1
+                some = ready[applied:end]
                 count = self._callbacks.apply_some(some)
                 if type(count) is not int:
                     count = operator.index(self._result(count, "apply_some"))

@@ -6,6 +6,7 @@ from typing import TypeVar
 from ._callbacks import Callbacks
 from ._connection import Connection, Reading, Server, positions_of
 from ._decision import Decided, Decision, Submission, decided, is_lazy_value
+from ._draft import AppendedOnce, Draft
 from ._errors import ApplicationFailed
 from ._functions import finished
 from ._native import Pending, Transaction
@@ -135,6 +136,7 @@ class Client(Connection):
         write_locks: Iterable[Lock] | None = None,
         read_locks: Iterable[Lock] | None = None,
         append_locks: Iterable[Lock] | None = None,
+        tags: Iterable[Lock] | None = None,
         unless: Query | None = None,
         at: int | None = None,
         timeout: float | None = None,
@@ -147,6 +149,9 @@ class Client(Connection):
         locks, or matches `unless`. Without `at`, locks are checked against the mark that the client has applied;
         `unless` requires `at`.
 
+        The log stores the text of each lock in `tags`, for readers to see. A tag that is in none of the other lists
+        is an append lock. Tags can never be erased, so keep personal data out of them.
+
         An append that is lost in a failover is resent up to `retries` times, by default never. `timeout` limits the
         time until the commit. The call then waits until `apply` has returned or failed.
         """
@@ -154,7 +159,7 @@ class Client(Connection):
         id: int = self._native.ask(
             "append", partition, checked_mark(at), micros(timeout), retries,
             data, header, event, label_pairs(labels),
-            write_locks, read_locks, append_locks, alternatives(unless),
+            write_locks, read_locks, append_locks, alternatives(unless), tags,
         )  # fmt: skip
         return id
 
@@ -169,6 +174,7 @@ class Client(Connection):
         write_locks: Iterable[Lock] | None = None,
         read_locks: Iterable[Lock] | None = None,
         append_locks: Iterable[Lock] | None = None,
+        tags: Iterable[Lock] | None = None,
         at: int | None = None,
         timeout: float | None = None,
         retries: int | None = None,
@@ -182,8 +188,46 @@ class Client(Connection):
         return self._closer.appends.begin(
             partition, None if at is None else checked_mark(at), None if timeout is None else micros(timeout), retries,
             data, header, event, label_pairs(labels),
-            write_locks, read_locks, append_locks,
+            write_locks, read_locks, append_locks, None, tags,
         )  # fmt: skip
+
+    def append_group(
+        self,
+        partition: int,
+        drafts: Iterable[Draft],
+        *,
+        unless: Query | None = None,
+        at: int | None = None,
+        timeout: float | None = None,
+        retries: int | None = None,
+    ) -> int:
+        """Appends all `drafts` with consecutive ids, or none of them. Returns the id of the last one.
+
+        Together they have to fit the limit of one record. `append` describes the other arguments.
+        """
+        id: int = self._native.ask("append", *self._group_arguments(partition, drafts, unless, at, timeout, retries))
+        return id
+
+    def append_once(
+        self,
+        partition: int,
+        request: str,
+        drafts: Draft | Iterable[Draft],
+        *,
+        since: int = NOTHING,
+        unless: Query | None = None,
+        at: int | None = None,
+        timeout: float | None = None,
+        retries: int | None = None,
+    ) -> AppendedOnce:
+        """Appends a transaction or group at most once per `request` name. After any error it is safe to call again.
+
+        Earlier attempts are searched after the mark `since`, which must have been read before the first attempt. If
+        that part of the log is trimmed and not archived, the call raises `Trimmed`.
+        """
+        arguments = self._group_arguments(partition, drafts, unless, at, timeout, retries)
+        id, repeated = self._native.ask("append_once", request, checked_mark(since), *arguments)
+        return AppendedOnce(id, bool(repeated))
 
     def outcome_of(self, attempt: str) -> int | None:
         """Resolves an `InDoubt.attempt`: returns the transaction id, or `None` if it definitely did not commit."""

@@ -13,9 +13,11 @@ from typing import Any, TypeAlias
 from ._callbacks import Callbacks, Worker, check_callbacks
 from ._closing import Closer
 from ._deadlocks import Deadlocks
+from ._draft import Draft, group_arguments
 from ._health import Health, health_of
 from ._native import Object, Transaction, library
-from ._values import Position, checked_mark, micros
+from ._tracing import current_labels
+from ._values import Position, Query, alternatives, checked_mark, micros
 from .testing import TestCluster
 
 Server: TypeAlias = str | Iterable[str] | TestCluster | None
@@ -89,6 +91,19 @@ class Connection:
         if timeout != 0 and mark > (-1 if applied is None else applied):
             self._deadlocks.before_applied(partition)
         return partition, mark, micros(timeout)
+
+    def _group_arguments(
+        self,
+        partition: int,
+        drafts: Draft | Iterable[Draft],
+        unless: Query | None,
+        at: int | None,
+        timeout: float | None,
+        retries: int | None,
+    ) -> tuple[object, ...]:
+        self._deadlocks.before_applied(partition)
+        group = group_arguments(drafts, alternatives(unless), current_labels())
+        return partition, checked_mark(at), micros(timeout), retries, *group
 
     def _join(self) -> None:
         """Waits for callbacks that run, unless one of them is closing the client."""

@@ -8,6 +8,7 @@ from types import GeneratorType
 from typing import Any, Generic, TypeVar
 
 from ._deadlocks import Deadlocks
+from ._draft import Draft, group_arguments, members
 from ._errors import TimedOut, failure_of
 from ._iterators import consume
 from ._native import Object
@@ -28,7 +29,7 @@ class Decision:
         """The mark that the client had applied before this execution. Locks are checked against it."""
         self._asker = asker
         self._read_at = mark
-        self._draft: tuple[object, ...] | None = None
+        self._draft: tuple[object, ...] | list[Draft] | None = None
         self._labels: Mapping[str, str] | None = None
         self._lists: list[tuple[object, object]] = []
         self._has_ended = False
@@ -43,20 +44,30 @@ class Decision:
         write_locks: Iterable[Lock] | None = None,
         read_locks: Iterable[Lock] | None = None,
         append_locks: Iterable[Lock] | None = None,
+        tags: Iterable[Lock] | None = None,
         unless: Query | None = None,
     ) -> None:
         """Sets the transaction to append when the function returns. `Client.append` describes the arguments."""
-        self._require_running("append")
-        if self._draft is not None:
-            raise ValueError("a decision appends one transaction; `waltz.batch` puts several records in one")
-        lists = write_locks, read_locks, append_locks, alternatives(unless)
+        self._require_first("append")
+        lists = write_locks, read_locks, append_locks, alternatives(unless), tags
         self._lists = [(given, _copy(given)) for given in lists]
         self._draft, self._labels = (data, header, event), labels
+
+    def append_group(self, drafts: Iterable[Draft], *, unless: Query | None = None) -> None:
+        """Like `append`, for several transactions that are committed together or not at all."""
+        self._require_first("append_group")
+        condition = alternatives(unless)
+        self._draft, self._lists = members(drafts), [(condition, _copy(condition))]
 
     def computed_at(self, mark: int) -> None:
         """Reports the mark of a state that the decision has read. Locks are checked against the oldest mark."""
         self._require_running("computed_at")
         self._read_at = min(self._read_at, checked_mark(mark))
+
+    def _require_first(self, method: str) -> None:
+        self._require_running(method)
+        if self._draft is not None:
+            raise ValueError("a decision appends one transaction or group; pass all transactions to `append_group`")
 
     def _require_running(self, method: str) -> None:
         if self._has_ended:
@@ -65,6 +76,9 @@ class Decision:
     def _finish(self, trace: dict[str, str]) -> None:
         if self._draft is None:
             self._asker.ask("done")
+        elif isinstance(self._draft, list):
+            unless = _with_additions(*self._lists[0])
+            self._asker.ask("append", self._read_at, *group_arguments(self._draft, unless, trace))
         else:
             lists = [_with_additions(given, copy) for given, copy in self._lists]
             self._asker.ask("append", self._read_at, *self._draft, with_trace(self._labels, trace), *lists)

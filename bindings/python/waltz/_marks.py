@@ -193,7 +193,8 @@ class _Operation(Generic[L]):
             case ["release", discard]:
                 self.close(bool(discard))
             case ["load", start, end]:
-                return (self._marks.load(ready[start:end]),)
+                some = ready[start:end]
+                return self._marks.load(some), [transaction.group_continues for transaction in some]
             case ["sleep", microseconds]:
                 self._marks.sleep(microseconds / 1e6)
             case ["warn", text]:

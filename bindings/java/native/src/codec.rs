@@ -109,7 +109,8 @@ fn put_bytes(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(bytes);
 }
 
-/// Its numbers, and then values: its event, its labels and locks in turns of name and content, and its data.
+/// Its numbers, and then values: its event, its labels and locks in turns of name and content, its tags,
+/// whether its group continues, and its data.
 fn put_transaction(transaction: &Transaction, out: &mut Vec<u8>) {
     let req_id = transaction.req_id();
     let numbers = [
@@ -138,6 +139,8 @@ fn put_transaction(transaction: &Transaction, out: &mut Vec<u8>) {
         put_bytes(TEXT, lock_kind_name(kind).as_bytes(), out);
         put(lock.0.into(), out);
     }
+    put(transaction.tags().collect(), out);
+    put(transaction.group_continues().into(), out);
     match transaction.loaded_bytes() {
         Some(data) => put_bytes(BYTES, data, out),
         None => out.push(NOTHING),

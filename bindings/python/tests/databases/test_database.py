@@ -156,3 +156,22 @@ def test_broken_connections_are_replaced(cluster, connect):
                 connection.close()
         count(client, database, 0)
         assert (len(applied(connect)), database.errors) == (2, [])
+
+
+def test_a_group_is_applied_in_one_database_transaction(cluster, connect, until):
+    refused = {290}
+
+    def apply(transaction, statements):
+        if transaction.id in refused:
+            raise ValueError("not yet")
+        note(transaction, statements)
+
+    with instance(cluster, connect, apply) as (client, database):
+        client.append(0, "alone")
+        # It is longer than a batch.
+        last = client.append_group(0, [waltz.Draft("member")] * 300)
+        until(lambda: database.errors)
+        assert applied(connect) == [(0, 0, "alone")]
+        refused.clear()
+        client.wait_applied(0, last, timeout=60)
+    assert len(applied(connect)) == 301

@@ -1,10 +1,12 @@
 package waltz.client;
 
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 
@@ -23,6 +25,8 @@ public final class Draft {
     private Collection<PartitionLocalLock> readLocks;
     private Collection<PartitionLocalLock> appendLocks;
     private Collection<Match> unless;
+    private Collection<PartitionLocalLock> tags;
+    private Collection<Draft> following;
     private Long at;
 
     /** Creates a draft with the given data. */
@@ -72,6 +76,28 @@ public final class Draft {
         return this;
     }
 
+    /**
+     * Stores the text of a lock, for readers to see. A tag that is none of the draft's other locks is an append lock.
+     * Tags can never be erased, so keep personal data out of them.
+     */
+    public synchronized Draft tag(PartitionLocalLock lock) {
+        tags = with(tags, lock);
+        return this;
+    }
+
+    /**
+     * Adds a transaction to this draft's atomic group. All members get consecutive ids, or none is appended, and the
+     * append returns the id of the last one. Their locks and conditions are checked against the oldest of their marks.
+     * Together they have to fit the limit of one record.
+     */
+    public synchronized Draft followedBy(Draft next) {
+        if (next == this || next.followers().contains(this)) {
+            throw new IllegalArgumentException("a draft cannot follow itself; create a draft for each transaction");
+        }
+        following = with(following, next);
+        return this;
+    }
+
     /** Adds a condition: the append conflicts if any transaction after the mark matches. */
     public synchronized Draft unless(Match match) {
         unless = with(unless, match);
@@ -116,22 +142,29 @@ public final class Draft {
             addReadLocks(other.readLocks);
             addAppendLocks(other.appendLocks);
             unless = union(unless, other.unless);
+            tags = union(tags, other.tags);
         }
-        if (other.at != null) {
-            atMost(other.at);
+        Long mark = other.oldestMark();
+        if (mark != null) {
+            atMost(mark);
         }
     }
 
-    /** Takes over another draft's data, header, event and labels. */
+    /** Takes over another draft's data, header, event, labels and group. */
     void copyContentOf(Draft other) {
         data = other.data;
         header = other.header;
         event = other.event;
         labels = other.labels;
+        following = other.following;
     }
 
     Request toAppend(int partition, CallLimits limits, Map<String, String> trace) {
-        Request request = new Request("append", data.length + ROOM_BESIDE_DATA).putNumber(partition).put(at);
+        return toAppend(new Request("append", data.length + ROOM_BESIDE_DATA), partition, limits, trace);
+    }
+
+    Request toAppend(Request request, int partition, CallLimits limits, Map<String, String> trace) {
+        request.putNumber(partition).put(oldestMark());
         return putInto(request.put(limits.timeout()).put(limits.retries()), trace);
     }
 
@@ -155,9 +188,38 @@ public final class Draft {
         return all;
     }
 
+    /** The other members of its group, in order. */
+    private List<Draft> followers() {
+        if (following == null) {
+            return List.of();
+        }
+        List<Draft> all = new ArrayList<>();
+        for (Draft next : following) {
+            all.add(next);
+            all.addAll(next.followers());
+        }
+        return all;
+    }
+
+    private Long oldestMark() {
+        Long oldest = at;
+        for (Draft member : followers()) {
+            if (member.at != null && (oldest == null || member.at < oldest)) {
+                oldest = member.at;
+            }
+        }
+        return oldest;
+    }
+
+    private List<Object> fields(Map<String, String> trace) {
+        return Arrays.asList(data, Integer.toUnsignedLong(header), event, labelsWith(trace), writeLocks, readLocks,
+            appendLocks, unless, tags);
+    }
+
     private Request putInto(Request request, Map<String, String> trace) {
         request.put(data).putNumber(Integer.toUnsignedLong(header));
-        Object[] parts = {event, labelsWith(trace), writeLocks, readLocks, appendLocks, unless};
+        Object[] parts = {event, labelsWith(trace), writeLocks, readLocks, appendLocks, unless, tags,
+            following == null ? null : followers().stream().map(member -> member.fields(trace)).toList()};
         // Arguments that are left out at the end are null.
         int count = parts.length;
         while (count > 0 && parts[count - 1] == null) {

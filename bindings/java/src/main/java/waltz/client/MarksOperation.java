@@ -142,7 +142,8 @@ final class MarksOperation implements AutoCloseable {
         switch (name) {
             case "load" -> {
                 List<Transaction> some = ready.subList(intAt(step, 1), intAt(step, 2));
-                return Request.of("next", some.stream().map(one -> one.getData().length).toList());
+                return Request.of("next", some.stream().map(one -> one.getData().length).toList(),
+                    some.stream().map(Transaction::groupContinues).toList());
             }
             case "execute" -> {
                 DatabaseTransaction.Result result = transaction.execute((String) step.get(1));

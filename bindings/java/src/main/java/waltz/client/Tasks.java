@@ -69,7 +69,11 @@ final class Tasks implements Runnable {
         int applied = 0;
         try {
             while (applied < ready.size()) {
-                List<Transaction> some = ready.subList(applied, Math.min(ready.size(), applied + APPLIED_AT_ONCE));
+                int end = Math.min(ready.size(), applied + APPLIED_AT_ONCE);
+                while (end < ready.size() && ready.get(end - 1).groupContinues()) {
+                    end++;
+                }
+                List<Transaction> some = ready.subList(applied, end);
                 int count = callbacks.applySome(Collections.unmodifiableList(some));
                 if (count < 1 || count > some.size()) {
                     throw new IllegalStateException("applySome has applied " + count + " of " + some.size());

@@ -22,6 +22,8 @@ public final class Transaction {
     private final List<?> labels;
     /** Kinds and hashes, in turns. */
     private final List<?> locks;
+    private final List<?> tags;
+    private final boolean groupContinues;
     /** Null if it came without. */
     private final byte[] fed;
     private volatile byte[] loaded;
@@ -34,7 +36,7 @@ public final class Transaction {
     }
 
     Transaction(long transactionId, ReqId reqId, int header, long computedAt, long micros, String event,
-        List<?> labels, List<?> locks, byte[] fed) {
+        List<?> labels, List<?> locks, List<?> tags, boolean groupContinues, byte[] fed) {
         this.transactionId = transactionId;
         this.reqId = reqId;
         this.header = header;
@@ -43,6 +45,8 @@ public final class Transaction {
         this.event = event;
         this.labels = labels;
         this.locks = locks;
+        this.tags = tags;
+        this.groupContinues = groupContinues;
         this.fed = fed;
     }
 
@@ -97,6 +101,16 @@ public final class Transaction {
             named.add(new Lock((String) locks.get(index), (Long) locks.get(index + 1)));
         }
         return named;
+    }
+
+    /** Returns the texts of the locks that were stored as tags, such as {@code order=17}. */
+    public List<String> getTags() {
+        return tags.stream().map(String.class::cast).toList();
+    }
+
+    /** Returns whether the next transaction belongs to the same atomic group. */
+    public boolean groupContinues() {
+        return groupContinues;
     }
 
     /** Returns the mark of the state from which the transaction was computed. */

@@ -189,6 +189,28 @@ public class WaltzClient implements AutoCloseable {
     }
 
     /**
+     * Appends a transaction or group at most once per request name, whichever clients send it. After any failure it is
+     * safe to call this again with the same name.
+     */
+    public CompletableFuture<AppendedOnce> appendOnce(int partitionId, String request, Draft draft) {
+        return appendOnce(partitionId, request, -1, CallLimits.DEFAULT, draft);
+    }
+
+    /**
+     * Like {@link #appendOnce(int, String, Draft)}, but searches for earlier attempts only after the mark
+     * {@code since}, which must have been read before the first attempt. If that part of the log is trimmed and not
+     * archived, the future fails with a {@link TrimmedException}.
+     */
+    public CompletableFuture<AppendedOnce> appendOnce(int partitionId, String request, long since, CallLimits limits,
+        Draft draft) {
+        deadlocks.checkAppend(partitionId);
+        Request call =
+            draft.toAppend(Request.of("append_once", request, since), partitionId, limits, tracing.capture());
+        return appends.<List<?>>start(client, call, partitionId)
+            .thenApply(result -> new AppendedOnce((Long) result.get(0), result.get(1).equals(1L)));
+    }
+
+    /**
      * Resolves an {@link InDoubtException#attempt}. Returns the transaction id if the attempt committed, or an empty
      * result if it did not. The answer is final.
      */

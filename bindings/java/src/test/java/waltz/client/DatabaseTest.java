@@ -176,6 +176,21 @@ class DatabaseTest extends OnCluster {
     }
 
     @Test
+    void aGroupIsAppliedInOneDatabaseTransaction() throws Exception {
+        append(0, "0");
+        // It is longer than a batch, and its second member fails at first.
+        Draft group = new Draft("1");
+        IntStream.range(1, 300).forEach(member -> group.followedBy(new Draft("1")));
+        client.append(0, group).join();
+        WaltzClient service = new WaltzClient(new Noting(Connection::commit), cluster.config());
+        until(() -> !errors.isEmpty());
+        service.close();
+        assertEquals("0", applied(0));
+        catchUp(new Noting());
+        assertEquals("0" + "1".repeat(300), applied(0));
+    }
+
+    @Test
     void whatWouldEndTheTransactionIsRefusedAndAllBeforeItIsApplied() throws Exception {
         List.of("0", "1", "2", "3").forEach(text -> append(0, text));
         List<Use> wrong = List.of(Connection::commit, Connection::rollback, it -> it.setAutoCommit(true),

@@ -1,0 +1,31 @@
+package waltz.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import java.util.List;
+import org.junit.jupiter.api.Test;
+
+/** Atomic groups, tags and request names. */
+class GroupTest extends OnCluster {
+    @Test
+    void aGroupIsAppendedWholeOrNotAtAll() {
+        Draft group = new Draft("a").tag(ACCOUNT).followedBy(new Draft("b").writeLock(ACCOUNT).at(-1));
+        assertEquals(1, client.append(0, group).join());
+        failure(ConflictException.class, client.append(0, group));
+        client.submit(0, builder -> {
+            builder.set(new Draft("c").followedBy(new Draft("d").tag(ACCOUNT).followedBy(new Draft("e"))));
+            return null;
+        }).join();
+        assertEquals(List.of("account:7"), client.fetch(0, 3).getTags());
+        assertEquals(List.of(true, false, true, true, false),
+            List.of(0, 1, 2, 3, 4).stream().map(id -> client.fetch(0, id).groupContinues()).toList());
+    }
+
+    @Test
+    void aNamedRequestIsAppendedOnce() {
+        Draft payment = new Draft("25").writeLock(ACCOUNT);
+        assertEquals(new AppendedOnce(0, false), client.appendOnce(0, "payment-1", payment).join());
+        assertEquals(new AppendedOnce(1, false), client.appendOnce(0, "payment-2", payment).join());
+        assertEquals(new AppendedOnce(0, true), client.appendOnce(0, "payment-1", payment).join());
+    }
+}

@@ -1,0 +1,55 @@
+"""Transactions as values, for atomic groups and named requests."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass
+from typing import NamedTuple
+
+from ._tracing import with_trace
+from ._values import Data, Lock
+
+
+@dataclass(frozen=True)
+class Draft:
+    """A transaction for `append_group` or `append_once`. `Client.append` describes the fields."""
+
+    data: Data
+    _: KW_ONLY
+    event: str | None = None
+    header: int = 0
+    labels: Mapping[str, str] | None = None
+    write_locks: Sequence[Lock] = ()
+    read_locks: Sequence[Lock] = ()
+    append_locks: Sequence[Lock] = ()
+    tags: Sequence[Lock] = ()
+
+    def __post_init__(self) -> None:
+        # The caller may reuse its lists, and a retry has to send the same locks.
+        for name in ("write_locks", "read_locks", "append_locks", "tags"):
+            object.__setattr__(self, name, tuple(getattr(self, name)))
+
+
+class AppendedOnce(NamedTuple):
+    """The id of a named request's last transaction, and whether an earlier attempt has appended it."""
+
+    id: int
+    repeated: bool
+
+
+def members(drafts: Draft | Iterable[Draft]) -> list[Draft]:
+    group = [drafts] if isinstance(drafts, Draft) else list(drafts)
+    if not group:
+        raise ValueError("a group needs at least one transaction")
+    if not all(isinstance(draft, Draft) for draft in group):
+        raise TypeError("each transaction of a group has to be a `waltz.Draft`")
+    return group
+
+
+def group_arguments(drafts: Draft | Iterable[Draft], unless: object, trace: dict[str, str]) -> tuple[object, ...]:
+    """The arguments of the native library: the first transaction with the condition, and a list of the others."""
+
+    def fields(draft: Draft, condition: object) -> tuple[object, ...]:
+        locks = draft.write_locks, draft.read_locks, draft.append_locks
+        return draft.data, draft.header, draft.event, with_trace(draft.labels, trace), *locks, condition, draft.tags
+
+    first, *following = members(drafts)
+    return *fields(first, unless), [fields(draft, None) for draft in following]
