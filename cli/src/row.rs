@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use humantime::format_rfc3339_micros;
 use serde::Serialize;
-use waltz_client::Transaction;
+use waltz_client::{Batch, Transaction};
 use waltz_core::text::escape::Quoted;
 
 /// One transaction.
@@ -28,10 +28,44 @@ pub(crate) struct Row {
     group: Option<[u64; 2]>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     labels: BTreeMap<String, String>,
+    #[serde(flatten)]
+    data: Option<Data>,
+    /// The records, if the data is a batch. JSON has them in addition to the data.
     #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    data_base64: Option<String>,
+    records: Option<Vec<Record>>,
+}
+
+#[derive(Debug, Serialize)]
+struct Record {
+    header: u32,
+    #[serde(flatten)]
+    data: Data,
+}
+
+#[derive(Debug, Serialize)]
+enum Data {
+    #[serde(rename = "data")]
+    Text(String),
+    #[serde(rename = "data_base64")]
+    Base64(String),
+}
+
+impl Data {
+    fn of(data: &[u8]) -> Self {
+        match std::str::from_utf8(data) {
+            Ok(text) => Self::Text(text.to_owned()),
+            Err(_) => Self::Base64(BASE64_STANDARD.encode(data)),
+        }
+    }
+}
+
+impl fmt::Display for Data {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Text(text) => write!(f, "{}", text.escape_debug()),
+            Self::Base64(bytes) => write!(f, "base64:{bytes}"),
+        }
+    }
 }
 
 impl Row {
@@ -48,8 +82,10 @@ impl Row {
         partition: Option<u32>,
         data: Option<&[u8]>,
     ) -> Self {
-        let text = data.and_then(|data| std::str::from_utf8(data).ok());
-        let bytes = data.filter(|_| text.is_none());
+        let batch = data.and_then(|data| Batch::read(&data.to_vec().into()).ok());
+        let records = batch.map(|all| {
+            all.iter().map(|one| Record { header: one.header, data: Data::of(&one.data) }).collect()
+        });
         Self {
             partition,
             id: transaction.id().0,
@@ -59,8 +95,8 @@ impl Row {
             tags: transaction.tags().map(str::to_owned).collect(),
             group: transaction.group().map(|ids| [ids.start().0, ids.end().0]),
             labels: transaction.labels().map(|(name, text)| (name.into(), text.into())).collect(),
-            data: text.map(str::to_owned),
-            data_base64: bytes.map(|bytes| BASE64_STANDARD.encode(bytes)),
+            data: data.map(Data::of),
+            records,
         }
     }
 }
@@ -82,9 +118,14 @@ impl fmt::Display for Row {
         if !words.is_empty() {
             write!(f, "  [{}]", words.join(" "))?;
         }
-        match (&self.data, &self.data_base64) {
-            (Some(text), _) => write!(f, "  {}", text.escape_debug()),
-            (None, Some(bytes)) => write!(f, "  base64:{bytes}"),
+        match (&self.records, &self.data) {
+            (Some(records), _) => {
+                write!(f, "  batch of {}", records.len())?;
+                records
+                    .iter()
+                    .try_for_each(|Record { header, data }| write!(f, " | {header}: {data}"))
+            }
+            (None, Some(data)) => write!(f, "  {data}"),
             (None, None) => Ok(()),
         }
     }

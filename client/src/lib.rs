@@ -116,6 +116,9 @@ pub use context::{
     AppendRequest, EmptyCondition, SubmitOptions, TransactionBuilder, TransactionContext,
 };
 #[cfg(feature = "json")]
+#[doc(hidden)]
+pub use entities::untyped_entities;
+#[cfg(feature = "json")]
 pub use entities::{DecideError, Entities, Entity, EntityError};
 pub use error::{
     AppendError, CallbackError, ClientEnd, ClientError, ConnectError, DataError, FeedError,

@@ -151,6 +151,12 @@ impl Simulation {
             | SkipSavepointCheck
             | TrustLostCommit
             | IgnoreCaughtDeadlock
+            | PlantedBug::TrimEntities
+            | PlantedBug::EntityByLockAlone
+            | PlantedBug::EntityIgnoresGap
+            | PlantedBug::EntityReadsStale
+            | PlantedBug::EntityIgnoresLayout
+            | PlantedBug::EntityIgnoresRepair
             | FollowAfterTakeover
             | ArchiveIgnoresFork
             | DeleteUnarchived

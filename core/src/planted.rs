@@ -175,6 +175,18 @@ pub enum PlantedBug {
     TrustLostCommit,
     /// A consumer goes on with a batch after the application caught a deadlock error.
     IgnoreCaughtDeadlock,
+    /// A server ignores the retention hold of entities.
+    TrimEntities,
+    /// An entity applies the changes of another key whose lock has the same hash.
+    EntityByLockAlone,
+    /// A cached entity is used although the client's feed has left out one of its changes.
+    EntityIgnoresGap,
+    /// A decision without changes is answered from the cache, without asking for the log's end.
+    EntityReadsStale,
+    /// Entities are used with another number of partitions than the log records.
+    EntityIgnoresLayout,
+    /// An instance that could read a transaction keeps its changes after a repair has replaced them.
+    EntityIgnoresRepair,
     /// A cluster carries out the requests of a follower after it has taken over.
     FollowAfterTakeover,
     /// After a fork, the archiver goes on at its mark from before the fork.
@@ -286,6 +298,12 @@ impl PlantedBug {
         Self::SkipSavepointCheck,
         Self::TrustLostCommit,
         Self::IgnoreCaughtDeadlock,
+        Self::TrimEntities,
+        Self::EntityByLockAlone,
+        Self::EntityIgnoresGap,
+        Self::EntityReadsStale,
+        Self::EntityIgnoresLayout,
+        Self::EntityIgnoresRepair,
         Self::FollowAfterTakeover,
         Self::ArchiveIgnoresFork,
         Self::DeleteUnarchived,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, ensure};
 use waltz_client::tools::survey::{Survey, ask_all};
 use waltz_client::{Client, ConsumerStatus, LogId, LogSettings, Mark, PartitionId};
-use waltz_core::cluster::{DEFAULT_LOG, is_system_consumer, listed_archive_hold};
+use waltz_core::cluster::{DEFAULT_LOG, ENTITY_HOLD, is_system_consumer, listed_archive_hold};
 
 use crate::{Manifest, ManifestLog, ManifestPartition};
 
@@ -56,7 +56,9 @@ impl Census {
                 let is_hold = Some(name) == hold && claims.contains_key(terms.archive_hold());
                 if is_hold {
                     archived.insert(id, mark);
-                } else if !is_system_consumer(name) && !claims.contains_key(name.as_str()) {
+                } else if name == ENTITY_HOLD
+                    || !is_system_consumer(name) && !claims.contains_key(name.as_str())
+                {
                     applied.insert(name.clone(), mark);
                 }
             }

@@ -6,45 +6,59 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{OwnedMutexGuard, oneshot};
 
-use super::Entity;
-use super::job::Job;
+use super::EntityError;
 use super::known::Known;
+use super::model::Model;
+
+/// A queued call.
+pub(super) struct Job<M: Model> {
+    /// `None` only loads the entities.
+    pub(super) decision: Option<M::Decision>,
+    pub(super) caller: oneshot::Sender<Result<(), EntityError>>,
+}
+
+impl<M: Model> Job<M> {
+    /// Tells the caller, if it still waits, whether the decision's latest run is final.
+    pub(super) fn end(self, result: Result<(), EntityError>) {
+        let _ = self.caller.send(result);
+    }
+}
 
 /// Decisions, in the order of their calls.
-pub(super) type Jobs<E> = VecDeque<Box<dyn Job<E>>>;
+pub(super) type Jobs<M> = VecDeque<Job<M>>;
 
 /// The place of an entity; empty until it is read, and after whatever went wrong with it.
-type EntitySlot<E> = Arc<tokio::sync::Mutex<Option<Known<E>>>>;
+type EntitySlot<M> = Arc<tokio::sync::Mutex<Option<Known<M>>>>;
 
 /// Exclusive access to an entity's slot.
-pub(super) type Taken<E> = OwnedMutexGuard<Option<Known<E>>>;
+pub(super) type Taken<M> = OwnedMutexGuard<Option<Known<M>>>;
 
-struct State<E: Entity> {
+struct State<M: Model> {
     /// Each with whether it was used since it came or had its chance.
-    seats: HashMap<String, (EntitySlot<E>, bool)>,
+    seats: HashMap<String, (EntitySlot<M>, bool)>,
     order: VecDeque<String>,
-    queues: HashMap<Arc<[String]>, Jobs<E>>,
+    queues: HashMap<Arc<[String]>, Jobs<M>>,
 }
 
-pub(super) struct Cache<E: Entity> {
+pub(super) struct Cache<M: Model> {
     capacity: usize,
-    state: Mutex<State<E>>,
+    state: Mutex<State<M>>,
 }
 
-impl<E: Entity> Cache<E> {
+impl<M: Model> Cache<M> {
     pub(super) fn new(capacity: usize) -> Self {
         let (seats, order, queues) = Default::default();
         Self { capacity, state: Mutex::new(State { seats, order, queues }) }
     }
 
-    fn state(&self) -> MutexGuard<'_, State<E>> {
+    fn state(&self) -> MutexGuard<'_, State<M>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns an entity's slot. Creating a slot in a full cache evicts another.
-    fn seat(&self, key: &str) -> EntitySlot<E> {
+    fn seat(&self, key: &str) -> EntitySlot<M> {
         let State { seats, order, .. } = &mut *self.state();
         if let Some((seat, is_used)) = seats.get_mut(key) {
             *is_used = true;
@@ -66,20 +80,16 @@ impl<E: Entity> Cache<E> {
 }
 
 /// The duty to work a queue off. Dropping it before abandons the decisions that wait.
-pub(super) struct Queue<E: Entity> {
-    cache: Arc<Cache<E>>,
+pub(super) struct Queue<M: Model> {
+    cache: Arc<Cache<M>>,
     pub(super) keys: Arc<[String]>,
     /// The queue is gone, and another one may have its keys.
     is_done: bool,
 }
 
-impl<E: Entity> Queue<E> {
+impl<M: Model> Queue<M> {
     /// Has a decision wait. If it is the first one, somebody has to work the queue off.
-    pub(super) fn join(
-        cache: &Arc<Cache<E>>,
-        keys: Vec<String>,
-        job: Box<dyn Job<E>>,
-    ) -> Option<Self> {
+    pub(super) fn join(cache: &Arc<Cache<M>>, keys: Vec<String>, job: Job<M>) -> Option<Self> {
         let queues = &mut cache.state().queues;
         if let Some(jobs) = queues.get_mut(&keys[..]) {
             jobs.push_back(job);
@@ -101,7 +111,7 @@ impl<E: Entity> Queue<E> {
     }
 
     /// Locks the slots of its entities, in the order of its keys.
-    pub(super) async fn take_seats(&self) -> Vec<Taken<E>> {
+    pub(super) async fn take_seats(&self) -> Vec<Taken<M>> {
         // All tasks wait in the same order, so none waits for one that waits for it.
         let mut places: Vec<_> = (0..self.keys.len()).collect();
         places.sort_unstable_by_key(|place| &self.keys[*place]);
@@ -114,12 +124,12 @@ impl<E: Entity> Queue<E> {
     }
 
     /// Takes all decisions that wait.
-    pub(super) fn take_jobs(&self) -> Jobs<E> {
+    pub(super) fn take_jobs(&self) -> Jobs<M> {
         self.cache.state().queues.get_mut(&self.keys).map(std::mem::take).unwrap_or_default()
     }
 
     /// Has decisions wait again, before all others.
-    pub(super) fn give_back(&self, mut jobs: Jobs<E>) {
+    pub(super) fn give_back(&self, mut jobs: Jobs<M>) {
         if let Some(later) = self.cache.state().queues.get_mut(&self.keys) {
             jobs.append(later);
             *later = jobs;
@@ -127,7 +137,7 @@ impl<E: Entity> Queue<E> {
     }
 }
 
-impl<E: Entity> Drop for Queue<E> {
+impl<M: Model> Drop for Queue<M> {
     fn drop(&mut self) {
         if !self.is_done {
             let abandoned = self.cache.state().queues.remove(&self.keys);

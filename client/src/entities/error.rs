@@ -3,7 +3,7 @@
 use thiserror::Error;
 use waltz_core::id::{PartitionId, TransactionId};
 
-use crate::error::{AppendError, FeedError};
+use crate::error::{AppendError, FeedError, OperateError};
 
 /// Why a decision on an entity did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -29,7 +29,7 @@ pub enum EntityError {
     /// A transaction in the entity's history can't be decoded as changes of this entity type.
     #[error(
         "transaction {id} of partition {partition} has a change that this program can't read: {reason}; \
-         if a newer version wrote it, upgrade this one"
+         if a newer version wrote it, upgrade this one; otherwise skip or replace it with `repair`"
     )]
     Unreadable {
         /// The partition.
@@ -39,7 +39,7 @@ pub enum EntityError {
         /// The decoding error.
         reason: String,
     },
-    /// A change can't be serialized as JSON.
+    /// A change can't be serialized as JSON, or its JSON can't be deserialized, as with a float that is not finite.
     #[error("a change can't be written as JSON: {0}")]
     Unwritable(String),
     /// The decision panicked.
@@ -64,6 +64,30 @@ pub enum EntityError {
     /// The runtime was shut down, or [`Entity::apply`](super::Entity::apply) panicked.
     #[error("the decision was abandoned: whether its changes are in the log is not known")]
     Abandoned,
+    /// The program would look for entities in other partitions than the ones that store them.
+    #[error(
+        "this program spreads the entities {kind:?} over {partitions} partitions, but {found}; use the number of \
+         partitions and the `home` function that they were written with"
+    )]
+    Layout {
+        /// The entity type.
+        kind: String,
+        /// The program's number of partitions.
+        partitions: u32,
+        /// What the log has instead.
+        found: String,
+    },
+    /// The retention hold, which comes before an entity type's first change, could not be registered.
+    #[error("partition {0} could not be protected from trimming, so nothing was appended: {1}")]
+    Hold(PartitionId, OperateError),
+    /// A repair was asked for an entity that can be read.
+    #[error(
+        "{0:?} is not blocked by transaction {1}, so nothing was appended; it may already be repaired"
+    )]
+    NotBlocked(String, TransactionId),
+    /// The application could not create, copy or convert a state, or find a key's home.
+    #[error("the entity type's code failed: {0}")]
+    Application(String),
 }
 
 impl EntityError {

@@ -1,152 +1,302 @@
-//! The format of entities in the log.
+//! The format of entities in the log, and the rule that decides which changes belong to an entity.
 //!
-//! | transaction | event | locks | data |
+//! | event | locks | labels | data |
 //! |---|---|---|---|
-//! | changes | `KIND` | writes `KIND=key` of each entity | a batch of changes as JSON |
-//! | claim | `waltz-claim` | appends to the same | an empty batch |
-//! | snapshot | `waltz-snapshot` | appends to `waltz-snapshot=KIND/version/key` | the state as JSON |
+//! | `KIND` | writes `KIND=key` of each entity | `key.0`, `key.1`, … | a batch of changes as JSON |
+//! | `waltz-claim` | appends to the same | | an empty batch |
+//! | `waltz-repair` | appends to `KIND=key` | `key.0`, `replaces` | a batch: a note, then the new changes with header 1 |
+//! | `waltz-snapshot` | appends to `waltz-snapshot=KIND/version/key` | `of`, `next` | the state as JSON |
+//! | `waltz-layout` | appends to `waltz-layout=KIND` in partition 0 | `kind`, `partitions`, `key`, `home` | an empty batch |
 //!
-//! A change's header is the index of its entity among the locks, and the labels `key.0`, `key.1` and so on contain the
-//! keys. Data that is not a batch is read as a single change, so other programs can easily append one. A snapshot's
-//! label `next` is the first transaction that its state does not include.
+//! A snapshot's `of` is the key of its lock, and `next` is the first transaction that its state does not include.
+//! A repair's note is not JSON, so versions that don't know repairs stop there instead of applying it.
+//!
+//! # Which changes belong to an entity
+//!
+//! The transaction has to change the entity's lock. Its event name, its other locks and its writer do not matter.
+//!
+//! - If a label `key.N` is the entity's key, the entity gets the records with header `N`.
+//! - If a label is another key with the same lock, the hashes collide, and the entity gets nothing.
+//! - If no label explains the lock, the entity gets the records whose header is the lock's index.
+//!
+//! Data that is not a batch counts as one record for each of these entities, so other programs can easily append one.
 
 use bytes::Bytes;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use waltz_core::id::{Mark, TransactionId};
 use waltz_core::locks::LockId;
+use waltz_core::planted::{Planted, PlantedBug};
+use waltz_core::query::Query;
 
-use super::{Entity, EntityError};
-use crate::batch::{Batch, BatchError, BatchRecord};
+use super::EntityError;
+use crate::batch::{Batch, BatchError};
 use crate::context::AppendRequest;
 use crate::error::FeedError;
 use crate::transaction::Transaction;
 
 const CLAIM: &str = "waltz-claim";
+const REPAIR: &str = "waltz-repair";
 const SNAPSHOT: &str = "waltz-snapshot";
-const NEXT: &str = "next";
+const LAYOUT: &str = "waltz-layout";
 
-/// An entity's lock.
-pub(super) fn lock_of<E: Entity>(key: &str) -> LockId {
-    LockId::keyed(E::KIND, key.as_bytes())
+/// The header of the changes in a repair.
+const REPLACEMENT: u32 = 1;
+
+fn lock_of(name: &str, key: &str) -> LockId {
+    LockId::keyed(name, key.as_bytes())
 }
 
-fn key_label(place: usize) -> String {
-    format!("key.{place}")
+/// The identity of an entity.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Name<'a> {
+    pub(super) kind: &'a str,
+    pub(super) key: &'a str,
+}
+
+/// What a transaction means for one entity.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Entry {
+    /// The entity's changes, each with its index in the batch. There may be none.
+    Changes(Vec<(usize, Bytes)>),
+    /// Another instance asks to change the entity next.
+    Claim,
+    /// These changes take the place of an earlier transaction's.
+    Repair(TransactionId, Vec<Bytes>),
+}
+
+impl Name<'_> {
+    pub(super) fn lock(self) -> LockId {
+        lock_of(self.kind, self.key)
+    }
+
+    /// Applies the rule of this module to a transaction with its data. An error says why it can't be read.
+    pub(super) fn entry(
+        self,
+        transaction: &Transaction,
+        planted: Planted,
+    ) -> Result<Entry, String> {
+        let (lock, event, locks) = (self.lock(), transaction.event(), transaction.locks());
+        let nothing = Ok(Entry::Changes(Vec::new()));
+        let Some(position) = locks.iter().position(|(how, its)| how.changes() && *its == lock)
+        else {
+            return nothing;
+        };
+        match event {
+            Some(CLAIM) => return Ok(Entry::Claim),
+            Some(SNAPSHOT | LAYOUT) => return nothing,
+            _ => {}
+        }
+        let named = keys(transaction).filter(|(_, key)| *key == self.key);
+        let mut headers: Vec<_> = named.map(|(header, _)| header).collect();
+        let is_named = !headers.is_empty();
+        // The event name is the kind of the keys, if entities of another type wrote the transaction.
+        let collides =
+            |(_, key)| event.into_iter().chain([self.kind]).any(|kind| lock_of(kind, key) == lock);
+        if !is_named {
+            if keys(transaction).any(collides) && !planted.has(PlantedBug::EntityByLockAlone) {
+                return nothing;
+            }
+            headers.push(position as u32);
+        }
+        let data = transaction.data_at_hand();
+        let records = match Batch::read(&data) {
+            Ok(records) => records,
+            Err(BatchError::NotABatch) if event != Some(REPAIR) => {
+                return Ok(Entry::Changes(vec![(0, data)]));
+            }
+            Err(error) => return Err(error.to_string()),
+        };
+        if event == Some(REPAIR) {
+            let replaced = transaction.label("replaces").and_then(|id| id.parse().ok());
+            let replaced = replaced.ok_or("its label `replaces` is not a transaction id")?;
+            let changes = records.into_iter().filter(|record| record.header == REPLACEMENT);
+            return Ok(Entry::Repair(
+                TransactionId(replaced),
+                changes.map(|record| record.data).collect(),
+            ));
+        }
+        // Locks are stored grouped by kind, so a lock's index may not be the one that the writer had in mind.
+        let has_owner = |header: u32| {
+            keys(transaction).any(|(its, _)| its == header)
+                || locks.get(header as usize).is_some_and(|(how, _)| *how == locks[position].0)
+        };
+        if let Some(stray) = records.iter().find(|record| !is_named && !has_owner(record.header)) {
+            return Err(format!("no label key.{} says which entity it changes", stray.header));
+        }
+        let own =
+            records.into_iter().enumerate().filter(|(_, record)| headers.contains(&record.header));
+        Ok(Entry::Changes(own.map(|(index, record)| (index, record.data)).collect()))
+    }
+
+    /// The query for the entity's repairs.
+    pub(super) fn repairs(self) -> Query {
+        Query::new().event(REPAIR).lock(self.lock())
+    }
+
+    /// The transaction that replaces the entity's changes in transaction `id`.
+    pub(super) fn repairing(
+        self,
+        id: TransactionId,
+        changes: &[Bytes],
+        reason: &str,
+    ) -> AppendRequest {
+        let mut batch = Batch::new();
+        batch.push(0, format!("reason: {reason}"));
+        changes.iter().for_each(|change| _ = batch.push(REPLACEMENT, change));
+        let request = AppendRequest::new(batch).event(REPAIR).append_lock(self.lock());
+        request.label("key.0", self.key).label("replaces", id.0.to_string())
+    }
+}
+
+/// The keys in a transaction's labels, each with the header of its records.
+pub(super) fn keys(transaction: &Transaction) -> impl Iterator<Item = (u32, &str)> {
+    transaction
+        .labels()
+        .filter_map(|(name, key)| Some((name.strip_prefix("key.")?.parse().ok()?, key)))
 }
 
 /// The transaction for changes of these entities.
-pub(super) fn changing<E: Entity>(keys: &[String], changes: Batch) -> AppendRequest {
-    let request = AppendRequest::new(changes).event(E::KIND);
-    keys.iter().enumerate().fold(request, |request, (place, key)| {
-        request.write_lock(lock_of::<E>(key)).label(key_label(place), key)
+pub(super) fn changing(kind: &str, keys: &[String], changes: Batch) -> AppendRequest {
+    let request = AppendRequest::new(changes).event(kind);
+    keys.iter().enumerate().fold(request, |request, (index, key)| {
+        request.write_lock(lock_of(kind, key)).label(format!("key.{index}"), key)
     })
 }
 
 /// The transaction that asks other instances to let this one change these entities next.
-pub(super) fn claiming<E: Entity>(keys: &[String]) -> AppendRequest {
+pub(super) fn claiming(kind: &str, keys: &[String]) -> AppendRequest {
     let request = AppendRequest::new(Batch::new()).event(CLAIM);
-    keys.iter().fold(request, |request, key| request.append_lock(lock_of::<E>(key)))
+    keys.iter().fold(request, |request, key| request.append_lock(lock_of(kind, key)))
 }
 
-pub(super) fn is_claim(transaction: &Transaction) -> bool {
-    transaction.event() == Some(CLAIM)
+/// The distinct keys in a transaction's labels whose entities of this kind it changes.
+pub(super) fn changed_keys<'a>(kind: &str, transaction: &'a Transaction) -> Vec<&'a str> {
+    let is_changed = |key: &&str| transaction.matches(&Query::new().lock(lock_of(kind, key)));
+    let mut changed: Vec<_> = keys(transaction).map(|(_, key)| key).filter(is_changed).collect();
+    changed.sort_unstable();
+    changed.dedup();
+    changed
 }
 
-/// Applies what a transaction with its data changes of the entity with this lock.
-pub(super) fn apply<E: Entity>(
-    state: &mut E,
-    lock: LockId,
+/// Returns the changes of one entity type in a transaction, in order, each with its entity's key.
+///
+/// # Errors
+/// When the data can't be fetched or is a damaged batch, or the event is `kind` and no label names a key.
+pub async fn keyed_changes(
+    kind: &str,
     transaction: &Transaction,
-) -> Result<(), EntityError> {
-    let place = transaction.view().locks().position(|(_, its)| its == lock);
-    for (of, data) in records(transaction)? {
-        if of.is_none() || of == place {
-            state.apply(&decode(transaction, &data)?);
-        }
+) -> Result<Vec<(String, Bytes)>, EntityError> {
+    if transaction.event() == Some(kind) && keys(transaction).next().is_none() {
+        return Err(unreadable(transaction, "no label key.0 says which entity it changes"));
     }
-    Ok(())
-}
-
-/// All changes of a transaction, with their entities' keys.
-pub(super) async fn keyed_changes<E: Entity>(
-    transaction: &Transaction,
-) -> Result<Vec<(String, E::Change)>, EntityError> {
-    if transaction.event() != Some(E::KIND) {
+    let changed = changed_keys(kind, transaction);
+    if changed.is_empty() {
         return Ok(Vec::new());
     }
     let loaded = transaction.load().await.map_err(|error| FeedError::Failed(error.to_string()))?;
-    let keyed = |(place, data): (Option<usize>, Bytes)| {
-        let label = key_label(place.unwrap_or(0));
-        let key = loaded.label(&label).ok_or_else(|| unreadable(&loaded, format!("no {label}")))?;
-        Ok((key.to_owned(), decode(&loaded, &data)?))
-    };
-    records(&loaded)?.into_iter().map(keyed).collect()
-}
-
-/// The changes as bytes, each with its entity's place if it has one.
-fn records(transaction: &Transaction) -> Result<Vec<(Option<usize>, Bytes)>, EntityError> {
-    let data = transaction.data_at_hand();
-    let placed = |BatchRecord { header, data }| (Some(header as usize), data);
-    match Batch::read(&data) {
-        Ok(records) => Ok(records.into_iter().map(placed).collect()),
-        Err(BatchError::NotABatch) => Ok(vec![(None, data)]),
-        Err(error) => Err(unreadable(transaction, error)),
+    let mut all = Vec::new();
+    for key in changed {
+        let entry = Name { kind, key }.entry(&loaded, Planted::NONE);
+        let changes = match entry.map_err(|reason| unreadable(transaction, reason))? {
+            Entry::Changes(changes) => changes,
+            Entry::Repair(_, changes) => changes.into_iter().enumerate().collect(),
+            Entry::Claim => Vec::new(),
+        };
+        all.extend(changes.into_iter().map(|(index, data)| (index, key, data)));
     }
+    all.sort_by_key(|(index, ..)| *index);
+    Ok(all.into_iter().map(|(_, key, data)| (key.to_owned(), data)).collect())
 }
 
-fn decode<T: DeserializeOwned>(transaction: &Transaction, data: &[u8]) -> Result<T, EntityError> {
-    serde_json::from_slice(data).map_err(|error| unreadable(transaction, error))
-}
-
-fn unreadable(transaction: &Transaction, reason: impl ToString) -> EntityError {
+pub(super) fn unreadable(transaction: &Transaction, reason: impl ToString) -> EntityError {
     let (partition, id) = (transaction.partition(), transaction.id());
     EntityError::Unreadable { partition, id, reason: reason.to_string() }
 }
 
-/// How the snapshots of a type are written and read.
-pub(super) struct Snapshots<E> {
-    version: u32,
-    encode: fn(&E) -> serde_json::Result<Vec<u8>>,
-    decode: fn(&[u8]) -> serde_json::Result<E>,
+/// The snapshots of one entity in one version.
+pub(super) struct Snapshots(String);
+
+impl Snapshots {
+    pub(super) fn new(Name { kind, key }: Name<'_>, version: u32) -> Self {
+        Self(format!("{kind}/{version}/{key}"))
+    }
+
+    pub(super) fn query(&self) -> Query {
+        Query::new().lock(lock_of(SNAPSHOT, &self.0))
+    }
+
+    /// The transaction for the state at a mark.
+    pub(super) fn request(&self, state: Bytes, mark: Mark) -> AppendRequest {
+        let request =
+            AppendRequest::new(state).event(SNAPSHOT).append_lock(lock_of(SNAPSHOT, &self.0));
+        request.label("of", &self.0).label("next", mark.count().to_string())
+    }
+
+    /// Whether a snapshot belongs to this entity. `None` if an older version wrote it, which did not record that.
+    pub(super) fn owns(&self, snapshot: &Transaction) -> Option<bool> {
+        snapshot.label("of").map(|of| of == self.0)
+    }
+
+    /// The last transaction that a snapshot's state includes.
+    pub(super) fn last_change(snapshot: &Transaction) -> Option<TransactionId> {
+        let next = snapshot.label("next")?.parse().ok().filter(|next| *next <= snapshot.id().0)?;
+        Mark::before(TransactionId(next)).id()
+    }
 }
 
-impl<E: Entity> Snapshots<E> {
-    pub(super) fn new(version: u32) -> Self
-    where
-        E: Serialize + DeserializeOwned,
-    {
-        Self { version, encode: serde_json::to_vec, decode: |data| serde_json::from_slice(data) }
+/// How the entities of a kind are spread over partitions.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Layout<'a> {
+    pub(super) partitions: u32,
+    /// One key and its home, by which a program with another `home` function is noticed.
+    pub(super) example: Option<(&'a str, &'a str)>,
+}
+
+impl<'a> Layout<'a> {
+    pub(super) fn query(kind: &str) -> Query {
+        Query::new().event(LAYOUT).lock(lock_of(LAYOUT, kind))
     }
 
-    /// The lock of an entity's snapshots.
-    pub(super) fn lock(&self, key: &str) -> LockId {
-        LockId::keyed(SNAPSHOT, format!("{}/{}/{key}", E::KIND, self.version).as_bytes())
+    pub(super) fn request(&self, kind: &str) -> AppendRequest {
+        let request =
+            AppendRequest::new(Batch::new()).event(LAYOUT).append_lock(lock_of(LAYOUT, kind));
+        let request = request.label("kind", kind).label("partitions", self.partitions.to_string());
+        self.example
+            .into_iter()
+            .fold(request, |request, (key, home)| request.label("key", key).label("home", home))
     }
 
-    /// The transaction for the state at a mark; none if the state has no form as JSON.
-    pub(super) fn request(&self, key: &str, state: &E, mark: Mark) -> Option<AppendRequest> {
-        let data = (self.encode)(state).inspect_err(|error| {
-            tracing::warn!(kind = E::KIND, key, %error, "no snapshot can be written");
+    pub(super) fn read(transaction: &'a Transaction) -> Option<Self> {
+        let partitions = transaction.label("partitions")?.parse().ok()?;
+        Some(Self { partitions, example: transaction.label("key").zip(transaction.label("home")) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use waltz_core::id::PartitionId;
+
+    use super::*;
+
+    #[test]
+    fn stored_transactions_keep_their_format() {
+        let name = Name { kind: "account", key: "a" };
+        let (keys, mut batch) = (["a".to_owned(), "b".to_owned()], Batch::new());
+        batch.push(1, "5");
+        let requests = [
+            changing("account", &keys, batch),
+            claiming("account", &keys),
+            name.repairing(TransactionId(3), &["7".into()], "typo"),
+            Snapshots::new(name, 2).request("{}".into(), TransactionId(3).mark()),
+            Layout { partitions: 4, example: Some(("a", "bank")) }.request("account"),
+        ];
+        let lines = requests.map(|request| {
+            let one =
+                Transaction::new(PartitionId(0), TransactionId(9), request).expect("it is small");
+            let locks: Vec<_> =
+                one.locks().iter().map(|(how, lock)| format!("{how:?} {:016x}", lock.0)).collect();
+            let (event, labels) = (one.event().unwrap_or_default(), Vec::from_iter(one.labels()));
+            format!("{event} {locks:?} {labels:?} {:?}\n", one.data_at_hand())
         });
-        let request = AppendRequest::new(data.ok()?).event(SNAPSHOT).append_lock(self.lock(key));
-        Some(request.label(NEXT, mark.count().to_string()))
-    }
-
-    /// The state in a snapshot, and its mark. One that can't be read is passed over: the history has all.
-    pub(super) fn read(&self, snapshot: &Transaction) -> Option<(E, Mark)> {
-        let next = snapshot.label(NEXT)?.parse().ok().filter(|next| *next <= snapshot.id().0)?;
-        let state = (self.decode)(&snapshot.data_at_hand()).inspect_err(|error| {
-            tracing::warn!(kind = E::KIND, %error, "a snapshot can't be read; increase the snapshot version");
-        });
-        Some((state.ok()?, Mark::before(TransactionId(next))))
+        assert_eq!(lines.concat(), include_str!("golden.txt"));
     }
 }
-
-impl<E> Clone for Snapshots<E> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<E> Copy for Snapshots<E> {}

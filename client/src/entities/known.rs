@@ -3,153 +3,185 @@
 //! The entity's lock is watched before its history is read, so no change falls in between. If the watch reports a
 //! missed change, the history is read again from the entity's mark.
 
-use waltz_core::id::{CreationId, Mark, PartitionId};
-use waltz_core::locks::LockId;
+use waltz_core::id::{Mark, PartitionId, TransactionId};
 use waltz_core::query::Query;
 
+use super::EntityError;
+use super::cursor::{Advance, Cursor};
+use super::engine::Engine;
 use super::format::{self, Snapshots};
-use super::{Entity, EntityError};
-use crate::client::Client;
+use super::model::{Model, Rejected};
 use crate::error::FeedError;
 use crate::history::HistoryOptions;
 use crate::transaction::Transaction;
 use crate::watches::{Changed, FeedPlace, Watch};
 
-/// Reading a transaction costs as much as so many bytes more of it.
-const TRANSACTION_COST: usize = 256;
-/// A snapshot is written when the history after the last one costs this much to read, and four times that snapshot.
-const SNAPSHOT_COST: usize = 256 << 10;
-
-/// Where the entities of a round are read.
-pub(super) struct Source<'a, E> {
-    pub(super) client: &'a Client,
-    pub(super) partition: PartitionId,
-    pub(super) snapshots: Option<Snapshots<E>>,
-}
-
-/// An entity as far as it is known.
-pub(super) struct Known<E> {
-    pub(super) state: E,
-    lock: LockId,
+/// An entity as far as it is known. It must be dropped after an error.
+pub(super) struct Known<M: Model> {
+    partition: PartitionId,
+    /// `None` until loading begins, and after a repair.
+    pub(super) state: Option<M::State>,
+    pub(super) cursor: Cursor,
     pub(super) watch: Watch,
-    /// The state has every change up to here.
-    mark: Mark,
-    /// And none after this one.
-    pub(super) changed_at: Mark,
-    /// Whether that was another instance's claim.
-    pub(super) is_claimed: bool,
-    /// The log that was read.
-    log: Option<CreationId>,
-    /// The beginning of the feed that has seen all changes after the mark; none if one was missed.
-    fed_since: Option<u64>,
-    /// What it costs to read the changes since the last snapshot, and that snapshot.
-    cost: usize,
-    snapshot_cost: usize,
 }
 
-impl<E: Entity> Known<E> {
+impl<M: Model> Known<M> {
     /// An entity of which nothing was read.
-    pub(super) fn new(source: &Source<'_, E>, key: &str) -> Self {
-        let (Source { client, partition, .. }, lock) = (source, format::lock_of::<E>(key));
-        Self {
-            state: E::default(),
-            lock,
-            watch: Watch::new(client.shared.watches.clone(), client.id(), (*partition, lock)),
-            mark: Mark::NONE,
-            changed_at: Mark::NONE,
-            is_claimed: false,
-            log: None,
-            fed_since: None,
-            cost: 0,
-            snapshot_cost: 0,
-        }
+    pub(super) fn new(engine: &Engine<M>, partition: PartitionId, key: &str) -> Self {
+        let (client, lock) = (&engine.client, engine.name(key).lock());
+        let watch = Watch::new(client.shared.watches.clone(), client.id(), (partition, lock));
+        Self { partition, state: None, cursor: Cursor::default(), watch }
     }
 
-    /// Whether its history has to be read before the feed can go on with it.
-    pub(super) fn lacks_history(&self, feed: FeedPlace) -> bool {
-        self.fed_since != Some(feed.beginnings) || self.log != feed.log
+    /// The state of an entity that has caught up.
+    pub(super) fn current(&self) -> &M::State {
+        self.state.as_ref().expect("the history was read")
     }
 
-    /// Reads what it lacks of the log that the feed follows. Returns the log's end.
+    fn options(&self) -> HistoryOptions {
+        self.cursor.log.into_iter().fold(HistoryOptions::new(), HistoryOptions::log)
+    }
+
+    /// Reads what the entity lacks of the log that the feed follows. Returns the log's end.
     pub(super) async fn read(
         &mut self,
-        source: &Source<'_, E>,
+        engine: &Engine<M>,
         key: &str,
         feed: FeedPlace,
     ) -> Result<Mark, EntityError> {
-        let page = || feed.log.into_iter().fold(HistoryOptions::new(), HistoryOptions::log);
-        if self.log != feed.log {
-            if self.log.is_some() {
-                *self = Self::new(source, key);
-            }
-            self.log = feed.log;
-            self.read_snapshot(source, key, page()).await?;
+        if self.cursor.log.is_some() && self.cursor.log != feed.log {
+            *self = Self::new(engine, self.partition, key);
         }
-        let (query, mut page) = (Query::new().lock(self.lock), page().partial());
+        self.cursor.log = feed.log;
+        let (query, mut end) = (Query::new().lock(engine.name(key).lock()), None);
         loop {
-            let rest = page.clone().after(self.mark);
-            let history = source.client.history_with(source.partition, &query, rest).await?;
-            history.transactions.iter().try_for_each(|transaction| self.apply(transaction))?;
-            self.mark = history.mark;
-            if history.mark == history.newest {
-                self.fed_since = Some(feed.beginnings);
-                return Ok(history.newest);
+            if self.state.is_none() {
+                self.state = Some(match self.read_snapshot(engine, key).await? {
+                    Some(state) => state,
+                    None => engine.model.initial().await?,
+                });
+                end = None;
             }
-            page = page.upto(history.newest);
+            let page = self.options().partial().after(self.cursor.mark);
+            let page = end.into_iter().fold(page, HistoryOptions::upto);
+            let history = engine.client.history_with(self.partition, &query, page).await?;
+            self.apply(engine, key, &history.transactions).await?;
+            if self.state.is_some() {
+                (self.cursor.mark, end) = (history.mark, Some(history.newest));
+                if history.mark == history.newest {
+                    self.cursor.join(feed);
+                    return Ok(history.newest);
+                }
+            }
         }
     }
 
+    /// Moves to the newest snapshot and returns its state. An unusable snapshot is ignored, as the history has it all.
     async fn read_snapshot(
         &mut self,
-        Source { client, partition, snapshots }: &Source<'_, E>,
+        engine: &Engine<M>,
         key: &str,
-        options: HistoryOptions,
-    ) -> Result<(), FeedError> {
-        let Some(snapshots) = snapshots else { return Ok(()) };
-        let query = Query::new().lock(snapshots.lock(key));
-        let newest =
-            client.history_with(*partition, &query, options.newest_first().limit(1)).await?;
-        if let Some(snapshot) = newest.transactions.first()
-            && let Some((state, mark)) = snapshots.read(snapshot)
+    ) -> Result<Option<M::State>, FeedError> {
+        let Some(snapshots) = engine.snapshots_of(key) else { return Ok(None) };
+        let newest = self.options().newest_first().limit(1);
+        let newest = engine.client.history_with(self.partition, &snapshots.query(), newest).await?;
+        let Some(snapshot) = newest.transactions.first() else { return Ok(None) };
+        let Some(last) = Snapshots::last_change(snapshot) else { return Ok(None) };
+        let is_own = match snapshots.owns(snapshot) {
+            Some(is_own) => is_own,
+            None => self.was_changed_by(engine, key, last).await?,
+        };
+        if !is_own || !self.cursor.accepts_snapshot(last.mark()) {
+            return Ok(None);
+        }
+        match engine.model.restore(snapshot.data_at_hand()).await {
+            Ok(state) => {
+                self.cursor.changed(last.mark(), 0);
+                self.cursor.snapshot_bytes = snapshot.fed_bytes();
+                Ok(Some(state))
+            }
+            Err(error) => {
+                let kind = engine.model.kind();
+                tracing::warn!(kind, %error, "a snapshot can't be read; increase the snapshot version");
+                Ok(None)
+            }
+        }
+    }
+
+    /// Whether a transaction names this entity. That identifies a snapshot without a key, because a snapshot's last
+    /// change is always a decision on its entity. If the transaction is trimmed, the snapshot's lock has to do.
+    async fn was_changed_by(
+        &self,
+        engine: &Engine<M>,
+        key: &str,
+        id: TransactionId,
+    ) -> Result<bool, FeedError> {
+        let query = Query::new().lock(engine.name(key).lock());
+        let only = self.options().after(Mark::before(id)).upto(id.mark());
+        match engine.client.history_with(self.partition, &query, only).await {
+            Ok(found) => {
+                Ok(found.transactions.iter().flat_map(format::keys).any(|(_, its)| its == key))
+            }
+            Err(FeedError::Trimmed { .. }) => Ok(true),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Applies what the entity's watch has seen.
+    pub(super) async fn follow(
+        &mut self,
+        engine: &Engine<M>,
+        key: &str,
+        changed: Changed,
+        feed: FeedPlace,
+    ) -> Result<(), EntityError> {
+        match self.cursor.follows(feed, changed.missed, engine.planted) {
+            true => self.apply(engine, key, &changed.kept).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Applies the next transactions, or drops the state if a repair has changed the entity's past.
+    async fn apply(
+        &mut self,
+        engine: &Engine<M>,
+        key: &str,
+        transactions: &[Transaction],
+    ) -> Result<(), EntityError> {
+        let name = engine.name(key);
+        let Advance { changes, origins, mut obstacle } =
+            self.cursor.advance(name, transactions, engine.planted);
+        if !changes.is_empty()
+            && let Some(Rejected { index, reason }) =
+                engine.model.apply(self.state.as_mut(), &changes).await?
         {
-            (self.state, self.mark, self.changed_at) = (state, mark, mark);
-            self.snapshot_cost = snapshot.fed_bytes();
+            obstacle = Some((origins[index], reason));
         }
-        Ok(())
-    }
-
-    /// Takes in what its watch has seen.
-    pub(super) fn follow(&mut self, changed: Changed, feed: FeedPlace) -> Result<(), EntityError> {
-        if changed.missed > self.mark || self.lacks_history(feed) {
-            self.fed_since = None;
-            return Ok(());
+        let Some((id, reason)) = obstacle else { return Ok(()) };
+        self.state = None;
+        let repairs =
+            engine.client.history_with(self.partition, &name.repairs(), self.options()).await?;
+        match self.cursor.restart(name, &repairs.transactions) {
+            true => Ok(()),
+            false => Err(EntityError::Unreadable { partition: self.partition, id, reason }),
         }
-        changed.kept.iter().try_for_each(|transaction| self.apply(transaction))
     }
 
-    fn apply(&mut self, transaction: &Transaction) -> Result<(), EntityError> {
-        if !self.mark.includes(transaction.id()) {
-            format::apply(&mut self.state, self.lock, transaction)?;
-            self.changed(transaction.id().mark(), transaction.fed_bytes());
-            self.is_claimed = format::is_claim(transaction);
+    /// Appends a snapshot if one is due. Nobody waits for the append, and nothing depends on it.
+    pub(super) async fn save(&mut self, engine: &Engine<M>, key: &str) {
+        if !self.cursor.take_snapshot_turn() {
+            return;
         }
-        Ok(())
-    }
-
-    /// The state has the change at a mark, of so many bytes, and all before it.
-    pub(super) fn changed(&mut self, mark: Mark, bytes: usize) {
-        (self.mark, self.changed_at, self.is_claimed) = (mark, mark, false);
-        self.cost += bytes + TRANSACTION_COST;
-    }
-
-    /// Appends a snapshot if that pays. Nobody waits for it, and nothing depends on it.
-    pub(super) fn save(&mut self, source: &Source<'_, E>, key: &str) {
-        let pays = self.cost >= SNAPSHOT_COST + 4 * self.snapshot_cost;
-        let Some(snapshots) = source.snapshots.filter(|_| pays) else { return };
-        self.cost = 0;
-        if let Some(request) = snapshots.request(key, &self.state, self.changed_at) {
-            self.snapshot_cost = request.draft.data.len();
-            source.client.append(source.partition, request).detach();
+        let Some(snapshots) = engine.snapshots_of(key) else { return };
+        match engine.model.save(self.current()).await {
+            Ok(state) => {
+                self.cursor.snapshot_bytes = state.len();
+                let request = snapshots.request(state, self.cursor.changed_at);
+                engine.client.append(self.partition, request).detach();
+            }
+            Err(error) => {
+                tracing::warn!(kind = engine.model.kind(), key, %error, "no snapshot can be written")
+            }
         }
     }
 }

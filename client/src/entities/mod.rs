@@ -7,35 +7,48 @@
 //!                 cache of entities ─┴─ history once, then the client's feed
 //! ```
 //!
-//! `cache.rs` has the queues and the entities in memory, `known.rs` keeps an entity current, `round.rs` decides
-//! and appends, `job.rs` is one decision, and `format.rs` says what the log holds.
+//! This file and `typed.rs` are the Rust API. The rest knows no state type, and reaches the application only through
+//! `model.rs` and the cluster only through the client, so the bindings and the simulator run it unchanged:
+//!
+//! | file | contents |
+//! |---|---|
+//! | `format.rs` | what the log holds, and which changes belong to an entity |
+//! | `cursor.rs` | an entity's position in the log, its repairs, and when a snapshot is due |
+//! | `engine.rs`, `cache.rs` | the calls, their queues, and the entities in memory |
+//! | `known.rs`, `round.rs` | loading an entity; deciding and appending |
+//! | `registration.rs` | the layout record and the retention hold |
 
 mod cache;
+mod cursor;
+mod engine;
 mod error;
 mod format;
-mod job;
 mod known;
+mod model;
+mod registration;
 mod round;
+mod typed;
 
 use std::fmt;
-use std::sync::Arc;
 
-use cache::{Cache, Queue};
+use engine::Engine;
 pub use error::{DecideError, EntityError};
-use format::Snapshots;
-use job::Decider;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::oneshot;
-use waltz_core::id::PartitionId;
+use typed::{Decider, Typed};
+use waltz_core::id::{PartitionId, TransactionId};
+use waltz_core::planted::Planted;
 
-use crate::channel::call::Call;
 use crate::client::Client;
 use crate::partitioning::partition_of;
 use crate::transaction::Transaction;
 
-/// How many entities stay in memory, unless that is set.
-const CAPACITY: usize = 100_000;
+/// Entities whose states are not Rust types, for the Python and Java clients.
+pub mod untyped_entities {
+    pub use super::engine::Engine;
+    pub use super::format::keyed_changes;
+    pub use super::model::{Called, Change, Model, Rejected};
+}
 
 /// An event-sourced aggregate, such as an account. Its state is the default value with all of its changes applied.
 ///
@@ -46,7 +59,7 @@ pub trait Entity: Default + Clone + Send + Sync + 'static {
     const KIND: &'static str;
 
     /// An event that changes the entity. Changes are stored as JSON, so later versions of the type must be able to
-    /// deserialize all earlier ones.
+    /// deserialize all earlier ones. A new change is deserialized before it is appended, and that value is applied.
     type Change: Serialize + DeserializeOwned + Send;
 
     /// Applies one change. It must be deterministic: the same on every instance and at any time.
@@ -93,25 +106,22 @@ pub trait Entity: Default + Clone + Send + Sync + 'static {
 /// # }
 /// ```
 pub struct Entities<E: Entity> {
-    client: Client,
-    partitions: u32,
-    snapshots: Option<Snapshots<E>>,
-    cache: Arc<Cache<E>>,
+    engine: Engine<Typed<E>>,
 }
 
 impl Client {
     /// Returns a handle to the entities of one type. They are spread over the log's first `partitions` partitions,
     /// which this client must mount.
     ///
-    /// The number determines where each entity's history is stored. It must be the same on all instances and never
-    /// change, even if the log gets more partitions. Do not trim the log, because searching an archive is slow.
+    /// The number determines where each entity's history is stored. It can never change, even if the log gets more
+    /// partitions. The first change records it in the log, and calls with another number fail with
+    /// [`EntityError::Layout`]. From then on, these partitions are trimmed only as far as the nodes can read them back
+    /// from an archive.
     ///
     /// # Panics
     /// If `partitions` is 0.
     pub fn entities<E: Entity>(&self, partitions: u32) -> Entities<E> {
-        assert!(partitions > 0, "entities need a partition");
-        let cache = Arc::new(Cache::new(CAPACITY));
-        Entities { client: self.clone(), partitions, snapshots: None, cache }
+        Entities { engine: Engine::new(self.clone(), Typed::new(), partitions) }
     }
 }
 
@@ -119,23 +129,40 @@ impl<E: Entity> Entities<E> {
     /// Sets how many entities are cached; 100,000 by default. Entities that are in use are never evicted.
     #[must_use]
     pub fn capacity(self, entities: usize) -> Self {
-        Self { cache: Arc::new(Cache::new(entities)), ..self }
+        Self { engine: self.engine.capacity(entities) }
     }
 
     /// Enables snapshots: an entity's state is appended to the log whenever its history has grown long, and loading
     /// starts from the newest snapshot. Increase `version` when the state's fields or [`Entity::apply`] change;
     /// snapshots of other versions are ignored.
     #[must_use]
-    pub fn snapshots(self, version: u32) -> Self
+    pub fn snapshots(mut self, version: u32) -> Self
     where
         E: Serialize + DeserializeOwned,
     {
-        Self { snapshots: Some(Snapshots::new(version)), ..self }
+        self.engine.model = Typed::with_snapshots();
+        Self { engine: self.engine.snapshots(version) }
+    }
+
+    /// Leaves out the layout record and the retention hold, for a benchmark whose entities nobody reads later.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn disposable(mut self) -> Self {
+        self.engine.registration = None;
+        self
+    }
+
+    /// Enables a deliberate bug, for Waltz's own simulations.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn planted(mut self, planted: Planted) -> Self {
+        self.engine.planted = planted;
+        self
     }
 
     /// Returns the partition that stores an entity's history.
     pub fn partition(&self, key: &str) -> PartitionId {
-        partition_of(E::home(key), self.partitions)
+        partition_of(E::home(key), self.engine.partitions)
     }
 
     /// Runs `decide` on the entity's latest state and appends the changes. The closure returns the changes and a value
@@ -172,22 +199,9 @@ impl<E: Entity> Entities<E> {
         R: Send + 'static,
     {
         const { assert!(N > 0, "a decision is about an entity") };
-        let partition = self.partition(keys[0]);
-        for (index, key) in keys.iter().enumerate().skip(1) {
-            if keys[..index].contains(key) {
-                return Err(EntityError::Twice((*key).to_owned()).into());
-            }
-            if self.partition(key) != partition {
-                return Err(EntityError::Apart(keys[0].to_owned(), (*key).to_owned()).into());
-            }
-        }
-        let (caller, decided) = oneshot::channel();
-        let job = Box::new(Decider::new(decide, caller));
-        if let Some(queue) = Queue::join(&self.cache, keys.map(str::to_owned).into(), job) {
-            let rounds = Box::pin(round::work(self.clone(), partition, queue));
-            self.client.calls.send(Call::Spawn(rounds)).map_err(|_| EntityError::Closed)?;
-        }
-        decided.await.unwrap_or(Err(EntityError::Abandoned.into()))
+        let decider = Decider::<F, T, R, N>::new(decide);
+        self.engine.decide(&keys.map(|key| (key, E::home(key))), decider.clone()).await?;
+        decider.take_result()
     }
 
     /// Runs `look` on the entity's latest state, which includes everything committed before the call.
@@ -206,21 +220,43 @@ impl<E: Entity> Entities<E> {
         }
     }
 
-    /// Decodes the changes in a transaction, each with its entity's key. The list is empty if the transaction's event
-    /// is not [`Entity::KIND`].
+    /// Unblocks an entity that fails with [`EntityError::Unreadable`]: `changes` take the place of its changes in
+    /// transaction `id`. Pass none to skip the transaction. The repair and its `reason` are appended to the log, and
+    /// every instance rebuilds the entity, including those that could read the original.
+    ///
+    /// # Errors
+    /// [`EntityError::NotBlocked`] if the entity can be read, for example because it is already repaired. Otherwise as
+    /// for [`Self::decide`].
+    pub async fn repair(
+        &self,
+        key: &str,
+        id: TransactionId,
+        changes: Vec<E::Change>,
+        reason: &str,
+    ) -> Result<(), EntityError> {
+        let changes = changes.into_iter().map(typed::encode).collect::<Result<Vec<_>, _>>()?;
+        self.engine.repair((key, E::home(key)), id, &changes, reason).await
+    }
+
+    /// Decodes the changes that entities of this type take from a transaction, each with its entity's key. The keys
+    /// come from the labels `key.0`, `key.1` and so on. A [repair](Self::repair) yields its new changes.
     ///
     /// # Errors
     /// When the data can't be fetched or decoded.
     pub async fn changes(
         transaction: &Transaction,
     ) -> Result<Vec<(String, E::Change)>, EntityError> {
-        format::keyed_changes::<E>(transaction).await
+        let changes = format::keyed_changes(E::KIND, transaction).await?.into_iter();
+        let decoded = changes.map(|(key, data)| Ok((key, serde_json::from_slice(&data)?)));
+        decoded
+            .collect::<serde_json::Result<_>>()
+            .map_err(|error| format::unreadable(transaction, error))
     }
 }
 
 impl<E: Entity> Clone for Entities<E> {
     fn clone(&self) -> Self {
-        Self { client: self.client.clone(), cache: self.cache.clone(), ..*self }
+        Self { engine: self.engine.clone() }
     }
 }
 
@@ -228,7 +264,7 @@ impl<E: Entity> fmt::Debug for Entities<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Entities")
             .field("kind", &E::KIND)
-            .field("partitions", &self.partitions)
+            .field("partitions", &self.engine.partitions)
             .finish_non_exhaustive()
     }
 }

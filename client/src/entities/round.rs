@@ -15,23 +15,21 @@
 //! An instance that appends continuously would starve one that has to catch up first. After a few conflicts an instance
 //! therefore appends a claim, and other instances wait briefly for its changes.
 
-use std::borrow::Cow;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
 use waltz_core::id::{Mark, PartitionId};
-use waltz_core::query::Query;
-use waltz_core::wire::AppendRefusal;
+use waltz_core::planted::PlantedBug;
 
 use super::cache::{Jobs, Queue};
-use super::job::Encoded;
-use super::known::{Known, Source};
-use super::{Entities, Entity, EntityError, format};
+use super::engine::{BACKOFF, Engine, is_busy};
+use super::known::Known;
+use super::model::{Change, Model, try_out};
+use super::{EntityError, format};
 use crate::batch::Batch;
-use crate::error::{AppendError, RefusedAppend};
-use crate::history::HistoryOptions;
+use crate::error::AppendError;
 use crate::watches::FeedPlace;
 
 /// A transaction takes no further decision once its changes would be longer than this.
@@ -40,26 +38,24 @@ const BATCH_BYTES: usize = 256 << 10;
 const CHANGE_BYTES: usize = 8;
 /// After so many conflicts in a row the entities are claimed.
 const CONFLICTS: u32 = 3;
-/// How long another instance's claim is respected, and a busy server left alone.
-const MOMENT: Duration = Duration::from_millis(20);
 /// How long a feed may stand still before decisions fail.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Works a queue off, round by round.
-pub(super) async fn work<E: Entity>(
-    entities: Entities<E>,
-    partition: PartitionId,
-    mut queue: Queue<E>,
-) {
-    let source = Source { client: &entities.client, partition, snapshots: entities.snapshots };
+pub(super) async fn work<M: Model>(engine: Engine<M>, partition: PartitionId, mut queue: Queue<M>) {
     while queue.goes_on() {
         let mut seats = queue.take_seats().await;
         // The slots stay empty during the round, so a panic or a failed read leaves no partly updated state cached.
         let taken = seats.iter_mut().zip(&*queue.keys);
-        let known =
-            taken.map(|(seat, key)| seat.take().unwrap_or_else(|| Known::new(&source, key)));
-        let mut round =
-            Round { source: &source, keys: &queue.keys, known: known.collect(), end: None };
+        let known = taken
+            .map(|(seat, key)| seat.take().unwrap_or_else(|| Known::new(&engine, partition, key)));
+        let mut round = Round {
+            engine: &engine,
+            partition,
+            keys: &queue.keys,
+            known: known.collect(),
+            end: None,
+        };
         let mut jobs = queue.take_jobs();
         let result = round.decide(&mut jobs, &queue).await;
         if matches!(result, Ok(()) | Err(EntityError::Append(_))) {
@@ -71,44 +67,60 @@ pub(super) async fn work<E: Entity>(
 }
 
 /// What the decisions of a round have changed.
-struct Changes<E> {
+struct Changes<M: Model> {
     batch: Batch,
     bytes: usize,
     /// The state after them, of each entity that they changed.
-    states: Vec<Option<E>>,
+    states: Vec<Option<M::State>>,
 }
 
-struct Round<'a, E> {
-    source: &'a Source<'a, E>,
+impl<M: Model> Changes<M> {
+    fn none(entities: usize) -> Self {
+        Self { batch: Batch::new(), bytes: 0, states: (0..entities).map(|_| None).collect() }
+    }
+}
+
+struct Round<'a, M: Model> {
+    engine: &'a Engine<M>,
+    partition: PartitionId,
     keys: &'a [String],
-    known: Vec<Known<E>>,
+    known: Vec<Known<M>>,
     /// The log's end at some time after the round's decisions were called.
     end: Option<Mark>,
 }
 
-impl<E: Entity> Round<'_, E> {
+impl<M: Model> Round<'_, M> {
     /// Runs decisions until they count. Those that don't fit in the transaction go back to the queue.
-    async fn decide(&mut self, jobs: &mut Jobs<E>, queue: &Queue<E>) -> Result<(), EntityError> {
-        let Source { client, partition, .. } = *self.source;
+    async fn decide(&mut self, jobs: &mut Jobs<M>, queue: &Queue<M>) -> Result<(), EntityError> {
+        let (client, partition) = (&self.engine.client, self.partition);
         let (mut needed, mut conflicts) = (Mark::NONE, 0);
         loop {
             let mut at = self.catch_up(needed).await?;
-            if conflicts < CONFLICTS && self.known.iter().any(|known| known.is_claimed) {
+            if conflicts < CONFLICTS && self.known.iter().any(|known| known.cursor.is_claimed) {
                 at = self.give_way(at).await?;
             }
-            jobs.retain(|job| job.is_wanted());
-            let Changes { batch, bytes, states } = self.run(jobs, queue);
+            let (registration, place) =
+                (self.engine.registration.as_ref(), (partition, self.known[0].cursor.log));
+            if let Some(registration) = registration {
+                registration.before_read(self.engine, place).await?;
+            }
+            jobs.retain(|job| !job.caller.is_closed());
+            let Changes { batch, bytes, states } = self.run(jobs, queue).await?;
             if bytes == 0 {
                 needed = self.log_end().await?;
-                if at >= needed {
+                if at >= needed || self.engine.planted.has(PlantedBug::EntityReadsStale) {
                     return Ok(());
                 }
                 continue;
             }
-            let request = format::changing::<E>(self.keys, batch).at(at).retries(u32::MAX);
+            if let Some(registration) = registration {
+                registration.before_write(self.engine, place, &self.keys[0]).await?;
+            }
+            let kind = self.engine.model.kind();
+            let request = format::changing(kind, self.keys, batch).at(at).retries(u32::MAX);
             match client.append(partition, request).await {
                 Ok(id) => {
-                    self.commit(id.mark(), bytes, states);
+                    self.commit(id.mark(), bytes, states).await;
                     return Ok(());
                 }
                 Err(AppendError::Conflict { id, .. }) => {
@@ -116,56 +128,92 @@ impl<E: Entity> Round<'_, E> {
                     if conflicts.is_multiple_of(CONFLICTS) {
                         // It only saves time: the next append tells whatever is wrong.
                         let claim =
-                            client.append(partition, format::claiming::<E>(self.keys)).await;
+                            client.append(partition, format::claiming(kind, self.keys)).await;
                         needed = claim.map_or(needed, |id| id.mark());
                     }
                 }
-                Err(AppendError::Refused(
-                    RefusedAppend::Server(AppendRefusal::Busy) | RefusedAppend::TooManyPending(1..),
-                )) => client.pause(MOMENT).await.map_err(|_| EntityError::Closed)?,
+                Err(error) if is_busy(&error) => {
+                    client.pause(BACKOFF).await.map_err(|_| EntityError::Closed)?
+                }
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
     /// Runs the decisions in their order, each on what the former ones changed.
-    fn run(&self, jobs: &mut Jobs<E>, queue: &Queue<E>) -> Changes<E> {
-        let mut states: Vec<_> = self.known.iter().map(|one| Cow::Borrowed(&one.state)).collect();
-        let (mut batch, mut bytes) = (Batch::new(), 0);
-        for index in 0..jobs.len() {
-            let changes = jobs[index].run(&states);
-            let more: usize = changes.iter().map(|one| CHANGE_BYTES + one.data.len()).sum();
-            if bytes > 0 && bytes + more > BATCH_BYTES {
+    async fn run(&self, jobs: &mut Jobs<M>, queue: &Queue<M>) -> Result<Changes<M>, EntityError> {
+        let (mut all, mut index) = (Changes::<M>::none(self.known.len()), 0);
+        while let Some(job) = jobs.get(index) {
+            let states = all.states.iter().zip(&self.known);
+            let states: Vec<_> = states
+                .map(|(changed, known)| changed.as_ref().unwrap_or(known.current()))
+                .collect();
+            let changes = match &job.decision {
+                Some(decision) => self.engine.model.decide(decision, &states).await?,
+                None => Vec::new(),
+            };
+            let more: usize = changes.iter().map(|(_, data)| CHANGE_BYTES + data.len()).sum();
+            if all.bytes > 0 && all.bytes + more > BATCH_BYTES {
                 queue.give_back(jobs.split_off(index));
                 break;
             }
-            bytes += more;
-            for Encoded { place, change, data } in changes {
-                states[place].to_mut().apply(&change);
-                batch.push(place as u32, data);
+            if let Some(error) = self.apply(&mut all.states, &changes).await? {
+                // The states may have some of its changes, so the other decisions start over.
+                jobs.remove(index).expect("it has just run").end(Err(error));
+                (all, index) = (Changes::none(self.known.len()), 0);
+                continue;
             }
+            changes.iter().for_each(|(entity, data)| _ = all.batch.push(*entity as u32, data));
+            (all.bytes, index) = (all.bytes + more, index + 1);
         }
-        let changed = |state| if let Cow::Owned(state) = state { Some(state) } else { None };
-        Changes { batch, bytes, states: states.into_iter().map(changed).collect() }
+        Ok(all)
     }
 
-    fn commit(&mut self, mark: Mark, bytes: usize, states: Vec<Option<E>>) {
+    /// Applies a decision's changes to copies of the states. Returns why they must not be appended, if so.
+    async fn apply(
+        &self,
+        states: &mut [Option<M::State>],
+        changes: &[Change],
+    ) -> Result<Option<EntityError>, EntityError> {
+        let model = &self.engine.model;
+        for (entity, (state, known)) in states.iter_mut().zip(&self.known).enumerate() {
+            let own: Vec<_> = changes
+                .iter()
+                .filter(|(of, _)| *of == entity)
+                .map(|(_, data)| data.clone())
+                .collect();
+            if own.is_empty() {
+                continue;
+            }
+            if state.is_none() {
+                *state = Some(model.copy(known.current()).await?);
+            }
+            if let Some(error) = try_out(model, state.as_mut(), &own).await? {
+                return Ok(Some(error));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn commit(&mut self, mark: Mark, bytes: usize, states: Vec<Option<M::State>>) {
         for ((known, state), key) in self.known.iter_mut().zip(states).zip(self.keys) {
-            if let Some(state) = state {
+            if state.is_some() {
                 known.state = state;
             }
-            known.changed(mark, bytes);
-            known.save(self.source, key);
+            known.cursor.changed(mark, bytes);
+            known.save(self.engine, key).await;
         }
     }
 
     /// Brings all entities to what the client has applied, which is no less than a mark; returns that.
     async fn catch_up(&mut self, needed: Mark) -> Result<Mark, EntityError> {
-        let Source { client, partition, .. } = *self.source;
+        let (client, partition) = (&self.engine.client, self.partition);
         loop {
-            let needed = self.known.iter().map(|known| known.changed_at).fold(needed, Mark::max);
+            let needed =
+                self.known.iter().map(|known| known.cursor.changed_at).fold(needed, Mark::max);
             let before = client.shared.watches.place(partition);
-            let is_other = |feed: FeedPlace| self.known.iter().any(|one| one.lacks_history(feed));
+            let is_other =
+                |feed: FeedPlace| self.known.iter().any(|one| one.cursor.lacks_history(feed));
             let is_far = |feed: FeedPlace| {
                 feed.log.is_some() && feed.applied.is_some_and(|at| at >= needed || is_other(feed))
             };
@@ -176,18 +224,20 @@ impl<E: Entity> Round<'_, E> {
                 }
             }
             for (known, key) in self.known.iter_mut().zip(self.keys) {
-                if known.lacks_history(before) {
-                    let end = known.read(self.source, key, before).await?;
+                if known.cursor.lacks_history(before) {
+                    let end = known.read(self.engine, key, before).await?;
                     self.end.get_or_insert(end);
                 }
             }
             let watches = self.known.iter().map(|known| &known.watch);
             let (feed, changed) = client.shared.watches.take(partition, watches);
-            for (known, changed) in self.known.iter_mut().zip(changed) {
-                known.follow(changed, feed)?;
+            for ((known, changed), key) in self.known.iter_mut().zip(changed).zip(self.keys) {
+                known.follow(self.engine, key, changed, feed).await?;
             }
             let is_at = |at: &Mark| {
-                let fits = |known: &Known<E>| !known.lacks_history(feed) && known.changed_at <= *at;
+                let fits = |known: &Known<M>| {
+                    !known.cursor.lacks_history(feed) && known.cursor.changed_at <= *at
+                };
                 *at >= needed && self.known.iter().all(fits)
             };
             if let Some(at) = feed.applied.filter(is_at) {
@@ -198,9 +248,9 @@ impl<E: Entity> Round<'_, E> {
 
     /// Waits a moment for the changes of an instance that has claimed an entity.
     async fn give_way(&mut self, mut at: Mark) -> Result<Mark, EntityError> {
-        let Source { client, partition, .. } = *self.source;
-        let mut moment = pin!(client.pause(MOMENT));
-        while self.known.iter().any(|known| known.is_claimed) {
+        let (client, partition) = (&self.engine.client, self.partition);
+        let mut moment = pin!(client.pause(BACKOFF));
+        while self.known.iter().any(|known| known.cursor.is_claimed) {
             let moved = client.shared.watches.moved();
             let has_moved = client.shared.watches.place(partition).applied != Some(at);
             if !has_moved && !first(moved, moment.as_mut()).await {
@@ -208,13 +258,13 @@ impl<E: Entity> Round<'_, E> {
             }
             at = self.catch_up(at).await?;
         }
-        self.known.iter_mut().for_each(|known| known.is_claimed = false);
+        self.known.iter_mut().for_each(|known| known.cursor.is_claimed = false);
         Ok(at)
     }
 
     /// Whether the feed leaves a place within some time.
     async fn feed_moves(&self, place: FeedPlace, time: Duration) -> Result<bool, EntityError> {
-        let Source { client, partition, .. } = *self.source;
+        let (client, partition) = (&self.engine.client, self.partition);
         let (watches, mut patience) = (&client.shared.watches, pin!(client.pause(time)));
         loop {
             let moved = watches.moved();
@@ -235,10 +285,8 @@ impl<E: Entity> Round<'_, E> {
         if let Some(end) = self.end {
             return Ok(end);
         }
-        let (Source { client, partition, .. }, none) =
-            (self.source, HistoryOptions::new().limit(0));
-        let history = client.history_with(*partition, &Query::new(), none).await?;
-        Ok(*self.end.insert(history.newest))
+        let end = self.engine.end_of(self.partition).await?;
+        Ok(*self.end.insert(end))
     }
 }
 

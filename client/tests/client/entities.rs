@@ -54,7 +54,7 @@ async fn book(accounts: &Accounts, key: &str, amount: i64) -> Result<i64, Decide
 }
 
 async fn transactions(client: &Client) -> usize {
-    client.history(P, &Query::new()).await.expect("it is read").transactions.len()
+    client.history(P, &Query::new().event("account")).await.expect("it is read").transactions.len()
 }
 
 #[tokio::test(start_paused = true)]

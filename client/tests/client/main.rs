@@ -9,6 +9,7 @@ mod closures;
 mod constructed;
 mod deadlines;
 mod entities;
+mod entity_faults;
 mod feed;
 mod feed_all;
 mod forks;

@@ -58,5 +58,6 @@ pub use placement::replicas::{
 pub(crate) use placement::voters::seating;
 pub use placement::voters::{Voter, Voters};
 pub use retention::consumers::{ConsumerLogs, Consumers, MAX_CONSUMER_NAME, MAX_CONSUMERS};
+pub use retention::entities::ENTITY_HOLD;
 pub use retention::holds::{ArchiveHold, HoldsChange, LogHolds, RetentionHolds};
 pub use retention::system_consumers::{SYSTEM_PREFIX, is_system_consumer, listed_archive_hold};

@@ -118,10 +118,17 @@ impl Body {
                 self.links.send(cx, conn, &Message::Server(reply));
                 return;
             }
+            &ClientRequest::Operate {
+                call,
+                request: OperatorRequest::Trim { partition, start },
+            } => {
+                if let Err(refusal) = self.check_trim(partition, start) {
+                    return self.tell_operator(cx, (conn, call), Err(refusal));
+                }
+                partition
+            }
             ClientRequest::Operate {
-                request:
-                    OperatorRequest::Trim { partition, .. }
-                    | OperatorRequest::Copy { step: CopyStep::Records { partition, .. } },
+                request: OperatorRequest::Copy { step: CopyStep::Records { partition, .. } },
                 ..
             } => *partition,
             &ClientRequest::Operate {

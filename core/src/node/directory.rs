@@ -114,6 +114,9 @@ impl Body {
             .map(|log| log.settings.clone())
             .unwrap_or_default();
         settings.retain_bytes = settings.retain_bytes.or(self.share_bytes);
+        let mut kept_for =
+            directory.kept_for(partition, archives.then(|| directory.terms().archive_hold()));
+        kept_for.extend(self.entity_trim_limit(partition));
         let instructions = Instructions {
             fork: hint.version.fork(),
             forks: directory.terms().forks(partition).cloned().unwrap_or_default(),
@@ -122,8 +125,7 @@ impl Body {
             is_sealed: directory.is_sealed()
                 && !self.config.planted.has(PlantedBug::AppendWhileSealed),
             target: directory.target(partition).cloned(),
-            kept_for: directory
-                .kept_for(partition, archives.then(|| directory.terms().archive_hold())),
+            kept_for,
             settings,
         };
         self.with_partition(cx, partition, |server, cx, out| {

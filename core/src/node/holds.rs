@@ -1,8 +1,10 @@
-//! Protects the retention holds that reach beyond one log from the requests of a single log's writers.
+//! Protects the retention holds that reach beyond one log from the requests of a single log's writers, and the
+//! histories of entities from trims.
 
 use super::Body;
 use crate::access::{Rights, Role};
 use crate::cluster::is_system_consumer;
+use crate::id::{Mark, PartitionId};
 use crate::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use crate::planted::PlantedBug;
 use crate::wire::{OperatorRefusal, OperatorRequest, Version};
@@ -38,9 +40,37 @@ impl Body {
         let is_legacy_hold = consumer == ARCHIVE_CONSUMER
             && (terms.archive_hold() == consumer && self.config.archives
                 || terms.is_moving_archive_hold());
-        is_system_consumer(consumer)
+        is_system_consumer(consumer) && !request.registers_entity_hold()
             || is_legacy_hold
             || terms.new_logs().contains_key(consumer) && !rights.may(Role::Writer)
+    }
+
+    /// Returns the mark up to which a partition may be trimmed, if it stores entities.
+    pub(super) fn entity_trim_limit(&self, partition: PartitionId) -> Option<Mark> {
+        let reads_archive = self.config.partition.mounts.archive_reads > 0;
+        let limit = self.agent.directory().entity_trim_limit(partition, reads_archive);
+        limit.filter(|_| !self.config.planted.has(PlantedBug::TrimEntities))
+    }
+
+    /// Refuses a trim of a partition that this node serves, if entities could not be loaded afterwards.
+    pub(super) fn check_trim(
+        &self,
+        partition: PartitionId,
+        start: Mark,
+    ) -> Result<(), OperatorRefusal> {
+        let is_served = self.partitions.contains_key(&partition);
+        match self.entity_trim_limit(partition) {
+            Some(limit) if is_served && start > limit => {
+                let reason = format!(
+                    "the partition stores entities, which can't be loaded without their whole history, and \
+                     no archive that the nodes read is known to have transaction {}: let the nodes archive \
+                     the log, or give the entities up with `waltz admin partition trim --force`",
+                    limit.count()
+                );
+                Err(OperatorRefusal::Refused { reason })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Refuses to migrate the hold while a server may still write it under its legacy name, and explains why the

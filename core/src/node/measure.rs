@@ -1,6 +1,7 @@
 //! Collects a node's metrics and its trend of the last hour, and determines whether the cluster still needs the node.
 
 use super::{Body, Node};
+use crate::cluster::ENTITY_HOLD;
 use crate::cluster::{MissingReplicas, Scope};
 use crate::diagnostics::measure::Measurements;
 use crate::id::ReplicaSet;
@@ -35,7 +36,8 @@ impl Body {
         let Some(end) = time.and_then(|time| self.trend.due(time)) else { return };
         let directory = self.agent.directory();
         let lags = self.partitions.iter().flat_map(|(partition, server)| {
-            directory.consumed(*partition).map(|(_, mark)| server.lag(mark, None).transactions)
+            let consumers = directory.consumed(*partition).filter(|(name, _)| *name != ENTITY_HOLD);
+            consumers.map(|(_, mark)| server.lag(mark, None).transactions)
         });
         let served = self.partitions.iter();
         let served = served.filter_map(|(partition, server)| Some((*partition, server.counts()?)));
@@ -53,7 +55,9 @@ impl Body {
         let served = self.partitions.iter();
         let served = served.map(|(partition, server)| {
             let listed = directory.listed_consumers(*partition, self.config.archives);
-            server.measure(listed.iter().map(|one| (one.name, one.consumed)), time)
+            // The hold of entities never advances, so its lag would keep an alert firing.
+            let listed = listed.iter().filter(|one| one.name != ENTITY_HOLD);
+            server.measure(listed.map(|one| (one.name, one.consumed)), time)
         });
         Measurements {
             is_registered: self.agent.is_registered(),

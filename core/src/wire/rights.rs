@@ -11,6 +11,7 @@ impl Role {
             ClientRequest::Authenticate { .. } => return None,
             ClientRequest::Append { .. } => Self::Writer,
             ClientRequest::Operate { request, .. } => match request {
+                _ if request.registers_entity_hold() => Self::Writer,
                 _ if request.consumer().is_some_and(is_system_consumer) => Self::Admin,
                 OperatorRequest::AdvanceConsumer { .. }
                 | OperatorRequest::RemoveConsumer { .. }

@@ -1,10 +1,11 @@
 //! Tests that the retention hold of the nodes' archive is out of the reach of applications.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use waltz_core::access::{Bearer, Role, TokenHash};
-use waltz_core::cluster::{ArchiveHold, HoldsChange, MAX_CONSUMERS, RetentionHolds};
+use waltz_core::cluster::{ArchiveHold, ENTITY_HOLD, HoldsChange, MAX_CONSUMERS, RetentionHolds};
 use waltz_core::id::{ArchiveId, LogId, Mark, PartitionId, TransactionId};
 use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use waltz_core::node::NodeConfig;
@@ -125,6 +126,41 @@ fn a_consumer_named_archive_is_not_listed_in_place_of_a_missing_hold() {
     client.grow(&mut rig, 10, 10);
     assert_eq!(rig.partition().start, Mark::NONE);
     assert_listed(&mut rig, &[(ARCHIVE_HOLD, Mark::NONE), (ARCHIVE_CONSUMER, mark(19))]);
+}
+
+#[test]
+fn entities_are_trimmed_only_as_far_as_the_nodes_read_them_back() {
+    let reading: fn(&mut NodeConfig) = |config| {
+        archiving(config);
+        Arc::make_mut(&mut config.partition.mounts).archive_reads = 1;
+    };
+    for (configure, readable) in [(reading, mark(9)), (archiving, Mark::NONE)] {
+        let mut rig = Rig::with(1, 1, configure);
+        let client = Mounted::new(&mut rig);
+        let set = |mark| OperatorRequest::SetConsumer {
+            partition: PARTITION,
+            consumer: ENTITY_HOLD.to_owned(),
+            mark,
+            log: None,
+            back_from: None,
+        };
+        let trim = |start| OperatorRequest::Trim { partition: PARTITION, start };
+        assert_eq!(rig.operate(0, set(Mark::NONE)), Ok(()));
+        assert_eq!(as_admin(&mut rig, claim_all(ARCHIVE_HOLD)), Ok(()));
+        client.grow(&mut rig, 0, 10);
+        client.grow(&mut rig, 10, 10);
+        assert_eq!(as_admin(&mut rig, advance(ARCHIVE_HOLD, 9)), Ok(()));
+        client.grow(&mut rig, 20, 10);
+        assert_eq!(rig.partition().start, readable);
+
+        for request in [set(mark(12)), advance(ENTITY_HOLD, 12), remove(ENTITY_HOLD)] {
+            assert_denied(&mut rig, request);
+        }
+        let refusal = as_admin(&mut rig, trim(mark(12))).expect_err("the archive lacks it");
+        assert!(refusal.to_string().contains("--force"), "{refusal}");
+        assert_eq!(as_admin(&mut rig, set(mark(12))), Ok(()));
+        assert_eq!(as_admin(&mut rig, trim(mark(12))), Ok(()));
+    }
 }
 
 #[test]

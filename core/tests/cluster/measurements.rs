@@ -197,6 +197,8 @@ fn consumers_are_as_far_behind_as_the_oldest_record_that_they_have_not_applied()
     };
     client.grow(&mut rig, 0, 5);
     advance(&mut rig, "audit", Mark::NONE);
+    // The hold of entities never advances, and is not measured.
+    advance(&mut rig, waltz_core::cluster::ENTITY_HOLD, Mark::NONE);
     advance(&mut rig, "search", TransactionId(4).mark());
     rig.run(Duration::from_secs(100));
     client.grow(&mut rig, 5, 5);

@@ -25,6 +25,7 @@ mod demo;
 mod deploy;
 mod disk;
 mod drill;
+mod entities;
 mod failover;
 mod feeds;
 #[path = "../shared/first_release.rs"]

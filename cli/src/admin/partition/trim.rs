@@ -8,8 +8,9 @@ use waltz_admin::operate::operator::Operator;
 use waltz_admin::values::ranges::PartitionRanges;
 use waltz_archive::claim::check;
 use waltz_archive::{Archive, LogName, ObjectFormat, Upload};
-use waltz_client::tools::survey::describe;
-use waltz_client::{Mark, OperatorRequest, PartitionStatus, TransactionId};
+use waltz_client::tools::survey::{Survey, describe};
+use waltz_client::{Mark, OperatorRequest, PartitionId, PartitionStatus, TransactionId};
+use waltz_core::cluster::ENTITY_HOLD;
 
 use super::super::operator::ChangeArgs;
 use crate::archive::{ArchivedLine, Logs, wait_until_served};
@@ -18,7 +19,7 @@ use crate::progress::shown_in;
 #[derive(Debug, Args)]
 #[command(
     after_help = "Reading trimmed transactions fails, unless the nodes can read them from an \
-archive. This command does not wait for registered consumers."
+archive. This command does not wait for registered consumers, but it refuses to trim the history of entities."
 )]
 pub struct TrimArgs {
     #[command(flatten)]
@@ -44,6 +45,11 @@ pub struct TrimArgs {
     /// Allow a gap in the archive where transactions were trimmed before they were archived
     #[arg(long, requires = "archive")]
     accept_gap: bool,
+
+    /// Trim even if the partitions store entities. Unless the nodes can read the trimmed transactions from an archive,
+    /// no entity of these partitions can be loaded afterwards
+    #[arg(long)]
+    force: bool,
 }
 
 pub(super) async fn run(args: &TrimArgs) -> anyhow::Result<Exit> {
@@ -90,11 +96,33 @@ pub(super) async fn run(args: &TrimArgs) -> anyhow::Result<Exit> {
                 continue;
             }
         }
-        if !operator.ask(OperatorRequest::Trim { partition, start }).await? {
+        if args.force && !give_up_entities(&mut operator, partition, start).await?
+            || !operator.ask(OperatorRequest::Trim { partition, start }).await?
+        {
             exit = Exit::Failure;
         }
     }
     operator.leave(exit).await
+}
+
+/// Advances the retention hold of a partition's entities, if it has one. Returns whether the trim can go ahead.
+async fn give_up_entities(
+    operator: &mut Operator,
+    partition: PartitionId,
+    mark: Mark,
+) -> anyhow::Result<bool> {
+    wait_until_served(&operator.client, partition).await?;
+    let survey = Survey::take(&operator.client).await?;
+    let hold = survey
+        .served()
+        .get(&partition)
+        .and_then(|status| status.consumers.iter().find(|(name, _)| name == ENTITY_HOLD).cloned());
+    let Some((consumer, held)) = hold else { return Ok(true) };
+    // Naming the old mark also moves a hold that was registered before the log forked.
+    let back_from = Some(held);
+    operator
+        .ask(OperatorRequest::SetConsumer { partition, consumer, mark, log: None, back_from })
+        .await
 }
 
 /// Has everything that is to be forgotten of a partition in the archive.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::metadata::schema::{Loads, MetadataEntries};
 use crate::cluster::placement::failover::{Claim, Lost};
+use crate::cluster::retention::entities::ENTITY_HOLD;
 use crate::cluster::{
     ALL_LOGS, ALL_LOGS_OF_COPY, Cluster, ClusterView, Consumers, DEFAULT_LOG, Locality, Log,
     LogRefusal, Logs, NodeRecord, NodeView, Operations, PartitionMeta, PartitionView,
@@ -212,14 +213,15 @@ impl Directory {
     }
 
     /// Returns the marks that automatic trimming must not pass: those of the registered consumers, and the empty mark
-    /// if a retention hold covers the whole log or the `awaited` consumer is not registered yet.
+    /// if a retention hold covers the whole log or the `awaited` consumer is not registered yet. The hold of entities
+    /// is left out, because its limit depends on the node.
     pub fn kept_for(&self, partition: PartitionId, awaited: Option<&str>) -> BTreeSet<Mark> {
         let consumers = self.consumers(partition);
         let is_registered = |name: &str| consumers.is_some_and(|all| all.applied(name).is_some());
         let keep_all = self.terms().keep_all(partition.log(), is_registered)
             || awaited.is_some_and(|name| !is_registered(name));
-        let consumed = self.consumed(partition).map(|(_, mark)| mark);
-        consumed.chain(keep_all.then_some(Mark::NONE)).collect()
+        let consumed = self.consumed(partition).filter(|(name, _)| *name != ENTITY_HOLD);
+        consumed.map(|(_, mark)| mark).chain(keep_all.then_some(Mark::NONE)).collect()
     }
 
     /// Returns what operators want of a node, if they ever said.

@@ -200,7 +200,7 @@ pub(super) async fn run(HistoryBench { bench, events }: HistoryBench) -> anyhow:
     let disk = target.sync_speed()?;
     let client = connect(target.config(), NoDatabase::newest()).await?;
     let store = Store {
-        counters: client.entities(bench.partitions),
+        counters: client.entities(bench.partitions).disposable(),
         name: format!("bench-{}", client.id()),
         client,
         entities: events / EVENTS_EACH,

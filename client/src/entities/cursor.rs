@@ -1,0 +1,145 @@
+//! The state machine that tracks one entity's position in the log. It does no I/O and knows no state type: it takes
+//! transactions, and returns the changes to apply.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use waltz_core::id::{CreationId, Mark, TransactionId};
+use waltz_core::planted::{Planted, PlantedBug};
+
+use super::format::{Entry, Name};
+use crate::transaction::Transaction;
+use crate::watches::FeedPlace;
+
+/// The cost of reading a transaction, as a number of bytes that is added to its size.
+const TRANSACTION_COST: usize = 256;
+/// A snapshot is written when the history after the last one costs this much to read, plus four times that snapshot.
+const SNAPSHOT_COST: usize = 256 << 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Cursor {
+    /// The state has every change up to this mark.
+    pub(super) mark: Mark,
+    /// The last transaction that changed the entity's lock.
+    pub(super) changed_at: Mark,
+    /// Whether that transaction was another instance's claim.
+    pub(super) is_claimed: bool,
+    /// The log that was read.
+    pub(super) log: Option<CreationId>,
+    /// The beginning of the feed that has seen all changes after the mark; none if one was missed.
+    fed_since: Option<u64>,
+    /// The changes that replace those of repaired transactions.
+    repairs: BTreeMap<TransactionId, Vec<Bytes>>,
+    /// The newest repair in `repairs`.
+    repaired_at: Mark,
+    /// The cost of reading the changes since the last snapshot.
+    cost: usize,
+    pub(super) snapshot_bytes: usize,
+}
+
+/// The result of [`Cursor::advance`].
+#[derive(Debug, Default)]
+pub(super) struct Advance {
+    pub(super) changes: Vec<Bytes>,
+    /// The transaction of each change.
+    pub(super) origins: Vec<TransactionId>,
+    /// The transaction after these changes at which the cursor stopped, and why. See [`Cursor::restart`].
+    pub(super) obstacle: Option<(TransactionId, String)>,
+}
+
+impl Cursor {
+    /// Whether the history has to be read before the feed can keep the entity current.
+    pub(super) fn lacks_history(&self, feed: FeedPlace) -> bool {
+        self.fed_since != Some(feed.beginnings) || self.log != feed.log
+    }
+
+    /// Notes that the history was read to its end while the feed was watched.
+    pub(super) fn join(&mut self, feed: FeedPlace) {
+        self.fed_since = Some(feed.beginnings);
+    }
+
+    /// Returns whether the feed continues the state, given the newest change that the watch did not keep.
+    pub(super) fn follows(&mut self, feed: FeedPlace, missed: Mark, planted: Planted) -> bool {
+        if missed > self.mark && !planted.has(PlantedBug::EntityIgnoresGap)
+            || self.lacks_history(feed)
+        {
+            self.fed_since = None;
+        }
+        self.fed_since.is_some()
+    }
+
+    /// Moves over the next transactions that changed the entity's lock.
+    pub(super) fn advance(
+        &mut self,
+        name: Name<'_>,
+        transactions: &[Transaction],
+        planted: Planted,
+    ) -> Advance {
+        let mut advance = Advance::default();
+        for transaction in transactions {
+            let id = transaction.id();
+            if self.mark.includes(id) {
+                continue;
+            }
+            let entry = name.entry(transaction, planted);
+            let is_claim = entry == Ok(Entry::Claim);
+            match (self.repairs.get(&id), entry) {
+                (Some(changes), _) => advance.changes.extend_from_slice(changes),
+                (_, Ok(Entry::Changes(own))) => {
+                    advance.changes.extend(own.into_iter().map(|(_, data)| data))
+                }
+                (_, Ok(Entry::Repair(replaced, _)))
+                    if !self.repaired_at.includes(id)
+                        && !planted.has(PlantedBug::EntityIgnoresRepair) =>
+                {
+                    advance.obstacle = Some((id, format!("it repairs transaction {replaced}")));
+                    break;
+                }
+                (_, Ok(Entry::Repair(..) | Entry::Claim)) => {}
+                (_, Err(reason)) => {
+                    advance.obstacle = Some((id, reason));
+                    break;
+                }
+            }
+            advance.origins.resize(advance.changes.len(), id);
+            self.changed(id.mark(), transaction.fed_bytes());
+            self.is_claimed = is_claim;
+        }
+        advance
+    }
+
+    /// Takes all repairs of the entity after an obstacle. If one is new, the cursor returns to the log's beginning and
+    /// the state has to be rebuilt. Otherwise the entity is blocked, and the result is `false`.
+    pub(super) fn restart(&mut self, name: Name<'_>, repairs: &[Transaction]) -> bool {
+        let mut restarted = Self { log: self.log, ..Self::default() };
+        for repair in repairs {
+            if let Ok(Entry::Repair(replaced, changes)) = name.entry(repair, Planted::NONE) {
+                restarted.repairs.insert(replaced, changes);
+                restarted.repaired_at = repair.id().mark();
+            }
+        }
+        let is_new = restarted.repaired_at > self.repaired_at;
+        *self = restarted;
+        is_new
+    }
+
+    /// Whether a snapshot of the state at a mark includes all known repairs.
+    pub(super) fn accepts_snapshot(&self, mark: Mark) -> bool {
+        mark >= self.repaired_at
+    }
+
+    /// Notes that the state includes the change at a mark, of so many bytes, and all before it.
+    pub(super) fn changed(&mut self, mark: Mark, bytes: usize) {
+        (self.mark, self.changed_at, self.is_claimed) = (mark, mark, false);
+        self.cost += bytes + TRANSACTION_COST;
+    }
+
+    /// Returns whether a snapshot should be written now, and if so counts it as written.
+    pub(super) fn take_snapshot_turn(&mut self) -> bool {
+        let is_due = self.cost >= SNAPSHOT_COST + 4 * self.snapshot_bytes;
+        if is_due {
+            self.cost = 0;
+        }
+        is_due
+    }
+}

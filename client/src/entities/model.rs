@@ -1,0 +1,82 @@
+//! `Model`, the application's part of an entity type. It is all that differs between Rust, Python and Java.
+
+use bytes::Bytes;
+
+use super::EntityError;
+
+/// A change as JSON, with the index of its entity among the keys of a decision.
+pub type Change = (usize, Bytes);
+
+/// A change that the application can't decode or apply.
+#[derive(Debug)]
+pub struct Rejected {
+    /// The change's index among those that were passed.
+    pub index: usize,
+    /// The application's error.
+    pub reason: String,
+}
+
+/// The result of calling the application. An error fails all decisions of the current round.
+pub trait Called<T>: Future<Output = Result<T, EntityError>> + Send {}
+
+impl<T, F: Future<Output = Result<T, EntityError>> + Send> Called<T> for F {}
+
+/// The operations on an entity type's states. Changes and snapshots pass only as JSON, so an instance applies exactly
+/// what other instances will read.
+pub trait Model: Clone + Send + Sync + 'static {
+    /// The state of one entity, or a reference to it.
+    type State: Send + Sync;
+    /// A decision. It keeps the result of its latest run for its caller.
+    type Decision: Send + Sync;
+
+    /// The name of the entity type in the log.
+    fn kind(&self) -> &str;
+
+    /// Returns the part of a key that selects the partition.
+    fn home(&self, key: &str) -> impl Called<String>;
+
+    /// Creates the state of an entity without changes.
+    fn initial(&self) -> impl Called<Self::State>;
+
+    /// Copies a state.
+    fn copy(&self, state: &Self::State) -> impl Called<Self::State>;
+
+    /// Decodes changes in order, and applies them to the state if one is given. After a rejection the state is dropped.
+    fn apply(
+        &self,
+        state: Option<&mut Self::State>,
+        changes: &[Bytes],
+    ) -> impl Called<Option<Rejected>>;
+
+    /// Runs a decision. It has no changes if it declines or fails.
+    fn decide(
+        &self,
+        decision: &Self::Decision,
+        states: &[&Self::State],
+    ) -> impl Called<Vec<Change>>;
+
+    /// Encodes a state for a snapshot. An error is only logged.
+    fn save(&self, state: &Self::State) -> impl Called<Bytes>;
+
+    /// Decodes a snapshot. An error is only logged.
+    fn restore(&self, snapshot: Bytes) -> impl Called<Self::State>;
+}
+
+/// Like [`Model::apply`], for changes that are about to be appended. Returns why they must not be, if so.
+pub(super) async fn try_out<M: Model>(
+    model: &M,
+    state: Option<&mut M::State>,
+    changes: &[Bytes],
+) -> Result<Option<EntityError>, EntityError> {
+    // A serializer of Java may accept its own output although no other language does.
+    let invalid = |data: &Bytes| serde_json::from_slice::<serde::de::IgnoredAny>(data).err();
+    let reason = match changes.iter().find_map(invalid) {
+        Some(error) => Some(error.to_string()),
+        None => model.apply(state, changes).await?.map(|rejected| rejected.reason),
+    };
+    Ok(reason.map(|reason| {
+        EntityError::Unwritable(format!(
+            "it could not be read back, so nothing was appended: {reason}"
+        ))
+    }))
+}

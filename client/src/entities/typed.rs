@@ -1,0 +1,151 @@
+//! Implements `Model` for Rust types, with `serde_json`.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::model::{Change, Model, Rejected};
+use super::{DecideError, Entity, EntityError};
+use crate::erased::said_by;
+
+#[derive(Clone)]
+pub(super) struct Typed<E> {
+    snapshots: Option<Codec<E>>,
+}
+
+#[derive(Clone)]
+struct Codec<E> {
+    encode: fn(&E) -> serde_json::Result<Vec<u8>>,
+    decode: fn(&[u8]) -> serde_json::Result<E>,
+}
+
+impl<E> Typed<E> {
+    pub(super) fn new() -> Self {
+        Self { snapshots: None }
+    }
+
+    pub(super) fn with_snapshots() -> Self
+    where
+        E: Serialize + DeserializeOwned,
+    {
+        let codec =
+            Codec { encode: serde_json::to_vec, decode: |data| serde_json::from_slice(data) };
+        Self { snapshots: Some(codec) }
+    }
+
+    fn codec(&self) -> &Codec<E> {
+        self.snapshots.as_ref().expect("a snapshot version is set together with the codec")
+    }
+}
+
+impl<E: Entity> Model for Typed<E> {
+    type State = E;
+    type Decision = Arc<dyn Decide<E>>;
+
+    fn kind(&self) -> &str {
+        E::KIND
+    }
+
+    async fn home(&self, key: &str) -> Result<String, EntityError> {
+        Ok(E::home(key).to_owned())
+    }
+
+    async fn initial(&self) -> Result<E, EntityError> {
+        Ok(E::default())
+    }
+
+    async fn copy(&self, state: &E) -> Result<E, EntityError> {
+        Ok(state.clone())
+    }
+
+    async fn apply(
+        &self,
+        mut state: Option<&mut E>,
+        changes: &[Bytes],
+    ) -> Result<Option<Rejected>, EntityError> {
+        for (index, data) in changes.iter().enumerate() {
+            match serde_json::from_slice(data) {
+                Ok(change) => state.iter_mut().for_each(|state| state.apply(&change)),
+                Err(error) => return Ok(Some(Rejected { index, reason: error.to_string() })),
+            }
+        }
+        Ok(None)
+    }
+
+    async fn decide(
+        &self,
+        decision: &Self::Decision,
+        states: &[&E],
+    ) -> Result<Vec<Change>, EntityError> {
+        Ok(decision.run(states))
+    }
+
+    async fn save(&self, state: &E) -> Result<Bytes, EntityError> {
+        (self.codec().encode)(state)
+            .map(Bytes::from)
+            .map_err(|error| EntityError::Application(error.to_string()))
+    }
+
+    async fn restore(&self, snapshot: Bytes) -> Result<E, EntityError> {
+        (self.codec().decode)(&snapshot)
+            .map_err(|error| EntityError::Application(error.to_string()))
+    }
+}
+
+/// A decision without the types of its closure and result.
+pub(super) trait Decide<E>: Send + Sync {
+    fn run(&self, states: &[&E]) -> Vec<Change>;
+}
+
+type Decided<T, R> = Result<T, DecideError<R>>;
+
+/// A closure over `N` entities, and the result of its latest run.
+pub(super) struct Decider<F, T, R, const N: usize>(Mutex<(F, Option<Decided<T, R>>)>);
+
+impl<F, T, R, const N: usize> Decider<F, T, R, N> {
+    pub(super) fn new(decide: F) -> Arc<Self> {
+        Arc::new(Self(Mutex::new((decide, None))))
+    }
+
+    pub(super) fn take_result(&self) -> Decided<T, R> {
+        let (_, latest) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        latest.take().expect("a decision that succeeded has run")
+    }
+}
+
+impl<E: Entity, F, T: Send, R: Send, const N: usize> Decide<E> for Decider<F, T, R, N>
+where
+    F: FnMut([&E; N]) -> Result<([Vec<E::Change>; N], T), R> + Send,
+{
+    fn run(&self, states: &[&E]) -> Vec<Change> {
+        let (decide, latest) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let states = std::array::from_fn(|index| states[index]);
+        let decided = match catch_unwind(AssertUnwindSafe(|| decide(states))) {
+            Ok(Ok((changes, value))) => {
+                encode_all(&changes).map(|all| (all, value)).map_err(Into::into)
+            }
+            Ok(Err(reason)) => Err(DecideError::Declined(reason)),
+            Err(panic) => Err(EntityError::Panicked(said_by(&*panic).to_owned()).into()),
+        };
+        let (changes, result) = match decided {
+            Ok((changes, value)) => (changes, Ok(value)),
+            Err(error) => (Vec::new(), Err(error)),
+        };
+        *latest = Some(result);
+        changes
+    }
+}
+
+fn encode_all<C: Serialize>(changes: &[Vec<C>]) -> Result<Vec<Change>, EntityError> {
+    let entities = changes.iter().enumerate();
+    entities.flat_map(|(index, its)| its.iter().map(move |one| Ok((index, encode(one)?)))).collect()
+}
+
+pub(super) fn encode(change: impl Serialize) -> Result<Bytes, EntityError> {
+    serde_json::to_vec(&change)
+        .map(Bytes::from)
+        .map_err(|error| EntityError::Unwritable(error.to_string()))
+}
