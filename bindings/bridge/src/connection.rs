@@ -17,6 +17,7 @@ use crate::callbacks::Callbacks;
 use crate::cluster::Cluster;
 use crate::draft::{CallOptions, Draft, take_query};
 use crate::engine::{Engine, Signal};
+use crate::entities::Entities;
 use crate::fault::{Fault, parse_attempt};
 use crate::feed::{Wanted, end_of};
 use crate::logging::Lines;
@@ -253,6 +254,7 @@ impl Target for Connection {
                 self.append(client, Some(name), arguments)?
             }
             "submit" => self.submit(client, arguments)?,
+            "entities" => Entities::open(client, self.closing.listener(), arguments)?,
             "id" => Call::answer(client.id().0),
             "cluster" => Call::answer(client.cluster_key().map(|key| key.to_string())),
             "partitions" => Call::answer(client.partitions()),

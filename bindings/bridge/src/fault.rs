@@ -6,8 +6,9 @@ use std::fmt;
 use tokio::task::JoinError;
 use waltz_client::{
     AppendError, AppendRefusal, ClientError, ClientId, ClusterKey, Conflict, ConnectError,
-    FeedError, FetchError, Generation, InDoubt, Mark, OnceError, OperateError, OperatorRefusal,
-    PartitionId, Refusal, RefusedAppend, ReqId, SubmitError, TransactionId, WaitError,
+    EntityError, FeedError, FetchError, Generation, InDoubt, Mark, OnceError, OperateError,
+    OperatorRefusal, PartitionId, Refusal, RefusedAppend, ReqId, SubmitError, TransactionId,
+    WaitError,
 };
 
 use crate::value::{Value, list};
@@ -39,6 +40,8 @@ enum Kind {
     Trimmed(Mark),
     /// The application's state is not of this log.
     OtherLog,
+    /// This transaction blocks an entity.
+    Unreadable(PartitionId, TransactionId),
     Closed,
     /// The application's code failed; the language knows how.
     Application,
@@ -101,6 +104,7 @@ impl From<Fault> for Value {
             Kind::NotFound => list!["not_found", message],
             Kind::Trimmed(start) => list!["trimmed", message, start],
             Kind::OtherLog => list!["other_log", message],
+            Kind::Unreadable(partition, id) => list!["unreadable", message, partition, id],
             Kind::Closed => list!["closed", message],
             Kind::Application => list!["application", message],
             Kind::Failed => list!["failed", message],
@@ -273,6 +277,27 @@ impl From<WaitError> for Fault {
             WaitError::TimedOut { .. } => Kind::TimedOut,
             WaitError::NotMounted(_) => Kind::NotFound,
             WaitError::Closed => Kind::Closed,
+            _ => Kind::Failed,
+        };
+        Self::new(kind, error)
+    }
+}
+
+impl From<EntityError> for Fault {
+    fn from(error: EntityError) -> Self {
+        let kind = match error.clone() {
+            EntityError::Read(cause) => Self::from(cause).kind,
+            EntityError::Append(cause) => Self::from(cause).kind,
+            EntityError::Hold(_, OperateError::Refused(OperatorRefusal::NoCoordinator))
+            | EntityError::NotFed(_) => Kind::Unavailable,
+            EntityError::Hold(_, cause) => Self::from(cause).kind,
+            EntityError::Unreadable { partition, id, .. } => Kind::Unreadable(partition, id),
+            EntityError::Unwritable(_) | EntityError::Apart(..) | EntityError::Twice(_) => {
+                Kind::Invalid
+            }
+            EntityError::Layout { .. } | EntityError::NotBlocked(..) => Kind::Refused,
+            EntityError::Closed => Kind::Closed,
+            EntityError::Abandoned => Kind::InDoubt(None),
             _ => Kind::Failed,
         };
         Self::new(kind, error)

@@ -17,6 +17,7 @@ mod completions;
 mod connection;
 mod draft;
 mod engine;
+mod entities;
 mod fault;
 mod feed;
 mod health;

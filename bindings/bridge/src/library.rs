@@ -26,6 +26,7 @@ impl Target for Library {
         Ok(match name {
             "open" => Connection::open(arguments, None)?,
             "test_cluster" => Cluster::start(arguments)?,
+            "entity_changes" => crate::entities::changes(arguments)?,
             "marks" => crate::marks::open(arguments)?,
             "check_marks_table" => {
                 Call::answer(crate::marks::take_table(&mut arguments).map(drop)?)

@@ -15,6 +15,8 @@ from ._client import Client, Feed, connect
 from ._database import Database
 from ._decision import Decided, Decision
 from ._draft import AppendedOnce, Draft
+from ._entities import AsyncEntities, Entities
+from ._entity import Entity
 from ._errors import (
     AppendsFailed,
     Closed,
@@ -30,6 +32,7 @@ from ._errors import (
     TimedOut,
     Trimmed,
     Unavailable,
+    Unreadable,
     WaltzError,
     WouldDeadlock,
 )
@@ -45,6 +48,7 @@ __all__ = [
     "AppendedOnce",
     "AppendsFailed",
     "AsyncClient",
+    "AsyncEntities",
     "AsyncFeed",
     "Callbacks",
     "Client",
@@ -57,6 +61,8 @@ __all__ = [
     "Decision",
     "Denied",
     "Draft",
+    "Entities",
+    "Entity",
     "Feed",
     "Health",
     "History",
@@ -77,6 +83,7 @@ __all__ = [
     "Transaction",
     "Trimmed",
     "Unavailable",
+    "Unreadable",
     "WaltzError",
     "WouldDeadlock",
     "__version__",

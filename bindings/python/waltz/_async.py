@@ -10,6 +10,7 @@ from ._callbacks import Callbacks, in_callback, logger
 from ._connection import Connection, Reading, Server, positions_of
 from ._decision import Decided, Decision, Submission, decided, is_lazy_value
 from ._draft import AppendedOnce, Draft
+from ._entities import AsyncEntities, E
 from ._errors import ApplicationFailed, WaltzError
 from ._functions import refuse_generator, resolved
 from ._loop import Calls
@@ -263,6 +264,14 @@ class AsyncClient(Connection):
         """Returns the id of a partition's last committed transaction, or -1 if there is none."""
         mark: int = await self._ask("end_of", partition)
         return mark
+
+    def entities(
+        self, type: type[E], partitions: int, *, capacity: int | None = None, snapshots: int | None = None
+    ) -> AsyncEntities[E]:
+        """Returns a handle to the entities of one type. `Client.entities` describes the arguments."""
+        entities = AsyncEntities(self, type, partitions, capacity, snapshots)
+        entities._calls = self._calls
+        return entities
 
     async def set_partitions(self, partitions: Iterable[int] | None) -> None:
         """Mounts these partitions and unmounts all others. `None` mounts all partitions."""

@@ -7,6 +7,7 @@ from ._callbacks import Callbacks
 from ._connection import Connection, Reading, Server, positions_of
 from ._decision import Decided, Decision, Submission, decided, is_lazy_value
 from ._draft import AppendedOnce, Draft
+from ._entities import E, Entities
 from ._errors import ApplicationFailed
 from ._functions import finished
 from ._native import Pending, Transaction
@@ -293,6 +294,17 @@ class Client(Connection):
         """Returns the id of a partition's last committed transaction, or -1 if there is none."""
         mark: int = self._native.ask("end_of", partition)
         return mark
+
+    def entities(
+        self, type: type[E], partitions: int, *, capacity: int | None = None, snapshots: int | None = None
+    ) -> Entities[E]:
+        """Returns a handle to the entities of one type. Keep it, because it has their cache and a thread.
+
+        They are spread over the log's first `partitions` partitions. The log records that number, and calls with
+        another one raise `Refused`. `capacity` entities are cached, 100,000 by default. `snapshots` enables snapshots
+        and is their version: increase it when the state or `apply` changes.
+        """
+        return Entities(self, type, partitions, capacity, snapshots)
 
     def set_partitions(self, partitions: Iterable[int] | None) -> None:
         """Mounts these partitions and unmounts all others. `None` mounts all partitions."""

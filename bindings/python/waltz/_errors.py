@@ -67,6 +67,17 @@ class OtherLog(WaltzError):
     """The mark belongs to another log, or lies beyond the end of this log. Check which log the state was built from."""
 
 
+class Unreadable(WaltzError):
+    """An entity's history has a change that this program can't decode or apply, in transaction `id` of `partition`.
+
+    Upgrade the program if a newer version wrote the change. Otherwise skip or replace it with `Entities.repair`.
+    """
+
+    def __init__(self, message: str, partition: int = -1, id: int = -1) -> None:
+        super().__init__(message)
+        self.partition, self.id = partition, id
+
+
 class Closed(WaltzError):
     """The client was closed, and nothing was appended. Create a new client to continue."""
 
@@ -121,6 +132,7 @@ _CLASSES: dict[str, type[Exception]] = {
     "not_found": NotFound,
     "trimmed": Trimmed,
     "other_log": OtherLog,
+    "unreadable": Unreadable,
     "closed": Closed,
     "application": ApplicationFailed,
     "failed": WaltzError,

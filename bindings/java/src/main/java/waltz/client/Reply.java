@@ -55,6 +55,8 @@ final class Reply {
             case "not_found" -> new NotFoundException(message);
             case "trimmed" -> new TrimmedException(message, (Long) fault.get(2));
             case "other_log" -> new OtherLogException(message);
+            case "unreadable" ->
+                new UnreadableException(message, ((Long) fault.get(2)).intValue(), (Long) fault.get(3));
             case "closed" -> new ClientClosedException(message);
             case "application" -> new ApplicationFailed(message);
             default -> new WaltzClientRuntimeException(message);

@@ -307,6 +307,15 @@ public class WaltzClient implements AutoCloseable {
         return standstills;
     }
 
+    /**
+     * Returns a handle to the entities of one type. Create it once, because it keeps a cache and a thread until this
+     * client closes. The entities are spread over the log's first {@code numPartitions} partitions. The log records
+     * that number, and calls with another one throw {@link RefusedException}.
+     */
+    public <S, C> Entities<S, C> entities(EntityType<S, C> type, int numPartitions) {
+        return new Entities<>(client, threads, deadlocks, type, numPartitions);
+    }
+
     /** Returns the number of partitions in the log. */
     public int getNumPartitions() {
         return (int) client.askNumber("partitions");

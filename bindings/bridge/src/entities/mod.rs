@@ -1,0 +1,135 @@
+//! The entities of one type, for Python and Java. The Rust client's engine makes all decisions about the log.
+//!
+//! The binding keeps states and decisions in tables, by number. One of its threads fetches the tasks of `remote.rs`
+//! with `next`, and replies to each with `answer` or `fail` before it fetches another.
+
+mod remote;
+
+use std::sync::{Arc, Mutex};
+
+use remote::{Remote, Reply, Task};
+use tokio::sync::{mpsc, oneshot};
+use waltz_client::untyped_entities::{Engine, Rejected, keyed_changes};
+use waltz_client::{AppendRequest, Client, LockId, LockKind, Transaction, TransactionId};
+
+use crate::call::Call;
+use crate::engine::{Listener, Signal, locked};
+use crate::fault::Fault;
+use crate::value::{Arguments, Target, Value, list, lock_kind_name};
+
+pub(crate) struct Entities {
+    engine: Engine<Remote>,
+    remote: Remote,
+    closing: Signal,
+    tasks: tokio::sync::Mutex<mpsc::UnboundedReceiver<Task>>,
+    /// Takes the reply to the task that was fetched last.
+    asked: Mutex<Option<oneshot::Sender<Reply>>>,
+}
+
+impl Entities {
+    /// Takes the kind, the number of partitions, and optionally the cache's capacity and the snapshot version.
+    pub(crate) fn open(
+        client: &Client,
+        client_closing: Listener,
+        mut arguments: Arguments,
+    ) -> Result<Call, Fault> {
+        let (kind, partitions) = (arguments.text("the kind")?, arguments.number("partitions")?);
+        if kind.is_empty() || partitions == 0 {
+            return Err(Fault::invalid("entities need a kind and at least one partition"));
+        }
+        let (closing, (sender, tasks)) = (Signal::new(), mpsc::unbounded_channel());
+        let remote = Remote::new(kind, sender, [closing.listener(), client_closing]);
+        let mut engine = Engine::new(client.clone(), remote.clone(), partitions);
+        if let Some(capacity) = arguments.optional(|it| it.number("the capacity"))? {
+            engine = engine.capacity(capacity);
+        }
+        if let Some(version) = arguments.optional(|it| it.number("the snapshot version"))? {
+            engine = engine.snapshots(version);
+        }
+        Ok(Call::answer(Arc::new(Self {
+            engine,
+            remote,
+            closing,
+            tasks: tasks.into(),
+            asked: Mutex::default(),
+        })))
+    }
+
+    /// Returns the next task, or nothing once these entities or their client are closed.
+    async fn next(&self) -> Option<Value> {
+        let (task, asked) = self.remote.unless_closed(self.tasks.lock().await.recv()).await??;
+        *locked(&self.asked) = asked;
+        Some(task)
+    }
+
+    fn reply(&self, reply: Reply) -> Call {
+        if let Some(asked) = locked(&self.asked).take() {
+            // The client may have been closed meanwhile.
+            let _ = asked.send(reply);
+        }
+        Call::answer(())
+    }
+}
+
+impl Target for Entities {
+    fn call(self: Arc<Self>, name: &str, mut arguments: Arguments) -> Result<Call, Fault> {
+        Ok(match name {
+            "next" => Call::polled(async move { Ok(self.next().await.into()) }),
+            "answer" => self.reply(Ok(arguments)),
+            "fail" => {
+                let (reason, index) = (arguments.text("a message")?, arguments.number("a count")?);
+                self.reply(Err(Rejected { index, reason }))
+            }
+            "close" => {
+                self.closing.give();
+                Call::answer(())
+            }
+            _ if self.remote.is_closed() => return Err(Fault::closed()),
+            // These calls are not spawned, because a task that ends with the client could not report a doubt.
+            "decide" => {
+                let (decision, entities) =
+                    (arguments.number("a decision")?, arguments.pairs("a key")?);
+                if entities.is_empty() {
+                    return Err(Fault::invalid("a decision needs at least one key"));
+                }
+                Call::polled(async move {
+                    let entities: Vec<_> =
+                        entities.iter().map(|(key, home)| (&**key, &**home)).collect();
+                    Ok(self.engine.decide(&entities, decision).await?.into())
+                })
+            }
+            "repair" => {
+                let (key, home) = (arguments.text("a key")?, arguments.text("a home")?);
+                let id = TransactionId(arguments.number("an id")?);
+                let changes = arguments.each("changes", |it| it.bytes("a change"))?;
+                let reason = arguments.text("the reason")?;
+                Call::polled(async move {
+                    Ok(self.engine.repair((&key, &home), id, &changes, &reason).await?.into())
+                })
+            }
+            _ => return Err(Fault::unknown(name)),
+        })
+    }
+}
+
+/// Lists the keys and changes of a transaction. Takes the kind, and the transaction's partition, id, data, event,
+/// labels and locks.
+pub(crate) fn changes(mut arguments: Arguments) -> Result<Call, Fault> {
+    let (kind, partition) = (arguments.text("the kind")?, arguments.partition()?);
+    let id = TransactionId(arguments.number("an id")?);
+    let mut request = AppendRequest::new(arguments.bytes("data")?);
+    request = request.event(arguments.optional(|it| it.text("an event"))?.unwrap_or_default());
+    for (name, text) in arguments.pairs("a label")? {
+        request = request.label(name, text);
+    }
+    for mut lock in arguments.each("locks", |it| it.pair("a lock"))? {
+        if lock.text("the kind of a lock")? != lock_kind_name(LockKind::Read) {
+            request = request.append_lock(LockId(lock.number::<i64>("a lock")?.cast_unsigned()));
+        }
+    }
+    let transaction = Transaction::new(partition, id, request).map_err(Fault::invalid)?;
+    Ok(Call::polled(async move {
+        let changes = keyed_changes(&kind, &transaction).await?;
+        Ok(changes.into_iter().map(|(key, data)| list![key, data]).collect())
+    }))
+}

@@ -1,0 +1,155 @@
+package waltz.client;
+
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Function;
+
+/**
+ * Reads and changes the entities of one type. It is created by {@link WaltzClient#entities}, and has a cache and a
+ * thread until the client closes. Any number of platform or virtual threads may share it.
+ *
+ * <p>Calls block. An interrupt ends a call with an {@link InDoubtException}, because its changes may still commit.
+ *
+ * @param <S> the state
+ * @param <C> the changes
+ */
+public final class Entities<S, C> {
+    private final AtomicLong numbers = new AtomicLong();
+    private final EntityType<S, C> type;
+    private final int partitions;
+    private final Deadlocks deadlocks;
+    private final Handle entities;
+    private final EntityWorker<S, C> worker;
+
+    Entities(Handle client, Threads threads, Deadlocks deadlocks, EntityType<S, C> type, int partitions) {
+        this.type = type;
+        this.partitions = partitions;
+        this.deadlocks = deadlocks;
+        Integer capacity = type.capacity().isPresent() ? type.capacity().getAsInt() : null;
+        Integer version = type.snapshots().map(EntityType.Snapshots::version).orElse(null);
+        entities = (Handle) client.ask("entities", type.kind(), partitions, capacity, version);
+        worker = new EntityWorker<>(entities, type);
+        threads.beside("waltz-entities", worker);
+    }
+
+    /** Returns the partition that stores an entity's history. */
+    public int partition(String key) {
+        return WaltzClient.partitionOf(type.home(key), partitions);
+    }
+
+    /**
+     * Runs a decision on a copy of the entity's latest state, appends its changes, and returns its value. To decline,
+     * the decision returns no changes or throws an exception, which the caller gets. It runs on the thread of these
+     * entities, and again after a conflict, so it must not block or have side effects. Decisions that wait for the same
+     * entity run in call order, and are appended as one transaction.
+     */
+    public <T> T decide(String key, Function<S, Changes<C, T>> decision) {
+        return decideTogether(List.of(key), states -> decision.apply(states.get(0)));
+    }
+
+    /** Like {@link #decide}, for several entities of one partition, whose changes are appended atomically. */
+    public <T> T decideTogether(List<String> keys, Function<List<S>, Changes<C, T>> decision) {
+        Call<T> call = new Call<>(decision);
+        long number = numbers.incrementAndGet();
+        worker.calls.put(number, call::run);
+        try {
+            await(keys, Request.of("decide", number, keys.stream().map(key -> List.of(key, type.home(key))).toList()));
+        } finally {
+            worker.calls.remove(number);
+        }
+        return call.result();
+    }
+
+    /** Returns a copy of the entity's latest state, which includes everything committed before the call. */
+    public S read(String key) {
+        return decide(key, Changes::none);
+    }
+
+    /**
+     * Unblocks an entity that throws {@link UnreadableException}: the changes take the place of its changes in that
+     * transaction. Pass none to skip the transaction. The repair and its reason are appended to the log, and every
+     * instance rebuilds the entity.
+     *
+     * @throws RefusedException if the entity can be read, for example because it is already repaired
+     */
+    public void repair(String key, long transactionId, List<C> changes, String reason) {
+        await(List.of(key), Request.of("repair", key, type.home(key), transactionId, encode(changes), reason));
+    }
+
+    /** Returns the changes that entities of this type take from a transaction, each with its entity's key. */
+    public List<Map.Entry<String, C>> changes(Transaction transaction) {
+        List<?> locks = transaction.getLocks().stream().map(lock -> List.of(lock.kind(), lock.hash())).toList();
+        List<?> found = (List<?>) Native.LIBRARY.ask("entity_changes", type.kind(), transaction.getPartitionId(),
+            transaction.transactionId, transaction.getData(), transaction.getEvent(), transaction.getLabels(), locks);
+        return found.stream().map(pair -> (List<?>) pair)
+            .map(pair -> Map.entry((String) pair.get(0), type.changes().deserialize((byte[]) pair.get(1)))).toList();
+    }
+
+    private List<byte[]> encode(List<C> changes) {
+        return changes.stream().map(type.changes()::serialize).map(Objects::requireNonNull).toList();
+    }
+
+    private void await(List<String> keys, Request request) {
+        if (Threads.currentDuty() instanceof EntityWorker) {
+            throw new IllegalStateException(
+                "an entity's code cannot wait for entities; read them first, or use decideTogether");
+        }
+        for (String key : keys) {
+            // UTF-8 would store it as "?", so different keys would share an entity.
+            if (key.codePoints().anyMatch(point -> Character.getType(point) == Character.SURROGATE)) {
+                throw new IllegalArgumentException("the key " + key + " is not Unicode: it has an unpaired surrogate");
+            }
+            if (Threads.isOwn() && deadlocks.applies(partition(key))) {
+                throw Deadlocks.inCallback(partition(key), ". Nothing was appended");
+            }
+        }
+        try {
+            entities.ask(request);
+        } catch (WaltzClientRuntimeException error) {
+            if (error.getCause() instanceof InterruptedException) {
+                throw new InDoubtException("interrupted; changes of " + keys + " may still be committed", null);
+            }
+            throw error;
+        }
+    }
+
+    /** A decision, and the result of its latest run. */
+    private final class Call<T> {
+        private final Function<List<S>, Changes<C, T>> decision;
+        private volatile T value;
+        private volatile Throwable error;
+
+        Call(Function<List<S>, Changes<C, T>> decision) {
+            this.decision = decision;
+        }
+
+        List<List<byte[]>> run(List<S> states) {
+            try {
+                Changes<C, T> changes = decision.apply(states);
+                if (!changes.byEntity().isEmpty() && changes.byEntity().size() != states.size()) {
+                    throw new IllegalArgumentException(
+                        "the decision has to return " + states.size() + " lists of changes, one for each key");
+                }
+                value = changes.value();
+                error = null;
+                return changes.byEntity().stream().map(Entities.this::encode).toList();
+            } catch (Throwable thrown) {
+                error = thrown;
+                return null;
+            }
+        }
+
+        T result() {
+            if (error instanceof RuntimeException unchecked) {
+                throw unchecked;
+            } else if (error instanceof Error fatal) {
+                throw fatal;
+            } else if (error != null) {
+                throw new WaltzClientRuntimeException("the decision failed: " + error, error);
+            }
+            return value;
+        }
+    }
+}

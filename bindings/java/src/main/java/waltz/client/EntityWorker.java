@@ -1,0 +1,81 @@
+package waltz.client;
+
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Function;
+
+/** Keeps the states of one {@link Entities}, and performs the tasks of {@code bridge/src/entities/remote.rs}. */
+final class EntityWorker<S, C> implements Runnable {
+    /** The decisions in flight. Each returns its encoded changes. */
+    final Map<Long, Function<List<S>, List<List<byte[]>>>> calls = new ConcurrentHashMap<>();
+
+    private final Map<Object, S> states = new HashMap<>();
+    private final Handle entities;
+    private final EntityType<S, C> type;
+    private int applied;
+
+    EntityWorker(Handle entities, EntityType<S, C> type) {
+        this.entities = entities;
+        this.type = type;
+    }
+
+    @Override
+    public void run() {
+        Request next = Request.of("next");
+        while (Completions.nextOf(entities, next) instanceof List<?> task) {
+            Request reply;
+            try {
+                reply = Request.of("answer").put(perform(task));
+            } catch (Throwable error) {
+                reply = Request.of("fail", error.toString(), applied);
+            }
+            entities.ask(reply);
+        }
+        states.clear();
+        entities.release();
+    }
+
+    private Object perform(List<?> task) {
+        Object subject = task.get(1);
+        switch ((String) task.get(0)) {
+            case "decide" -> {
+                List<S> copies = ((List<?>) task.get(2)).stream().map(states::get).map(type::copy).toList();
+                // An interrupted call is no longer in the table.
+                return calls.getOrDefault(subject, unused -> null).apply(copies);
+            }
+            case "home" -> {
+                return type.home((String) subject);
+            }
+            case "save" -> {
+                return snapshots().serialize(states.get(subject));
+            }
+            case "apply" -> apply(subject, (List<?>) task.get(2));
+            case "initial" -> put(subject, type.initial());
+            case "copy" -> put(subject, type.copy(states.get(task.get(2))));
+            case "restore" -> put(subject, snapshots().deserialize((byte[]) task.get(2)));
+            case "drop" -> states.remove(subject);
+            default -> throw new IllegalStateException("the jar and its native library are of different releases");
+        }
+        return null;
+    }
+
+    private void apply(Object state, List<?> changes) {
+        for (applied = 0; applied < changes.size(); applied++) {
+            C change = type.changes().deserialize((byte[]) changes.get(applied));
+            if (state != null) {
+                put(state, type.apply(states.get(state), change));
+            }
+        }
+    }
+
+    private void put(Object number, S state) {
+        states.put(number, Objects.requireNonNull(state, "the state of an entity cannot be null"));
+    }
+
+    private Serializer<S> snapshots() {
+        return type.snapshots().orElseThrow().serializer();
+    }
+}
