@@ -28,6 +28,11 @@
       <groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId><version>5.14.4</version>
       <scope>test</scope>
     </dependency>
+    <!-- For the ticket example, which bindings/test builds beside this jar. -->
+    <dependency>
+      <groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-databind</artifactId><version>2.21.7</version>
+      <scope>test</scope>
+    </dependency>
     <dependency>
       <groupId>com.zaxxer</groupId><artifactId>HikariCP</artifactId><version>7.0.2</version>
       <scope>test</scope>

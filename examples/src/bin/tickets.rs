@@ -7,7 +7,7 @@ use clap::Parser;
 use waltz_client::{Client, NoDatabase};
 use waltz_examples::own_log;
 use waltz_examples::tickets::report::Report;
-use waltz_examples::tickets::{BoxOffice, rush};
+use waltz_examples::tickets::{BoxOffice, commands, rush};
 
 /// Sells tickets, and shows a report meanwhile.
 #[derive(Debug, Parser)]
@@ -18,13 +18,22 @@ struct Arguments {
     /// How many orders customers make
     #[arg(long, default_value_t = 3000)]
     orders: u64,
+    /// Read commands from standard input instead, like the Python and Java programs
+    #[arg(long, conflicts_with = "orders")]
+    commands: bool,
 }
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let Arguments { node, orders } = Arguments::parse();
+    let Arguments { node, orders, commands } = Arguments::parse();
     let client = Client::connect(own_log(&node, "tickets").await?, NoDatabase::newest()).await?;
     let (office, began) = (BoxOffice::new(&client), Instant::now());
+    if commands {
+        for line in std::io::stdin().lines() {
+            println!("{}", commands::answer(&office, &line?).await);
+        }
+        return Ok(());
+    }
     let mut sales = std::pin::pin!(rush::run(&office, orders));
     loop {
         tokio::select! {

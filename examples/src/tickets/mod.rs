@@ -11,6 +11,7 @@
 //! begun, and a step that ended in doubt is simply taken again.
 
 pub mod account;
+pub mod commands;
 pub mod report;
 pub mod rush;
 pub mod show;

@@ -1,4 +1,4 @@
-//! Instances of the inventory, installed as a user would: in an empty folder, from the wheel and the jar alone.
+//! Instances of an example, installed as a user would: in an empty folder, from the wheel and the jar alone.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -17,20 +17,38 @@ pub(crate) const LANGUAGES: [&str; 3] = ["Rust", "Java", "Python"];
 pub(crate) struct Site {
     pub(crate) folder: PathBuf,
     pub(crate) nodes: String,
-    pub(crate) database: String,
+    pub(crate) example: Example,
+}
+
+#[derive(Clone)]
+pub(crate) enum Example {
+    Inventory { database: String },
+    Tickets,
+}
+
+impl Example {
+    /// The name of its folder and Python module, its Java class, and its Rust program.
+    fn names(&self) -> [&'static str; 3] {
+        match self {
+            Self::Inventory { .. } => ["inventory", "Inventory", env!("CARGO_BIN_EXE_inventory")],
+            Self::Tickets => ["tickets", "Tickets", env!("CARGO_BIN_EXE_tickets")],
+        }
+    }
 }
 
 impl Site {
     pub(crate) async fn install(&self) -> anyhow::Result<()> {
+        let [name, class, _] = self.example.names();
         let (built, example) =
-            (root().join("bindings/target/dist"), root().join("examples/inventory"));
-        let mut files = vec![example.join("inventory.py"), example.join("Inventory.java")];
+            (root().join("bindings/target/dist"), root().join("examples").join(name));
+        let mut files =
+            vec![example.join(format!("{name}.py")), example.join(format!("{class}.java"))];
         files.extend(fs::read_dir(built)?.flatten().map(|entry| entry.path()));
         for file in &files {
             fs::copy(file, self.folder.join(file.file_name().context("it has a name")?))?;
         }
         let install = "python3 -m venv python && python/bin/pip install -q --no-index --find-links . \
-            waltz 'psycopg[binary]' && javac -cp '*' Inventory.java";
+            waltz 'psycopg[binary]' && javac -cp '*' *.java";
         let mut shell = Command::new("sh");
         let status = shell.args(["-c", install]).current_dir(&self.folder).status().await?;
         ensure!(status.success(), "{install} fails");
@@ -38,19 +56,29 @@ impl Site {
     }
 
     pub(crate) fn start(&self, language: &str) -> anyhow::Result<Instance> {
+        let [name, class, rust] = self.example.names();
         let (program, arguments): (PathBuf, &[&str]) = match language {
-            "Rust" => (env!("CARGO_BIN_EXE_inventory").into(), &[]),
-            "Java" => (on_path("java")?, &["-XX:TieredStopAtLevel=1", "-cp", ".:*", "Inventory"]),
-            _ => (self.folder.join("python/bin/python"), &["inventory.py"]),
+            "Rust" => (rust.into(), &[]),
+            "Java" => (on_path("java")?, &["-XX:TieredStopAtLevel=1", "-cp", ".:*", class]),
+            _ => (self.folder.join("python/bin/python"), &["-m", name]),
         };
         let log = File::options().create(true).append(true).open(self.log(language))?;
-        let mut child = Command::new(program)
+        let mut command = Command::new(program);
+        command
             .args(arguments)
             .current_dir(&self.folder)
             .env_clear()
-            .env("WALTZ_SERVER", &self.nodes)
-            .env("DATABASE_URL", &self.database)
-            .env("JDBC_URL", jdbc_url(&self.database)?)
+            .env("WALTZ_SERVER", &self.nodes);
+        match &self.example {
+            Example::Inventory { database } => {
+                command.env("DATABASE_URL", database).env("JDBC_URL", jdbc_url(database)?);
+            }
+            Example::Tickets if language == "Rust" => {
+                command.args(["--commands", "--node"]).args(self.nodes.split(',').next());
+            }
+            Example::Tickets => {}
+        }
+        let mut child = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(log)

@@ -6,6 +6,7 @@ mod instance;
 mod proxy;
 mod services;
 mod storm;
+mod tickets;
 
 use std::path::{Path, PathBuf};
 

@@ -14,7 +14,7 @@ use waltz_core::time::Random;
 use waltz_databases::Kind;
 use waltz_sql::sqlx::{self, PgPool};
 
-use crate::instance::{LANGUAGES, Site};
+use crate::instance::{Example, LANGUAGES, Site};
 use crate::{database, program};
 
 const WAREHOUSES: [&str; 3] = ["north", "south", "west"];
@@ -36,7 +36,11 @@ async fn three_languages_share_an_inventory_through_kills() -> anyhow::Result<()
     sqlx::raw_sql(include_str!("../../inventory/tables.sql")).execute(&pool).await?;
     let mut cluster = LocalCluster::start(&ClusterPlan::new(program(), nodes.path())).await?;
     let addresses = cluster.addresses();
-    let site = Site { folder: folder.path().into(), nodes: addresses.join(","), database: url };
+    let site = Site {
+        folder: folder.path().into(),
+        nodes: addresses.join(","),
+        example: Example::Inventory { database: url },
+    };
     site.install().await?;
 
     let mut shops = Vec::new();
