@@ -30,6 +30,7 @@ mod copying;
 mod databases;
 mod disasters;
 mod disk_log;
+mod entities;
 mod history;
 mod opening;
 mod operations;
@@ -54,6 +55,7 @@ mod workloads;
 
 pub use archive::ArchiveUse;
 pub use calm::Calm;
+pub use entities::ENTITY_BUGS;
 pub use operations::Doubts;
 pub use plan::{FaultKind, Overrides, Plan, Shape, Size, Strength};
 pub use restores::RESTORE_BUGS;

@@ -259,9 +259,10 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
             unsettled
         }
     });
-    if plan.copying || plan.databases {
+    if plan.copying || plan.databases || plan.entities {
         let (committed, mut violations) = match plan.copying {
             true => extra(|| copying::perform(&stage)).await,
+            false if plan.entities => extra(|| crate::entities::perform(&stage)).await,
             false => extra(|| crate::databases::perform(&stage)).await,
         };
         violations.extend(chaos.await.expect("the storm ends"));

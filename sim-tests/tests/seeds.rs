@@ -8,8 +8,8 @@ use waltz_core::explorer::Simulation;
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::planted::{Planted, PlantedBug};
 use waltz_sim_tests::{
-    ArchiveUse, FaultKind, Outcome, Overrides, PINNED, RESTORE_BUGS, Request, WorkloadKind,
-    assert_all_hold, run, sweep,
+    ArchiveUse, ENTITY_BUGS, FaultKind, Outcome, Overrides, PINNED, RESTORE_BUGS, Request,
+    WorkloadKind, assert_all_hold, run, sweep,
 };
 
 /// Seeds that found a bug, put back for the purpose, when they were kept; and which.
@@ -149,6 +149,7 @@ fn rules_without_a_smaller_simulation_show_in_clusters() {
             && !elsewhere.contains(bug)
             && !OF_GROUPS.contains(bug)
             && !OF_DATABASES.contains(bug)
+            && !ENTITY_BUGS.contains(bug)
             && !RESTORE_BUGS.contains(bug)
     };
     for bug in PlantedBug::ALL.into_iter().filter(shown) {
@@ -222,6 +223,17 @@ fn instances_that_share_a_database_apply_each_transaction_once() {
     assert!(applied > 10_000, "only {applied} transactions were applied");
     for bug in OF_DATABASES {
         assert_caught(bug, 200, with("databases=1"));
+    }
+}
+
+#[test]
+fn entities_are_linearizable_and_stay_readable() {
+    let outcomes = assert_all_hold(0..50, with("entities=1"));
+    let changes: u64 = outcomes.values().map(|outcome| outcome.summary.committed).sum();
+    assert!(changes > 2_000, "the entities have only {changes} changes");
+    assert_eq!(run(with("entities=1")(0)), outcomes[&0], "a seed repeats its run");
+    for bug in ENTITY_BUGS {
+        assert_caught(bug, 200, with("entities=1"));
     }
 }
 

@@ -140,6 +140,8 @@ pub struct Plan {
     pub copying: bool,
     /// Instances that share a SQL database take the place of the workload.
     pub databases: bool,
+    /// Instances that decide on entities take the place of the workload.
+    pub entities: bool,
     /// What servers keep of the logs, where no operator trims them. All who follow the logs are
     /// registered then.
     pub retention: RetentionConfig,
@@ -207,6 +209,7 @@ impl Plan {
             copying: false,
             groups: false,
             databases: false,
+            entities: false,
             retention: retention::draw(seed, is_trimmed),
             logs: false,
             upheaval: None,

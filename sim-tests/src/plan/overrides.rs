@@ -61,6 +61,8 @@ pub struct Overrides {
     pub copying: Option<u32>,
     /// Instances that share a SQL database take the place of the workload: 1 or 0.
     pub databases: Option<u32>,
+    /// Instances that decide on entities take the place of the workload: 1 or 0.
+    pub entities: Option<u32>,
     /// Clusters are archived, followed, backed up and restored, in place of the workload: 1 or 0.
     pub restores: Option<u32>,
     /// Whether servers trim the logs, in seeds in which they do: 1 or 0.
@@ -149,6 +151,9 @@ impl Overrides {
         if self.copying.is_some_and(|copying| copying != 0) {
             crate::copying::prepare(plan);
         }
+        if self.entities.is_some_and(|entities| entities != 0) {
+            crate::entities::prepare(plan);
+        }
         if self.databases.is_some_and(|databases| databases != 0) {
             crate::databases::prepare(plan);
         }
@@ -188,6 +193,7 @@ impl Overrides {
             ("archiving", self.archiving),
             ("copying", self.copying),
             ("databases", self.databases),
+            ("entities", self.entities),
             ("restores", self.restores),
             ("retention", self.retention),
             ("calm", self.calm),
@@ -219,6 +225,7 @@ impl Overrides {
             "archiving" => Some(&mut self.archiving),
             "copying" => Some(&mut self.copying),
             "databases" => Some(&mut self.databases),
+            "entities" => Some(&mut self.entities),
             "restores" => Some(&mut self.restores),
             "retention" => Some(&mut self.retention),
             "calm" => Some(&mut self.calm),

@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use serde_json::{Value, json};
 use waltz_core::explorer::Simulation;
 use waltz_core::planted::{Planted, PlantedBug};
-use waltz_sim_tests::{RESTORE_BUGS, Request, sweep};
+use waltz_sim_tests::{ENTITY_BUGS, RESTORE_BUGS, Request, sweep};
 
 use crate::arguments::name_of;
 use crate::many::run_all;
@@ -17,7 +17,7 @@ use crate::many::run_all;
 const RUNS: u64 = 5_000;
 
 /// The test that shows a rule which plain simulations have no use for: something else is always quicker there,
-/// or it is about named logs, shards, SQL databases, restores or recoveries by force.
+/// or it is about named logs, shards, SQL databases, entities, restores or recoveries by force.
 fn shown_by(bug: PlantedBug) -> Option<&'static str> {
     match bug {
         PlantedBug::LeaseForEver => Some("integrations/coordinators/src/conformance/leases.rs"),
@@ -35,7 +35,8 @@ fn shown_by(bug: PlantedBug) -> Option<&'static str> {
         | PlantedBug::SkipSavepointCheck
         | PlantedBug::TrustLostCommit
         | PlantedBug::IgnoreCaughtDeadlock => Some("sim-tests/tests/seeds.rs"),
-        _ => RESTORE_BUGS.contains(&bug).then_some("sim-tests/tests/seeds.rs"),
+        _ => (RESTORE_BUGS.contains(&bug) || ENTITY_BUGS.contains(&bug))
+            .then_some("sim-tests/tests/seeds.rs"),
     }
 }
 

@@ -1,0 +1,272 @@
+//! Runs in which several instances of a service decide on entities.
+//!
+//! Besides the cluster's faults, instances are killed, start with rival layouts, and have small caches, slow feeds or
+//! feeds without data. Two keys have the same hash, and servers trim all that they may. Half of the instances can't
+//! read one kind of change, and repair the entities that it blocks. `oracle.rs` checks every result.
+
+mod oracle;
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use madsim::time::{sleep, timeout};
+use oracle::{Oracle, Step};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use waltz_client::{
+    CallbackError, Client, ClientCallbacks, DecideError, Entities, Entity, EntityError, FeedError,
+    FeedMode, FeedStart, Mark, PartitionId, Start, Transaction,
+};
+use waltz_core::partition::retention::RetentionConfig;
+use waltz_core::planted::{Planted, PlantedBug};
+use waltz_core::time::Random;
+use waltz_runtime_sim::SimHost;
+
+use crate::plan::{FaultKind, Plan};
+use crate::workloads::{PATIENCE, Stage, service_host};
+
+/// The planted bugs that these runs detect.
+pub const ENTITY_BUGS: [PlantedBug; 6] = [
+    PlantedBug::TrimEntities,
+    PlantedBug::EntityByLockAlone,
+    PlantedBug::EntityIgnoresGap,
+    PlantedBug::EntityReadsStale,
+    PlantedBug::EntityIgnoresLayout,
+    PlantedBug::EntityIgnoresRepair,
+];
+
+const PARTITIONS: u32 = 3;
+const CALLERS: usize = 3;
+const PAUSE: Duration = Duration::from_millis(200);
+/// The keys of each pair have the same home. The locks of the first pair have the same hash.
+const KEYS: [[&str; 2]; 3] =
+    [["grZmANE-wUM2K08uPi1M", "grZmNED-9576N8sU9hx7"], ["b1", "b2"], ["c1", "c2"]];
+/// A change of this size is followed by a snapshot.
+const LONG_CHANGE: usize = 260 << 10;
+
+/// An entity that keeps its changes. Its version is the type of its notes.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Account<N> {
+    steps: Vec<Step>,
+    notes: Vec<N>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Change<N> {
+    Step(Step, String),
+    Note(N),
+}
+
+/// Notes are numbers, which the version with `bool` can't read.
+trait Note: Default + Copy + Into<u64> + Serialize + DeserializeOwned + Send + Sync + 'static {}
+impl Note for u64 {}
+impl Note for bool {}
+
+impl<N: Note> Entity for Account<N> {
+    const KIND: &str = "account";
+    type Change = Change<N>;
+
+    fn apply(&mut self, change: &Change<N>) {
+        match change {
+            Change::Step(step, _) => self.steps.push(step.clone()),
+            Change::Note(note) => self.notes.push(*note),
+        }
+    }
+
+    fn home(key: &str) -> &str {
+        &key[..1]
+    }
+}
+
+/// Makes a plan one of these runs.
+pub(crate) fn prepare(plan: &mut Plan) {
+    use FaultKind::{ArchiveOutage, Grow, Roll, Trim};
+    (plan.entities, plan.archive, plan.old) = (true, false, false);
+    (plan.shape.partitions, plan.services) = (PARTITIONS, plan.services.clamp(2, 4));
+    plan.retention = RetentionConfig { bytes: Some(1), ..RetentionConfig::default() };
+    plan.faults.retain(|fault, _| ![ArchiveOutage, Grow, Roll, Trim].contains(fault));
+}
+
+/// Runs the service through the storm. Returns how many changes the entities have, and the violations.
+pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
+    let (mut random, oracle) = (stage.world.random(), Oracle::default());
+    for instance in 0..stage.plan.services {
+        drop(start(stage, &oracle, instance, false));
+    }
+    let end = stage.world.now() + stage.plan.storm;
+    while stage.world.now() < end {
+        sleep(random.between(Duration::ZERO, 20 * PAUSE)).await;
+        drop(start(stage, &oracle, (random.bits() % u64::from(stage.plan.services)) as u32, false));
+    }
+    let last = (0..stage.plan.services).map(|instance| start(stage, &oracle, instance, true));
+    let finished = timeout(2 * PATIENCE, join_all(last.collect::<Vec<_>>())).await;
+    if !finished.is_ok_and(|ended| ended.iter().all(Result::is_ok)) {
+        oracle.accuse("a new instance can't change every entity".to_owned());
+    }
+    oracle.finish()
+}
+
+/// Starts an instance, and kills the one that ran on its host. The last instances change each entity once.
+fn start(
+    stage: &Stage,
+    oracle: &Oracle,
+    instance: u32,
+    is_last: bool,
+) -> madsim::task::JoinHandle<()> {
+    let (config, oracle, planted) = (stage.client_config(), oracle.clone(), stage.plan.planted);
+    stage.world.start(&service_host(instance), move |host: SimHost| async move {
+        let mut random = host.random();
+        let config =
+            if random.bits().is_multiple_of(3) { config.feed(FeedMode::Headers) } else { config };
+        let lag = Lag(if random.bits().is_multiple_of(2) { PAUSE / 4 } else { Duration::ZERO });
+        let client = Client::connect_on(host.runtime(), config, lag).await;
+        let client = client.expect("nobody gives up");
+        if instance.is_multiple_of(2) {
+            Instance::<bool>::open(client, oracle, planted, &mut random)
+                .await
+                .work(is_last, random)
+                .await;
+        } else {
+            let instance = Instance::<u64>::open(client, oracle, planted, &mut random).await;
+            let key = KEYS.as_flattened()[random.bits() as usize % (2 * KEYS.len())];
+            join(instance.work(is_last, random), instance.add_note(key)).await;
+        }
+    })
+}
+
+/// Callbacks that take this long for each transaction, so that cached entities fall behind the log.
+struct Lag(Duration);
+
+impl ClientCallbacks for Lag {
+    async fn high_water_mark(&self, _: PartitionId) -> Result<Mark, CallbackError> {
+        Ok(Mark::NONE)
+    }
+
+    async fn feed_start(&self, _: PartitionId) -> Result<FeedStart, CallbackError> {
+        Ok(Start::Newest.into())
+    }
+
+    async fn apply_transaction(&self, _: &Transaction) -> Result<(), CallbackError> {
+        sleep(self.0).await;
+        Ok(())
+    }
+}
+
+struct Instance<N: Note> {
+    client: Client,
+    accounts: Entities<Account<N>>,
+    oracle: Oracle,
+}
+
+impl<N: Note> Instance<N> {
+    /// Tries layouts until a decision succeeds.
+    async fn open(client: Client, oracle: Oracle, planted: Planted, random: &mut Random) -> Self {
+        loop {
+            let accounts = client.entities(1 + (random.bits() % u64::from(PARTITIONS)) as u32);
+            let accounts = accounts.capacity(1 + random.bits() as usize % 12).planted(planted);
+            let accounts = accounts.snapshots(size_of::<N>() as u32);
+            let instance = Self { client: client.clone(), accounts, oracle: oracle.clone() };
+            if instance.call([KEYS[1][0]], Some(0)).await || oracle.has_violations() {
+                return instance;
+            }
+            sleep(PAUSE / 10).await;
+        }
+    }
+
+    async fn work(&self, is_last: bool, mut random: Random) {
+        if !is_last {
+            join_all((0..CALLERS).map(|_| self.keep_calling(Random::new(random.bits())))).await;
+        }
+        for pair in KEYS {
+            while !self.call(pair, Some(0)).await && !self.oracle.has_violations() {
+                sleep(PAUSE).await;
+            }
+        }
+    }
+
+    async fn keep_calling(&self, mut random: Random) {
+        loop {
+            sleep(random.between(Duration::ZERO, PAUSE / 2)).await;
+            let mut pair = KEYS[random.bits() as usize % KEYS.len()];
+            pair.rotate_left(random.bits() as usize % 2);
+            match random.bits() % 200 {
+                0 => _ = self.call([pair[0]], Some(LONG_CHANGE)).await,
+                1..20 => {
+                    _ = timeout(
+                        random.between(Duration::ZERO, PAUSE / 10),
+                        self.call(pair, Some(0)),
+                    )
+                    .await
+                }
+                20..50 => _ = self.call(pair, Some(0)).await,
+                // These decisions share a round.
+                50..80 => {
+                    _ = join_all([Some(0), None, Some(0)].map(|it| self.call([pair[0]], it))).await
+                }
+                80..120 => _ = self.call([pair[0]], Some(0)).await,
+                _ => _ = self.call([pair[0]], None).await,
+            }
+        }
+    }
+
+    /// Adds a step with so much padding to each entity, or only reads them. Returns whether that succeeded.
+    async fn call<const K: usize>(&self, keys: [&'static str; K], padding: Option<usize>) -> bool {
+        let call = self.oracle.begin(&keys);
+        let decide = move |accounts: [&Account<N>; K]| {
+            let mut after = accounts.map(Clone::clone);
+            let changes = std::array::from_fn(|index| {
+                let step =
+                    Step { call, key: keys[index].to_owned(), seen: accounts[index].steps.len() };
+                let change = padding.map(|bytes| Change::Step(step, " ".repeat(bytes)));
+                Vec::from_iter(change.inspect(|change| after[index].apply(change)))
+            });
+            Ok::<_, Infallible>((changes, after))
+        };
+        match self.accounts.decide_together(keys, decide).await {
+            Ok(after) => {
+                for (key, Account { steps, notes }) in keys.into_iter().zip(after) {
+                    self.oracle.saw(call, key, steps, notes.into_iter().map(Into::into));
+                }
+                true
+            }
+            Err(DecideError::Failed(error)) => {
+                if !error.is_in_doubt() {
+                    self.oracle.failed(call);
+                }
+                self.handle(&keys, error).await;
+                false
+            }
+        }
+    }
+
+    async fn handle(&self, keys: &[&str], error: EntityError) {
+        match error {
+            EntityError::Unreadable { partition, id, .. } => {
+                let Ok(transaction) = self.client.fetch(partition, id).await else { return };
+                match Entities::<Account<u64>>::changes(&transaction).await.as_deref() {
+                    Ok([(key, Change::Note(note))]) if keys.contains(&key.as_str()) => {
+                        if self.accounts.repair(key, id, Vec::new(), "a note").await.is_ok() {
+                            self.oracle.skipped(*note);
+                        }
+                    }
+                    _ => {
+                        self.oracle.accuse(format!("{keys:?} are blocked without a note: {error}"))
+                    }
+                }
+            }
+            EntityError::Read(FeedError::Trimmed { .. }) => self.oracle.accuse(error.to_string()),
+            _ => {}
+        }
+    }
+}
+
+impl Instance<u64> {
+    /// Appends a note. It has a cache of its own, so that no step shares its transaction and is skipped with it.
+    async fn add_note(&self, key: &'static str) {
+        let (note, accounts) = (self.oracle.begin(&[]) as u64, self.accounts.clone().capacity(1));
+        let _ = accounts
+            .decide(key, move |_| Ok::<_, Infallible>((vec![Change::Note(note)], ())))
+            .await;
+    }
+}
