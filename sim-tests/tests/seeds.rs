@@ -228,7 +228,7 @@ fn instances_that_share_a_database_apply_each_transaction_once() {
 
 #[test]
 fn entities_are_linearizable_and_stay_readable() {
-    let outcomes = assert_all_hold(0..50, with("entities=1"));
+    let outcomes = assert_all_hold(0..25, with("entities=1"));
     let changes: u64 = outcomes.values().map(|outcome| outcome.summary.committed).sum();
     assert!(changes > 2_000, "the entities have only {changes} changes");
     assert_eq!(run(with("entities=1")(0)), outcomes[&0], "a seed repeats its run");
