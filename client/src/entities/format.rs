@@ -13,7 +13,8 @@
 //!
 //! # Which changes belong to an entity
 //!
-//! The transaction has to change the entity's lock. Its event name, its other locks and its writer do not matter.
+//! The transaction has to change the entity's lock, by digest if it has one. Its event name, its other locks and its
+//! writer do not matter.
 //!
 //! - If a label `key.N` is the entity's key, the entity gets the records with header `N`.
 //! - If a label is another key with the same lock, the hashes collide, and the entity gets nothing.
@@ -23,7 +24,7 @@
 
 use bytes::Bytes;
 use waltz_core::id::{Mark, TransactionId};
-use waltz_core::locks::LockId;
+use waltz_core::locks::{LockId, PartitionLocalLock};
 use waltz_core::planted::{Planted, PlantedBug};
 use waltz_core::query::Query;
 
@@ -41,8 +42,8 @@ const LAYOUT: &str = "waltz-layout";
 /// The header of the changes in a repair.
 const REPLACEMENT: u32 = 1;
 
-fn lock_of(name: &str, key: &str) -> LockId {
-    LockId::keyed(name, key.as_bytes())
+fn lock_of(name: &str, key: &str) -> PartitionLocalLock {
+    PartitionLocalLock::keyed(name, key)
 }
 
 /// The identity of an entity.
@@ -64,8 +65,9 @@ pub(super) enum Entry {
 }
 
 impl Name<'_> {
+    /// Finds candidates. The rule of this module drops those of colliding keys.
     pub(super) fn lock(self) -> LockId {
-        lock_of(self.kind, self.key)
+        lock_of(self.kind, self.key).id()
     }
 
     /// Applies the rule of this module to a transaction with its data. An error says why it can't be read.
@@ -74,9 +76,15 @@ impl Name<'_> {
         transaction: &Transaction,
         planted: Planted,
     ) -> Result<Entry, String> {
-        let (lock, event, locks) = (self.lock(), transaction.event(), transaction.locks());
+        let lock = match planted.has(PlantedBug::EntityByLockAlone) {
+            true => self.lock().into(),
+            false => lock_of(self.kind, self.key),
+        };
+        let (event, locks) =
+            (transaction.event(), transaction.view().exact_locks().collect::<Vec<_>>());
         let nothing = Ok(Entry::Changes(Vec::new()));
-        let Some(position) = locks.iter().position(|(how, its)| how.changes() && *its == lock)
+        let Some(position) =
+            locks.iter().position(|(how, its)| how.changes() && its.has_key_of(lock))
         else {
             return nothing;
         };
@@ -142,7 +150,8 @@ impl Name<'_> {
         let mut batch = Batch::new();
         batch.push(0, format!("reason: {reason}"));
         changes.iter().for_each(|change| _ = batch.push(REPLACEMENT, change));
-        let request = AppendRequest::new(batch).event(REPAIR).append_lock(self.lock());
+        let request =
+            AppendRequest::new(batch).event(REPAIR).append_lock(lock_of(self.kind, self.key));
         request.label("key.0", self.key).label("replaces", id.0.to_string())
     }
 }

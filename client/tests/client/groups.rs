@@ -3,7 +3,7 @@
 use waltz_client::testing::TestCluster;
 use waltz_client::{
     AppendError, AppendRequest, FeedOptions, Mark, NoDatabase, OperatorRequest, PartitionId,
-    PartitionLocalLock, TransactionId,
+    PartitionLocalLock, Transaction, TransactionId,
 };
 
 const P: PartitionId = PartitionId(0);
@@ -14,7 +14,7 @@ fn group(members: u32, bytes: usize) -> AppendRequest {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_is_appended_and_fed_whole_or_not_at_all() {
+async fn a_group_is_appended_whole_or_not_at_all() {
     let cluster = TestCluster::start();
     let client = cluster.client(NoDatabase::newest()).await;
     let locked = AppendRequest::new("").write_lock(PartitionLocalLock::new("seat", 1));
@@ -34,7 +34,10 @@ async fn a_group_is_appended_and_fed_whole_or_not_at_all() {
     assert_eq!(client.append(P, group(1, 0)).await, Ok(TransactionId(5)));
 
     let mut feed = client.feed_with(P, Mark::NONE, FeedOptions::new().credit_bytes(1));
-    let batch = feed.next_batch().await.unwrap().unwrap();
+    let mut batch = Vec::new();
+    while batch.last().is_none_or(Transaction::group_continues) {
+        batch.push(feed.next().await.unwrap().unwrap());
+    }
     assert!(batch.iter().map(|one| one.header()).eq([0, 0, 0, 1, 2]));
     let ids = Some(TransactionId(0)..=TransactionId(4));
     assert!(batch.iter().all(|one| one.group() == ids && one.time() == batch[0].time()));

@@ -11,6 +11,9 @@ use super::index::StoredRun;
 use crate::id::{IdRange, SessionId, TransactionId};
 use crate::record::{Run, said_extent};
 
+/// Selects the part of some valid records that counts as readable.
+type Keep = fn(&Run) -> Option<Run>;
+
 /// What came of reading a body.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Contents {
@@ -32,11 +35,20 @@ impl Contents {
 
     /// A body that came from the disk; `session` sequenced what was written there.
     pub(super) fn of(session: SessionId, run: StoredRun, body: &Bytes) -> Self {
+        Self::keeping(Run::whole_groups, session, run, body)
+    }
+
+    /// Like [`Self::of`], for a part of a body, which may begin or end inside a group.
+    pub(super) fn of_part(session: SessionId, run: StoredRun, bytes: &Bytes) -> Self {
+        Self::keeping(|valid| Some(valid.clone()), session, run, bytes)
+    }
+
+    fn keeping(keep: Keep, session: SessionId, run: StoredRun, body: &Bytes) -> Self {
         match Run::verify(session, run.first, run.count, body.clone()) {
             Ok(run) => Self { sound: vec![run], lost: Vec::new(), fault: None },
             Err(error) => {
                 let mut contents = Self::unreadable(run, &error.to_string());
-                contents.salvage(session, run, body);
+                contents.salvage(keep, session, run, body);
                 contents
             }
         }
@@ -47,13 +59,13 @@ impl Contents {
         self.sound.iter().find(|run| run.first <= ids.first && run.last().includes(ids.last))
     }
 
-    fn salvage(&mut self, session: SessionId, run: StoredRun, body: &Bytes) {
+    fn salvage(&mut self, keep: Keep, session: SessionId, run: StoredRun, body: &Bytes) {
         let whole = std::mem::take(&mut self.lost);
         let mut next = run.first;
         for stretch in sound_stretches(session, run, body) {
             let Stretch { first, start, end } = stretch;
             let valid = Run::of_verified(session, first, body.slice(start..end));
-            if let Some(whole) = valid.whole_groups() {
+            if let Some(whole) = keep(&valid) {
                 self.lose(next, whole.first);
                 next = whole.last().next();
                 self.sound.push(whole);

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use waltz_client::{
     AppendError, AppendRequest, Client, ClientConfig, FeedOptions, LockKind, Mark, NoDatabase,
-    PartitionId, Query, Tag, Transaction,
+    PartitionId, Query, Tag,
 };
 
 use super::http::asking::{ask, get, post};
@@ -116,9 +116,9 @@ async fn backups_and_archives_keep_groups_whole() {
 
     let (mut feed, mut count) =
         (client.feed_with(P, Mark::NONE, FeedOptions::new().credit_bytes(1000).until_now()), 0);
-    while let Some(batch) = feed.next_batch().await.transpose().unwrap() {
-        assert!(!batch.last().is_some_and(Transaction::group_continues));
-        count += batch.len();
+    while let Some(runs) = feed.next_runs().await.transpose().unwrap() {
+        assert!(!runs.last().unwrap().ends_inside_group());
+        count += runs.iter().map(|run| run.count).sum::<u32>();
     }
     assert_eq!(count, 40);
     let unless = async |tag: &Tag| {

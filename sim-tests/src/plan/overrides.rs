@@ -176,7 +176,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 26] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 27] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),

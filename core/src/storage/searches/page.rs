@@ -209,7 +209,7 @@ impl Stretch {
         self.compare(search, self.part.first, bytes, found).or_else(|fault| {
             // Other records of these bytes may be corrupt, and have been written again elsewhere.
             found.truncate(before);
-            let contents = Contents::of(self.body.session, self.part, bytes);
+            let contents = Contents::of_part(self.body.session, self.part, bytes);
             let run = contents.holding(self.ids).ok_or(fault)?;
             self.compare(search, run.first, &run.bytes, found)
         })
