@@ -22,6 +22,7 @@ use std::pin::pin;
 use std::task::Poll;
 
 use thiserror::Error;
+use waltz_core::client::Conflict;
 use waltz_core::id::{Mark, PartitionId, TransactionId};
 use waltz_core::locks::PartitionLocalLock;
 use waltz_core::planted::PlantedBug;
@@ -87,7 +88,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Self::append`]. [`AppendError::Conflict`] names a matching transaction. It is inexact only if the log
-    /// can't be searched in time, was trimmed without an archive, or keeps growing faster than it is searched. A query
+    /// can't be searched, was trimmed without an archive, or keeps growing faster than it is searched. A query
     /// without alternatives would protect nothing, and is refused.
     pub async fn append_unless(
         &self,
@@ -232,7 +233,10 @@ impl<'a> ConditionalAppend<'a> {
         let mut newer_marks = 0..NEWER_MARKS;
         while let Err(AppendError::Conflict { id, lock, exact }) = sent {
             let unconfirmed = AppendError::Conflict { id, lock, exact: false };
-            match self.in_time(Box::pin(self.lookup.explain(at, id, exact))).await {
+            match self
+                .in_time(Box::pin(self.lookup.explain(at, Conflict { id, lock, exact })))
+                .await
+            {
                 Ok(Found { request: Some(id), .. }) => {
                     return Ok(AppendedOnce { id, is_repeated: true });
                 }
@@ -241,6 +245,11 @@ impl<'a> ConditionalAppend<'a> {
                 }
                 Ok(Found { upto, .. }) if newer_marks.next().is_some() => at = upto,
                 Err(error) if is_named => return Err(OnceError::Search(error)),
+                Err(FeedError::TimedOut(reason)) => {
+                    return Err(
+                        AppendError::TimedOut { partition: self.lookup.partition, reason }.into()
+                    );
+                }
                 Ok(_) | Err(_) => return Err(unconfirmed.into()),
             }
             sent = self.send_at(Some(at)).await;

@@ -1,5 +1,6 @@
 //! Searches a range of a log for an earlier attempt of a request, and for transactions that conflict with it.
 
+use waltz_core::client::Conflict;
 use waltz_core::id::{Mark, PartitionId, TransactionId};
 use waltz_core::locks::LockId;
 use waltz_core::query::Query;
@@ -37,16 +38,19 @@ pub(super) struct Found {
 }
 
 impl Lookup<'_> {
-    /// Finds the cause of the conflict with `id` that a server has reported for the mark `at`.
+    /// Finds the cause of a conflict that a server has reported for the mark `at`.
     pub(super) async fn explain(
         &self,
         at: Mark,
-        id: TransactionId,
-        exact: bool,
+        Conflict { id, lock, exact }: Conflict,
     ) -> Result<Found, FeedError> {
-        if exact && let Ok(transaction) = self.client.fetch(self.partition, id).await {
+        if exact {
             let mut found = Found::default();
-            self.inspect(&transaction, &mut found);
+            match self.client.fetch(self.partition, id).await {
+                Ok(transaction) => self.inspect(&transaction, &mut found),
+                // Without the transaction, the server's verdict stands.
+                Err(_) => found.conflict = Some((id, lock)),
+            }
             // A server reports only the newest conflict, and an attempt of a named request may precede it.
             if found.request.is_some() || found.conflict.is_some() && self.name.is_none() {
                 return Ok(found);
