@@ -171,7 +171,8 @@ fn histories_are_complete_and_conditions_are_exact() {
 #[test]
 fn groups_are_atomic_and_keys_and_request_names_are_exact() {
     assert_all_hold(0..100, with("groups=1,histories=1"));
-    assert_all_hold(0..20, with("groups=1,histories=1,archiving=1"));
+    // In seed 58, the confirmation of a conflict fails.
+    assert_all_hold(40..60, with("groups=1,histories=1,archiving=1"));
     assert_all_hold(0..20, with("groups=1,databases=1"));
     assert_all_hold(0..10, with("groups=1,restores=1"));
     for bug in OF_GROUPS {

@@ -164,6 +164,7 @@ impl Overrides {
             plan.groups = true;
             // Older versions refuse groups.
             plan.faults.remove(&FaultKind::Roll);
+            plan.old = false;
         }
         if self.story.is_some() {
             story::prepare(plan);

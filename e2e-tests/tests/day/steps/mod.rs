@@ -1,6 +1,7 @@
 //! The steps that the day-of-operations test chooses from. Add one for each new feature that operators use.
 
 mod disasters;
+mod events;
 mod logs;
 mod nodes;
 mod space;
@@ -53,6 +54,8 @@ pub(crate) enum Step {
     Expire,
     /// The cluster is sealed, and opened again.
     Seal,
+    /// A log gets a named atomic group and an entity, and keeps them through a blackout and attempts to trim it.
+    Events,
     /// A log of many partitions is made and deleted.
     Sprawl,
     /// Logs are made, filled and deleted, beside one that is trimmed.
@@ -93,7 +96,7 @@ impl Day {
             Step::Blackout | Step::Readdress | Step::Seal => true,
             Step::RestoreLog => self.site.archives && logs > 1,
             Step::Expire => self.site.archives,
-            Step::Archive | Step::Sprawl | Step::Churn | Step::Audit => true,
+            Step::Events | Step::Archive | Step::Sprawl | Step::Churn | Step::Audit => true,
         }
     }
 
@@ -103,6 +106,7 @@ impl Day {
         self.losses += u32::from(matches!(step, Step::RestoreRecord | Step::Recover));
         match step {
             Step::Grow => self.grow().await,
+            Step::Events => self.events().await,
             Step::Shrink => self.shrink().await,
             Step::Crash => self.crash().await,
             Step::Blackout => self.blackout().await,
