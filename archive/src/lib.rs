@@ -14,6 +14,7 @@
 //! | `write/` | the writer of objects, and its users: the nodes' archiver, compaction and commands |
 //! | `manifest/` | manifests, and when nodes publish a restore point |
 //! | `read/` | the resolver, which maps transactions to objects, and readers |
+//! | `index/` | the index of locks and events: its indexer, and searches |
 //! | `restore/` | restore, follow and takeover |
 //! | `verify/` | the comparison of objects with manifests |
 //! | `backup/` | backups of a whole cluster |
@@ -24,6 +25,7 @@ mod compat;
 mod error;
 mod expiry;
 mod format;
+mod index;
 mod manifest;
 mod polling;
 mod prune;
@@ -45,6 +47,8 @@ pub use format::object::{ArchiveObject, LogName, ObjectFormat, ObjectWriter, PIE
 pub use format::packer::Packer;
 pub use format::stream;
 pub use format::verified::VerifiedObject;
+pub use index::IndexSource;
+pub use index::indexer::run_indexer;
 pub use manifest::stall::Stall;
 pub use manifest::{Manifest, ManifestLog, ManifestPartition, Manifests, census};
 pub use prune::DeletedLog;

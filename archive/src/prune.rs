@@ -10,7 +10,7 @@ use waltz_core::time::WallTime;
 use waltz_runtime::Clock;
 
 use crate::write::compaction::split_all;
-use crate::{Archive, ArchiveObject, LogName, ObjectSource};
+use crate::{Archive, ArchiveObject, IndexSource, LogName, ObjectSource};
 
 /// A deleted log that still has objects in the archive.
 #[derive(Debug)]
@@ -86,7 +86,12 @@ impl Archive {
         if batches.iter().flat_map(|batch| &batch.sections).any(|one| is_due(one.log, one.piece)) {
             split_all(self, clock).await?;
         }
-        for folder in ends.keys() {
+        for (folder, end) in ends {
+            for file in BTreeSet::from_iter(self.list_index(*folder).await?) {
+                if end.is_none_or(|end| file.table.upto <= end) {
+                    self.remove_index(file).await?;
+                }
+            }
             for piece in self
                 .without_batches()
                 .pieces(*folder)

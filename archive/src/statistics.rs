@@ -16,6 +16,7 @@ pub struct ArchiveStatistics {
     stalled_requests: AtomicU64,
     write_requests: AtomicU64,
     read_requests: AtomicU64,
+    unindexed_searches: AtomicU64,
 }
 
 impl ArchiveStatistics {
@@ -72,6 +73,15 @@ impl ArchiveStatistics {
     /// GET requests.
     pub fn read_requests(&self) -> u64 {
         self.read_requests.load(Relaxed)
+    }
+
+    /// Pages of searches that a client had to scan, because their index was missing or damaged.
+    pub fn unindexed_searches(&self) -> u64 {
+        self.unindexed_searches.load(Relaxed)
+    }
+
+    pub(crate) fn searched_unindexed(&self) {
+        self.unindexed_searches.fetch_add(1, Relaxed);
     }
 
     pub(crate) fn requested(&self, action: &str) {

@@ -120,8 +120,8 @@ impl Client {
     ///
     /// # Errors
     /// When the partition does not exist or no node answers in time. [`FeedError::Trimmed`] if part of the range is
-    /// trimmed and not archived, so a history is never silently incomplete. An archive has no index: all archived
-    /// transactions in the range are scanned, and the call waits while the archive is unavailable.
+    /// trimmed and not archived, so a history is never silently incomplete. The call waits while an archive that it
+    /// needs is unavailable.
     pub async fn history(
         &self,
         partition: PartitionId,
@@ -143,7 +143,7 @@ impl Client {
         let HistoryOptions { search, log, is_partial, reads_archive } = options;
         let next = async |search: &Search, log| match reads_archive {
             true => self.page(partition, search, log, is_partial).await,
-            false => page(&self.calls, partition, search.clone(), log).await,
+            false => page(&self.calls, partition, search, log, false).await,
         };
         let mut search = Search { query: query.clone(), ..search };
         if self.planted.has(PlantedBug::IgnoreDigests) {

@@ -87,7 +87,7 @@ impl<'a> BackwardSearch<'a> {
 
     /// Gets candidates from the index. The query has to match every transaction that passes the filter.
     pub fn use_index(&mut self, query: Query, with_readers: bool) {
-        let options = HistoryOptions::new().newest_first().partial().without_archive();
+        let options = HistoryOptions::new().newest_first().partial();
         self.index = Some((query, if with_readers { options.with_readers() } else { options }));
     }
 
@@ -135,10 +135,11 @@ impl<'a> BackwardSearch<'a> {
         Ok(Some(found))
     }
 
-    /// Returns `None` where there is no index: in the archive, and on nodes before 0.1.1.
+    /// Returns `None` where there is no index: in a trimmed part without an archive, and on nodes before 0.1.1.
     async fn look_up(&mut self) -> Result<Option<(Mark, Vec<Transaction>)>, FeedError> {
         let Some((query, options)) = &self.index else { return Ok(None) };
         let options = options.clone().upto(self.upto).limit(self.window);
+        let options = if self.needs_data { options.without_archive() } else { options };
         match self.client.history_with(self.partition, query, options).await {
             Ok(page) => {
                 let found = page.transactions.into_iter().filter(|one| (self.passes)(one));

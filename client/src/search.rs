@@ -2,7 +2,7 @@
 
 use waltz_core::client::{Answer, SearchPage, Unanswered};
 use waltz_core::id::{CreationId, Mark, PartitionId};
-use waltz_core::query::{Order, Search};
+use waltz_core::query::{Order, Page, Search};
 use waltz_core::wire::FetchRefusal;
 
 use crate::channel::call::{Question, ask};
@@ -27,18 +27,33 @@ pub struct History {
     pub log: CreationId,
 }
 
-/// The size of a server's page. Pages that the client assembles are cut to the same size.
-pub(crate) const PAGE_BYTES: usize = 256 << 10;
-
 /// The first page of a search, in this log if one is named.
 ///
-/// A large query takes several requests. Each searches only the range that all earlier ones have covered. Servers
-/// match locks by id, so the transactions of colliding keys are dropped here.
+/// With `reads_archive`, the server is asked to search its archive for a page that was trimmed. The page stays
+/// [`FeedError::Trimmed`] if that fails for any reason, including an older server.
 pub(crate) async fn page(
     calls: &CallSender,
     partition: PartitionId,
-    search: Search,
+    search: &Search,
     followed: Option<CreationId>,
+    reads_archive: bool,
+) -> Result<History, FeedError> {
+    match merged_page(calls, partition, search, followed, false).await {
+        Err(trimmed @ FeedError::Trimmed { .. }) if reads_archive => {
+            merged_page(calls, partition, search, followed, true).await.or(Err(trimmed))
+        }
+        page => page,
+    }
+}
+
+/// A large query takes several requests. Each searches only the range that all earlier ones have covered. Servers
+/// match locks by id, so the transactions of colliding keys are dropped here.
+async fn merged_page(
+    calls: &CallSender,
+    partition: PartitionId,
+    search: &Search,
+    followed: Option<CreationId>,
+    reads_archive: bool,
 ) -> Result<History, FeedError> {
     search.query.check().map_err(|error| FeedError::Failed(error.to_string()))?;
     let mut merged: Option<History> = None;
@@ -48,10 +63,11 @@ pub(crate) async fn page(
             None => (search.after, search.upto, followed),
         };
         let mut page =
-            request(calls, partition, Search { query, after, upto, ..search }, log).await?;
+            request(calls, partition, Search { query, after, upto, ..*search }, log, reads_archive)
+                .await?;
         page.transactions.retain(|one| search.query.matches(&one.view(), search.with_readers));
         if let Some(earlier) = merged {
-            page.merge(earlier, &search);
+            page.merge(earlier, search);
         }
         merged = Some(page);
     }
@@ -73,7 +89,7 @@ impl History {
         let mut bytes = 0;
         let surplus = self.transactions.iter().enumerate().find(|(index, one)| {
             bytes += one.fed_bytes();
-            *index as u64 >= search.limit || *index > 0 && bytes > PAGE_BYTES
+            *index as u64 >= search.limit || *index > 0 && bytes > Page::BYTES
         });
         if let Some((index, one)) = surplus {
             match search.order {
@@ -90,9 +106,10 @@ async fn request(
     partition: PartitionId,
     search: Search,
     followed: Option<CreationId>,
+    reads_archive: bool,
 ) -> Result<History, FeedError> {
     let Search { after, upto: wanted, order, .. } = search;
-    let found = match ask(calls, Question::Search { partition, search }).await {
+    let found = match ask(calls, Question::Search { partition, search, reads_archive }).await {
         Ok(Answer::Found(found)) => found,
         Ok(other) => unreachable!("a search is answered by a page, not {other:?}"),
         Err(Unanswered::Refused(FetchRefusal::Trimmed { start })) => {

@@ -113,6 +113,8 @@ impl Simulation {
             IndexSurvivesCut
             | IndexSurvivesReset
             | TrustShedIndex
+            | PlantedBug::TableOutlivesLog
+            | PlantedBug::KeepIndexGap
             | HistoryOutlivesSession
             | SearchSkipsDamage => Some(Self::Searches),
             AnswerUnrecorded
@@ -139,6 +141,7 @@ impl Simulation {
             | PlantedBug::IgnoreDigests
             | PlantedBug::SkipRequestSearch
             | SearchSkipsTrimmed
+            | PlantedBug::SkipUnindexed
             | SearchWithoutRound
             | ResumeAtLogEnd
             | KeepDoubles

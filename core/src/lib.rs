@@ -18,6 +18,7 @@ pub mod diagnostics;
 #[path = "../explorer/mod.rs"]
 pub mod explorer;
 pub mod id;
+pub mod index;
 pub mod io;
 pub mod journal;
 pub mod limits;

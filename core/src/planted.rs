@@ -145,6 +145,12 @@ pub enum PlantedBug {
     IndexSurvivesReset,
     /// An index that gave up a part for its memory says that nothing matches there.
     TrustShedIndex,
+    /// A stored table of the index is used although the log has other records now.
+    TableOutlivesLog,
+    /// An index that loses a stored table does not index its records again.
+    KeepIndexGap,
+    /// A search of the archive finds nothing in the transactions that have no table.
+    SkipUnindexed,
     /// A history that was kept for one session answers the next, which may have another log.
     HistoryOutlivesSession,
     /// A search leaves out records that can't be read.
@@ -219,7 +225,7 @@ pub enum PlantedBug {
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 98] = [
+    pub const ALL: [Self; 101] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -283,6 +289,9 @@ impl PlantedBug {
         Self::IndexSurvivesCut,
         Self::IndexSurvivesReset,
         Self::TrustShedIndex,
+        Self::TableOutlivesLog,
+        Self::KeepIndexGap,
+        Self::SkipUnindexed,
         Self::HistoryOutlivesSession,
         Self::SearchSkipsDamage,
         Self::SearchSkipsTrimmed,

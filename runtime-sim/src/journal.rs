@@ -4,12 +4,15 @@
 //! the process is polled: a paused process writes nothing, and a killed one leaves whatever it had written.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use waltz_core::index::jobs::{IndexJob, Lane};
 use waltz_core::io::{Address, Ticket};
 use waltz_core::journal::{Entry, EntryHead, Fold, Place};
 use waltz_core::time::{Random, Time};
+use waltz_runtime::index::IndexRunner;
 use waltz_runtime::journal::{
     Journal, JournalConfig, JournalError, Reader, Recovery, Released, is_full,
 };
@@ -40,6 +43,9 @@ pub struct SimJournal {
     sync_ends: Option<Time>,
     /// By when they end.
     reads: BTreeMap<(Time, Ticket), Vec<Place>>,
+    index: IndexRunner<SimDisk>,
+    /// The index jobs of each lane, with the times at which they end.
+    jobs: BTreeMap<Lane, VecDeque<(Time, IndexJob)>>,
     /// To be released between two syncs.
     release: Option<u32>,
     /// Their files are still there.
@@ -87,6 +93,8 @@ impl SimJournal {
             syncing: Vec::new(),
             sync_ends: None,
             reads: BTreeMap::new(),
+            index: IndexRunner::new(disks.disk(host), Arc::default()),
+            jobs: BTreeMap::new(),
             release: None,
             released: VecDeque::new(),
             failure: Failure::None,
@@ -210,7 +218,9 @@ impl SimJournal {
         if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
             self.waker = Some(cx.waker().clone());
             let ends = self.reads.keys().map(|(ends, _)| *ends).chain(self.sync_ends);
-            let ends = ends.chain(self.looks_again);
+            let ends = ends
+                .chain(self.looks_again)
+                .chain(self.jobs.values().flatten().map(|(ends, _)| *ends));
             ends.for_each(|ends| self.wake_at(ends));
         }
     }
@@ -235,6 +245,20 @@ impl JournalPort for SimJournal {
         self.journal.replay_from(segment);
     }
 
+    fn index(&mut self, job: IndexJob) {
+        let latency = match job {
+            IndexJob::List | IndexJob::Forget { .. } => Duration::ZERO,
+            IndexJob::Lookup { .. } => self.disks.read_latency(&self.host),
+            IndexJob::Write { .. } | IndexJob::Remove { .. } => self.disks.sync_latency(&self.host),
+            IndexJob::Merge { .. } => 10 * self.disks.sync_latency(&self.host),
+        };
+        let ends = self.time.now() + latency;
+        self.jobs.entry(job.lane()).or_default().push_back((ends, job));
+        if !latency.is_zero() {
+            self.wake_at(ends);
+        }
+    }
+
     fn flush(&mut self) {
         self.staged.append(&mut self.queued);
         if self.sync_ends.is_none() {
@@ -256,6 +280,11 @@ impl JournalPort for SimJournal {
             let ((_, ticket), places) = read.remove_entry();
             let result = self.reader.read(&places).map_err(|error| error.to_string());
             events.push(JournalEvent::Read { ticket, result });
+        }
+        for jobs in self.jobs.values_mut() {
+            while let Some((_, job)) = jobs.pop_front_if(|(ends, _)| *ends <= now) {
+                events.extend(self.index.run(job).map(JournalEvent::Index));
+            }
         }
         if let Failure::Untold(error) = &mut self.failure {
             events.push(JournalEvent::Failed { error: std::mem::take(error) });

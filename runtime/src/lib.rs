@@ -6,6 +6,7 @@
 
 mod clock;
 pub mod disk;
+pub mod index;
 pub mod journal;
 pub mod node;
 pub mod recorder;

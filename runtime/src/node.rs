@@ -210,6 +210,13 @@ fn perform<N: Net, J: JournalPort, T: Timer>(
                 let archive = world.archive.as_mut();
                 archive.expect("a node that reads an archive has a port").read(ticket, read);
             }
+            Effect::SearchArchive { ticket, creation, search } => {
+                let archive = world.archive.as_mut();
+                archive
+                    .expect("a node that reads an archive has a port")
+                    .search(ticket, creation, *search);
+            }
+            Effect::Index(job) => world.journal.index(job),
             Effect::LiftBounds { conn } => world.net.lift_bounds(conn),
         }
     }
@@ -237,6 +244,7 @@ fn from_journal(event: JournalEvent) -> Input {
         JournalEvent::Durable { up_to, places } => Input::Durable { up_to, places },
         JournalEvent::Failed { error } => Input::JournalFailed { error },
         JournalEvent::Read { ticket, result } => Input::Read { ticket, result },
+        JournalEvent::Index(event) => Input::Index(event),
         JournalEvent::Space { is_full } => Input::Space { is_full },
     }
 }

@@ -9,12 +9,15 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use waltz_core::access::{AccessConfig, Identity};
 use waltz_core::diagnostics::measure::Measurements;
+use waltz_core::id::{CreationId, TransactionId};
+use waltz_core::index::jobs::{IndexEvent, IndexJob};
 use waltz_core::io::tls::TlsFiles;
 use waltz_core::io::{
     Address, ArchiveFailure, ArchiveRead, ArchiveTicket, ConnectionId, CoordinatorEvent, Ticket,
 };
 use waltz_core::journal::{Entry, Place};
 use waltz_core::node::Node;
+use waltz_core::query::Search;
 use waltz_core::time::{Time, WallTime};
 use waltz_core::wire::{Frame, ToCoordinator};
 
@@ -99,6 +102,8 @@ pub enum JournalEvent {
         /// Whether the disk is full.
         is_full: bool,
     },
+    /// See [`waltz_core::io::Input::Index`].
+    Index(IndexEvent),
 }
 
 /// The event loop's interface to the journal.
@@ -113,6 +118,8 @@ pub trait JournalPort: Send + 'static {
     fn replay_from(&mut self, segment: u32);
     /// Asks for bodies.
     fn read(&mut self, ticket: Ticket, places: Vec<Place>);
+    /// Queues a job on the stored index. By default all jobs are ignored, and the node keeps its index in memory.
+    fn index(&mut self, _job: IndexJob) {}
     /// Hands what was queued to the journal as one batch.
     fn flush(&mut self);
     /// Ready as soon as at least one event was pushed to `events`.
@@ -146,6 +153,12 @@ pub struct ArchiveEvent {
 pub trait ArchivePort: fmt::Debug + Send + 'static {
     /// Asks for records; exactly one event follows.
     fn read(&mut self, ticket: ArchiveTicket, read: ArchiveRead);
+    /// Asks for the first page of a search; exactly one event follows, with an [encoded](waltz_core::query::Page::encode)
+    /// page. The default asks for a record that no archive has, so that the search is refused and clients scan instead.
+    fn search(&mut self, ticket: ArchiveTicket, creation: CreationId, _search: Search) {
+        let first = TransactionId(u64::MAX - 1);
+        self.read(ticket, ArchiveRead { creation, first, to: first.mark(), max_bytes: 0 });
+    }
     /// Ready as soon as at least one event was pushed to `events`.
     fn poll(&mut self, cx: &mut Context<'_>, events: &mut Vec<ArchiveEvent>) -> Poll<()>;
 }

@@ -8,9 +8,14 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use waltz_archive::stream::StreamError;
-use waltz_archive::{ArchiveObject, ArchiveReader, LogName, ObjectSource, ObjectWriter};
-use waltz_core::id::TransactionId;
+use waltz_archive::{
+    ArchiveObject, ArchiveReader, IndexSource, LogName, ObjectSource, ObjectWriter,
+};
+use waltz_core::id::{CreationId, TransactionId};
+use waltz_core::index::TableFile;
 use waltz_core::io::{ArchiveFailure, ArchiveRead, ArchiveTicket};
+use waltz_core::planted::Planted;
+use waltz_core::query::Search;
 use waltz_core::record::parse;
 use waltz_runtime::{ArchiveEvent, ArchivePort};
 use waltz_runtime_sim::{SimStore, StoreError};
@@ -75,8 +80,18 @@ impl Archive {
     }
 
     /// How a node that is booted reads it.
-    pub(crate) fn port(&self) -> SimArchivePort<Self> {
-        SimArchivePort::new(self.clone(), self.used.clone())
+    pub(crate) fn port(&self, planted: Planted) -> SimArchivePort<Self> {
+        SimArchivePort::new(self.clone(), self.used.clone(), planted)
+    }
+
+    async fn get_range(
+        &self,
+        name: &str,
+        Range { start, end }: Range<u64>,
+    ) -> Result<Bytes, ObjectError> {
+        let bytes = self.store.get(name).await.map_err(ObjectError::Store)?;
+        let [start, end] = [start, end].map(|at| at.min(bytes.len() as u64) as usize);
+        Ok(bytes.slice(start..end))
     }
 
     /// Writes an archive object, then reads it back and verifies it.
@@ -146,10 +161,7 @@ impl ObjectSource for Archive {
         piece: ArchiveObject,
         range: Option<Range<u64>>,
     ) -> Result<Bytes, ObjectError> {
-        let bytes = self.store.get(&object(log, piece)).await.map_err(ObjectError::Store)?;
-        let Range { start, end } = range.unwrap_or(0..u64::MAX);
-        let [start, end] = [start, end].map(|at| at.min(bytes.len() as u64) as usize);
-        Ok(bytes.slice(start..end))
+        self.get_range(&object(log, piece), range.unwrap_or(0..u64::MAX)).await
     }
 
     async fn put(
@@ -183,6 +195,30 @@ impl ObjectSource for Archive {
     }
 }
 
+impl IndexSource for Archive {
+    async fn list_index(&self, log: LogName) -> Result<Vec<TableFile>, ObjectError> {
+        let folder = format!("index/{log}/");
+        let names = self.store.list(&folder).await.map_err(ObjectError::Store)?;
+        Ok(names.iter().filter_map(|name| TableFile::parse(name.strip_prefix(&folder)?)).collect())
+    }
+
+    async fn get_index(&self, file: TableFile, range: Range<u64>) -> Result<Bytes, ObjectError> {
+        self.get_range(&index_object(file), range).await
+    }
+
+    async fn put_index(&self, file: TableFile, bytes: Bytes) -> Result<(), ObjectError> {
+        self.store.put(&index_object(file), bytes).await.map_err(ObjectError::Store)
+    }
+
+    async fn remove_index(&self, file: TableFile) -> Result<(), ObjectError> {
+        self.store.remove(&index_object(file)).await.map_err(ObjectError::Store)
+    }
+}
+
+fn index_object(file: TableFile) -> String {
+    format!("index/{}/{file}", LogName::from(file.table))
+}
+
 fn folder(log: LogName) -> String {
     let [partition, creation] = log.folders();
     format!("{partition}/{creation}/")
@@ -205,14 +241,19 @@ pub(crate) struct SimArchivePort<S> {
     answered: UnboundedReceiver<ArchiveEvent>,
 }
 
-impl<S: ObjectSource> SimArchivePort<S> {
-    pub(crate) fn new(store: S, used: Usage) -> Self {
+impl<S: IndexSource> SimArchivePort<S> {
+    pub(crate) fn new(store: S, used: Usage, planted: Planted) -> Self {
         let (answers, answered) = unbounded_channel();
-        Self { used, reader: Arc::new(ArchiveReader::new(store)), answers, answered }
+        Self {
+            used,
+            reader: Arc::new(ArchiveReader::new(store).with_planted(planted)),
+            answers,
+            answered,
+        }
     }
 }
 
-impl<S: ObjectSource + fmt::Debug> ArchivePort for SimArchivePort<S> {
+impl<S: IndexSource + fmt::Debug> ArchivePort for SimArchivePort<S> {
     fn read(&mut self, ticket: ArchiveTicket, read: ArchiveRead) {
         let (used, reader) = (self.used.clone(), self.reader.clone());
         let answers = self.answers.clone();
@@ -227,6 +268,16 @@ impl<S: ObjectSource + fmt::Debug> ArchivePort for SimArchivePort<S> {
             // A node that is gone needs no answer.
             let _ = answers.send(ArchiveEvent { ticket, result });
             reader.read_ahead(ticket.partition, read).await;
+        }));
+    }
+
+    fn search(&mut self, ticket: ArchiveTicket, creation: CreationId, search: Search) {
+        let (reader, answers) = (self.reader.clone(), self.answers.clone());
+        drop(madsim::task::spawn(async move {
+            let result = reader.search(ticket.partition, creation, search).await;
+            // A node that is gone needs no answer.
+            let _ = answers.send(ArchiveEvent { ticket, result });
+            reader.preload_filters(ticket.partition, creation).await;
         }));
     }
 

@@ -8,9 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use madsim::time::{Instant, sleep};
-use waltz_archive::{ArchiveObject, Archiver, ArchiverConfig, LogName, ObjectSource, Packer};
+use waltz_archive::{
+    ArchiveObject, Archiver, ArchiverConfig, LogName, ObjectSource, Packer, run_indexer,
+};
 use waltz_client::{Client, ClientConfig, NoDatabase, PartitionStatus, Partitions};
 use waltz_core::cluster::ALL_LOGS;
 use waltz_core::id::{NodeId, TransactionId};
@@ -69,12 +71,14 @@ pub(crate) async fn work(
     let archiver = Archiver {
         config,
         runtime,
-        client,
-        store,
+        client: client.clone(),
+        store: store.clone(),
         packer: Packer::default(),
         statistics: Arc::default(),
     };
-    join(archiver.run(report), application).await;
+    let statistics = archiver.statistics.clone();
+    join3(archiver.run(report), run_indexer(config, &client, &store, &statistics), application)
+        .await;
 }
 
 /// An application whose consumer has the name that the archive's hold is listed under. It reports all committed

@@ -412,7 +412,7 @@ impl Cluster {
             port
         });
         let archive = self.archive.as_ref().map(|archive| {
-            let port: Box<dyn ArchivePort> = Box::new(archive.port());
+            let port: Box<dyn ArchivePort> = Box::new(archive.port(self.config(index).planted));
             port
         });
         let world = World {

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use waltz_core::cluster::{MetadataEntry, Name, PartitionMeta};
 use waltz_core::coordinator::Change;
 use waltz_core::id::{CreationId, Fork, Member, PartitionId, SessionId, TransactionId};
+use waltz_core::index::jobs::IndexJob;
 use waltz_core::io::Ticket;
 use waltz_core::journal::{Entry, EntryHead, Place};
 use waltz_core::log::SetChange;
@@ -388,6 +389,10 @@ impl<J: JournalPort> JournalPort for Watched<J> {
 
     fn replay_from(&mut self, segment: u32) {
         self.journal.replay_from(segment);
+    }
+
+    fn index(&mut self, job: IndexJob) {
+        self.journal.index(job);
     }
 
     fn flush(&mut self) {

@@ -136,6 +136,7 @@ fn rules_without_a_smaller_simulation_show_in_clusters() {
         PlantedBug::ConditionSeesNewest,
         PlantedBug::ApplyPartOfGroup,
         PlantedBug::SearchSkipsTrimmed,
+        PlantedBug::SkipUnindexed,
         PlantedBug::SearchWithoutRound,
         PlantedBug::ResumeAtLogEnd,
         PlantedBug::KeepDoubles,
@@ -191,6 +192,7 @@ fn servers_archive_each_record_once_before_they_trim_it() {
     // A server of 0.1.0 (01b2313) feeds records without their times and labels.
     assert_all_hold(356..357, with("archiving=1"));
     assert_all_hold(60..100, with("archiving=1,histories=1"));
+    assert_caught(PlantedBug::SkipUnindexed, 200, with("archiving=1,histories=1"));
     for bug in [ResumeAtLogEnd, KeepDoubles, TrimUnarchived, TrimBeforeArchive, ConsumerMovesHold] {
         assert_caught(bug, 200, with("archiving=1"));
     }

@@ -16,6 +16,7 @@
 //! - `PREFIX/archive-owner` contains the name of the cluster whose nodes write the archive, if there is one.
 //! - `PREFIX/archive-successor` records that another cluster has taken over from the owner, and when.
 //! - `PREFIX/cluster/` contains the cluster's manifests (`manifest/mod.rs`).
+//! - `PREFIX/index/` contains the index of locks and events (`index/mod.rs`).
 //! - `PREFIX/batches/` contains recent records of many partitions in shared objects (`batch.rs`).
 //!
 //! `blocks.rs` describes format version 2. Version 1 is a record stream (`stream.rs`) with the fields below. In both

@@ -10,7 +10,9 @@ use tokio::runtime::Builder;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{self, Receiver, Sender, UnboundedReceiver, UnboundedSender};
 use tokio::time::timeout;
+use waltz_core::id::CreationId;
 use waltz_core::io::{ArchiveFailure, ArchiveRead, ArchiveTicket};
+use waltz_core::query::Search;
 use waltz_runtime::{ArchiveEvent, ArchivePort};
 
 use crate::read::reader::ArchiveReader;
@@ -21,15 +23,19 @@ use crate::store::Archive;
 const WAITING: usize = 4096;
 /// The maximum number of reads in flight.
 const UNDER_WAY: usize = 4;
+/// The maximum number of searches in flight.
+const SEARCHES: usize = 8;
 /// A read that takes longer fails; the store's client notices a silent one sooner.
 const PATIENCE: Duration = Duration::from_secs(600);
 
 type Asked = (ArchiveTicket, ArchiveRead);
+type AskedSearch = (ArchiveTicket, CreationId, Search);
 
 /// Reads an archive for a node. Its thread ends with it.
 #[derive(Debug)]
 pub struct StorePort {
     asked: Sender<Asked>,
+    searches: Sender<AskedSearch>,
     /// There are no more of them than were asked and wait.
     answered: UnboundedReceiver<ArchiveEvent>,
     /// What failed at once.
@@ -38,12 +44,13 @@ pub struct StorePort {
 }
 
 impl StorePort {
-    /// Starts to read an archive, with a cache for so many bytes of records.
+    /// Starts to read an archive, with a cache for so many bytes of records and one as large for its index.
     ///
     /// # Errors
     /// When the system refuses a thread, or what its runtime needs.
     pub fn start(archive: Archive, cache_bytes: u64) -> std::io::Result<Self> {
         let (asked, to_read) = mpsc::channel(WAITING);
+        let (searches, to_search) = mpsc::channel(WAITING);
         let (refused, answered) = mpsc::unbounded_channel();
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let statistics = Arc::<ArchiveStatistics>::default();
@@ -51,15 +58,24 @@ impl StorePort {
         let reader = Arc::new(ArchiveReader::counting_in(archive, cache_bytes, statistics.clone()));
         let answers = refused.clone();
         thread::Builder::new().name("archive".to_owned()).spawn(move || {
+            runtime.spawn(serve_searches(reader.clone(), to_search, answers.clone()));
             runtime.block_on(serve(reader, to_read, answers));
             runtime.shutdown_background();
         })?;
-        Ok(Self { asked, answered, refused, statistics })
+        Ok(Self { asked, searches, answered, refused, statistics })
     }
 
     /// What its reads come to.
     pub fn statistics(&self) -> Arc<ArchiveStatistics> {
         self.statistics.clone()
+    }
+
+    fn refuse(&self, ticket: ArchiveTicket) {
+        self.statistics.failed();
+        let result =
+            Err(ArchiveFailure::Failed { reason: "too many archive reads are queued".to_owned() });
+        // This end has the receiver.
+        let _ = self.refused.send(ArchiveEvent { ticket, result });
     }
 }
 
@@ -67,11 +83,14 @@ impl ArchivePort for StorePort {
     fn read(&mut self, ticket: ArchiveTicket, read: ArchiveRead) {
         self.statistics.asked();
         if self.asked.try_send((ticket, read)).is_err() {
-            self.statistics.failed();
-            let reason = "too many archive reads are queued".to_owned();
-            let result = Err(ArchiveFailure::Failed { reason });
-            // This end has the receiver.
-            let _ = self.refused.send(ArchiveEvent { ticket, result });
+            self.refuse(ticket);
+        }
+    }
+
+    fn search(&mut self, ticket: ArchiveTicket, creation: CreationId, search: Search) {
+        self.statistics.asked();
+        if self.searches.try_send((ticket, creation, search)).is_err() {
+            self.refuse(ticket);
         }
     }
 
@@ -104,16 +123,41 @@ async fn serve(
     }
 }
 
+async fn serve_searches(
+    reader: Arc<ArchiveReader<Archive>>,
+    mut to_search: Receiver<AskedSearch>,
+    answers: UnboundedSender<ArchiveEvent>,
+) {
+    let turns = Arc::new(Semaphore::new(SEARCHES));
+    while let Some((ticket, creation, search)) = to_search.recv().await {
+        let Ok(turn) = turns.clone().acquire_owned().await else { return };
+        let (reader, answers) = (reader.clone(), answers.clone());
+        tokio::spawn(async move {
+            let result = in_time(reader.search(ticket.partition, creation, search)).await;
+            // A node that is gone needs no answer.
+            let _ = answers.send(ArchiveEvent { ticket, result });
+            let _ = timeout(PATIENCE, reader.preload_filters(ticket.partition, creation)).await;
+            drop(turn);
+        });
+    }
+}
+
+async fn in_time<T>(
+    answer: impl Future<Output = Result<T, ArchiveFailure>>,
+) -> Result<T, ArchiveFailure> {
+    timeout(PATIENCE, answer).await.unwrap_or_else(|_| {
+        Err(ArchiveFailure::Failed {
+            reason: format!("no answer in {} seconds", PATIENCE.as_secs()),
+        })
+    })
+}
+
 async fn answer(
     reader: &ArchiveReader<Archive>,
     ticket: ArchiveTicket,
     read: ArchiveRead,
 ) -> Result<bytes::Bytes, ArchiveFailure> {
-    let answered = timeout(PATIENCE, reader.answer(ticket.partition, read)).await;
-    let answered = answered.unwrap_or_else(|_| {
-        let reason = format!("no answer in {} seconds", PATIENCE.as_secs());
-        Err(ArchiveFailure::Failed { reason })
-    });
+    let answered = in_time(reader.answer(ticket.partition, read)).await;
     if let Err(ArchiveFailure::Failed { .. }) = &answered {
         reader.statistics().failed();
     }

@@ -14,15 +14,16 @@ use super::resolver::Resolver;
 use crate::format::blocks::{HEAD_BYTES, Index};
 use crate::format::object::{ArchiveObject, LogName, PIECE_BYTES};
 use crate::format::verified::VerifiedObject;
+use crate::index::search::IndexMemory;
 use crate::statistics::ArchiveStatistics;
 use crate::store::objects::ObjectSource;
 
 /// So many bytes of records are kept, unless the reader is given another size.
 const KEPT_BYTES: u64 = 4 * PIECE_BYTES as u64;
 /// The maximum number of cached loads, and of cached object indexes.
-const KEPT: usize = 256;
+const KEPT: usize = 1024;
 /// The maximum number of logs whose object listings are cached.
-const LISTED: usize = 64;
+const LISTED: usize = 1024;
 /// A load that follows another is so many times as long.
 const GROWTH: usize = 4;
 /// Up to so many bytes of records.
@@ -33,7 +34,8 @@ const SCAN_BYTES: u64 = 256 << 10;
 /// Reads records of an archive.
 #[derive(Debug)]
 pub struct ArchiveReader<A> {
-    archive: A,
+    pub(crate) archive: A,
+    pub(crate) index: IndexMemory,
     memory: Mutex<Memory>,
     /// How many bytes of records it keeps in memory. It always keeps the last load.
     cache_bytes: u64,
@@ -45,7 +47,7 @@ struct Memory {
     /// The objects of logs, as they were listed last.
     listed: BTreeMap<LogName, Resolver>,
     /// The one read last is the last one.
-    indexes: VecDeque<(LogName, ArchiveObject, Index)>,
+    indexes: VecDeque<(LogName, ArchiveObject, Arc<Index>)>,
     /// Here, too.
     kept: VecDeque<(LogName, VerifiedObject)>,
     /// Who loads a record holds its lock, so that another read of it waits and loads nothing.
@@ -58,13 +60,20 @@ impl<A: ObjectSource> ArchiveReader<A> {
         Self::counting_in(archive, KEPT_BYTES, Arc::default())
     }
 
-    /// Reads this archive through a cache of this size, and counts its reads in `statistics`.
+    /// Reads this archive through two caches of this size, for records and for the index. Counts its reads in
+    /// `statistics`.
     pub(crate) fn counting_in(
         archive: A,
         cache_bytes: u64,
         statistics: Arc<ArchiveStatistics>,
     ) -> Self {
-        Self { archive, memory: Mutex::default(), cache_bytes, statistics }
+        Self {
+            archive,
+            index: IndexMemory::new(cache_bytes),
+            memory: Mutex::default(),
+            cache_bytes,
+            statistics,
+        }
     }
 
     /// What its reads come to.
@@ -113,8 +122,21 @@ impl<A: ObjectSource> ArchiveReader<A> {
     ) -> Result<Option<Bytes>, A::Error> {
         let loading = self.lock().loading_of(log, first);
         let _alone = loading.lock().await;
-        if let Some(records) = self.lock().find(log, first, to, max_bytes) {
-            return Ok(Some(records));
+        Ok(self
+            .with_block(log, first, |block| block.records(first, to, max_bytes))
+            .await?
+            .flatten())
+    }
+
+    /// Calls `take` with a record and its neighbours, from the cache or the store. `None`: the archive lacks it.
+    pub(crate) async fn with_block<T>(
+        &self,
+        log: LogName,
+        first: TransactionId,
+        take: impl FnOnce(&VerifiedObject) -> T,
+    ) -> Result<Option<T>, A::Error> {
+        if let Some(block) = self.lock().find(log, first) {
+            return Ok(Some(take(block)));
         }
         let sound = match self.load(log, first).await {
             // The listed objects may have been compacted since, or replaced by intact copies.
@@ -123,9 +145,24 @@ impl<A: ObjectSource> ArchiveReader<A> {
         };
         let Some(sound) = sound else { return Ok(None) };
         self.statistics.loaded(sound.bytes());
-        let records = sound.records(first, to, max_bytes);
+        let result = take(&sound);
         self.lock().keep(log, sound, self.cache_bytes);
-        Ok(records)
+        Ok(Some(result))
+    }
+
+    /// The range around an id that the archive has without a hole, or `None` if it lacks the id.
+    pub(crate) async fn unbroken_around(
+        &self,
+        log: LogName,
+        id: TransactionId,
+    ) -> Result<Option<(Mark, Mark)>, A::Error> {
+        let holding = self.holding(log, id).await?;
+        Ok(holding.first().map(|object| {
+            let (after, upto) = (Mark::before(object.first), object.last.mark());
+            self.lock().listed.get(&log).map_or((after, upto), |objects| {
+                (objects.whole_after(after), objects.whole_up_to(upto))
+            })
+        }))
     }
 
     /// Loads a record and its neighbours from the first object in which they are intact.
@@ -163,14 +200,18 @@ impl<A: ObjectSource> ArchiveReader<A> {
         unpacked_bytes: usize,
     ) -> Result<VerifiedObject, A::Error> {
         let damaged = |source| self.archive.damaged(log, piece, source);
-        // It comes back if it fits what the store has now.
-        let known = self.lock().take_index(log, piece);
+        let known = self
+            .lock()
+            .indexes
+            .iter()
+            .rfind(|known| (known.0, known.1) == (log, piece))
+            .map(|(.., index)| index.clone());
         let (index, head) = match known {
             Some(index) => (index, Bytes::new()),
             None => {
                 let head = self.archive.get(log, piece, Some(0..HEAD_BYTES)).await?;
                 match Index::parse(log, piece, &head).map_err(damaged)? {
-                    Some(index) => (index, head),
+                    Some(index) => (Arc::new(index), head),
                     None if (head.len() as u64) < HEAD_BYTES => {
                         return VerifiedObject::verify(log, piece, head).map_err(damaged);
                     }
@@ -184,6 +225,8 @@ impl<A: ObjectSource> ArchiveReader<A> {
             true => head.slice(place.start as usize..place.end as usize),
             false => self.archive.get(log, piece, Some(place)).await?,
         };
+        // The index stays cached only if it fits what the store has now.
+        self.lock().forget_index(log, piece);
         let sound = index.unpack(blocks, &bytes).map_err(damaged)?;
         self.lock().keep_index(log, piece, index);
         Ok(sound)
@@ -214,20 +257,13 @@ impl<A: ObjectSource> ArchiveReader<A> {
 }
 
 impl Memory {
-    fn find(
-        &mut self,
-        log: LogName,
-        first: TransactionId,
-        to: Mark,
-        max_bytes: u32,
-    ) -> Option<Bytes> {
+    fn find(&mut self, log: LogName, first: TransactionId) -> Option<&VerifiedObject> {
         let holds =
             |(of, sound): &(LogName, VerifiedObject)| *of == log && sound.piece().contains(first);
         let at = self.kept.iter().rposition(holds)?;
         let (_, sound) = self.kept.remove(at)?;
-        let records = sound.records(first, to, max_bytes);
         self.kept.push_back((log, sound));
-        records
+        self.kept.back().map(|(_, sound)| sound)
     }
 
     fn keep(&mut self, log: LogName, sound: VerifiedObject, cache_bytes: u64) {
@@ -263,13 +299,12 @@ impl Memory {
         self.loading.entry((log, id)).or_default().clone()
     }
 
-    fn take_index(&mut self, log: LogName, piece: ArchiveObject) -> Option<Index> {
-        let at = self.indexes.iter().rposition(|known| (known.0, known.1) == (log, piece))?;
-        self.indexes.remove(at).map(|(.., index)| index)
+    fn forget_index(&mut self, log: LogName, piece: ArchiveObject) {
+        self.indexes.retain(|known| (known.0, known.1) != (log, piece));
     }
 
-    fn keep_index(&mut self, log: LogName, piece: ArchiveObject, index: Index) {
-        self.take_index(log, piece);
+    fn keep_index(&mut self, log: LogName, piece: ArchiveObject, index: Arc<Index>) {
+        self.forget_index(log, piece);
         if self.indexes.len() >= KEPT {
             self.indexes.pop_front();
         }

@@ -6,6 +6,7 @@ pub(crate) mod credentials;
 mod deadline;
 mod directory;
 mod identity;
+mod index_files;
 pub(crate) mod objects;
 pub(crate) mod relocation;
 mod requests;

@@ -1,10 +1,11 @@
-//! All work of a node for the archive: it claims the archive, writes its partitions, and publishes restore points.
+//! All work of a node for the archive: it claims the archive, writes and indexes its partitions, and publishes restore
+//! points.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use futures_util::future::{join, join4};
+use futures_util::future::{join, join5};
 use waltz_client::tools::explain;
 use waltz_client::tools::survey::terms;
 use waltz_client::{
@@ -21,7 +22,7 @@ use super::archiver::batch::Batching;
 use super::claim::Claim;
 use super::{compaction, identity};
 use crate::manifest::publisher;
-use crate::{Archive, ArchiveStatistics, Archiver, ArchiverConfig, Packer};
+use crate::{Archive, ArchiveStatistics, Archiver, ArchiverConfig, Packer, run_indexer};
 
 /// The pause before a node tries again to claim the archive.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -84,7 +85,7 @@ impl ArchiveService {
             packer,
             statistics,
         };
-        join4(
+        join5(
             keep_claim(client.clone(), identity),
             publisher::run(
                 (config.node, config.lag),
@@ -93,6 +94,7 @@ impl ArchiveService {
                 &self.statistics,
             ),
             compaction::run((config, batch_for), &client, &store, &self.statistics),
+            run_indexer(config, &client, &store, &self.statistics),
             archiver.run_with(batching, report),
         )
         .await;

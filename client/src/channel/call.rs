@@ -102,6 +102,7 @@ pub(crate) enum Question {
     Search {
         partition: PartitionId,
         search: Search,
+        reads_archive: bool,
     },
     Describe {
         formed: bool,

@@ -608,7 +608,12 @@ fn input_of_question(call: CallId, question: Question) -> ClientInput {
         Question::Resolve(in_doubt) => ClientInput::Resolve { call, in_doubt },
         Question::Seek(_) => unreachable!("a machine of its own is asked"),
         Question::Fetch { partition, id } => ClientInput::Fetch { call, partition, id },
-        Question::Search { partition, search } => ClientInput::Search { call, partition, search },
+        Question::Search { partition, search, reads_archive: true } => {
+            ClientInput::SearchArchive { call, partition, search }
+        }
+        Question::Search { partition, search, .. } => {
+            ClientInput::Search { call, partition, search }
+        }
         Question::Describe { formed } => ClientInput::Describe { call, formed },
         Question::AskNode { node, question } => ClientInput::AskNode { call, node, question },
         Question::Operate(request) => ClientInput::Operate { call, request },

@@ -79,7 +79,7 @@ impl Sources {
         loop {
             let FeedStart { start: Start::After(after), log } = source.start() else { return None };
             let search = Search { after, ..search.clone() };
-            let found = page(&calls.upgrade()?, partition, search, log).await.ok()?;
+            let found = page(&calls.upgrade()?, partition, &search, log, true).await.ok()?;
             source.follow(found.log);
             if !found.transactions.is_empty() {
                 source.take(Batch::Found(found.transactions)).await;

@@ -1,15 +1,15 @@
-//! Reads the trimmed part of a history: a feed streams it from the archive, and the client evaluates the query itself.
+//! Reads the trimmed part of a history. If the server can't search its archive, a feed streams the records, and the
+//! client evaluates the query itself.
 
 use std::collections::VecDeque;
 
 use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
-use waltz_core::query::{Order, Search};
+use waltz_core::query::{Order, Page, Search};
 
 use super::{History, page};
 use crate::client::Client;
 use crate::error::FeedError;
 use crate::feed::FeedOptions;
-use crate::search::PAGE_BYTES;
 use crate::transaction::Transaction;
 
 /// A page goes over so many transactions at most.
@@ -26,7 +26,7 @@ impl Client {
     ) -> Result<History, FeedError> {
         let (mut asked, mut trimmed) = (search.clone(), None);
         let mut history = loop {
-            match page(&self.calls, partition, asked.clone(), log).await {
+            match page(&self.calls, partition, &asked, log, trimmed.is_none()).await {
                 Err(FeedError::Trimmed { start, .. }) if start > asked.after => {
                     // The server still tells which log it is, and where the search ends.
                     (asked.after, asked.limit, trimmed) = (start, 0, Some(start));
@@ -48,7 +48,7 @@ impl Client {
             Order::OldestFirst => (search.after, mark(search.after.count() + count)),
             Order::NewestFirst => (mark(end.count() - count), end),
         };
-        let most_bytes = if is_partial { PAGE_BYTES } else { usize::MAX };
+        let most_bytes = if is_partial { Page::BYTES } else { usize::MAX };
         self.scan(partition, search, most_bytes, history).await
     }
 

@@ -153,6 +153,7 @@ impl Server {
             | ClientRequest::Terms { .. }
             | ClientRequest::Standing { .. }
             | ClientRequest::Search { .. }
+            | ClientRequest::SearchArchive { .. }
             | ClientRequest::Recollect { .. }
             | ClientRequest::Authenticate { .. } => {}
         }

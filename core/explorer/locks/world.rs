@@ -218,7 +218,9 @@ impl World {
                 Ok(())
             }
             OutboundMessage::Reply { conn, reply, payload } => self.told(conn, reply, &payload),
-            OutboundMessage::ReadArchive { .. } => Err("there is no archive".to_owned()),
+            OutboundMessage::ReadArchive { .. } | OutboundMessage::SearchArchive { .. } => {
+                Err("there is no archive".to_owned())
+            }
         }
     }
 

@@ -1,6 +1,6 @@
 //! Randomized simulation of searches in one replica. Meanwhile the log grows and is truncated, trimmed, moved,
-//! corrupted, repaired and reset, and the index is built, lost in restarts and partly evicted. Queries repeat, to
-//! exercise the result cache.
+//! corrupted, repaired and reset, and the index is built, stored, merged, damaged and partly evicted. Queries repeat,
+//! to exercise the result cache.
 //!
 //! Checked properties: each page contains exactly the records that a scan of its range finds; a search fails only if
 //! the log is corrupt, was trimmed or belongs to another session; no search fails once everything is repaired.
@@ -16,6 +16,7 @@ use super::Violation;
 use super::draw::Draw;
 use super::explore::{Broken, Explore, ensure, explore};
 use crate::id::{Mark, TransactionId};
+use crate::index::{TableFile, TableName};
 use crate::log::SetChange;
 use crate::planted::Planted;
 use crate::query::{Order, Page, Query, Search};
@@ -25,7 +26,7 @@ use crate::storage::{Replica, StorageReply};
 use crate::time::Random;
 use crate::wire::{ReplicaAnswer, ReplicaRequest};
 
-const STEPS: usize = 120;
+const STEPS: usize = 180;
 
 /// Something that can happen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,11 +47,15 @@ enum Action {
     Repair,
     /// Time passes, and old records move.
     Wait,
-    /// The process dies, and the index with it.
+    /// The process dies, and loses the part of the index that is in memory.
     Restart,
+    /// A job on the index's tables ends.
+    Job,
+    /// A file of a table is corrupted or lost, or writing them begins or ceases to fail.
+    HarmTables,
 }
 
-const WEIGHTS: [(Action, u64); 12] = [
+const WEIGHTS: [(Action, u64); 14] = [
     (Action::Append, 120),
     (Action::Flood, 1),
     (Action::Sync, 100),
@@ -62,7 +67,9 @@ const WEIGHTS: [(Action, u64); 12] = [
     (Action::Rot, 6),
     (Action::Repair, 12),
     (Action::Wait, 20),
-    (Action::Restart, 4),
+    (Action::Restart, 8),
+    (Action::Job, 300),
+    (Action::HarmTables, 12),
 ];
 
 /// One run.
@@ -89,6 +96,8 @@ struct Run {
     queries: Vec<Query>,
     requests: u64,
     has_rotted: bool,
+    /// The files of the index before each failover. A restart finds them again, as if their removal had failed.
+    old_files: BTreeMap<TableFile, Bytes>,
     failures: u64,
     steps: usize,
 }
@@ -101,7 +110,7 @@ impl Run {
         });
         let mut rig = Rig::of(member(1), planted);
         rig.spacing = 1 << 17;
-        rig.config.index_bytes = [1 << 10, 1 << 30, 1 << 30][random.below(3)];
+        rig.config.index_bytes = [1 << 10, 4 << 10, 16 << 10, 1 << 30][random.below(4)];
         rig.config.history_bytes = [0, 8 << 10, 1 << 30, 1 << 30][random.below(4)];
         if random.chance(3) {
             rig.segment_entries = 16;
@@ -118,6 +127,7 @@ impl Run {
             rig,
             log,
             epoch: 1,
+            old_files: BTreeMap::new(),
             asked,
             queries,
             requests,
@@ -170,6 +180,7 @@ impl Run {
             Action::Restart => {
                 self.rig.restart();
                 self.asked.clear();
+                self.rig.index.files.all.append(&mut self.old_files);
                 // What was cut may be back.
                 self.log.recover(&self.rig);
                 return self.fail_over(false);
@@ -183,9 +194,26 @@ impl Run {
             Action::Sync => self.rig.sync(1 + self.random.below(4)),
             Action::Read if !self.rig.reads.is_empty() => self.rig.finish_read(),
             Action::Wait => self.rig.wake(),
-            Action::Read | Action::Rot => Vec::new(),
+            Action::Job if !self.rig.index.jobs.is_empty() => {
+                self.rig.finish_job(self.random.below(self.rig.index.jobs.len()))
+            }
+            Action::HarmTables => {
+                self.harm_tables();
+                Vec::new()
+            }
+            Action::Job | Action::Read | Action::Rot => Vec::new(),
         };
         self.hear(replies)
+    }
+
+    fn harm_tables(&mut self) {
+        let files = &mut self.rig.index.files;
+        files.is_full = self.random.chance(6);
+        match files.all.keys().nth(self.random.below(files.all.len() + 1)).copied() {
+            Some(file) if self.random.chance(3) => _ = files.all.remove(&file),
+            Some(file) => files.flip(file, self.random.below(8 * files.all[&file].len())),
+            None => {}
+        }
     }
 
     fn append(&mut self, count: usize, longest: usize) -> Result<(), Broken> {
@@ -197,6 +225,7 @@ impl Run {
 
     fn fail_over(&mut self, forks: bool) -> Result<(), Broken> {
         self.epoch += 1;
+        self.old_files.extend(self.rig.index.files.all.clone());
         self.ask(open(), Bytes::new())?;
         let mut chosen = self.replica().summary().clone();
         let keep = match forks {
@@ -301,13 +330,18 @@ impl Run {
             let (before, (after, upto)) = (self.failures, self.readable());
             let query = self.log.draw_query(&mut self.random);
             self.search(Search { after, upto, ..Search::new(query) })?;
-            while !self.rig.reads.is_empty() {
+            while !self.rig.reads.is_empty() || !self.rig.index.jobs.is_empty() {
+                self.act(Action::Job)?;
                 self.act(Action::Read)?;
             }
             let waits = self.asked.values().any(|asked| asked.epoch == self.epoch);
             ensure(!waits, "a search has no answer")?;
             if self.failures == before {
-                return Ok(());
+                let is_needed = |table: TableName| after < table.upto && table.upto <= upto;
+                return ensure(
+                    self.rig.index.files.all.keys().all(|file| is_needed(file.table)),
+                    "a table outlives its records",
+                );
             }
         }
         Err("searches fail although all was repaired".to_owned())

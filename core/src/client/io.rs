@@ -141,6 +141,8 @@ pub enum ClientInput {
         /// What is to be found.
         search: Search,
     },
+    /// Like `Search`, but a page of trimmed records comes from the archive.
+    SearchArchive { call: CallId, partition: PartitionId, search: Search },
     /// Tell the cluster's shape.
     Describe {
         /// Names it.

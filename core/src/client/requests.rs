@@ -43,7 +43,7 @@ struct Request {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum What {
     Fetch { partition: PartitionId, id: TransactionId, waiters: Vec<CallId> },
-    Search { call: CallId, partition: PartitionId, search: Search },
+    Search { call: CallId, partition: PartitionId, search: Search, reads_archive: bool },
     AskNode { call: CallId, node: Option<NodeId>, question: NodeQuestion },
     Mark { partition: PartitionId, purpose: MarkPurpose },
     Operate { call: CallId, request: OperatorRequest },
@@ -91,9 +91,10 @@ impl Requests {
         call: CallId,
         partition: PartitionId,
         search: Search,
+        reads_archive: bool,
     ) {
         match search.query.check_request() {
-            Ok(()) => _ = self.add(base, What::Search { call, partition, search }),
+            Ok(()) => _ = self.add(base, What::Search { call, partition, search, reads_archive }),
             Err(error) => {
                 let refusal = FetchRefusal::Failed(error);
                 base.answer(call, Err(Unanswered::Refused(refusal)));
@@ -384,6 +385,9 @@ impl What {
         match self {
             Self::Fetch { partition, id, .. } => {
                 ClientRequest::Fetch { partition: *partition, call, id: *id }
+            }
+            Self::Search { partition, search, reads_archive: true, .. } => {
+                ClientRequest::SearchArchive { partition: *partition, call, search: search.clone() }
             }
             Self::Search { partition, search, .. } => {
                 ClientRequest::Search { partition: *partition, call, search: search.clone() }

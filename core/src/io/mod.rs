@@ -17,8 +17,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::{AccessConfig, Identity, TokenHash};
 use crate::id::{CreationId, Mark, NodeId, PartitionId, SessionId, TransactionId};
+use crate::index::jobs::{IndexEvent, IndexJob};
 pub use crate::io::address::Address;
 use crate::journal::{Entry, Place};
+use crate::query::Search;
 use crate::time::{Random, Time, WallTime};
 use crate::wire::{Frame, FromCoordinator, ToCoordinator};
 
@@ -160,6 +162,8 @@ pub enum Input {
         /// The hash of the token that the client sent.
         hash: TokenHash,
     },
+    /// A job on the stored index has ended.
+    Index(IndexEvent),
 }
 
 /// Identifies an archive read and the session that requested it. Only that session receives the result.
@@ -285,6 +289,18 @@ pub enum Effect {
     ReplayFrom {
         /// The segment.
         segment: u32,
+    },
+    /// Run a job on the stored index; answered by `Index`, if the job has an answer.
+    Index(IndexJob),
+    /// Find the first page of a search in the archive; answered by `ArchiveRead`, with an
+    /// [encoded page](crate::query::Page::encode).
+    SearchArchive {
+        /// The request.
+        ticket: ArchiveTicket,
+        /// Which log of the partition.
+        creation: CreationId,
+        /// What is wanted.
+        search: Box<Search>,
     },
 }
 

@@ -34,6 +34,12 @@ pub enum OutboundMessage {
         /// What is wanted.
         read: ArchiveRead,
     },
+    /// To the archive, for a page of a search. It answers the partition's server.
+    SearchArchive {
+        ticket: ArchiveTicket,
+        creation: crate::id::CreationId,
+        search: Box<crate::query::Search>,
+    },
 }
 
 impl OutboundMessage {

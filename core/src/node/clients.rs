@@ -152,6 +152,7 @@ impl Body {
             | ClientRequest::Append { partition, .. }
             | ClientRequest::Fetch { partition, .. }
             | ClientRequest::Search { partition, .. }
+            | ClientRequest::SearchArchive { partition, .. }
             | ClientRequest::Current { partition, .. } => *partition,
         };
         let is_served = self.partitions.contains_key(&partition);

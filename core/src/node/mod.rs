@@ -283,6 +283,11 @@ impl Body {
                 self.answer(cx, replies);
                 self.storage.checkpoint(cx, self.council.journalled());
             }
+            Input::Index(event) => {
+                let mut replies = Vec::new();
+                self.storage.on_index(cx, event, &mut replies);
+                self.answer(cx, replies);
+            }
             Input::ArchiveRead { ticket, result } => {
                 self.with_partition(cx, ticket.partition, |server, cx, out| {
                     server.on_archived(cx, ticket, result, out);

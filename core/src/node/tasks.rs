@@ -131,6 +131,9 @@ impl Body {
                 OutboundMessage::Reply { conn, reply, payload } => {
                     self.reply(cx, conn, reply, payload);
                 }
+                OutboundMessage::SearchArchive { ticket, creation, search } => {
+                    cx.effects.push(Effect::SearchArchive { ticket, creation, search });
+                }
                 OutboundMessage::ReadArchive { ticket, read } => {
                     cx.effects.push(Effect::ReadArchive { ticket, read });
                 }

@@ -13,6 +13,7 @@ use crate::id::{CreationId, Mark, PartitionId, SessionId, TransactionId};
 use crate::io::{ArchiveFailure, ArchiveRead, ArchiveTicket, Context, Level};
 use crate::planted::PlantedBug;
 use crate::record::{Run, parse};
+use crate::sequencer::{Driver, SequencerOutputs};
 use crate::time::Time;
 
 /// Feeds for which the archive could not be read are read for again after so long.
@@ -78,7 +79,9 @@ impl PartitionServer {
             return;
         }
         let Some(read) = serving.archive.under_way.remove(&ticket.request) else {
-            return;
+            let mut next = SequencerOutputs::new();
+            serving.on_archive_page(ticket.request, result, &mut next, outputs);
+            return self.settle(cx, next, outputs);
         };
         let mut said = MountsOutputs::new();
         let checked = result.map(|bytes| check(partition, ticket.session, &read, bytes));

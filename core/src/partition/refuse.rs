@@ -31,6 +31,7 @@ pub(crate) fn refuse(
         }
         ClientRequest::Fetch { call, .. }
         | ClientRequest::Search { call, .. }
+        | ClientRequest::SearchArchive { call, .. }
         | ClientRequest::Current { call, .. } => {
             reply(ServerReply::FetchRefused { call, reason: FetchRefusal::NotOwner });
         }

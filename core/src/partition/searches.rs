@@ -3,17 +3,21 @@
 //! A search up to the log's end covers everything that was committed when the request arrived. Its page is returned
 //! only after a quorum round has confirmed the session (like Raft's ReadIndex), so a replaced server never reports a
 //! stale end. The round and the search run concurrently.
+//!
+//! On request, a page of trimmed records comes from the archive. It has a queue of its own, so that a slow object store
+//! does not hold up other searches.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::mounts::MountsOutputs;
 use super::server::PartitionOutputs;
 use super::serving::Serving;
 use crate::id::{CreationId, Mark};
-use crate::io::ConnectionId;
 use crate::io::outputs::OutboundMessage;
+use crate::io::{ArchiveFailure, ArchiveTicket, ConnectionId};
 use crate::planted::{Planted, PlantedBug};
 use crate::query::{Order, Page, Search};
 use crate::sequencer::SequencerOutputs;
@@ -23,6 +27,9 @@ use crate::wire::{FetchRefusal, ServerReply};
 const UNDER_WAY: usize = 64;
 /// How many more wait for their turn.
 const WAITING: usize = 4096;
+
+/// How many wait for the archive.
+const IN_ARCHIVE: usize = 256;
 
 /// A client's search.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +41,7 @@ struct SearchCall {
     /// The round that has to succeed first; 0 is none.
     round: u64,
     page: Option<Page>,
+    reads_archive: bool,
 }
 
 impl SearchCall {
@@ -60,6 +68,9 @@ pub(super) struct Searches {
     waiting: VecDeque<SearchCall>,
     /// With the numbers that the session knows them by.
     under_way: VecDeque<(u64, SearchCall)>,
+    /// By their tickets' numbers, which differ from those of the mounts' reads in the highest bit. Each comes with the
+    /// log and the part of the search that the archive was asked for.
+    in_archive: BTreeMap<u64, (SearchCall, CreationId, Search)>,
     numbered: u64,
     /// The last round that has succeeded.
     confirmed: u64,
@@ -73,7 +84,13 @@ impl Searches {
 
     /// The session is over: all clients are to ask the next one.
     pub(super) fn end(self, outputs: &mut PartitionOutputs) {
-        for call in self.under_way.iter().map(|(_, call)| call).chain(&self.waiting) {
+        for call in self
+            .under_way
+            .iter()
+            .map(|(_, call)| call)
+            .chain(&self.waiting)
+            .chain(self.in_archive.values().map(|(call, ..)| call))
+        {
             outputs.send(call.refused(FetchRefusal::NotOwner));
         }
     }
@@ -84,7 +101,7 @@ impl Serving {
     pub(super) fn search(
         &mut self,
         (conn, call): (ConnectionId, u64),
-        mut search: Search,
+        (mut search, reads_archive): (Search, bool),
         next: &mut SequencerOutputs,
         outputs: &mut PartitionOutputs,
     ) {
@@ -92,7 +109,14 @@ impl Serving {
         let needs_round =
             search.upto > committed && !self.planted.has(PlantedBug::SearchWithoutRound);
         search.upto = search.upto.min(committed);
-        let mut call = SearchCall { conn, call, search, round: 0, page: None };
+        let mut call = SearchCall {
+            conn,
+            call,
+            search,
+            round: 0,
+            page: None,
+            reads_archive: reads_archive && self.mounts.has_archive(),
+        };
         if let Err(error) = call.search.query.check_request() {
             return outputs.send(call.refused(FetchRefusal::Failed(error)));
         }
@@ -151,7 +175,8 @@ impl Serving {
     /// Sends the pages that may leave, and begins the searches whose turn has come.
     fn go_on_searching(&mut self, next: &mut SequencerOutputs, outputs: &mut PartitionOutputs) {
         let (log, start) = (self.mounts.lineage().log(), self.sequencer.start());
-        let Searches { waiting, under_way, numbered, confirmed } = &mut self.searches;
+        let Searches { waiting, under_way, numbered, confirmed, .. } = &mut self.searches;
+        let mut archived = Vec::new();
         let leaves = |call: &mut SearchCall, outputs: &mut PartitionOutputs| {
             let page = call.page.take_if(|_| call.round <= *confirmed);
             page.map(|page| outputs.send(call.answer(log, page))).is_some()
@@ -165,7 +190,10 @@ impl Serving {
             if call.search.is_over() {
                 call.page = Some(call.search.empty_page());
             } else if call.is_trimmed(start, self.planted) {
-                outputs.send(call.refused(FetchRefusal::Trimmed { start }));
+                match call.reads_archive {
+                    true => archived.push((*numbered, call)),
+                    false => outputs.send(call.refused(FetchRefusal::Trimmed { start })),
+                }
                 continue;
             } else {
                 self.sequencer.search(*numbered, kept, next);
@@ -174,5 +202,62 @@ impl Serving {
                 under_way.push_back((*numbered, call));
             }
         }
+        for (request, call) in archived {
+            let name = self.mounts.lineage().first_with(call.search.first_id());
+            self.search_archive(request, call, name, outputs);
+        }
+    }
+
+    /// Searches the archive of a log, which shares the records up to a mark with this one if it is an ancestor.
+    fn search_archive(
+        &mut self,
+        request: u64,
+        call: SearchCall,
+        (creation, shared): (CreationId, Option<Mark>),
+        outputs: &mut PartitionOutputs,
+    ) {
+        if self.searches.in_archive.len() >= IN_ARCHIVE {
+            return outputs.send(call.refused(FetchRefusal::NotOwner));
+        }
+        let upto = shared.into_iter().fold(call.search.upto.min(self.sequencer.start()), Mark::min);
+        let search = Search { upto, ..call.search.clone() };
+        let ticket =
+            ArchiveTicket { partition: self.partition, session: self.sequencer.session(), request };
+        outputs.send(OutboundMessage::SearchArchive {
+            ticket,
+            creation,
+            search: Box::new(search.clone()),
+        });
+        self.searches.in_archive.insert(request, (call, creation, search));
+    }
+
+    /// The archive has answered a search. Without a valid page, the client reads the records through a feed, which
+    /// waits for the store or reports what is wrong with it.
+    pub(super) fn on_archive_page(
+        &mut self,
+        request: u64,
+        result: Result<Bytes, ArchiveFailure>,
+        next: &mut SequencerOutputs,
+        outputs: &mut PartitionOutputs,
+    ) {
+        let Some((mut call, creation, search)) = self.searches.in_archive.remove(&request) else {
+            return;
+        };
+        if result == Err(ArchiveFailure::Lacks)
+            && let Some(name) = self.mounts.lineage().next_with(creation, search.first_id())
+        {
+            return self.search_archive(request, call, name, outputs);
+        }
+        call.page = result
+            .ok()
+            .and_then(|bytes| Page::decode(&bytes))
+            .filter(|page| search.verify(self.partition, page).is_ok());
+        match call.page {
+            Some(_) => self.searches.under_way.push_back((request, call)),
+            None => {
+                outputs.send(call.refused(FetchRefusal::Trimmed { start: self.sequencer.start() }))
+            }
+        }
+        self.go_on_searching(next, outputs);
     }
 }

@@ -227,6 +227,7 @@ impl PartitionServer {
             return;
         };
         let mut said = MountsOutputs::new();
+        let reads_archive = matches!(request, ClientRequest::SearchArchive { .. });
         let mounts = &mut serving.mounts;
         match request {
             ClientRequest::Mount { mount, generation, after, mode, credit, .. } => {
@@ -254,9 +255,10 @@ impl PartitionServer {
                 return;
             }
             ClientRequest::Fetch { call, id, .. } => mounts.fetch(conn, call, id, &mut said),
-            ClientRequest::Search { call, search, .. } => {
+            ClientRequest::Search { call, search, .. }
+            | ClientRequest::SearchArchive { call, search, .. } => {
                 let mut next = SequencerOutputs::new();
-                serving.search((conn, call), search, &mut next, outputs);
+                serving.search((conn, call), (search, reads_archive), &mut next, outputs);
                 return self.settle(cx, next, outputs);
             }
             ClientRequest::Current { call, .. } => mounts.current(conn, call, &mut said),

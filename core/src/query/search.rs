@@ -50,6 +50,25 @@ pub struct Page {
     pub records: Bytes,
 }
 
+impl Page {
+    /// A page takes no further match that would make its records longer than this.
+    pub const BYTES: usize = 256 << 10;
+
+    /// The form in which the archive's reader hands a page to the node: `reached` in eight bytes, and the records.
+    pub fn encode(&self) -> Bytes {
+        [&self.reached.count().to_le_bytes()[..], &self.records].concat().into()
+    }
+
+    /// The reverse of [`Self::encode`]. The records are not verified.
+    pub fn decode(bytes: &Bytes) -> Option<Self> {
+        let (reached, records) = bytes.split_first_chunk()?;
+        Some(Self {
+            reached: Mark::before(TransactionId(u64::from_le_bytes(*reached))),
+            records: bytes.slice_ref(records),
+        })
+    }
+}
+
 impl Search {
     /// All transactions of a log that match, oldest first.
     pub fn new(query: Query) -> Self {
@@ -60,6 +79,14 @@ impl Search {
     /// Whether nothing is left to find.
     pub fn is_over(&self) -> bool {
         self.limit == 0 || self.after >= self.upto
+    }
+
+    /// The first id that the search comes to. It must not be [over](Self::is_over).
+    pub fn first_id(&self) -> TransactionId {
+        match self.order {
+            Order::OldestFirst => self.after.next(),
+            Order::NewestFirst => TransactionId(self.upto.count() - 1),
+        }
     }
 
     /// The page that covers nothing.

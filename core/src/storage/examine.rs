@@ -8,7 +8,8 @@ use super::reads::Wanted;
 use super::salvage::Contents;
 use super::{Storage, StorageReply};
 use crate::id::{IdRange, PartitionId};
-use crate::io::{Context, Level, Ticket};
+use crate::index::jobs::IndexJob;
+use crate::io::{Context, Effect, Level, Ticket};
 use crate::time::Time;
 use crate::wire::ReplicaAnswer;
 
@@ -20,6 +21,8 @@ impl Storage {
                         node are suspect; they only give the records that they still have; \
                         replace them by replicas on other disks";
             cx.report(Level::Error, None, text.to_owned());
+        } else {
+            cx.effects.push(Effect::Index(IndexJob::List));
         }
         for (partition, hosted) in
             self.hosted.iter().filter(|(_, hosted)| !hosted.replica.is_whole())

@@ -15,7 +15,7 @@ impl Storage {
             scrub_rounds,
             scrub_bytes,
             moved_bytes: self.moves.bytes(),
-            index_bytes: self.index_bytes().sum(),
+            index_bytes: self.index_bytes(),
             history_bytes: self.searches.history_bytes(),
             is_full: self.is_full,
         }

@@ -413,7 +413,7 @@ impl Storage {
             self.unplaced.push_back((ticket, Owner::Replica(partition)));
         }
         self.fold(&head, Body::Awaited(ticket)).expect("a decided entry follows from the state");
-        self.index_entry(&head, ticket, body);
+        self.index_entry(cx, &head, ticket, body);
     }
 
     fn answer_durably(

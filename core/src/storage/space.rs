@@ -36,6 +36,7 @@ impl Storage {
         };
         cx.report(level, None, text.to_owned());
         self.moves.on_space(is_full);
+        self.resume_tables(cx);
         if is_full {
             // There may be segments that nothing needs, or little.
             self.checkpoints.give_back();

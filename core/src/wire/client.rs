@@ -219,6 +219,16 @@ pub enum ClientRequest {
         /// The one partition that is meant, unless all are.
         partition: Option<PartitionId>,
     },
+    /// Like `Search`, but a page of trimmed records comes from the archive. It is refused as `Trimmed` if the archive
+    /// can't supply it now.
+    SearchArchive {
+        /// The partition.
+        partition: PartitionId,
+        /// Numbers the call.
+        call: u64,
+        /// What is to be found.
+        search: Search,
+    },
 }
 
 /// What a feed carries.

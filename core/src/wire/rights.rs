@@ -39,6 +39,7 @@ impl Role {
             | ClientRequest::Recollect { .. }
             | ClientRequest::Standing { .. }
             | ClientRequest::Search { .. }
+            | ClientRequest::SearchArchive { .. }
             | ClientRequest::Trend { .. }
             | ClientRequest::Lineages { .. } => Self::Reader,
         })

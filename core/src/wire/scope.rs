@@ -21,6 +21,7 @@ impl ClientRequest {
             | Self::Append { partition, .. }
             | Self::Fetch { partition, .. }
             | Self::Search { partition, .. }
+            | Self::SearchArchive { partition, .. }
             | Self::Current { partition, .. } => *partition = scope.id(*partition),
             Self::Lineages { partition, .. } => *partition = partition.map(|one| scope.id(one)),
             Self::Describe

@@ -103,6 +103,7 @@ impl ClientRequest {
             Self::HotLocks { .. } => Version::LABELS,
             Self::Terms { .. } | Self::Recollect { .. } => Version::IDENTITIES,
             Self::Standing { .. } => Version::STANDING,
+            Self::SearchArchive { .. } => Version::HOLDS,
             Self::Search { .. } | Self::Trend { .. } | Self::Lineages { .. } => Version::QUERIES,
             _ => Version::RELEASED,
         }

@@ -365,7 +365,7 @@ impl Rig {
             Effect::ReadArchive { read, .. } => self.archive_reads.push(read),
             Effect::LiftBounds { .. } => {}
             // Its journals are replayed whole.
-            Effect::ReplayFrom { .. } => {}
+            Effect::ReplayFrom { .. } | Effect::Index(_) | Effect::SearchArchive { .. } => {}
             other => panic!("unexpected {other:?}"),
         }
     }

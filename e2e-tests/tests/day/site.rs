@@ -214,13 +214,23 @@ impl Machine {
 
     /// The space that each shard's journal takes.
     pub(crate) fn journal_mebibytes(&self) -> Vec<u64> {
-        let data = self.node.data_directory();
-        let space = |shard: PathBuf| {
+        let space = |files: Vec<PathBuf>| {
             // The node removes files meanwhile.
-            let files = entries(&shard.join("journal")).filter_map(|file| file.metadata().ok());
-            files.map(|file| file.blocks() * 512).sum::<u64>() >> 20
+            files
+                .iter()
+                .filter_map(|file| file.metadata().ok())
+                .map(|file| file.blocks() * 512)
+                .sum::<u64>()
+                >> 20
         };
-        [data.to_owned()].into_iter().chain(entries(&data.join("shards"))).map(space).collect()
+        self.journal_files().map(space).collect()
+    }
+
+    /// The files in each shard's journal directory.
+    pub(crate) fn journal_files(&self) -> impl Iterator<Item = Vec<PathBuf>> {
+        let data = self.node.data_directory();
+        let shards = [data.to_owned()].into_iter().chain(entries(&data.join("shards")));
+        shards.map(|shard| entries(&shard.join("journal")).collect())
     }
 }
 

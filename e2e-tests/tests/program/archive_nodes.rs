@@ -12,6 +12,8 @@ use waltz_client::{
     PartitionLocalLock, Query, TransactionId,
 };
 
+use waltz_core::index::TableFile;
+
 use super::archive_follow::{append, bounds, log, wait_until};
 use super::health::{HEALTH, get, total};
 use super::security::Authority;
@@ -112,6 +114,52 @@ async fn a_history_goes_on_into_the_archive_in_either_order() {
     assert_eq!(read(options().after(mark(10)).limit(2)).await, [17, 24]);
     assert_eq!(read(options().upto(mark(30)).newest_first().limit(2)).await, [24, 17]);
     assert_eq!(read(options().after(mark(3)).upto(mark(17))).await, [10, 17]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_archive_is_indexed_and_gets_a_lost_index_back() {
+    let site = Site::new();
+    let (partition, seat) = (PartitionId(0), |id: u64| PartitionLocalLock::new("seat", id));
+    let connect = async |node: &Node| {
+        Client::connect(ClientConfig::new([node.address.clone()]), NoDatabase::newest())
+            .await
+            .unwrap()
+    };
+    let node = site.start("node", &[]);
+    let client = connect(&node).await;
+    for first in (0..20_000).step_by(1000) {
+        let sell = |id: u64| {
+            client.append(partition, AppendRequest::new("sold").append_lock(seat(id % 5000)))
+        };
+        for sale in Vec::from_iter((first..first + 1000).map(sell)) {
+            sale.await.unwrap();
+        }
+    }
+    let is_indexed = || {
+        let folders = fs::read_dir(site.path("archive/index/partition-0")).into_iter().flatten();
+        let files = folders.flat_map(|folder| fs::read_dir(folder.unwrap().path()).unwrap());
+        let mut tables = files
+            .filter_map(|file| TableFile::parse(file.unwrap().file_name().to_str()?)?.root_of());
+        tables.any(|table| table.upto.count() > 15_000)
+    };
+    wait_until(|| bounds(&node, 0).0 >= 15_000 && is_indexed(), "the archive is indexed");
+    drop((client, node));
+    let sales = async |node: &Node, id| {
+        let (query, options) =
+            (Query::new().lock(seat(id)), HistoryOptions::new().upto(TransactionId(14_999).mark()));
+        let history = connect(node).await.history_with(partition, &query, options).await.unwrap();
+        let blocks = total(&get(node, "/metrics").1, "waltz_archive_objects_total");
+        (history.transactions.iter().map(|one| one.id().0).collect::<Vec<_>>(), blocks)
+    };
+    let node = site.start("node", &[]);
+    assert_eq!(sales(&node, 5000).await, (Vec::new(), 0.0));
+    assert_eq!(sales(&node, 17).await, (vec![17, 5017, 10_017], 3.0));
+    drop(node);
+
+    fs::remove_dir_all(site.path("archive/index")).unwrap();
+    let node = site.start("node", &[]);
+    assert_eq!(sales(&node, 18).await.0, [18, 5018, 10_018]);
+    wait_until(is_indexed, "the index is built again");
 }
 
 #[test]

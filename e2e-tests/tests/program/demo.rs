@@ -150,6 +150,25 @@ fn the_benchmarks_say_what_they_measured() {
 }
 
 #[test]
+fn the_history_benchmark_reads_a_stored_index_after_restarts_and_from_the_archive() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = format!("--data={}", directory.path().display());
+    let output = waltz([
+        "bench",
+        "history",
+        "--stored",
+        "--json",
+        "--duration=10ms",
+        "--events=4000",
+        &data,
+    ]);
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+    let report = &json_lines(&output)[0];
+    assert_eq!(report["archived_events"], 3600);
+    assert!(report["unused_key"]["mean_requests"].as_f64().unwrap() < 0.5, "{report}");
+}
+
+#[test]
 fn the_isolation_benchmark_compares_idle_turns_with_turns_beside_searches() {
     let directory = tempfile::tempdir().unwrap();
     let data = format!("--data={}", directory.path().display());

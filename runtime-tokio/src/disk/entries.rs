@@ -9,6 +9,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use waltz_core::index::TableFile;
+
 use super::descriptor::with_descriptor;
 
 /// A directory whose every change goes through here.
@@ -80,7 +82,9 @@ impl Entries {
 
     /// Asserts that no loss of power changes what has this name.
     pub(super) fn assert_settled(&self, name: &str) {
-        let is_settled = !self.changes().unsettled.contains_key(name);
+        // Nothing relies on a file of the index: it can be rebuilt, and may be removed while another thread opens it.
+        let is_settled =
+            !self.changes().unsettled.contains_key(name) || TableFile::parse(name).is_some();
         assert!(
             is_settled,
             "{name} is relied on, and its directory was not synced since it changed"

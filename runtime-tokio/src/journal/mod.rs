@@ -2,10 +2,12 @@
 //!
 //! The writer thread does group commit: it writes everything queued as one batch, syncs, reports the result, and
 //! repeats. A slower disk gives larger batches, and no timer is involved. A second thread serves reads. Temporary
-//! threads zero-fill spare segments and remove released segments. None of these other threads blocks a sync.
+//! threads zero-fill spare segments and remove released segments. Two more write the stored index. None of these
+//! other threads blocks a sync.
 //!
 //! After a failed write or sync nothing more is written.
 
+mod index;
 mod removals;
 mod spares;
 mod statistics;
@@ -19,12 +21,15 @@ use std::task::{Context, Poll};
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
+use index::IndexLane;
 use removals::Removals;
 use spares::Spares;
 pub use statistics::JournalStatistics;
+use waltz_core::index::jobs::{IndexJob, Lane};
 use waltz_core::io::Ticket;
 use waltz_core::journal::{Entry, Place};
 use waltz_runtime::disk::Disk;
+use waltz_runtime::index::IndexRunner;
 use waltz_runtime::journal::{Journal, JournalError, Reader, Synced};
 use waltz_runtime::{JournalEvent, JournalPort};
 
@@ -49,6 +54,7 @@ enum Work {
 #[derive(Debug)]
 enum Query {
     Read(Ticket, Vec<Place>),
+    Index(IndexJob),
     Release(u32),
 }
 
@@ -65,6 +71,8 @@ pub struct JournalThread {
     from_reader: Receiver<JournalEvent>,
     /// What is said of the disk's space.
     from_spares: Receiver<JournalEvent>,
+    index_writes: IndexLane,
+    index_merges: IndexLane,
     /// It failed, and the loop was told.
     is_over: bool,
     statistics: Arc<JournalStatistics>,
@@ -90,6 +98,9 @@ impl JournalThread {
         let reader = Reader::new(disk.clone());
         let statistics = Arc::new(JournalStatistics::new(journal.segment_count()));
         let (spares, from_spares) = Spares::start(disk.clone())?;
+        let lookups = IndexRunner::new(disk.clone(), Arc::default());
+        let index_writes = IndexLane::start("index-writes", disk.clone(), &mut threads)?;
+        let index_merges = IndexLane::start("index-merges", disk.clone(), &mut threads)?;
         let writer = Writer {
             journal,
             spares,
@@ -97,7 +108,7 @@ impl JournalThread {
             statistics: statistics.clone(),
         };
         threads.start("journal", move || writer.run(work, reports))?;
-        threads.start("journal-reads", move || answer_reads(reader, queries, answers))?;
+        threads.start("journal-reads", move || answer_reads(reader, lookups, queries, answers))?;
         Ok(Self {
             work: VecDeque::new(),
             to_writer,
@@ -106,6 +117,8 @@ impl JournalThread {
             to_reader,
             from_reader,
             from_spares,
+            index_writes,
+            index_merges,
             is_over: false,
             statistics,
             _threads: threads,
@@ -120,8 +133,12 @@ impl JournalThread {
     /// Takes what the threads reported. Ready when there was something.
     fn poll_reports(&mut self, cx: &Context<'_>, events: &mut Vec<JournalEvent>) -> Poll<()> {
         let before = events.len();
-        let outcomes =
-            [self.from_writer.poll_take(cx, events), self.from_reader.poll_take(cx, events)];
+        let outcomes = [
+            self.from_writer.poll_take(cx, events),
+            self.from_reader.poll_take(cx, events),
+            self.index_writes.poll(cx, events),
+            self.index_merges.poll(cx, events),
+        ];
         self.is_over = events[before..].iter().any(|e| matches!(e, JournalEvent::Failed { .. }));
         if !self.is_over && outcomes.contains(&Poll::Ready(Err(Disconnected))) {
             self.is_over = true;
@@ -149,6 +166,14 @@ impl JournalPort for JournalThread {
 
     fn replay_from(&mut self, segment: u32) {
         self.work.push_back(Work::ReplayFrom(segment));
+    }
+
+    fn index(&mut self, job: IndexJob) {
+        match job.lane() {
+            Lane::Lookups => self.queries.push_back(Query::Index(job)),
+            Lane::Writes => self.index_writes.jobs.push_back(job),
+            Lane::Merges => self.index_merges.jobs.push_back(job),
+        }
     }
 
     fn flush(&mut self) {
@@ -237,20 +262,26 @@ impl<D: Disk + Clone> Writer<D> {
 /// Ends once nobody asks, or takes the answers, any more.
 fn answer_reads<D: Disk>(
     mut reader: Reader<D>,
+    mut lookups: IndexRunner<D>,
     mut queries: Receiver<Query>,
     mut answers: Sender<JournalEvent>,
 ) {
     let mut taken = Vec::new();
     while queries.take(&mut taken).is_ok() {
         for query in taken.drain(..) {
-            match query {
-                Query::Release(below) => reader.release(below),
+            let answer = match query {
+                Query::Release(below) => {
+                    reader.release(below);
+                    None
+                }
                 Query::Read(ticket, places) => {
                     let result = reader.read(&places).map_err(|error| error.to_string());
-                    if answers.send(JournalEvent::Read { ticket, result }).is_err() {
-                        return;
-                    }
+                    Some(JournalEvent::Read { ticket, result })
                 }
+                Query::Index(job) => lookups.run(job).map(JournalEvent::Index),
+            };
+            if answer.is_some_and(|answer| answers.send(answer).is_err()) {
+                return;
             }
         }
     }

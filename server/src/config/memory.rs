@@ -21,7 +21,8 @@ const POOLS: [Pool; 6] = [
     Pool {
         key: "archive.read_memory",
         size: |settings| &mut settings.archive.read_memory,
-        copies: |settings, shards| if settings.archive.url.is_some() { shards } else { 0 },
+        // One cache has records, and one the index.
+        copies: |settings, shards| if settings.archive.url.is_some() { 2 * shards } else { 0 },
     },
     Pool {
         key: "archive.write_memory",
@@ -124,7 +125,7 @@ mod tests {
             let file = "[archive]\nurl = \"/archive\"\nkeep = \"all\"";
             let Settings { archive, storage, limits, .. } = fitted(file, limit, shards).settings;
             let of_shard = storage.index_memory.0 + storage.history_memory.0;
-            let of_shard = of_shard + archive.read_memory.0 + archive.write_memory.0;
+            let of_shard = of_shard + 2 * archive.read_memory.0 + archive.write_memory.0;
             let all = (of_shard * shards + limits.incoming.0 + limits.recent.0) / MIB;
             assert!((limit * 2 / 5..=limit / 2).contains(&all), "{all} of {limit} MiB");
         }

@@ -244,7 +244,8 @@ section! {
         /// partition. With `0s`, the number of storage requests grows with the number of
         /// partitions.
         batch_for: Period = "1d", flag "archive-batch-for" "TIME";
-        /// Cache size per shard for transactions read from the archive. Units: K, M, G.
+        /// Cache size per shard for transactions read from the archive. The archive's index has a
+        /// second cache of this size. Units: K, M, G.
         read_memory: Bytes = "128M";
         /// Memory per shard for archive objects that are being built. An object holds up to an
         /// eighth of this, within the range 1M to 32M. Units: K, M, G.
@@ -273,7 +274,7 @@ section! {
         /// Units: K, M, G.
         checkpoint_every: Bytes = "128M";
         /// Memory per shard for the indexes of locks and events. Only partitions that are searched
-        /// have an index. If the indexes don't fit, searches scan the oldest transactions. Units:
+        /// have an index. It is stored on disk, and half of this memory caches its files. Units:
         /// K, M, G.
         index_memory: Bytes = "512M";
         /// Cache size per shard for recently read histories. Reading a cached history loads only

@@ -50,5 +50,10 @@ pub(super) fn metrics(snapshot: &Snapshot<'_>) -> Vec<Metric> {
         .value(archive.map(|archive| archive.write_requests())),
         Metric::counter("waltz_archive_read_requests", "GET requests to the archive's store.")
             .value(archive.map(|archive| archive.read_requests())),
+        Metric::counter(
+            "waltz_archive_unindexed_searches",
+            "Pages of searches that had to scan the archive, because its index was missing or damaged.",
+        )
+        .value(archive.map(|archive| archive.unindexed_searches())),
     ]
 }

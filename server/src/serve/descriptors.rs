@@ -9,10 +9,10 @@ use waltz_admin::values::Coordinator;
 use crate::config::Settings;
 
 /// What every shard has open at most beside connections: the journal (its reader alone keeps 16 segments),
-/// the loop, standard streams, and files that are read again.
-const ALWAYS: u64 = 32;
-/// What reading an archive takes.
-const ARCHIVE: u64 = 8;
+/// the index (11 files), the loop, standard streams, and files that are read again.
+const ALWAYS: u64 = 43;
+/// What reading and searching an archive take.
+const ARCHIVE: u64 = 40;
 /// What writing it takes: requests to the store, a runtime, and connections to nodes.
 const ARCHIVER: u64 = 24;
 /// What it takes to ask a coordinator outside of the cluster.
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn clients_get_what_the_disk_and_other_nodes_leave() {
-        let none = Shares { clients: 24, nodes: 4, arriving: 0, health: 0, http: 0 };
+        let none = Shares { clients: 13, nodes: 4, arriving: 0, health: 0, http: 0 };
         assert_eq!(shares(64, 1, &[]), none);
         assert_eq!(shares(1 << 20, 1, &[]), Shares { clients: 10_000, nodes: 512, ..none });
         let all = [
@@ -111,9 +111,9 @@ mod tests {
             ("ARCHIVE__URL", "s3://backups"),
             ("CLUSTER__COORDINATOR", "etcd://10.0.0.1:2379"),
         ];
-        let few = Shares { clients: 596, nodes: 64, arriving: 0, health: 64, http: 64 };
+        let few = Shares { clients: 553, nodes: 64, arriving: 0, health: 64, http: 64 };
         assert_eq!(shares(1024, 1, &all), few);
-        assert_eq!(shares(1024, 2, &[]), Shares { clients: 384, nodes: 32, arriving: 64, ..none });
+        assert_eq!(shares(1024, 2, &[]), Shares { clients: 373, nodes: 32, arriving: 64, ..none });
         assert_eq!(shares(8, 1, &all).clients, 1, "nobody is shut out by arithmetic");
     }
 }

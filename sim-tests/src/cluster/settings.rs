@@ -27,9 +27,15 @@ impl Cluster {
         let quota_bytes = self.plan.quota_bytes().unwrap_or(u64::MAX);
         let space =
             SpaceConfig { segment_bytes, slack_bytes, bytes_per_second: 1 << 20, quota_bytes };
-        // So little that indexes give up their oldest parts.
-        let index_bytes = if self.plan.tight { 1 << 10 } else { 1 << 20 };
-        StorageConfig { scrub, checkpoints, space, index_bytes, history_bytes: 4 * index_bytes }
+        // So little that indexes are stored and merged all the time, and sometimes evicted.
+        let index_bytes = if self.plan.tight { 1 << 10 } else { 8 << 10 };
+        StorageConfig {
+            scrub,
+            checkpoints,
+            space,
+            index_bytes,
+            history_bytes: if self.plan.tight { 4 << 10 } else { 4 << 20 },
+        }
     }
 
     pub(super) fn config(&self, index: u32) -> NodeConfig {

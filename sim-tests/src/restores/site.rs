@@ -119,7 +119,11 @@ async fn serve(sim: SimWorld, host: SimHost, config: NodeConfig, service: Option
     let report = reporter(&sim, &host);
     let mut archive: Option<Box<dyn ArchivePort>> = None;
     if let Some(service) = service {
-        archive = Some(Box::new(SimArchivePort::new(service.archive.reopened(), Usage::default())));
+        archive = Some(Box::new(SimArchivePort::new(
+            service.archive.reopened(),
+            Usage::default(),
+            service.config.planted,
+        )));
         drop(madsim::task::spawn_local(service.run(host.runtime(), report.clone())));
     }
     let (net, timer) = (host.listener(), host.timer());

@@ -151,7 +151,8 @@ fn request_of_client(request: &ClientRequest) -> String {
             format!("{partition} {mount}: append {records} in {}", short(session))
         }
         ClientRequest::Fetch { partition, id, .. } => format!("{partition}: fetch {id}"),
-        ClientRequest::Search { partition, search, .. } => {
+        ClientRequest::Search { partition, search, .. }
+        | ClientRequest::SearchArchive { partition, search, .. } => {
             format!("{partition}: search after {}", search.after)
         }
         ClientRequest::Current { partition, .. } => format!("{partition}: how far is the log?"),

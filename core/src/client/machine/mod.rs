@@ -211,6 +211,7 @@ impl ClientMachine {
 
     fn on_call(&mut self, input: ClientInput) {
         let base = &mut self.base;
+        let reads_archive = matches!(input, ClientInput::SearchArchive { .. });
         match input {
             ClientInput::Executed { call, partition: id, result } => {
                 if let Some(partition) = self.partitions.get_mut(&id) {
@@ -242,9 +243,10 @@ impl ClientMachine {
                     base.answer(call, Err(Unanswered::UnknownPartition(partition)));
                 }
             }
-            ClientInput::Search { call, partition, search } => {
+            ClientInput::Search { call, partition, search }
+            | ClientInput::SearchArchive { call, partition, search } => {
                 if self.cluster.has_partition(partition) {
-                    self.requests.search(base, call, partition, search);
+                    self.requests.search(base, call, partition, search, reads_archive);
                     self.stirred = true;
                 } else {
                     base.answer(call, Err(Unanswered::UnknownPartition(partition)));
@@ -578,6 +580,7 @@ impl ClientMachine {
             | ClientInput::Resolve { call, .. }
             | ClientInput::Fetch { call, .. }
             | ClientInput::Search { call, .. }
+            | ClientInput::SearchArchive { call, .. }
             | ClientInput::Describe { call, .. }
             | ClientInput::AskNode { call, .. }
             | ClientInput::Operate { call, .. }

@@ -313,7 +313,9 @@ fn message_words(message: &Message, payload: &Bytes) -> String {
                 format!("append {mount} {epoch} {records:?}")
             }
             ClientRequest::Fetch { call, id, .. } => format!("fetch {call}: {id}"),
-            ClientRequest::Search { call, .. } => format!("search {call}"),
+            ClientRequest::Search { call, .. } | ClientRequest::SearchArchive { call, .. } => {
+                format!("search {call}")
+            }
             ClientRequest::Current { call, .. } => format!("current {call}"),
             ClientRequest::Status { call } => format!("status {call}"),
             ClientRequest::Inspect { call } => format!("inspect {call}"),

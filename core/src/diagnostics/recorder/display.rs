@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::diagnostics::transcript::{answer_text, entry_text, request_text, short};
+use crate::index::jobs::{IndexEvent, IndexJob};
 use crate::io::{
     ArchiveFailure, ArchiveRead, ArchiveTicket, ConnectionId, CoordinatorEvent, Effect, Input,
     Level, Report, Ticket,
@@ -30,6 +31,7 @@ pub fn input_text(input: &Input) -> String {
         Input::Space { is_full: false } => "the disk has room again".to_owned(),
         Input::Access { .. } => "there are new rules of access".to_owned(),
         Input::Clock { time } => format!("the clock shows {} µs since 1970", time.0),
+        Input::Index(event) => index_event_text(event),
         Input::Timer => "the alarm".to_owned(),
         Input::EndOfTurn => "the end of the turn".to_owned(),
         Input::Shutdown => "asked to stop".to_owned(),
@@ -67,6 +69,11 @@ pub fn effect_text(effect: &Effect) -> String {
             let read = format!("{first} to {to} of creation {creation}, {max_bytes} bytes");
             format!("{}: read {read} from the archive", archive_ticket(ticket))
         }
+        Effect::SearchArchive { ticket, creation, search } => {
+            let range = format!("after {} up to {}", search.after, search.upto);
+            format!("{}: search the archive of creation {creation} {range}", archive_ticket(ticket))
+        }
+        Effect::Index(job) => index_job_text(job),
         Effect::Release { below } => format!("release segments below {below}"),
         Effect::ReplayFrom { segment } => format!("replay from segment {segment}"),
         Effect::WakeAt(time) => format!("wake at {} ns", time.0),
@@ -89,6 +96,34 @@ fn read_text(ticket: Ticket, result: &Result<Vec<Bytes>, String>) -> String {
             format!("read {} gave {} bodies{}", ticket.0, bodies.len(), bytes_text(bytes))
         }
         Err(error) => format!("read {} failed: {error}", ticket.0),
+    }
+}
+
+fn index_job_text(job: &IndexJob) -> String {
+    match job {
+        IndexJob::List => "list the index tables".to_owned(),
+        IndexJob::Write { table, entries, .. } => {
+            format!("write {table}: {} entries", entries.len())
+        }
+        IndexJob::Merge { tables, .. } => format!("merge {} index tables", tables.len()),
+        IndexJob::Lookup { number, tables, .. } => {
+            format!("lookup {number} in {} index tables", tables.len())
+        }
+        IndexJob::Forget { tables } => format!("close {} index tables", tables.len()),
+        IndexJob::Remove { tables } => format!("remove {} index tables", tables.len()),
+    }
+}
+
+fn index_event_text(event: &IndexEvent) -> String {
+    match event {
+        IndexEvent::Listed { tables } => format!("the disk has {} index tables", tables.len()),
+        IndexEvent::Written { result: Err(error), .. }
+        | IndexEvent::Merged { result: Err(error), .. }
+        | IndexEvent::Found { result: Err(error), .. } => error.to_string(),
+        IndexEvent::Written { table, .. } | IndexEvent::Merged { table, .. } => {
+            format!("{table} is written")
+        }
+        IndexEvent::Found { number, .. } => format!("lookup {number} ended"),
     }
 }
 

@@ -9,7 +9,7 @@ use crate::wire::{FetchRefusal, MountRefusal, ServerReply};
 
 impl Mounts {
     /// Whether there is an archive.
-    pub(super) fn has_archive(&self) -> bool {
+    pub(in crate::partition) fn has_archive(&self) -> bool {
         self.config.archive_reads > 0
     }
 

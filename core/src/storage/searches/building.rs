@@ -1,8 +1,8 @@
 //! Builds the search indexes of a node's replicas, and bounds their total memory.
 //!
 //! One read is in flight at a time, and the indexes that are behind take turns. An index stops at an unreadable record
-//! and continues once it is repaired. Above the memory limit, the largest indexes evict their oldest parts, and
-//! searches have to scan those records.
+//! and continues once it is repaired. Memory is freed by writing tables (`tables.rs`). If that fails or falls behind, the
+//! largest indexes evict their oldest parts, and searches scan those records until they are indexed again.
 //!
 //! While other logs have foreground work (`scheduler.rs`), the result of a read is held for a while before it is
 //! indexed. That paces index building like searches.
@@ -18,7 +18,7 @@ use crate::io::{Context, Level, Ticket};
 use crate::journal::{EntryHead, Place};
 use crate::storage::reads::Wanted;
 use crate::storage::salvage::Contents;
-use crate::storage::{Storage, StorageReply};
+use crate::storage::{Replica, Storage, StorageReply};
 use crate::time::Time;
 
 /// How many bytes are read at once, unless a single run is longer.
@@ -67,32 +67,59 @@ impl Building {
 }
 
 impl Storage {
-    /// What each index takes in memory.
-    pub(in crate::storage) fn index_bytes(&self) -> impl Iterator<Item = u64> {
+    /// The replicas that have an index.
+    pub(super) fn indexes(&self) -> impl Iterator<Item = (&Replica, &SearchIndex)> {
         let hosted = self.searches.indexed.iter().filter_map(|one| self.hosted.get(one));
-        hosted.filter_map(|hosted| Some(hosted.search_index.as_ref()?.bytes() as u64))
+        hosted.filter_map(|hosted| Some((&hosted.replica, hosted.search_index.as_deref()?)))
+    }
+
+    /// What each index takes in memory.
+    pub(super) fn index_sizes(&self) -> impl Iterator<Item = u64> {
+        self.indexes().map(|(_, index)| index.bytes() as u64)
+    }
+
+    /// The memory of all indexes and of the cache of their tables.
+    pub(in crate::storage) fn index_bytes(&self) -> u64 {
+        self.index_sizes().sum::<u64>() + self.searches.tables.cache_bytes
     }
 
     /// Has a replica keep an index from now on.
     pub(in crate::storage) fn keep_index(&mut self, cx: &mut Context<'_>, partition: PartitionId) {
-        let Some(hosted) = self.hosted.get_mut(&partition) else { return };
-        if hosted.search_index.is_none() {
-            hosted.search_index = Some(Box::new(SearchIndex::new(hosted.replica.summary().start)));
-            self.searches.indexed.insert(partition);
+        if self.create_index(partition) {
             self.catch_up(cx, partition);
         }
+    }
+
+    /// Gives a replica an empty index. Returns false if it has one, or is not here.
+    pub(super) fn create_index(&mut self, partition: PartitionId) -> bool {
+        let Some(hosted) = self.hosted.get_mut(&partition).filter(|one| one.search_index.is_none())
+        else {
+            return false;
+        };
+        hosted.search_index = Some(Box::new(SearchIndex::new(hosted.replica.summary().start)));
+        self.searches.indexed.insert(partition);
+        true
     }
 
     /// A replica has given an entry to the journal.
     pub(in crate::storage) fn index_entry(
         &mut self,
+        cx: &mut Context<'_>,
         head: &EntryHead,
         ticket: Ticket,
         body: Bytes,
     ) {
         let planted = self.planted;
-        if let Some(index) = head.partition().and_then(|partition| self.index_of(partition)) {
+        if let Some(partition) = head.partition()
+            && let Some(index) = self.index_of(partition)
+        {
             index.follow(head, ticket, body, planted);
+            if matches!(
+                head,
+                EntryHead::Cut { .. } | EntryHead::Reset { .. } | EntryHead::Trim { .. }
+            ) {
+                self.update_tables(cx, partition, &[]);
+            }
         }
     }
 
@@ -105,7 +132,7 @@ impl Storage {
     ) {
         if let Some(index) = self.index_of(partition) {
             index.placed(ticket, place);
-            self.bound_memory(cx, place.length.into());
+            self.bound_memory(cx, partition, place.length.into());
             self.catch_up(cx, partition);
             let building = &mut self.searches.building;
             if building.behind.contains(&partition) {
@@ -114,7 +141,7 @@ impl Storage {
         }
     }
 
-    fn index_of(&mut self, partition: PartitionId) -> Option<&mut SearchIndex> {
+    pub(super) fn index_of(&mut self, partition: PartitionId) -> Option<&mut SearchIndex> {
         if self.searches.indexed.is_empty() {
             return None;
         }
@@ -148,7 +175,7 @@ impl Storage {
     }
 
     /// Has an index read what it lacks, when its turn comes.
-    fn catch_up(&mut self, cx: &mut Context<'_>, partition: PartitionId) {
+    pub(super) fn catch_up(&mut self, cx: &mut Context<'_>, partition: PartitionId) {
         let is_behind = self.lacking(partition).next().is_some();
         let behind = &mut self.searches.building.behind;
         if is_behind && !behind.contains(&partition) {
@@ -210,7 +237,7 @@ impl Storage {
         let read = self.searches.building.under_way.take().expect("a result has its read");
         let partition = read.partition;
         let fault = self.index_bodies(cx, &read, result, replies).err();
-        self.bound_memory(cx, read.wanted.iter().map(Wanted::bytes).sum());
+        self.bound_memory(cx, partition, read.wanted.iter().map(Wanted::bytes).sum());
         for (asked, reads) in std::mem::take(&mut self.searches.building.early) {
             let goes_on = self.lacking(asked.asker.partition).next().is_some();
             let waits = self.searchable(&asked).is_ok_and(|(_, one)| is_early(&asked.search, one));
@@ -261,9 +288,13 @@ impl Storage {
         Ok(())
     }
 
-    /// So many bytes of records were indexed, whose postings are no longer. If all indexes take too much, the
-    /// largest ones shrink to one size.
-    fn bound_memory(&mut self, cx: &mut Context<'_>, indexed: u64) {
+    /// So many bytes of records were indexed, whose postings are no longer. A table is written if one is due. If all
+    /// indexes still take too much, the largest ones shrink to one size.
+    fn bound_memory(&mut self, cx: &mut Context<'_>, partition: PartitionId, indexed: u64) {
+        let index = self.hosted.get(&partition).and_then(|hosted| hosted.search_index.as_ref());
+        if index.is_some_and(|index| self.is_table_due(index)) {
+            self.write_table(cx);
+        }
         let building = &mut self.searches.building;
         let (bound, share) = (building.bound, building.bound / SHARE);
         building.grown += indexed;
@@ -272,9 +303,10 @@ impl Storage {
         }
         building.grown = 0;
         self.searches.indexed.retain(|partition| self.hosted.contains_key(partition));
-        let mut sizes: Vec<_> = self.index_bytes().collect();
+        self.write_table(cx);
+        let mut sizes: Vec<_> = self.index_sizes().collect();
         sizes.sort_unstable();
-        let mut left = bound - share;
+        let mut left = (bound - share).saturating_sub(self.searches.tables.cache_bytes);
         let shares = sizes.iter().zip((1..=sizes.len() as u64).rev());
         let Some(most) = shares.into_iter().find_map(|(size, sharers)| {
             let most = left / sharers;
@@ -287,10 +319,12 @@ impl Storage {
             let index = self.hosted.get_mut(partition).and_then(|one| one.search_index.as_mut());
             index.into_iter().for_each(|index| index.shrink(most as usize, self.planted));
         }
-        if !std::mem::replace(&mut self.searches.building.has_warned, true) {
+        if !self.can_write_tables()
+            && !std::mem::replace(&mut self.searches.building.has_warned, true)
+        {
             let text = format!(
-                "the indexes of locks and events have reached their {bound} bytes of memory: searches \
-                 now read the oldest transactions one by one; raise `storage.index_memory`, or trim"
+                "the indexes of locks and events have reached their {bound} bytes of memory and can't be \
+                 written to disk, so searches scan some transactions; free disk space, or raise `storage.index_memory`"
             );
             cx.report(Level::Warning, None, text);
         }
@@ -304,7 +338,9 @@ impl Storage {
             index.postings.assert_sound();
         }
         self.searches.kept.assert_sound();
-        self.searches.scheduler.assert_sound(self.searches.under_way.len());
+        self.searches
+            .scheduler
+            .assert_sound(self.searches.under_way.len() + self.searches.lookups.len());
         let Building { behind, under_way, held, early, .. } = &self.searches.building;
         assert!(under_way.is_some() || held.is_none(), "a held result has its read");
         assert!(under_way.is_some() || behind.is_empty(), "whoever is behind gets a turn");

@@ -9,6 +9,8 @@ use super::page::CountedPage;
 const PAGE: u64 = 5_000;
 /// One lookup of a term in one part of the index.
 const LOOKUP: u64 = 50;
+/// The same in a stored table.
+const TABLE_LOOKUP: u64 = 1_000;
 /// Locating one stretch of records, and the system call that reads it.
 const STRETCH: u64 = 2_000;
 /// Reading one byte from the page cache and verifying its checksum.
@@ -42,6 +44,11 @@ impl PageWork {
         let comparing = self.records * (RECORD + self.query_parts * COMPARISON);
         Duration::from_nanos(PAGE + self.lookups * LOOKUP + reading + comparing)
     }
+}
+
+/// The cost of looking up a query of so many parts in so many tables. It is never zero.
+pub(super) fn of_lookup(parts: usize, tables: usize) -> Duration {
+    Duration::from_nanos(PAGE + (parts * tables) as u64 * TABLE_LOOKUP)
 }
 
 /// The cost of delivering a page.

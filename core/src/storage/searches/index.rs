@@ -1,4 +1,5 @@
-//! The search index of one replica, which is updated as the replica's records become durable.
+//! The search index of one replica: its stored tables, and the newer part in memory, which grows as records become
+//! durable.
 
 use std::collections::VecDeque;
 
@@ -7,11 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use super::layouts::Layouts;
 use super::postings::Postings;
+use crate::codec::hash::stable_hash;
 use crate::id::{Mark, TransactionId};
+use crate::index::{TableEntry, TableName, cover};
 use crate::io::Ticket;
 use crate::journal::{EntryHead, Place};
 use crate::planted::{Planted, PlantedBug};
 use crate::record::Records;
+use crate::storage::Replica;
 use crate::storage::index::StoredRun;
 
 /// A verified body on its way to the disk.
@@ -33,12 +37,18 @@ pub(in crate::storage) struct SearchIndex {
     awaited: VecDeque<AwaitedBody>,
     /// How often ids were given up for other records. What was read before is void then.
     pub(super) cuts: u64,
+    /// The valid tables, as a [`cover`].
+    pub(super) tables: Vec<TableName>,
+    /// The tables reach from the log's start up to here without a gap.
+    pub(super) stored: Mark,
+    /// The bytes of the records that were indexed since the last table was begun.
+    pub(super) unstored_bytes: u64,
 }
 
 impl SearchIndex {
     /// Of a log that starts after this mark. It knows nothing yet.
     pub(super) fn new(start: Mark) -> Self {
-        let mut index = Self::default();
+        let mut index = Self { stored: start, ..Self::default() };
         index.trim(start);
         index
     }
@@ -71,7 +81,11 @@ impl SearchIndex {
                 self.awaited.iter_mut().for_each(|one| one.new_upto = one.new_upto.min(keep.last));
             }
             EntryHead::Reset { ref base, .. } if !planted.has(PlantedBug::IndexSurvivesReset) => {
-                *self = Self { cuts: self.cuts + 1, ..Self::new(base.start) };
+                *self = Self {
+                    cuts: self.cuts + 1,
+                    tables: std::mem::take(&mut self.tables),
+                    ..Self::new(base.start)
+                };
             }
             EntryHead::Trim { start, .. } => self.trim(start),
             _ => {}
@@ -99,6 +113,7 @@ impl SearchIndex {
     pub(super) fn post(&mut self, first: TransactionId, upto: Mark, records: &[u8]) {
         let next = self.postings.covered().next();
         if first <= next && upto.includes(next) {
+            self.unstored_bytes += records.len() as u64;
             let records = Records::of_verified(records).skip((next.0 - first.0) as usize);
             self.postings.add(records.take((upto.count() - next.0) as usize));
         }
@@ -117,8 +132,75 @@ impl SearchIndex {
         }
     }
 
+    /// Adds tables, and checks all tables against the log. Returns those that are invalid or superseded.
+    pub(super) fn update_tables(
+        &mut self,
+        replica: &Replica,
+        added: &[TableName],
+        planted: Planted,
+    ) -> Vec<TableName> {
+        let start = replica.summary().start;
+        let is_valid = |table: &TableName| {
+            let is_own =
+                |origin| origin == table.origin || planted.has(PlantedBug::TableOutlivesLog);
+            table.upto > start && origin(replica, table.upto).is_some_and(is_own)
+        };
+        let mut all = [&self.tables, added].concat();
+        self.tables = cover(all.iter().copied().filter(is_valid));
+        let before = std::mem::replace(&mut self.stored, start);
+        for table in &self.tables {
+            if table.after <= self.stored {
+                self.stored = table.upto;
+            }
+        }
+        if self.stored < before && planted.has(PlantedBug::KeepIndexGap) {
+            self.postings.forget_floor();
+        } else if self.stored < before {
+            self.restart();
+        } else if self.stored > before.max(start) {
+            self.postings.release(self.stored);
+            self.layouts.trim(self.stored);
+        }
+        all.retain(|table| !self.tables.contains(table));
+        all
+    }
+
+    /// Whether postings were evicted from memory that no table has.
+    pub(super) fn has_evicted(&self) -> bool {
+        self.postings.floor() > self.stored
+    }
+
+    /// Discards the part in memory, so that indexing starts again where the tables end.
+    pub(super) fn restart(&mut self) {
+        (self.postings, self.layouts, self.unstored_bytes) = Default::default();
+        self.postings.trim(self.stored);
+    }
+
+    /// The table that the part in memory would make, unless that is empty.
+    pub(super) fn next_table(&self, replica: &Replica) -> Option<TableName> {
+        let (after, upto) = (self.stored, self.postings.covered());
+        let origin = origin(replica, upto).filter(|_| after < upto)?;
+        Some(TableName { partition: replica.partition(), after, upto, origin })
+    }
+
+    /// Returns the entries of [`Self::next_table`]. They stay in memory until the table is added.
+    pub(super) fn begin_table(&mut self) -> Vec<TableEntry> {
+        assert!(!self.has_evicted(), "a table has all postings of its range");
+        self.unstored_bytes = 0;
+        let mut entries = self.postings.entries(self.stored);
+        entries.extend(self.layouts.entries());
+        entries
+    }
+
     fn trim(&mut self, start: Mark) {
         self.postings.trim(start);
         self.layouts.trim(start);
     }
+}
+
+/// Identifies a replica's log up to a mark, by its creation and the session that wrote the record there.
+fn origin(replica: &Replica, upto: Mark) -> Option<u64> {
+    let session = replica.summary().session_at(upto.id()?)?;
+    let numbers = [replica.creation().0, session.epoch.0, session.server.0.into(), session.nonce];
+    Some(stable_hash(numbers.into_iter().flat_map(u64::to_le_bytes)))
 }

@@ -6,6 +6,8 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Mark, TransactionId};
+use crate::index::TableEntry;
+use crate::index::jobs::BundleExtent;
 use crate::journal::Place;
 use crate::record::said_extent;
 use crate::storage::index::StoredRun;
@@ -74,6 +76,19 @@ impl Layouts {
         StoredRun { first, count: records - before, place }
     }
 
+    /// The entries that a table needs for all of them.
+    pub(super) fn entries(&self) -> impl Iterator<Item = TableEntry> {
+        self.all.iter().flat_map(|Layout { run, ends }| {
+            let (first, run) = (run.first, fingerprint(*run));
+            let begins = [&(0, 0)].into_iter().chain(ends);
+            begins.zip(ends).filter_map(move |(&(before, offset), &(records, end))| {
+                let last = TransactionId(first.0 + u64::from(records.checked_sub(1)?));
+                BundleExtent { last, count: records - before, offset, length: end - offset, run }
+                    .encode()
+            })
+        })
+    }
+
     /// Forgets those of runs that end at or before a mark.
     pub(super) fn trim(&mut self, start: Mark) {
         let is_gone =
@@ -86,4 +101,26 @@ impl Layouts {
     fn position(&self, run: StoredRun) -> Result<usize, usize> {
         self.all.binary_search_by_key(&run.first, |layout| layout.run.first)
     }
+}
+
+fn fingerprint(run: StoredRun) -> u16 {
+    BundleExtent::fingerprint(run.first, run.count, run.place.length)
+}
+
+/// Like [`Layouts::narrow`], from the ascending extents of a lookup. Returns `None` if none of them fits this run.
+pub(super) fn narrow_by(
+    extents: &[BundleExtent],
+    run: StoredRun,
+    id: TransactionId,
+) -> Option<StoredRun> {
+    let extent = extents.get(extents.partition_point(|extent| extent.last < id))?;
+    let first = TransactionId(extent.last.next().0.checked_sub(extent.count.into())?);
+    let fits = extent.run == fingerprint(run)
+        && (run.first..=id).contains(&first)
+        && extent.offset + extent.length <= run.place.length;
+    fits.then(|| {
+        let place =
+            Place { offset: run.place.offset + extent.offset, length: extent.length, ..run.place };
+        StoredRun { first, count: extent.count, place }
+    })
 }

@@ -1,8 +1,8 @@
 //! Executes searches by lock and event name on this node's replicas.
 //!
 //! A replica builds its index when a server first requests it, so a log that is never searched costs nothing. The index
-//! exists only in memory: it is built from the stored log (`building.rs`), and updated as records become durable
-//! (`index.rs`). It yields candidates (`postings.rs`), which are read and matched against the query (`page.rs`).
+//! is built from the stored log (`building.rs`), updated in memory as records become durable (`index.rs`,
+//! `postings.rs`), and written to disk (`tables.rs`). Its candidates are read and matched against the query (`page.rs`).
 //! Complete results are cached (`kept.rs`). Logs share the node's search time fairly, and appends have priority
 //! (`scheduler.rs`).
 //!
@@ -17,22 +17,26 @@ mod layouts;
 mod page;
 mod postings;
 mod scheduler;
+mod tables;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use building::Building;
 use bytes::Bytes;
 pub(super) use index::SearchIndex;
 use kept::Kept;
-use page::{Corruption, Plan};
+use page::{Corruption, CountedPage, Plan};
 use scheduler::{Scheduler, Started};
 use serde::{Deserialize, Serialize};
+use tables::Tables;
 
 use super::{Asker, Replica, Storage, StorageConfig, StorageReply};
 use crate::id::{LogId, PartitionId};
-use crate::io::{Caller, Context, Ticket};
-use crate::query::{Page, Search};
+use crate::index::TableError;
+use crate::index::jobs::{IndexJob, StoredCandidates};
+use crate::io::{Caller, Context, Effect, Ticket};
+use crate::query::{Order, Page, Search};
 use crate::time::Time;
 use crate::wire::ReplicaAnswer;
 
@@ -49,6 +53,8 @@ struct Asked {
     asker: Asker,
     request: u64,
     search: Search,
+    /// Whether the extents in tables are ignored, because one did not lead to valid records.
+    reads_whole_runs: bool,
 }
 
 impl Asked {
@@ -87,6 +93,10 @@ pub(super) struct Searches {
     indexed: BTreeSet<PartitionId>,
     scheduler: Scheduler,
     under_way: VecDeque<(Ticket, Asked, Plan, Started)>,
+    /// The searches that wait for a lookup in tables, by its number, each with the beginning of its page.
+    lookups: BTreeMap<u64, (Asked, CountedPage, Started)>,
+    numbered: u64,
+    tables: Tables,
     building: Building,
     kept: Kept,
 }
@@ -118,7 +128,12 @@ impl Searches {
 
     /// When a pause of searches or of index building ends.
     pub(super) fn deadline(&self) -> Option<Time> {
-        self.scheduler.deadline().into_iter().chain(self.building.deadline()).min()
+        self.scheduler
+            .deadline()
+            .into_iter()
+            .chain(self.building.deadline())
+            .chain(self.tables.paused_until)
+            .min()
     }
 
     /// How many searches wait, if that is too many to take another search of this log.
@@ -142,7 +157,7 @@ impl Storage {
         search: Search,
         replies: &mut Vec<StorageReply>,
     ) {
-        let asked = Asked { asker, request, search };
+        let asked = Asked { asker, request, search, reads_whole_runs: false };
         if let Some(waiting) = self.searches.overflow(asker.partition.log()) {
             return replies.push(asked.failed(format!("busy: {waiting} searches wait")));
         }
@@ -158,6 +173,9 @@ impl Storage {
         replies: &mut Vec<StorageReply>,
     ) {
         if self.searches.deadline().is_some_and(|deadline| deadline <= cx.now) {
+            if self.searches.tables.paused_until.is_some() {
+                self.resume_tables(cx);
+            }
             self.resume_indexing(cx, replies);
             self.begin_searches(cx, replies);
         }
@@ -178,15 +196,79 @@ impl Storage {
                 self.await_index(cx, asked, replies);
                 continue;
             }
-            let plan = Plan::new(&asked.search, known, replica, index);
-            let (log, places) = (asked.asker.partition.log(), plan.places());
-            let started = self.searches.scheduler.start(log, cx.now, plan.cost(&asked.search));
-            if places.is_empty() {
-                let answer = self.finish_search(asked, &plan, &[], replies);
-                self.searches.scheduler.finish(started, cx.now, answer);
-            } else {
-                self.searches.under_way.push_back((cx.read(places), asked, plan, started));
+            let is_forward = asked.search.order == Order::OldestFirst;
+            let after = if is_forward { known.page.reached } else { asked.search.after };
+            let upto = asked.search.upto.min(index.stored);
+            if after >= upto {
+                let plan = Plan::new(&asked.search, known, (replica, index), None);
+                self.read_page(cx, asked, plan, replies);
+                continue;
             }
+            let mut tables: Vec<_> =
+                index.tables.iter().copied().filter(|table| table.overlaps(after, upto)).collect();
+            if !is_forward {
+                tables.reverse();
+            }
+            let search = Box::new(Search { after, upto, ..asked.search.clone() });
+            let Searches { scheduler, lookups, numbered, building, .. } = &mut self.searches;
+            let started = scheduler.start(
+                asked.asker.partition.log(),
+                cx.now,
+                cost::of_lookup(search.query.parts(), tables.len()),
+            );
+            *numbered += 1;
+            lookups.insert(*numbered, (asked, known, started));
+            cx.effects.push(Effect::Index(IndexJob::Lookup {
+                number: *numbered,
+                tables,
+                search,
+                cache_bytes: building.bound / 2,
+            }));
+        }
+    }
+
+    /// Continues a search with the candidates from its tables. Without them it starts again.
+    fn on_looked_up(
+        &mut self,
+        cx: &mut Context<'_>,
+        number: u64,
+        result: Result<StoredCandidates, TableError>,
+        replies: &mut Vec<StorageReply>,
+    ) {
+        let Some((asked, known, started)) = self.searches.lookups.remove(&number) else { return };
+        self.searches.scheduler.finish(started, cx.now, Duration::ZERO);
+        match (self.searchable(&asked), result) {
+            (Err(refusal), _) => replies.push(*refusal),
+            (Ok(searchable), Ok(mut stored)) => {
+                if asked.reads_whole_runs {
+                    stored.extents.clear();
+                }
+                let plan = Plan::new(&asked.search, known, searchable, Some(&stored));
+                self.read_page(cx, asked, plan, replies);
+            }
+            (Ok(_), Err(error)) => {
+                self.on_table_error(cx, asked.asker.partition, &error);
+                self.searches.scheduler.push(asked);
+            }
+        }
+        self.begin_searches(cx, replies);
+    }
+
+    /// Reads the records of a plan, or answers at once if it has none.
+    fn read_page(
+        &mut self,
+        cx: &mut Context<'_>,
+        asked: Asked,
+        plan: Plan,
+        replies: &mut Vec<StorageReply>,
+    ) {
+        let (log, places) = (asked.asker.partition.log(), plan.places());
+        let started = self.searches.scheduler.start(log, cx.now, plan.cost(&asked.search));
+        if places.is_empty() {
+            let answer = self.finish_search(asked, &plan, &[], replies);
+            self.searches.scheduler.finish(started, cx.now, answer);
+        } else {
+            self.searches.under_way.push_back((cx.read(places), asked, plan, started));
         }
     }
 
@@ -245,6 +327,10 @@ impl Storage {
                 let start = self.hosted[&partition].replica.summary().start;
                 self.searches.kept.keep(asked.asker, asked.search, start, &found);
                 cost::of_answer(&found)
+            }
+            Err(_) if plan.uses_extents => {
+                self.searches.scheduler.push(Asked { reads_whole_runs: true, ..asked });
+                Duration::ZERO
             }
             Err(Corruption { body, fault }) => {
                 self.scrub.probe(partition, body);

@@ -7,8 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::cost::PageWork;
 use super::index::SearchIndex;
+use super::layouts::narrow_by;
 use super::postings::Candidates;
 use crate::id::{IdRange, Mark, TransactionId};
+use crate::index::jobs::StoredCandidates;
 use crate::journal::Place;
 use crate::planted::{Planted, PlantedBug};
 use crate::query::{Order, Page, Search};
@@ -22,8 +24,6 @@ use crate::storage::salvage::Contents;
 const READ_BYTES: u64 = 512 << 10;
 /// Nor more stretches than this.
 const STRETCHES: usize = 1024;
-/// It takes no further match once it is this long.
-const PAGE_BYTES: usize = 256 << 10;
 
 /// Records that are read together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -57,6 +57,8 @@ pub(super) struct Plan {
     reached: Mark,
     /// How often the index was consulted.
     lookups: u64,
+    /// Whether it relies on the extents of a lookup.
+    pub(super) uses_extents: bool,
 }
 
 /// A body did not hold what was written.
@@ -66,28 +68,52 @@ pub(super) struct Corruption {
 }
 
 impl Plan {
-    /// Plans the first page of a search within the durable records of a replica.
+    /// Plans the first page of a search within the durable records of a replica. Where the index is in tables, the page
+    /// reaches only as far as the `stored` candidates.
     pub(super) fn new(
         search: &Search,
         known: CountedPage,
-        replica: &Replica,
-        index: &SearchIndex,
+        (replica, index): (&Replica, &SearchIndex),
+        stored: Option<&StoredCandidates>,
     ) -> Self {
         let is_forward = search.order == Order::OldestFirst;
         let mut after = if is_forward { known.page.reached } else { search.after };
         if after >= search.upto {
-            return Self { reached: known.page.reached, known, stretches: Vec::new(), lookups: 0 };
+            return Self {
+                reached: known.page.reached,
+                known,
+                stretches: Vec::new(),
+                lookups: 0,
+                uses_extents: false,
+            };
         }
         let (mut candidates, mut upto) = (Candidates::new(&index.postings, search), search.upto);
         let (mut stretches, mut bytes) = (Vec::new(), 0);
         while after < upto && bytes < READ_BYTES && stretches.len() < STRETCHES {
             let from = if is_forward { after.next() } else { TransactionId(upto.count() - 1) };
             let is_searched = |id: &TransactionId| !after.includes(*id) && upto.includes(*id);
-            let Some(id) = candidates.next(from).filter(is_searched) else {
-                (after, upto) = (search.upto, search.after);
-                break;
+            let stored = stored.filter(|stored| stored.candidates.covers(from));
+            // The next candidate, or else the mark up to which there is none.
+            let next = match stored {
+                Some(StoredCandidates { candidates, .. }) => {
+                    let ids = candidates.from(from).next().ok_or_else(|| candidates.reached());
+                    ids.map(|ids| if is_forward { ids.first } else { ids.last })
+                }
+                None if index.stored.includes(from) => break,
+                None => candidates
+                    .next(from)
+                    .filter(|id| is_searched(id) && !index.stored.includes(*id))
+                    .ok_or(if is_forward { upto } else { after.max(index.stored) }),
             };
-            let stretch = Stretch::beyond(id, search.order, (after, upto), replica, index);
+            let id = match next {
+                Ok(id) => id,
+                Err(mark) => {
+                    *(if is_forward { &mut after } else { &mut upto }) = mark;
+                    continue;
+                }
+            };
+            let stretch =
+                Stretch::beyond(id, search.order, (after, upto), (replica, index), stored);
             bytes += u64::from(stretch.part.place.length);
             match search.order {
                 Order::OldestFirst => after = stretch.ids.last.mark(),
@@ -99,7 +125,13 @@ impl Plan {
             }
         }
         let reached = if is_forward { after } else { upto };
-        Self { known, stretches, reached, lookups: candidates.lookups() }
+        Self {
+            known,
+            stretches,
+            reached,
+            lookups: candidates.lookups(),
+            uses_extents: stored.is_some_and(|stored| !stored.extents.is_empty()),
+        }
     }
 
     /// The estimated processor time for planning, reading and comparing it.
@@ -147,7 +179,7 @@ impl Plan {
             while let Some((head, body)) = found.get(taken) {
                 let record = RecordView::new(*head, body);
                 // What matches next is left to the next page.
-                if left == 0 || bytes > 0 && bytes + record.plain_bytes() > PAGE_BYTES {
+                if left == 0 || bytes > 0 && bytes + record.plain_bytes() > Page::BYTES {
                     reached = match search.order {
                         Order::OldestFirst => Mark::before(record.id()),
                         Order::NewestFirst => record.id().mark(),
@@ -177,16 +209,23 @@ impl Stretch {
         id: TransactionId,
         order: Order,
         (after, upto): (Mark, Mark),
-        replica: &Replica,
-        index: &SearchIndex,
+        (replica, index): (&Replica, &SearchIndex),
+        stored: Option<&StoredCandidates>,
     ) -> Self {
         let at = |id| Wanted::all(replica, id, upto).next().expect("searched records are durable");
         let body = at(id);
-        let part = index.layouts.narrow(body.piece.run, id);
+        let extent = stored.and_then(|stored| narrow_by(&stored.extents, body.piece.run, id));
+        let part = extent.unwrap_or_else(|| index.layouts.narrow(body.piece.run, id));
         let ids = match order {
             Order::OldestFirst => {
                 let last = TransactionId(part.first.0 + u64::from(part.count) - 1);
-                IdRange { first: id, last: last.min(body.piece.ids.last) }
+                let last = last.min(body.piece.ids.last);
+                // Records after the last candidate need not be parsed.
+                let known =
+                    stored.map(|stored| &stored.candidates).filter(|known| known.covers(last));
+                let within = known
+                    .and_then(|known| known.from(id).take_while(|ids| ids.first <= last).last());
+                IdRange { first: id, last: within.map_or(last, |ids| ids.last.min(last)) }
             }
             Order::NewestFirst => {
                 // What comes before it in the same bytes may have been written again elsewhere.

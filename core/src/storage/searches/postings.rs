@@ -1,9 +1,8 @@
-//! An inverted index from locks and event names (terms) to a replica's records.
+//! The in-memory part of the inverted index from locks and event names (terms) to a replica's records.
 //!
-//! A *posting* is eight bytes: 32 bits of a term's hash, and a record's id within its part. A *part* has the sorted
+//! A *posting* is eight bytes: 40 bits of a term's hash, and a record's id within its part. A *part* has the sorted
 //! postings of consecutive records. Each run begins a part, and neighbours of similar size are merged, up to a size at
-//! which a merge blocks the node for a millisecond. Many records share an event, so an event has one posting for each
-//! *grain* of 64 ids: it says that the rest of the grain may have the event, too.
+//! which a merge blocks the node for a millisecond.
 //!
 //! ```text
 //!          floor                         covered
@@ -18,41 +17,18 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Mark, TransactionId};
-use crate::locks::LockId;
+use crate::index::{GRAIN, KEY_BITS, TableEntry, Term, Terms};
 use crate::query::{Condition, HashedAlternative, Order, Search};
 use crate::record::RecordView;
 
 /// The most postings that are merged.
 const PART_POSTINGS: usize = 1 << 18;
-/// How many ids one posting of an event stands for.
-const GRAIN: u64 = 64;
+/// The width of an id within its part.
+const ID_BITS: u32 = u64::BITS - KEY_BITS;
+/// The most ids of a part.
+const PART_IDS: u64 = 1 << ID_BITS;
 /// How often one page looks into a part, roughly and at most.
 const LOOKS: usize = 1 << 14;
-
-/// What records are found by.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Term {
-    Changed(LockId),
-    Read(LockId),
-    Event(LockId),
-}
-
-impl Term {
-    /// The upper half of its postings.
-    fn key(self) -> u64 {
-        let hash = match self {
-            Self::Changed(lock) | Self::Event(lock) => lock.0,
-            Self::Read(lock) => !lock.0,
-        };
-        // Clients make the ids of locks, and may take plain numbers.
-        hash.wrapping_mul(0x9e37_79b9_7f4a_7c15) & !u64::from(u32::MAX)
-    }
-
-    /// How many ids a posting stands for at most.
-    fn grain(self) -> u64 {
-        if matches!(self, Self::Event(_)) { GRAIN } else { 1 }
-    }
-}
 
 /// The postings of the ids from `first` on and before `end`, ascending.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -64,7 +40,7 @@ struct Part {
 
 impl Part {
     fn id(&self, posting: u64) -> u64 {
-        self.first + u64::from(posting as u32)
+        self.first + posting % PART_IDS
     }
 
     /// The id of a key's nearest posting at or beyond an id, which is not beyond the part.
@@ -75,7 +51,7 @@ impl Part {
             Order::NewestFirst => self.count_while(key, |one| one <= wanted).checked_sub(1)?,
         };
         let posting = *self.postings.get(index)?;
-        ((posting ^ key) >> 32 == 0).then(|| self.id(posting))
+        ((posting ^ key) >> ID_BITS == 0).then(|| self.id(posting))
     }
 
     /// How many postings come before a point near a key. Keys are spread evenly, so the search begins where this
@@ -96,7 +72,7 @@ impl Part {
     /// Whether it is worth merging the next one into this.
     fn takes(&self, next: &Self) -> bool {
         let (own, other) = (self.postings.len(), next.postings.len());
-        own < 2 * other && own + other <= PART_POSTINGS && next.end - self.first <= 1 << 32
+        own < 2 * other && own + other <= PART_POSTINGS && next.end - self.first <= PART_IDS
     }
 
     fn merge(&mut self, next: &Self) {
@@ -128,8 +104,7 @@ pub(super) struct Postings {
     floor: Mark,
     covered: Mark,
     parts: VecDeque<Part>,
-    /// The keys of the events that have a posting in the newest grain.
-    events: Vec<u64>,
+    terms: Terms,
 }
 
 impl Postings {
@@ -148,25 +123,14 @@ impl Postings {
         self.parts.iter().map(Part::bytes).sum()
     }
 
-    /// Takes in the next records, all of one run.
+    /// Takes in the next records, all of one run, as far as they fit into a part.
     pub(super) fn add<'a>(&mut self, records: impl Iterator<Item = RecordView<'a>>) {
         let (first, mut postings) = (self.covered.count(), Vec::new());
-        for record in records {
+        for record in records.take(PART_IDS as usize) {
             let id = record.id();
             assert_eq!(id, self.covered.next(), "the index has no gap");
             self.covered = id.mark();
-            let mut post = |term: Term| postings.push(term.key() | (id.0 - first));
-            for (kind, lock) in record.locks() {
-                post(if kind.changes() { Term::Changed(lock) } else { Term::Read(lock) });
-            }
-            if id.0.is_multiple_of(GRAIN) {
-                self.events.clear();
-            }
-            let event = record.labels().event_id().map(Term::Event);
-            if let Some(event) = event.filter(|event| !self.events.contains(&event.key())) {
-                self.events.push(event.key());
-                post(event);
-            }
+            self.terms.of(&record, |key| postings.push(key << ID_BITS | (id.0 - first)));
         }
         if postings.is_empty() {
             return;
@@ -184,11 +148,11 @@ impl Postings {
     /// Other records will have the ids after a mark.
     pub(super) fn cut(&mut self, keep: Mark) {
         (self.floor, self.covered) = (self.floor.min(keep), self.covered.min(keep));
-        self.events.clear();
+        self.terms = Terms::default();
         self.parts.retain(|part| part.first < keep.count());
         if let Some(part) = self.parts.back_mut().filter(|part| part.end > keep.count()) {
             let end = keep.count() - part.first;
-            part.postings.retain(|posting| u64::from(*posting as u32) < end);
+            part.postings.retain(|posting| posting % PART_IDS < end);
             part.end = keep.count();
         }
     }
@@ -199,6 +163,34 @@ impl Postings {
         while self.parts.pop_front_if(is_gone).is_some() {}
         if self.covered < start {
             *self = Self { floor: start, covered: start, ..Self::default() };
+        }
+    }
+
+    /// The postings that a table of the records after a mark needs. Some of events precede the mark.
+    pub(super) fn entries(&self, after: Mark) -> Vec<TableEntry> {
+        let first = after.count() - after.count() % GRAIN;
+        let mut entries = Vec::with_capacity(self.bytes() / size_of::<u64>());
+        for part in &self.parts {
+            entries.extend(
+                part.postings
+                    .iter()
+                    .map(|one| (one >> ID_BITS, part.id(*one)))
+                    .filter(|(_, id)| *id >= first),
+            );
+        }
+        entries
+    }
+
+    /// Frees the postings up to a mark, which are in tables now.
+    pub(super) fn release(&mut self, stored: Mark) {
+        self.trim(stored);
+        self.floor = self.floor.max(stored);
+        let kept = stored.count() - stored.count() % GRAIN;
+        for Part { first, postings, .. } in
+            self.parts.iter_mut().take_while(|part| part.first < kept)
+        {
+            postings.retain(|posting| *first + posting % PART_IDS >= kept);
+            postings.shrink_to_fit();
         }
     }
 
@@ -323,7 +315,7 @@ impl Seeker<'_> {
 
     /// The nearest id that may have a term, in the parts that the search reaches.
     fn term(&mut self, term: Term, from: u64) -> Option<u64> {
-        let (parts, key, grain) = (&self.postings.parts, term.key(), term.grain());
+        let (parts, key, grain) = (&self.postings.parts, term.key() << ID_BITS, term.grain());
         let Search { after, upto, order, .. } = *self.search;
         let mut look = |part: &Part, from| {
             self.looks += 1;

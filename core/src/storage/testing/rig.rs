@@ -6,7 +6,8 @@ use std::hash::{Hash, Hasher};
 use bytes::Bytes;
 
 use super::{
-    CREATION, PARTITION, Written, append, caller, empty_log, member, open, position, run, session,
+    CREATION, IndexDisk, PARTITION, Written, append, caller, empty_log, member, open, position,
+    run, session,
 };
 use crate::coordinator::Coordinator;
 use crate::id::{CreationId, Mark, Member, PartitionId};
@@ -49,6 +50,7 @@ pub(crate) struct Rig {
     /// The journal lost entries, and every recovery finds that out.
     is_suspect: bool,
     pub(crate) reads: VecDeque<(Ticket, Vec<Place>)>,
+    pub(crate) index: IndexDisk,
     /// What the last step reported.
     pub(crate) reports: Vec<Report>,
 }
@@ -88,6 +90,7 @@ impl Rig {
             inherited: 0,
             is_suspect: false,
             reads: VecDeque::new(),
+            index: IndexDisk::default(),
             reports: Vec::new(),
         }
     }
@@ -200,6 +203,12 @@ impl Rig {
         replies
     }
 
+    /// Runs the oldest index job in the lane of the `nth` one.
+    pub(crate) fn finish_job(&mut self, nth: usize) -> Vec<StorageReply> {
+        let Some(event) = self.index.run(nth) else { return Vec::new() };
+        self.step(|storage, cx, replies| storage.on_index(cx, event, replies))
+    }
+
     pub(crate) fn fail_read(&mut self, error: &str) -> Vec<StorageReply> {
         let (ticket, _) = self.reads.pop_front().expect("a read is in flight");
         let result = Err(error.to_owned());
@@ -237,6 +246,7 @@ impl Rig {
         self.tickets = Tickets::default();
         self.inherited = self.durable;
         self.reads.clear();
+        self.index.crash();
         self.identify();
     }
 
@@ -353,6 +363,7 @@ impl Rig {
             match effect {
                 Effect::Append { entry, ticket } => self.write(entry, ticket),
                 Effect::Read { ticket, places } => self.reads.push_back((ticket, places)),
+                Effect::Index(job) => self.index.jobs.push_back(job),
                 Effect::Release { below } => self.released = below,
                 Effect::ReplayFrom { segment } => self.replay_from = Some(segment),
                 Effect::Report(report) => self.reports.push(report),

@@ -20,3 +20,4 @@ mod requests;
 mod script;
 mod scrub;
 mod sessions;
+mod tables;

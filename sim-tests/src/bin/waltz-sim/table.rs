@@ -30,6 +30,7 @@ fn shown_by(bug: PlantedBug) -> Option<&'static str> {
         | PlantedBug::TrimInsideGroup
         | PlantedBug::ApplyPartOfGroup
         | PlantedBug::IgnoreDigests
+        | PlantedBug::SkipUnindexed
         | PlantedBug::SkipRequestSearch
         | PlantedBug::MarkBeforeApply
         | PlantedBug::SkipSavepointCheck

@@ -1,5 +1,7 @@
 //! `waltz bench history`: measures reading one entity's events, and appending based on them.
 
+mod stored;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -13,7 +15,8 @@ use waltz_admin::command::connect::connect;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Output;
 use waltz_client::{
-    AppendError, AppendRequest, Client, Entity, History, LockId, NoDatabase, PartitionId, Query,
+    AppendError, AppendRequest, Client, Entity, History, HistoryOptions, LockId, Mark, NoDatabase,
+    PartitionId, Query,
 };
 use waltz_core::time::Random;
 
@@ -38,6 +41,9 @@ pub struct HistoryBench {
     /// How many events to store before reading; each entity gets 20, spread over the log
     #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(EVENTS_EACH..))]
     events: u64,
+    /// Measure the stored index on one node instead: after restarts, with little memory, and with most events archived
+    #[arg(long, conflicts_with_all = ["server", "nodes", "partitions", "shards"])]
+    stored: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -100,9 +106,24 @@ struct Store {
     firsts: Arc<AtomicU64>,
     partitions: u32,
     payload: Bytes,
+    /// Histories are read after this mark.
+    after: Mark,
 }
 
 impl Store {
+    fn new(client: Client, bench: &BenchArgs, events: u64) -> Self {
+        Self {
+            counters: client.entities(bench.partitions).disposable(),
+            name: format!("bench-{}", client.id()),
+            client,
+            entities: events / EVENTS_EACH,
+            firsts: Arc::default(),
+            partitions: bench.partitions,
+            payload: load::Payloads::same(bench.payload).of(0),
+            after: Mark::NONE,
+        }
+    }
+
     fn place(&self, entity: u64) -> (PartitionId, LockId) {
         (PartitionId((entity % u64::from(self.partitions)) as u32), LockId::new(&self.name, entity))
     }
@@ -125,7 +146,10 @@ impl Store {
     }
 
     async fn read(&self, partition: PartitionId, query: &Query) -> anyhow::Result<History> {
-        let history = self.client.history(partition, query).await?;
+        let history = self
+            .client
+            .history_with(partition, query, HistoryOptions::new().after(self.after))
+            .await?;
         let found = history.transactions.len() as u64;
         ensure!(found >= EVENTS_EACH, "a history has {found} of {EVENTS_EACH} events");
         Ok(history)
@@ -195,19 +219,16 @@ impl Store {
     }
 }
 
-pub(super) async fn run(HistoryBench { bench, events }: HistoryBench) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    HistoryBench { bench, events, stored }: HistoryBench,
+) -> anyhow::Result<Exit> {
+    if stored {
+        return stored::run(&bench, events).await;
+    }
     let target = Target::start(&bench).await?;
     let disk = target.sync_speed()?;
     let client = connect(target.config(), NoDatabase::newest()).await?;
-    let store = Store {
-        counters: client.entities(bench.partitions).disposable(),
-        name: format!("bench-{}", client.id()),
-        client,
-        entities: events / EVENTS_EACH,
-        firsts: Arc::default(),
-        partitions: bench.partitions,
-        payload: load::Payloads::same(bench.payload).of(0),
-    };
+    let store = Store::new(client, &bench, events);
     store.fill().await?;
     let began = Instant::now();
     for entity in 0..u64::from(bench.partitions) {

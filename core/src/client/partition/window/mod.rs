@@ -34,12 +34,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use doubts::Doubts;
-use turns::{ByNumber, Needs, Turns};
+use turns::{Needs, Turns};
 
 use crate::client::base::Base;
 use crate::client::call::{CallId, CallLimits, Draft, Ending, Executed, Failure};
 use crate::client::io::ClientEffect;
 use crate::client::partition::QUIET;
+use crate::codec::by_number::ByNumber;
 use crate::id::{Generation, Mark, MountId, PartitionId, SessionId, TransactionId};
 use crate::io::ConnectionId;
 use crate::planted::PlantedBug;

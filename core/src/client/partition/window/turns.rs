@@ -18,10 +18,10 @@
 //! Invariant: once [`Turns::next`] has returned `None`, every held context is blocked.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::hash::{BuildHasherDefault, Hasher};
 
 use super::Attempt;
 use crate::client::call::{CallId, Draft};
+use crate::codec::by_number::ByNumber;
 use crate::id::{Mark, TransactionId};
 use crate::locks::{LockId, LockKind};
 
@@ -40,31 +40,6 @@ impl Needs {
 
     fn changed(&self) -> impl Iterator<Item = LockId> + '_ {
         self.0.iter().filter(|(kind, _)| kind.changes()).map(|(_, lock)| *lock)
-    }
-}
-
-/// By names that are numbers. Nobody goes over it: its order is not to matter.
-#[allow(clippy::disallowed_types, reason = "it is hashed the same everywhere, and never gone over")]
-pub(super) type ByNumber<K, V> = std::collections::HashMap<K, V, BuildHasherDefault<Spread>>;
-
-/// Spreads a number over all bits, the same on every machine.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Spread(u64);
-
-impl Hasher for Spread {
-    fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|byte| self.write_u64((*byte).into()));
-    }
-
-    fn write_u64(&mut self, number: u64) {
-        // Fibonacci hashing (Knuth, The Art of Computer Programming, volume 3, section 6.4), with the
-        // upper half of the product in the lower bits, too.
-        let product = (self.0 ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        self.0 = product ^ (product >> 32);
-    }
-
-    fn finish(&self) -> u64 {
-        self.0
     }
 }
 

@@ -46,11 +46,11 @@ pub(super) struct CostArgs {
 }
 
 #[derive(Debug, Clone, Copy, Serialize)]
-struct Requests {
+pub(in crate::bench) struct Requests {
     /// PUT and LIST.
-    writes: f64,
+    pub(in crate::bench) writes: f64,
     /// GET.
-    reads: f64,
+    pub(in crate::bench) reads: f64,
 }
 
 #[derive(Debug, Serialize)]
@@ -136,7 +136,7 @@ async fn trickle(client: &Client, lag: Duration, lags: u32) -> anyhow::Result<Du
 }
 
 /// Reads the request counters from the nodes' metrics.
-async fn count(nodes: &[(NodeProcess, Held)]) -> anyhow::Result<Requests> {
+pub(in crate::bench) async fn count(nodes: &[(NodeProcess, Held)]) -> anyhow::Result<Requests> {
     let mut metrics = String::new();
     for (_, health) in nodes {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, health.number())).await?;

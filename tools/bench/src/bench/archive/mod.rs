@@ -3,7 +3,7 @@
 //! One node archives a long log of JSON records. A new client reads all of it back, and then single old records.
 //! Optionally a second node restores it. `cost.rs` counts object store requests under a light load.
 
-mod cost;
+pub(super) mod cost;
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -251,7 +251,7 @@ pub(super) async fn archived(client: &Client) -> anyhow::Result<u64> {
     Ok(marks.partitions().map(|partition| marks.mark(partition).count()).sum())
 }
 
-async fn until_archived(client: &Client, records: u64) -> anyhow::Result<()> {
+pub(super) async fn until_archived(client: &Client, records: u64) -> anyhow::Result<()> {
     let deadline = Instant::now() + PATIENCE;
     while archived(client).await? < records {
         ensure!(Instant::now() < deadline, "the archive did not receive {records} records in time");

@@ -212,6 +212,7 @@ impl Writer {
             match effect {
                 Effect::Append { entry, ticket } => self.batch.push((ticket, entry)),
                 Effect::Read { ticket, places } => self.reads.push_back((ticket, places)),
+                Effect::Index(_) => {}
                 Effect::ReplayFrom { segment } => self.journal.replay_from(segment),
                 Effect::Release { below } => {
                     for released in self.journal.release(below)? {
