@@ -150,6 +150,9 @@ fn mark_before(start: Start) -> Result<Mark, CallbackError> {
 }
 
 /// Callbacks without a database, for clients that only append.
+///
+/// Such a client is not sent the transactions of others, unless it uses entities. Its high-water mark advances with each
+/// of its own appends, conflicts and flushes. Otherwise it may lag by about a millisecond for each idle client.
 #[derive(Debug, Clone, Copy)]
 pub struct NoDatabase {
     start: FeedStart,

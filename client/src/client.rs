@@ -145,7 +145,8 @@ impl Client {
             shared: client.shared.clone(),
             hand_on_errors: false,
         };
-        let machine = ClientMachine::new(id, config.clone(), runtime.random());
+        let machine = ClientMachine::new(id, config.clone(), runtime.random())
+            .append_only(callbacks.is_append_only());
         driver::start(runtime, machine, config, callbacks, handles);
         match ask(&client.calls, Question::Describe { formed }).await {
             Ok(_) => Ok(client),

@@ -14,6 +14,8 @@ use waltz_core::id::{ClientId, CreationId, Mark, PartitionId};
 use waltz_core::locks::LockId;
 use waltz_core::record::Run;
 
+use crate::channel::call::Call;
+use crate::client::Client;
 use crate::transaction::Transaction;
 
 /// How many bytes of transactions all watches of a client keep.
@@ -83,6 +85,13 @@ impl Watches {
         self.shift(partition, |place| {
             (place.beginnings, place.applied) = (place.beginnings + 1, Some(mark));
         });
+    }
+
+    /// It has passed over transactions, which counts as a new beginning. Returns where it was before.
+    pub(crate) fn skipped(&self, partition: PartitionId, mark: Mark) -> Mark {
+        let before = self.place(partition).applied;
+        self.attached(partition, mark);
+        before.unwrap_or(mark)
     }
 
     /// It has ended.
@@ -158,17 +167,18 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    pub(crate) fn new(
-        watches: Arc<Watches>,
-        client: ClientId,
-        name: (PartitionId, LockId),
-    ) -> Self {
+    pub(crate) fn new(client: &Client, name: (PartitionId, LockId)) -> Self {
+        let watches = client.shared.watches.clone();
         let mut state = watches.state();
         state.numbered += 1;
         let number = state.numbered;
         let inboxes = state.inboxes.entry(name).or_insert_with(|| Vec::with_capacity(1));
-        inboxes.push(Inbox { watch: number, client, changed: Changed::default() });
+        inboxes.push(Inbox { watch: number, client: client.id(), changed: Changed::default() });
         drop(state);
+        if number == 1 {
+            // A closed client needs nothing.
+            let _ = client.calls.send(Call::NeedRecords);
+        }
         Self { watches, name, number }
     }
 }

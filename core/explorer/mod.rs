@@ -142,6 +142,9 @@ impl Simulation {
             | PlantedBug::SkipRequestSearch
             | SearchSkipsTrimmed
             | PlantedBug::SkipUnindexed
+            | PlantedBug::ForgetDeferred
+            | PlantedBug::DropReceipt
+            | PlantedBug::SkipUndecided
             | SearchWithoutRound
             | ResumeAtLogEnd
             | KeepDoubles

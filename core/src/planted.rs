@@ -145,6 +145,12 @@ pub enum PlantedBug {
     IndexSurvivesReset,
     /// An index that gave up a part for its memory says that nothing matches there.
     TrustShedIndex,
+    /// A server skips records of a client without a receipt for them.
+    DropReceipt,
+    /// A client lets the server skip a backlog that may contain its own undecided appends.
+    SkipUndecided,
+    /// A client whose feed was deferred gets no later turn.
+    ForgetDeferred,
     /// A stored table of the index is used although the log has other records now.
     TableOutlivesLog,
     /// An index that loses a stored table does not index its records again.
@@ -225,7 +231,7 @@ pub enum PlantedBug {
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 101] = [
+    pub const ALL: [Self; 104] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -289,6 +295,9 @@ impl PlantedBug {
         Self::IndexSurvivesCut,
         Self::IndexSurvivesReset,
         Self::TrustShedIndex,
+        Self::DropReceipt,
+        Self::SkipUndecided,
+        Self::ForgetDeferred,
         Self::TableOutlivesLog,
         Self::KeepIndexGap,
         Self::SkipUnindexed,

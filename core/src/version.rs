@@ -48,7 +48,7 @@ impl Version {
     /// archives.
     pub const QUERIES: Self = Self(13);
     /// Adds retention holds that belong to the nodes, apart from the consumers of applications; staging logs, sealed
-    /// clusters, and archives with batches; lock digests and atomic groups.
+    /// clusters, and archives with batches; lock digests and atomic groups; searches of the archive; receipts.
     pub const HOLDS: Self = Self(14);
     /// The oldest version this program speaks.
     pub const OLDEST: Self = Self::RELEASED;

@@ -136,6 +136,8 @@ fn rules_without_a_smaller_simulation_show_in_clusters() {
         PlantedBug::ConditionSeesNewest,
         PlantedBug::ApplyPartOfGroup,
         PlantedBug::SearchSkipsTrimmed,
+        PlantedBug::DropReceipt,
+        PlantedBug::SkipUndecided,
         PlantedBug::SkipUnindexed,
         PlantedBug::SearchWithoutRound,
         PlantedBug::ResumeAtLogEnd,
@@ -166,6 +168,14 @@ fn histories_are_complete_and_conditions_are_exact() {
     for bug in [ConditionSeesNewest, SearchSkipsTrimmed, SearchWithoutRound] {
         // About one seed in a hundred has a replaced server that is still asked.
         assert_caught(bug, 1_000, with("histories=1"));
+    }
+}
+
+#[test]
+fn receipts_decide_appends_as_the_feed_would() {
+    assert_all_hold(0..150, with("writers=1"));
+    for bug in [PlantedBug::DropReceipt, PlantedBug::SkipUndecided] {
+        assert_caught(bug, 200, with("writers=1"));
     }
 }
 

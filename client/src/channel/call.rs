@@ -38,6 +38,9 @@ pub(crate) enum Call {
     Cancel {
         call: CallId,
     },
+    /// Locks are watched from now on, which needs the records of the feed.
+    #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "only entities watch"))]
+    NeedRecords,
     /// A feed with a machine of its own.
     Feed(Box<Begun>),
     Ask {

@@ -32,7 +32,6 @@ use waltz_core::client::{
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
 use waltz_core::id::{ClientId, Mark, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
-use waltz_core::record::Run;
 use waltz_core::time::Time;
 use waltz_core::wire::FeedMode;
 use waltz_runtime::{Net, NetEvent, Runtime, Timer};
@@ -354,6 +353,7 @@ impl<R: Runtime> Driver<R> {
                 };
                 return Some(ClientInput::Cancel { call, partition });
             }
+            Call::NeedRecords => return Some(ClientInput::NeedRecords),
             Call::Feed(begun) => {
                 self.feed(*begun);
                 return None;
@@ -410,7 +410,12 @@ impl<R: Runtime> Driver<R> {
                     self.shared.progress.notify(attachment.partition);
                 }
                 ClientEffect::Apply { attachment, runs, owned } => {
-                    self.apply(attachment, runs, owned);
+                    let owned = self.take_committed(owned);
+                    self.work(attachment.partition, Work::Apply { attachment, runs, owned });
+                }
+                ClientEffect::Skip { attachment, upto, owned } => {
+                    let owned = self.take_committed(owned);
+                    self.work(attachment.partition, Work::Skip { attachment, upto, owned });
                 }
                 ClientEffect::Broken { attachment, failure } => {
                     let partition = attachment.partition;
@@ -448,12 +453,7 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    fn apply(
-        &mut self,
-        attachment: Attachment,
-        runs: Vec<Run>,
-        owned: Vec<(TransactionId, CallId)>,
-    ) {
+    fn take_committed(&mut self, owned: Vec<(TransactionId, CallId)>) -> Vec<Committed> {
         self.tally.add(Count::Commits, owned.len());
         let mut committed = Vec::with_capacity(owned.len());
         for (id, call) in owned {
@@ -470,7 +470,7 @@ impl<R: Runtime> Driver<R> {
                 }
             }
         }
-        self.work(attachment.partition, Work::Apply { attachment, runs, owned: committed });
+        committed
     }
 
     fn end(&mut self, call: CallId, ending: Ending) {

@@ -42,6 +42,11 @@ pub(crate) enum Work {
         runs: Vec<Run>,
         owned: Vec<Committed>,
     },
+    Skip {
+        attachment: Attachment,
+        upto: Mark,
+        owned: Vec<Committed>,
+    },
     FollowFork {
         attachment: Attachment,
         fork: LogFork,
@@ -130,6 +135,10 @@ impl<T: Timer> Worker<T> {
                     self.committed.extend(owned);
                     self.apply(attachment, &runs).await;
                 }
+                Work::Skip { attachment, upto, owned } => {
+                    self.committed.extend(owned);
+                    self.skip(attachment, upto);
+                }
                 Work::End(error) => self.callbacks.on_feed_end(self.partition, &error),
                 Work::Detach => self.detach(),
             }
@@ -189,6 +198,23 @@ impl<T: Timer> Worker<T> {
                 .say(|| format!("partition {partition}: transaction {id} fails to apply: {error}"));
         }
         self.batch.clear();
+        self.finish_batch(attachment, mark, failure);
+    }
+
+    /// Advances the high-water mark over transactions that the callbacks would ignore.
+    fn skip(&mut self, attachment: Attachment, mark: Mark) {
+        self.committed.iter_mut().for_each(Committed::complete);
+        let before = self.shared.watches.skipped(self.partition, mark);
+        self.shared.marks.store(self.partition, mark);
+        self.telemetry.high_water_mark.set(mark.count() as f64);
+        self.shared
+            .telemetry
+            .add(Count::AppliedTransactions, mark.count().saturating_sub(before.count()));
+        self.settle(self.timer.now(), mark, mark);
+        self.finish_batch(attachment, mark, None);
+    }
+
+    fn finish_batch(&mut self, attachment: Attachment, mark: Mark, failure: Option<NotApplied>) {
         self.tell(Event::Applied { attachment, mark, failure });
         // Only now: a context that a caller submits next would be executed at the former mark, and then again.
         while let Some(mut committed) = self.committed.pop_front_if(|one| mark.includes(one.id)) {

@@ -29,7 +29,7 @@ impl<M: Model> Known<M> {
     /// An entity of which nothing was read.
     pub(super) fn new(engine: &Engine<M>, partition: PartitionId, key: &str) -> Self {
         let (client, lock) = (&engine.client, engine.name(key).lock());
-        let watch = Watch::new(client.shared.watches.clone(), client.id(), (partition, lock));
+        let watch = Watch::new(client, (partition, lock));
         Self { partition, state: None, cursor: Cursor::default(), watch }
     }
 

@@ -25,6 +25,11 @@ pub(crate) struct Fed<'a> {
 
 /// The methods of [`ClientCallbacks`] that the driver calls. A batch costs one allocation.
 pub(crate) trait AnyCallbacks: Send + Sync {
+    /// Whether they ignore all transactions.
+    fn is_append_only(&self) -> bool {
+        false
+    }
+
     fn feed_start(&self, partition: PartitionId) -> Boxed<'_, Result<FeedStart, CallbackError>>;
     fn follow(&self, partition: PartitionId, log: CreationId) -> Boxed<'_, Done>;
     fn follow_fork<'a>(&'a self, partition: PartitionId, fork: &'a LogFork) -> Boxed<'a, Done>;
@@ -40,6 +45,10 @@ pub(crate) trait AnyCallbacks: Send + Sync {
 }
 
 impl<C: ClientCallbacks> AnyCallbacks for C {
+    fn is_append_only(&self) -> bool {
+        TypeId::of::<C>() == TypeId::of::<NoDatabase>()
+    }
+
     fn feed_start(&self, partition: PartitionId) -> Boxed<'_, Result<FeedStart, CallbackError>> {
         Box::pin(ClientCallbacks::feed_start(self, partition))
     }
@@ -57,7 +66,7 @@ impl<C: ClientCallbacks> AnyCallbacks for C {
         fed: Fed<'a>,
         batch: &'a mut Vec<Transaction>,
     ) -> Boxed<'a, (usize, Done)> {
-        if TypeId::of::<C>() != TypeId::of::<NoDatabase>() {
+        if !self.is_append_only() {
             fed.runs.iter().for_each(|run| Transaction::of_run(run, fed.loader, batch));
         }
         Box::pin(ClientCallbacks::apply_batch(self, batch))

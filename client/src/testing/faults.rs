@@ -85,7 +85,7 @@ impl Faults {
         match Message::decode(&frame.head) {
             // Without these the connection would count as broken.
             Ok(Message::Ping | Message::Pong) => return Some(frame),
-            Ok(Message::Server(ServerReply::Feed { .. })) => {}
+            Ok(Message::Server(ServerReply::Feed { .. } | ServerReply::Skipped { .. })) => {}
             // What comes after the feed must not overtake it.
             _ if self.held.contains_key(&to) => {}
             _ => return Some(frame),

@@ -143,6 +143,7 @@ impl Server {
             ClientRequest::Append { .. }
             | ClientRequest::Mount { .. }
             | ClientRequest::Credit { .. }
+            | ClientRequest::Skip { .. }
             | ClientRequest::Inspect { .. }
             | ClientRequest::Consumers { .. }
             | ClientRequest::UseLog { .. }

@@ -132,6 +132,7 @@ impl Server {
             }
             ClientRequest::Fetch { .. }
             | ClientRequest::Search { .. }
+            | ClientRequest::Skip { .. }
             | ClientRequest::SearchArchive { .. }
             | ClientRequest::Status { .. }
             | ClientRequest::Inspect { .. }

@@ -115,6 +115,7 @@ impl World {
                 self.inputs.push_back(ClientInput::Followed { attachment, result });
             }
             ClientEffect::FollowFork { .. } => panic!("the log does not fork"),
+            ClientEffect::Skip { .. } => unreachable!("this client applies all records"),
             ClientEffect::Apply { attachment, runs, owned } => {
                 assert!(self.follows, "the log is known before anything of it is applied");
                 let first = runs[0].first;

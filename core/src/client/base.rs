@@ -21,6 +21,8 @@ pub(super) struct Base {
     pub(super) cluster: Option<ClusterKey>,
     /// The number of the log that it uses, once a node has told it: no other log of that name is used.
     pub(super) log: Option<LogId>,
+    /// Whether nothing looks at the records of the feed.
+    pub(super) is_append_only: bool,
     pub(super) random: Random,
     /// The time of this step.
     pub(super) now: Time,
@@ -39,6 +41,7 @@ impl Base {
             config,
             cluster,
             log: None,
+            is_append_only: false,
             random,
             now: Time::ZERO,
             effects: Vec::new(),

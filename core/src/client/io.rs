@@ -143,6 +143,8 @@ pub enum ClientInput {
     },
     /// Like `Search`, but a page of trimmed records comes from the archive.
     SearchArchive { call: CallId, partition: PartitionId, search: Search },
+    /// The client needs all records from now on, although it was [created](super::ClientMachine::append_only) without.
+    NeedRecords,
     /// Tell the cluster's shape.
     Describe {
         /// Names it.
@@ -292,6 +294,15 @@ pub enum ClientEffect {
         /// The transactions, without a gap.
         runs: Vec<Run>,
         /// Calls whose commit is told by this: their transactions are in `runs`.
+        owned: Vec<(TransactionId, CallId)>,
+    },
+    /// Like `Apply` for transactions that were not sent, because the application ignores them.
+    Skip {
+        /// Which attachment.
+        attachment: Attachment,
+        /// The new high-water mark.
+        upto: Mark,
+        /// Calls whose commit is told by this.
         owned: Vec<(TransactionId, CallId)>,
     },
     /// An attachment can't be fed any more, and nothing appended through it.

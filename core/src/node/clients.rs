@@ -148,6 +148,7 @@ impl Body {
             ClientRequest::Mount { partition, .. }
             | ClientRequest::MountLog { partition, .. }
             | ClientRequest::Credit { partition, .. }
+            | ClientRequest::Skip { partition, .. }
             | ClientRequest::Unmount { partition, .. }
             | ClientRequest::Append { partition, .. }
             | ClientRequest::Fetch { partition, .. }

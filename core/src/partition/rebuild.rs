@@ -88,7 +88,8 @@ impl PartitionServer {
         let lineage = self.lineage(sequencer.set().version.fork());
         let log = (self.partition, lineage.log());
         let mounts = Mounts::new(Arc::clone(mounts), log, self.generation, session, committed)
-            .with_lineage(lineage);
+            .with_lineage(lineage)
+            .with_pacing();
         let retention = Retention::new(self.retention(), cx.now, committed);
         let mut serving = Serving {
             partition: self.partition,

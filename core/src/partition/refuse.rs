@@ -39,6 +39,7 @@ pub(crate) fn refuse(
             reply(ServerReply::Operated { call, result: Err(OperatorRefusal::NotOwner) });
         }
         ClientRequest::Credit { .. }
+        | ClientRequest::Skip { .. }
         | ClientRequest::Describe
         | ClientRequest::Status { .. }
         | ClientRequest::Inspect { .. }

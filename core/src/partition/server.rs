@@ -242,6 +242,9 @@ impl PartitionServer {
                 let request = MountRequest { name, generation, after, mode, credit, log };
                 mounts.mount(request, &mut said);
             }
+            ClientRequest::Skip { mount, skip, .. } => {
+                mounts.skip(MountName { conn, client, mount }, skip, &mut said);
+            }
             ClientRequest::Credit { mount, bytes, .. } => {
                 mounts.credit(MountName { conn, client, mount }, bytes, &mut said);
             }
@@ -306,6 +309,7 @@ impl PartitionServer {
     /// Sends what was appended in this turn.
     pub fn flush(&mut self, cx: &mut Context<'_>, outputs: &mut PartitionOutputs) {
         self.with_sequencer(cx, outputs, Sequencer::flush);
+        self.pace_mounts(cx, outputs);
         match &mut self.state {
             State::Resting { .. } | State::Seeking => {}
             State::Opening(sequencer) | State::Rebuilding { sequencer, .. } => {
@@ -361,6 +365,7 @@ impl PartitionServer {
         self.with_sequencer(cx, outputs, |sequencer, said| sequencer.on_timer(now, said));
         self.give_up(cx, outputs);
         self.retry_archive(cx, outputs);
+        self.pace_mounts(cx, outputs);
         if let State::Serving(serving) = &mut self.state
             && serving.retry_at.is_some_and(|time| time <= now)
         {
@@ -459,6 +464,14 @@ impl PartitionServer {
         }
         let pause = cx.random.between(self.config.retry_min, self.config.retry_max);
         self.state = State::Resting { until: cx.now + pause };
+    }
+
+    fn pace_mounts(&mut self, cx: &mut Context<'_>, outputs: &mut PartitionOutputs) {
+        if let State::Serving(serving) = &mut self.state {
+            let mut said = MountsOutputs::new();
+            serving.mounts.pace(cx.now, &mut said);
+            self.settle_mounts(cx, said, outputs);
+        }
     }
 
     pub(super) fn settle_mounts(

@@ -65,6 +65,7 @@ impl Serving {
             self.sequencer.deadline(),
             self.retry_at,
             self.archive.retry_at,
+            self.mounts.deadline(),
             self.retention.deadline(),
             self.waiting.deadline(),
             self.boundaries.deadline(),

@@ -22,7 +22,8 @@
 //!
 //! A committed append has no separate acknowledgement: the client finds its own ReqId in the feed. Earlier attempts of
 //! the same mount that have not appeared by then are lost. The feed uses credit-based flow control, and a server
-//! exceeds its credit by at most one record.
+//! exceeds its credit by at most one record. A client that only appends sends `Skip`, and then gets receipts for its
+//! records in `Skipped`, which prove the same.
 //!
 //! Partition numbers are relative to the connection's log, which is `default` until `UseLog` selects another. A client
 //! that knows its log's id includes it in later `UseLog`s, so that it never switches to a new log of the same name. A
@@ -229,6 +230,37 @@ pub enum ClientRequest {
         /// What is to be found.
         search: Search,
     },
+    /// Says which records a mount does not need from now on. The server may send `Skipped` in their place.
+    Skip {
+        /// The partition.
+        partition: PartitionId,
+        /// The mount.
+        mount: MountId,
+        /// Which records.
+        skip: Skip,
+    },
+}
+
+/// The records that a mount does not need.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Skip {
+    /// It needs all records. This is how a mount begins.
+    Nothing,
+    /// Once it is ready, it needs only receipts for the client's own records.
+    Others,
+    /// The same, and the client awaits no append of an earlier mount, so it needs nothing before `Ready` either.
+    OthersAndBacklog,
+}
+
+/// Says that records with consecutive sequences were committed with consecutive ids.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Receipt {
+    /// The sequence of the first record's ReqId.
+    pub sequence: u64,
+    /// Its id.
+    pub first: TransactionId,
+    /// The number of records.
+    pub count: u32,
 }
 
 /// What a feed carries.
@@ -446,6 +478,19 @@ pub enum ServerReply {
         call: u64,
         /// Those.
         lineages: Lineages,
+    },
+    /// The feed passes over committed records. It uses no credit.
+    Skipped {
+        /// The partition.
+        partition: PartitionId,
+        /// The mount.
+        mount: MountId,
+        /// What was fed or skipped before.
+        after: Mark,
+        /// The last record that is skipped.
+        upto: Mark,
+        /// All records of this mount among them, ascending.
+        own: Vec<Receipt>,
     },
 }
 

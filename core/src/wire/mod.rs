@@ -28,7 +28,9 @@ mod token;
 mod versions;
 
 use bytes::Bytes;
-pub use client::{AppendRefusal, ClientRequest, FeedMode, FetchRefusal, MountRefusal, ServerReply};
+pub use client::{
+    AppendRefusal, ClientRequest, FeedMode, FetchRefusal, MountRefusal, Receipt, ServerReply, Skip,
+};
 pub use frame::{FRAME_HEADER_BYTES, Frame, FrameError, announced_frame_bytes, split_frame};
 pub use hello::{Hello, Refusal, Welcome, Who, agree};
 pub use inspection::{NodeInfo, NodeInspection, NodeRegistration, ReplicaInspection};

@@ -26,6 +26,7 @@ impl Role {
             | ClientRequest::Mount { .. }
             | ClientRequest::MountLog { .. }
             | ClientRequest::Credit { .. }
+            | ClientRequest::Skip { .. }
             | ClientRequest::Unmount { .. }
             | ClientRequest::Fetch { .. }
             | ClientRequest::Current { .. }

@@ -16,6 +16,7 @@ impl ClientRequest {
         match &mut request {
             Self::Mount { partition, .. }
             | Self::MountLog { partition, .. }
+            | Self::Skip { partition, .. }
             | Self::Credit { partition, .. }
             | Self::Unmount { partition, .. }
             | Self::Append { partition, .. }
@@ -50,6 +51,7 @@ impl ServerReply {
             Self::Mounted { partition, .. }
             | Self::MountedLog { partition, .. }
             | Self::Unmounted { partition, .. }
+            | Self::Skipped { partition, .. }
             | Self::Feed { partition, .. }
             | Self::Ready { partition, .. }
             | Self::Conflict { partition, .. }

@@ -103,7 +103,7 @@ impl ClientRequest {
             Self::HotLocks { .. } => Version::LABELS,
             Self::Terms { .. } | Self::Recollect { .. } => Version::IDENTITIES,
             Self::Standing { .. } => Version::STANDING,
-            Self::SearchArchive { .. } => Version::HOLDS,
+            Self::SearchArchive { .. } | Self::Skip { .. } => Version::HOLDS,
             Self::Search { .. } | Self::Trend { .. } | Self::Lineages { .. } => Version::QUERIES,
             _ => Version::RELEASED,
         }
@@ -122,6 +122,7 @@ impl ServerReply {
             | Self::Recollection { .. }
             | Self::Unmounted { reason: MountRefusal::Forked { .. }, .. } => Version::IDENTITIES,
             Self::Standing { .. } => Version::STANDING,
+            Self::Skipped { .. } => Version::HOLDS,
             Self::Found { .. } | Self::Trend { .. } | Self::Lineages { .. } => Version::QUERIES,
             Self::Log { .. } | Self::Logs { .. } => Version::LOGS,
             Self::HotLocks { .. } => Version::LABELS,

@@ -75,6 +75,8 @@ pub struct Overrides {
     pub logs: Option<u32>,
     /// Clients read by locks and events, and append with conditions: 1 or 0.
     pub histories: Option<u32>,
+    /// 1: most clients only append, and get receipts instead of records.
+    pub writers: Option<u32>,
     /// 1: the workloads of `histories`, `databases` and `restores` append atomic groups. That of `histories` also uses
     /// colliding keys and request names.
     pub groups: Option<u32>,
@@ -160,6 +162,9 @@ impl Overrides {
         if self.histories.is_some_and(|histories| histories != 0) {
             plan.workload = WorkloadKind::Histories;
         }
+        if self.writers.is_some_and(|writers| writers != 0) {
+            (plan.workload, plan.services) = (WorkloadKind::Writers, plan.services + 4);
+        }
         if self.groups.is_some_and(|groups| groups != 0) {
             plan.groups = true;
             // Older versions refuse groups.
@@ -177,7 +182,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 27] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 28] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -200,6 +205,7 @@ impl Overrides {
             ("calm", self.calm),
             ("logs", self.logs),
             ("histories", self.histories),
+            ("writers", self.writers),
             ("groups", self.groups),
             ("disasters", self.upheaval),
             ("hours", self.hours),
@@ -231,6 +237,7 @@ impl Overrides {
             "retention" => Some(&mut self.retention),
             "calm" => Some(&mut self.calm),
             "logs" => Some(&mut self.logs),
+            "writers" => Some(&mut self.writers),
             "histories" => Some(&mut self.histories),
             "groups" => Some(&mut self.groups),
             // `upheaval` is the older name, which saved commands may still use.

@@ -46,18 +46,38 @@ pub(crate) struct App<S> {
     witness: Witness,
     /// How long a transaction takes to apply.
     pace: Duration,
+    /// Its client has no callbacks, so its state stays empty and holds back all trims.
+    pub(super) is_append_only: bool,
     parts: Mutex<BTreeMap<PartitionId, Part<S>>>,
 }
 
 impl<S: State> App<S> {
     pub(crate) fn new(host: Address, witness: Witness, pace: Duration) -> Arc<Self> {
-        Arc::new(Self { host, witness, pace, parts: Mutex::default() })
+        Arc::new(Self { host, witness, pace, is_append_only: false, parts: Mutex::default() })
+    }
+
+    /// An instance on the same host that applies nothing.
+    pub(super) fn append_only(&self) -> Arc<Self> {
+        let (host, witness) = (self.host.clone(), self.witness.clone());
+        Arc::new(Self {
+            host,
+            witness,
+            pace: self.pace,
+            is_append_only: true,
+            parts: Mutex::default(),
+        })
     }
 
     /// An instance that starts with a copy of what this one knows.
     pub(crate) fn copy(&self, host: Address) -> Arc<Self> {
         let parts = Mutex::new(self.lock().clone());
-        Arc::new(Self { host, witness: self.witness.clone(), pace: Duration::ZERO, parts })
+        Arc::new(Self {
+            host,
+            witness: self.witness.clone(),
+            pace: Duration::ZERO,
+            is_append_only: false,
+            parts,
+        })
     }
 
     /// What is applied of a partition.

@@ -36,6 +36,11 @@ pub(crate) trait Workload: Clone + Send + Sync + 'static {
         (Duration::ZERO, config)
     }
 
+    /// Whether the instance of this number applies nothing.
+    fn is_append_only(&self, _index: u32) -> bool {
+        false
+    }
+
     /// Does one step of the work.
     fn step(&self, instance: &Instance<Self::State>, step: Step)
     -> impl Future<Output = ()> + Send;
@@ -76,6 +81,7 @@ pub(crate) async fn drive<W: Workload>(stage: &Stage, workload: W) -> Vec<String
     for index in 0..stage.plan.services {
         let (pace, config) = workload.follow(index, stage.client_config());
         let app = App::new(service_host(index), stage.witness.clone(), pace);
+        let app = if workload.is_append_only(index) { app.append_only() } else { app };
         let starting = start(stage, config, app, numbers.clone());
         match timeout(stage.plan.storm + PATIENCE, starting).await {
             Ok(instance) => instances.push(instance),

@@ -7,8 +7,8 @@ use std::time::Duration;
 use madsim::time::{sleep, timeout};
 use tokio::sync::oneshot;
 use waltz_client::{
-    AppendError, Client, ClientConfig, Conflict, FeedError, History, HistoryOptions, Mark, Outcome,
-    PartitionId, Partitions, RequestName, SubmitOptions,
+    AppendError, Client, ClientConfig, Conflict, FeedError, History, HistoryOptions, Mark,
+    NoDatabase, Outcome, PartitionId, Partitions, RequestName, SubmitOptions,
 };
 use waltz_core::io::Address;
 use waltz_core::query::{Order, Search};
@@ -71,7 +71,10 @@ pub(super) async fn start_client<S: State>(
     let (sender, receiver) = oneshot::channel();
     let callbacks = Callbacks(app.clone());
     drop(world.start(host, move |host| async move {
-        let client = Client::connect_on(host.runtime(), config, callbacks).await;
+        let client = match callbacks.0.is_append_only {
+            true => Client::connect_on(host.runtime(), config, NoDatabase::newest()).await,
+            false => Client::connect_on(host.runtime(), config, callbacks).await,
+        };
         // Nobody waits any more if the process was started anew meanwhile.
         let _ = sender.send(client.expect("nobody gives up"));
         std::future::pending::<()>().await;

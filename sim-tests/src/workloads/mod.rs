@@ -22,6 +22,7 @@ mod slow_consumers;
 mod storms;
 mod submitted;
 mod succession;
+mod writers;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,6 +69,8 @@ pub enum WorkloadKind {
     Flood,
     /// Reads by locks and events, and appends with conditions. `--set histories=1` chooses it.
     Histories,
+    /// Clients that only append. `--set writers=1` chooses it.
+    Writers,
 }
 
 impl WorkloadKind {
@@ -158,6 +161,7 @@ pub(crate) async fn perform(stage: &Stage) -> Finished {
             let is_upgraded = !stage.plan.faults.contains_key(&FaultKind::Roll);
             drive(stage, histories::Histories { is_upgraded, has_groups: stage.plan.groups }).await
         }
+        WorkloadKind::Writers => drive(stage, writers::Writers).await,
         WorkloadKind::Flood => drive(stage, flood::Flood).await,
     };
     Finished { unfinished, bank: None }

@@ -54,7 +54,7 @@ impl Workload for Storms {
 }
 
 /// Leaves some partitions and comes back to all of them.
-async fn unmount(instance: &Instance<Bodies>, step: &mut Step) {
+pub(super) async fn unmount(instance: &Instance<impl State>, step: &mut Step) {
     let some: BTreeSet<_> = (0..step.below(3)).map(|_| step.partition()).collect();
     let pause = Duration::from_millis(step.below(500));
     instance.narrow(Partitions::Only(some), pause).await;

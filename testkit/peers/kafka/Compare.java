@@ -7,7 +7,7 @@ import java.nio.file.*;
 import java.util.*;
 import java.util.concurrent.*;
 import java.util.stream.*;
-import org.HdrHistogram.Histogram;
+import org.HdrHistogram.ConcurrentHistogram;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
@@ -20,12 +20,13 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  * Waltz is measured. Arguments: the program `waltz`, and how many rounds (3).
  */
 public class Compare {
-    record Workload(int bytes, int inFlight) {}
+    record Workload(int bytes, int clients, int inFlight) {}
 
     record Result(double perSecond, double p50, double p99) {}
 
     static final List<Workload> WORKLOADS = List.of(
-        new Workload(100, 1), new Workload(1024, 64), new Workload(100, 1000), new Workload(100, 20_000));
+        new Workload(100, 1, 1), new Workload(1024, 1, 64), new Workload(100, 1, 1000), new Workload(100, 1, 20_000),
+        new Workload(1024, 64, 64), new Workload(100, 64, 1024), new Workload(1024, 1000, 1000));
     static final List<String> TOPICS = List.of("kafka", "kafka-synced");
     static final int WARM_UP_SECONDS = 1, SECONDS = 3, FIRST_WARM_UP_SECONDS = 10;
     /** A node that was frozen is not to be taken for lost. */
@@ -64,12 +65,13 @@ public class Compare {
                 results.computeIfAbsent(workload + "waltz", key -> new ArrayList<>()).add(result);
             }
         }
-        System.out.printf("%-25s %-14s %12s %9s %9s%n", "", "", "a second", "p50 ms", "p99 ms");
+        System.out.printf("%-40s %-14s %12s %9s %9s%n", "", "", "a second", "p50 ms", "p99 ms");
         for (var workload : WORKLOADS) {
             for (var name : List.of("waltz", "kafka", "kafka-synced")) {
                 var of = results.get(workload + name);
-                System.out.printf("%5d B, %,6d in flight  %-14s %,12.0f %9.2f %9.2f%n", workload.bytes, workload.inFlight,
-                    name, median(of, Result::perSecond), median(of, Result::p50), median(of, Result::p99));
+                System.out.printf("%5d B, %,5d clients, %,6d in flight  %-14s %,12.0f %9.2f %9.2f%n", workload.bytes,
+                    workload.clients, workload.inFlight, name,
+                    median(of, Result::perSecond), median(of, Result::p50), median(of, Result::p99));
             }
         }
         System.exit(0);
@@ -136,14 +138,21 @@ public class Compare {
     Result kafka(String topic, Workload workload, int warmUpSeconds) throws Exception {
         byte[] payload = new byte[workload.bytes];
         new Random(1).nextBytes(payload);
-        var settings = Map.<String, Object>of("bootstrap.servers", bootstrap, "acks", "all", "batch.size", 256 << 10,
-            "linger.ms", workload.inFlight < 1000 ? 0 : 1);
-        try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
+        var settings = Map.<String, Object>of("bootstrap.servers", bootstrap, "acks", "all", "batch.size",
+            workload.clients == 1 ? 256 << 10 : 16 << 10, "linger.ms", workload.inFlight / workload.clients < 1000 ? 0 : 1);
+        var producers = new ArrayList<KafkaProducer<byte[], byte[]>>();
+        try {
+            for (int i = 0; i < workload.clients; i++) {
+                producers.add(new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer()));
+            }
+            var first = producers.stream().map(producer -> producer.send(new ProducerRecord<>(topic, payload))).toList();
+            for (var sent : first) sent.get();
             long from = System.nanoTime() + warmUpSeconds * 1_000_000_000L, to = from + SECONDS * 1_000_000_000L;
-            var latencies = new Histogram(3);
+            var latencies = new ConcurrentHistogram(3);
             var ended = new CountDownLatch(workload.inFlight);
             var failures = new ConcurrentLinkedQueue<Exception>();
             for (int i = 0; i < workload.inFlight; i++) {
+                var producer = producers.get(i % workload.clients);
                 new Callback() {
                     long sent;
 
@@ -165,12 +174,15 @@ public class Compare {
             if (!failures.isEmpty()) throw failures.peek();
             return new Result((double) latencies.getTotalCount() / SECONDS, latencies.getValueAtPercentile(50) / 1e6,
                 latencies.getValueAtPercentile(99) / 1e6);
+        } finally {
+            producers.forEach(KafkaProducer::close);
         }
     }
 
     Result waltz(String program, Workload workload) throws Exception {
         var bench = new ProcessBuilder(program, "bench", "append", "--json", "--payload", "" + workload.bytes, "--in-flight",
-            "" + workload.inFlight, "--duration", SECONDS + "s", "--data", directory.toString());
+            "" + workload.inFlight, "--connections", "" + workload.clients, "--duration", SECONDS + "s",
+            "--data", directory.toString());
         var process = bench.redirectError(ProcessBuilder.Redirect.INHERIT).start();
         var report = new ObjectMapper().readTree(process.getInputStream());
         if (process.waitFor() != 0) throw new IOException("waltz bench failed");

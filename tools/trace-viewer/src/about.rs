@@ -195,6 +195,7 @@ fn of_client(request: &ClientRequest) -> About {
             About::partition(*partition).up_to("applied", *after)
         }
         ClientRequest::Credit { partition, .. }
+        | ClientRequest::Skip { partition, .. }
         | ClientRequest::Unmount { partition, .. }
         | ClientRequest::Append { partition, .. }
         | ClientRequest::Current { partition, .. } => About::partition(*partition),
@@ -206,6 +207,9 @@ fn of_server(reply: &ServerReply) -> About {
     match reply {
         ServerReply::Feed { partition, first, count, .. } => About::run(*partition, *first, *count),
         ServerReply::Conflict { partition, id, .. } => About::transaction(*partition, *id),
+        ServerReply::Skipped { partition, upto, .. } => {
+            About::partition(*partition).up_to("skipped", *upto)
+        }
         ServerReply::Ready { partition, mark, .. } => {
             About::partition(*partition).up_to("ready", *mark)
         }

@@ -142,6 +142,9 @@ fn request_of_client(request: &ClientRequest) -> String {
         | ClientRequest::MountLog { partition, mount, after, .. } => {
             format!("{partition} {mount}: mount, applied {after}")
         }
+        ClientRequest::Skip { partition, mount, skip } => {
+            format!("{partition} {mount}: skip {skip:?}")
+        }
         ClientRequest::Credit { partition, mount, bytes } => {
             format!("{partition} {mount}: feed {bytes} bytes more")
         }
@@ -186,6 +189,9 @@ fn reply_text(reply: &ServerReply) -> String {
         }
         ServerReply::Feed { partition, mount, first, count } => {
             format!("{partition} {mount}: feed {}", ids(*first, *count))
+        }
+        ServerReply::Skipped { partition, mount, upto, own, .. } => {
+            format!("{partition} {mount}: skipped up to {upto}, with {} receipts", own.len())
         }
         ServerReply::Ready { partition, mount, mark, .. } => {
             format!("{partition} {mount}: ready at {mark}")

@@ -101,6 +101,13 @@ impl ClientMachine {
         }
     }
 
+    /// Says whether the application ignores all transactions. Servers then need not send them.
+    #[must_use]
+    pub fn append_only(mut self, is_append_only: bool) -> Self {
+        self.base.is_append_only = is_append_only;
+        self
+    }
+
     /// The cluster that it talks to, once a node has answered or if one was configured.
     pub fn cluster_key(&self) -> Option<ClusterKey> {
         self.base.cluster
@@ -203,6 +210,12 @@ impl ClientMachine {
                     }
                     self.touched.insert(attachment.partition);
                 }
+            }
+            ClientInput::NeedRecords => {
+                self.base.is_append_only = false;
+                self.partitions
+                    .values()
+                    .for_each(|partition| partition.stop_skipping(&mut self.base));
             }
             ClientInput::Close => self.close(),
             call => self.on_call(call),
@@ -307,6 +320,7 @@ impl ClientMachine {
             | ClientInput::Began { .. }
             | ClientInput::Followed { .. }
             | ClientInput::Applied { .. }
+            | ClientInput::NeedRecords
             | ClientInput::Close => unreachable!("taken in before the other calls"),
         }
     }

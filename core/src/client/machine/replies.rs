@@ -163,6 +163,9 @@ impl ClientMachine {
             ServerReply::Feed { mount, first, count, .. } => {
                 partition.on_feed(base, conn, mount, first, count, payload)
             }
+            ServerReply::Skipped { mount, after, upto, own, .. } => {
+                partition.on_skipped(base, conn, mount, (after, upto), &own)
+            }
             ServerReply::Ready { mount, session, mark, .. } => {
                 partition.on_ready(base, conn, mount, session, mark)
             }
@@ -202,6 +205,7 @@ fn partition_of(reply: &ServerReply) -> Option<PartitionId> {
         ServerReply::Mounted { partition, .. }
         | ServerReply::MountedLog { partition, .. }
         | ServerReply::Unmounted { partition, .. }
+        | ServerReply::Skipped { partition, .. }
         | ServerReply::Feed { partition, .. }
         | ServerReply::Ready { partition, .. }
         | ServerReply::Conflict { partition, .. }

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! Invariants: `applied <= received`, and `runs` contains everything between the two without a gap (plus the applied
-//! part of its first run). The server's remaining credit, the bytes in `runs`, and the bytes freed but not yet granted
+//! part of its first run, and minus what was skipped).
+//! The server's remaining credit, the bytes in `runs`, and the bytes freed but not yet granted
 //! add up to the mount's initial credit. That is the configured credit, or the bytes buffered at the time of mounting
 //! if a server had exceeded its credit.
 //!
@@ -37,6 +38,8 @@ pub(super) struct Feed {
     attachment: Attachment,
     pub(super) applied: Mark,
     pub(super) received: Mark,
+    /// The application ignores the transactions up to here, so `runs` lacks them.
+    skipped: Mark,
     runs: VecDeque<Run>,
     /// Credit that the server has; below zero while it has overdrawn, by less than a record.
     lent: i64,
@@ -67,6 +70,7 @@ impl Feed {
             attachment,
             applied: start,
             received: start,
+            skipped: start,
             runs: VecDeque::new(),
             lent: 0,
             held: 0,
@@ -128,6 +132,19 @@ impl Feed {
         Ok(new)
     }
 
+    /// The server has passed over the records up to a mark. Those that are buffered are not needed either.
+    pub(super) fn skip(&mut self, upto: Mark) {
+        self.runs.clear();
+        self.freed += std::mem::take(&mut self.held);
+        (self.received, self.skipped) = (upto, upto);
+    }
+
+    /// Begins a batch that ends at a mark, and returns its own calls.
+    fn begin_batch(&mut self, base: &Base, last: Mark) -> Vec<(TransactionId, CallId)> {
+        (self.applying, self.given_at) = (true, base.now);
+        self.owned.drain(..self.owned.partition_point(|(id, _)| last.includes(*id))).collect()
+    }
+
     /// An own call was committed by a transaction just received.
     pub(super) fn own(&mut self, id: TransactionId, call: CallId) {
         self.owned.push_back((id, call));
@@ -156,6 +173,14 @@ impl Feed {
             }
             self.pause = None;
         }
+        if self.applied < self.skipped {
+            let owned = self.begin_batch(base, self.skipped);
+            return base.push(ClientEffect::Skip {
+                attachment: self.attachment,
+                upto: self.skipped,
+                owned,
+            });
+        }
         let (mut batch, mut bytes) = (Vec::new(), 0);
         for run in &self.runs {
             bytes += run.plain_bytes();
@@ -168,12 +193,7 @@ impl Feed {
             }
         }
         let last = batch.last().map_or(self.applied, Run::last);
-        let mut owned = Vec::new();
-        while let Some(one) = self.owned.pop_front_if(|(id, _)| last.includes(*id)) {
-            owned.push(one);
-        }
-        self.applying = true;
-        self.given_at = base.now;
+        let owned = self.begin_batch(base, last);
         base.push(ClientEffect::Apply { attachment: self.attachment, runs: batch, owned });
     }
 
@@ -278,7 +298,7 @@ impl Feed {
     pub(super) fn assert_sound(&self) {
         assert_eq!(self.held, self.runs.iter().map(Run::plain_bytes).sum::<usize>(), "held");
         assert!(self.applied <= self.received, "what is applied was received");
-        let mut next = self.applied.next();
+        let mut next = self.applied.max(self.skipped).next();
         for run in &self.runs {
             let follows = run.first <= next && run.last().includes(next);
             assert!(follows, "{} to {} does not follow {}", run.first, run.last(), next);

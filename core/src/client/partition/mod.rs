@@ -5,6 +5,7 @@
 //!
 //! - An outstanding ReqId in the feed acknowledges that append, and proves that the mount's earlier outstanding appends
 //!   are lost. Any other ReqId with this client's id is treated as another client's.
+//! - A receipt counts like the ReqIds that it stands for.
 //! - `Ready` of a newer mount proves that all outstanding appends are lost.
 //! - Appends are only sent through a ready mount, and carry its id and session.
 //! - The client ignores a session lower than one that it has seen.
@@ -33,9 +34,10 @@ use super::call::{
 use super::io::{Attachment, ClientEffect, NotApplied};
 use crate::id::{Mark, MountId, PartitionId, SessionId, TransactionId};
 use crate::io::{ConnectionId, Level};
+use crate::limits::Limits;
 use crate::record::Run;
 use crate::time::Time;
-use crate::wire::{AppendRefusal, ClientRequest};
+use crate::wire::{AppendRefusal, ClientRequest, Receipt, Skip};
 
 /// After this long without a word a server may be gone, and another one serve.
 const QUIET: Duration = Duration::from_millis(150);
@@ -278,6 +280,44 @@ impl Partition {
             }
         }
         self.window.seen(base, new.last(), ready);
+        Ok(())
+    }
+
+    /// The server has passed over records, and reports those of this mount among them.
+    pub(super) fn on_skipped(
+        &mut self,
+        base: &mut Base,
+        conn: ConnectionId,
+        id: MountId,
+        (after, upto): (Mark, Mark),
+        own: &[Receipt],
+    ) -> Result<(), Violation> {
+        let Some(&mut Mount { skip, ready, session, .. }) = self.mounted(base, conn, id) else {
+            return Ok(());
+        };
+        if session.is_none() || skip == Skip::Nothing || !ready && skip != Skip::OthersAndBacklog {
+            return Err(Violation("the feed skips records that are needed".to_owned()));
+        }
+        let bounds =
+            own.iter().flat_map(|one| [one.first.0, one.first.0.saturating_add(one.count.into())]);
+        let is_ordered =
+            [after.count()].into_iter().chain(bounds).chain([upto.count()]).is_sorted();
+        // Each record takes some bytes of a frame.
+        let is_bounded = own.iter().all(|one| one.count <= Limits::WIDEST.frame_payload);
+        if after != self.feed.received || after == upto || !is_ordered || !is_bounded {
+            return Err(Violation(format!("invalid receipts from {after} to {upto}")));
+        }
+        self.feed.skip(upto);
+        for Receipt { sequence, first, count } in own {
+            for (offset, id) in
+                (0..u64::from(*count)).zip((first.0..upto.count()).map(TransactionId))
+            {
+                if let Some(call) = self.window.committed(base, sequence.wrapping_add(offset), id) {
+                    self.feed.own(id, call);
+                }
+            }
+        }
+        self.window.skipped(base, upto, ready);
         Ok(())
     }
 

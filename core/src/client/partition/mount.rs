@@ -12,8 +12,9 @@ use crate::client::base::Base;
 use crate::client::call::{Failure, LogFork};
 use crate::id::{Generation, Mark, MountId, NodeId, SessionId};
 use crate::io::{ConnectionId, Level};
+use crate::planted::PlantedBug;
 use crate::time::Time;
-use crate::wire::{ClientRequest, MountRefusal, Version};
+use crate::wire::{ClientRequest, MountRefusal, Skip, Version};
 
 /// The first pause before mounting again after a refusal; it doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
@@ -32,6 +33,8 @@ pub(super) struct Mount {
     /// The one that it was made in, once its server has said so.
     pub(super) session: Option<SessionId>,
     pub(super) ready: bool,
+    /// What its server was allowed to skip at first.
+    pub(super) skip: Skip,
     /// When the server last said anything about it before it was ready.
     heard: Time,
 }
@@ -123,7 +126,16 @@ impl Partition {
         self.mounts += 1;
         let (partition, mount) = (self.id(), MountId(self.mounts));
         let (after, mode) = (self.feed.received, base.config.feed);
-        let (credit, log) = (self.feed.mounted(base), self.named_log());
+        let skip = if !base.is_append_only || version < Version::HOLDS {
+            Skip::Nothing
+        } else if self.window.is_settled() || base.config.planted.has(PlantedBug::SkipUndecided) {
+            Skip::OthersAndBacklog
+        } else {
+            Skip::Others
+        };
+        let (granted, log) = (self.feed.mounted(base), self.named_log());
+        // The credit follows the request to skip, so that no backlog is sent before that arrives.
+        let credit = if skip == Skip::Nothing { granted } else { 0 };
         let request = match version >= Version::HISTORY {
             true => {
                 ClientRequest::MountLog { partition, generation, mount, after, mode, credit, log }
@@ -132,12 +144,26 @@ impl Partition {
             false => ClientRequest::Mount { partition, generation, mount, after, mode, credit },
         };
         base.ask(conn, request);
+        if skip != Skip::Nothing {
+            base.ask(conn, ClientRequest::Skip { partition, mount, skip });
+            base.ask(conn, ClientRequest::Credit { partition, mount, bytes: granted });
+        }
         self.problem = unanswered_by(node);
         base.wake_by(base.now + base.config.nudge_interval);
         let (id, heard) = (mount, base.now);
         let mount =
-            Mount { conn, version, node, id, generation, session: None, ready: false, heard };
+            Mount { conn, version, node, id, generation, session: None, ready: false, skip, heard };
         self.mount = Some(mount);
+    }
+
+    /// Asks the server for all records from now on.
+    pub(in crate::client) fn stop_skipping(&self, base: &mut Base) {
+        if let Some(mount) = self.mount.filter(|mount| mount.skip != Skip::Nothing) {
+            base.ask(
+                mount.conn,
+                ClientRequest::Skip { partition: self.id(), mount: mount.id, skip: Skip::Nothing },
+            );
+        }
     }
 
     /// The mount is no more, and a newer one will do.

@@ -262,6 +262,7 @@ fn words(effect: &ClientEffect) -> Option<String> {
             let to = last.last().id().expect("not empty");
             format!("apply {}..={to} own [{}]", first.first, owned.join(" "))
         }
+        ClientEffect::Skip { upto, .. } => format!("skip to {upto}"),
         ClientEffect::Broken { attachment, .. } => format!("broken {}", attachment.number),
         ClientEffect::Detach { .. } => "detach".to_owned(),
         ClientEffect::Execute { call, at, .. } => format!("execute c{} at {at}", call.0),
@@ -302,6 +303,7 @@ fn message_words(message: &Message, payload: &Bytes) -> String {
                 let log = log.map_or_else(String::new, |log| format!(" of {log}"));
                 format!("mount {mount} {generation} after {after}{log} credit {credit}")
             }
+            ClientRequest::Skip { mount, skip, .. } => format!("skip {mount} {skip:?}"),
             ClientRequest::Credit { mount, bytes, .. } => format!("credit {mount} {bytes}"),
             ClientRequest::Unmount { mount, .. } => format!("unmount {mount}"),
             ClientRequest::Append { mount, session, count, .. } => {

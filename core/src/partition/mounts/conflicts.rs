@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{MountName, Mounts, MountsOutputs};
-use crate::id::{Mark, MountId, PartitionId, TransactionId};
+use crate::id::{ClientId, Mark, MountId, PartitionId, TransactionId};
 use crate::io::ConnectionId;
 use crate::io::outputs::OutboundMessage;
 use crate::locks::{LockConflict, LockId};
@@ -58,7 +58,10 @@ impl Mounts {
         let is_committed = self.committed.includes(id);
         match self.mount_named(name) {
             None => out.send(refused(partition, name, sequence, AppendRefusal::Stale)),
-            Some(_) if is_committed => out.send(held.told(partition, id)),
+            Some(_) if is_committed => {
+                out.send(held.told(partition, id));
+                self.expedite(name.client);
+            }
             Some(mount) if mount.held >= most => {
                 out.send(refused(partition, name, sequence, AppendRefusal::Busy));
             }
@@ -69,16 +72,19 @@ impl Mounts {
         }
     }
 
-    /// Tells the conflicts whose causes are committed by now.
-    pub(super) fn tell_conflicts(&mut self, out: &mut MountsOutputs) {
+    /// Tells the conflicts whose causes are committed by now. Returns their clients.
+    pub(super) fn tell_conflicts(&mut self, out: &mut MountsOutputs) -> Vec<ClientId> {
+        let mut told = Vec::new();
         while let Some((id, conflicts)) = self.conflicts.pop_committed(self.committed) {
             for held in conflicts {
                 if let Some(mount) = self.mount_named(held.name) {
                     mount.held -= 1;
                     out.send(held.told(self.partition, id));
+                    told.push(held.name.client);
                 }
             }
         }
+        told
     }
 }
 

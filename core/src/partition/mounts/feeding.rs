@@ -2,10 +2,13 @@
 //! commits. A lagging client is served from memory or, one read at a time, from storage, within its flow-control
 //! credit.
 
-use super::mount::{Mount, Source};
+use std::collections::BTreeMap;
+
+use super::mount::{Mount, MountStatus, Source};
+use super::pacing::FEW;
 use super::reads::{Keeper, MountReadPurpose};
 use super::recent::Recent;
-use super::{Mounts, MountsOutput, MountsOutputs};
+use super::{Mounts, MountsOutput, MountsOutputs, receipts};
 use crate::id::{ClientId, Mark, PartitionId};
 use crate::io::outputs::OutboundMessage;
 use crate::planted::PlantedBug;
@@ -22,10 +25,29 @@ impl Mounts {
         self.committed = run.last();
         self.unsettled.committed(self.committed);
         self.recent.push(run);
+        self.pacing.committed(run.bytes.len());
         // Refusals go before the feed: a client takes what the feed passes over for lost.
-        self.tell_conflicts(out);
-        for client in std::mem::take(&mut self.at_head) {
+        let refused = self.tell_conflicts(out);
+        let defers = self.pacing.is_on && self.mounts.len() > FEW;
+        let authors =
+            if defers || self.has_receipts { receipts::of_run(run) } else { BTreeMap::new() };
+        let at_head = std::mem::take(&mut self.at_head);
+        for (client, mut own) in authors {
+            if let Some(mount) = self.mounts.get_mut(&client).filter(|mount| mount.gets_receipts) {
+                if self.planted.has(PlantedBug::DropReceipt) && own[0].count > 1 {
+                    own.remove(0);
+                }
+                mount.send_receipts(self.partition, self.committed, own, out);
+            }
             self.feed(client, out);
+        }
+        refused.into_iter().for_each(|client| self.feed(client, out));
+        for client in at_head {
+            match self.mounts.get(&client) {
+                Some(mount) if mount.fed() == self.committed => {}
+                Some(mount) if defers && mount.standing == MountStatus::Ready => self.defer(client),
+                _ => self.feed(client, out),
+            }
         }
     }
 
@@ -72,6 +94,8 @@ impl Mounts {
         let Some(mount) = self.mounts.get_mut(&client) else {
             return;
         };
+        mount.is_deferred = false;
+        mount.skip_ahead(self.partition, self.committed, out);
         while let Some(room) = mount.room().filter(|_| self.committed.includes(mount.next)) {
             match self.recent.read(mount.mode, mount.next, self.committed, room) {
                 Some(run) => {
@@ -85,9 +109,6 @@ impl Mounts {
                 }
             }
         }
-        if mount.fed() == self.committed {
-            self.at_head.insert(client);
-        }
         if mount.becomes_ready() {
             let (mount, mark, conn) = (mount.id, mount.fed(), mount.conn);
             let (partition, session) = (self.partition, self.session);
@@ -96,11 +117,16 @@ impl Mounts {
                 ServerReply::Ready { partition, mount, session, mark },
             ));
         }
+        mount.skip_ahead(self.partition, self.committed, out);
+        if mount.fed() == self.committed {
+            self.at_head.insert(client);
+        }
         self.begin_reads(out);
     }
 
     /// Feeds a client what its credit allows of a run read for it.
     fn feed_from(&mut self, client: ClientId, request: u64, run: &Run, out: &mut MountsOutputs) {
+        self.charge(request, run.bytes.len() as i64);
         let awaits = |mount: &&mut Mount| mount.awaits(request);
         let Some(mount) = self.mounts.get_mut(&client).filter(awaits) else {
             return;
@@ -126,6 +152,7 @@ impl Mounts {
     }
 
     fn finish_feed_read(&mut self, client: ClientId, request: u64, out: &mut MountsOutputs) {
+        self.charge(request, -i64::from(self.config.read_bytes));
         let Some(mount) = self.mounts.get_mut(&client) else {
             return;
         };
@@ -157,7 +184,7 @@ impl Mounts {
 
     /// Begins as many of the waiting reads as may be in flight.
     pub(super) fn begin_reads(&mut self, out: &mut MountsOutputs) {
-        while let Some((request, purpose)) = self.reads.begin() {
+        while let Some((request, purpose)) = self.reads.begin(self.pacing.allows_catching_up()) {
             let read = match purpose {
                 MountReadPurpose::Feed(client) => self.begin_feed_read(client, request),
                 MountReadPurpose::Fetch(fetch) => Some(fetch.read(request)),
@@ -168,7 +195,15 @@ impl Mounts {
         }
     }
 
+    fn charge(&mut self, request: u64, bytes: i64) {
+        if Keeper::asked(request) == Keeper::Storage {
+            self.pacing.charge(bytes);
+        }
+    }
+
     fn begin_feed_read(&mut self, client: ClientId, request: u64) -> Option<MountsOutput> {
+        // The largest possible size is held until the read ends.
+        self.charge(request, self.config.read_bytes.into());
         let mount = self.mounts.get_mut(&client)?;
         let first = mount.next;
         mount.source = Source::Reading { request, from: first };

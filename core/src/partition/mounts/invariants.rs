@@ -40,7 +40,11 @@ impl Mounts {
             // One that was ahead of the log goes on, or ends, when the session is confirmed.
             let is_behind = mount.fed() < self.committed
                 && !matches!(mount.standing, MountStatus::Unconfirmed { .. });
-            assert!(!is_behind || mount.room().is_none(), "the feed of {client:?} is forgotten");
+            let will_be_fed = match mount.is_deferred {
+                true => mount.is_queued || mount.awaits_receipt(self.committed),
+                false => mount.room().is_none() && !mount.gets_receipts,
+            };
+            assert!(!is_behind || will_be_fed, "the feed of {client:?} is forgotten");
         }
     }
 }

@@ -9,8 +9,9 @@
 //!     credit ──────────────┘
 //! ```
 //!
-//! Invariants: a client has at most one mount, its newest; a feed has no gaps or duplicates and never passes the
-//! committed mark; a client whose mark belongs to another log gets no feed; feeds use credit-based flow control, so a
+//! Invariants: a client has at most one mount, its newest; a feed has no duplicates, no gaps except those of `receipts.rs`,
+//! and never passes the committed mark;
+//! a client whose mark belongs to another log gets no feed; feeds use credit-based flow control, so a
 //! slow client costs only its position; at most one quorum round (leadership check) is in flight; [`MountsConfig`]
 //! bounds everything that is in flight or buffered.
 //!
@@ -18,7 +19,7 @@
 //! committed. That is enough: an append must name a ready mount, so appends of a closed mount are refused, and a late
 //! mount request only feeds a connection that the client has abandoned.
 //!
-//! This module does not depend on the sequencer, the lock table or a clock. Its owner sequences and replicates records,
+//! This module does not depend on the sequencer or the lock table. Its owner sequences and replicates records,
 //! reports commits and completed quorum rounds, and performs the reads.
 
 mod archived;
@@ -29,7 +30,9 @@ mod conflicts;
 mod feeding;
 mod invariants;
 mod mount;
+mod pacing;
 mod reads;
+mod receipts;
 mod recent;
 mod rounds;
 #[cfg(test)]
@@ -43,6 +46,7 @@ use std::sync::Arc;
 
 use conflicts::Conflicts;
 use mount::{Mount, MountStatus, Source};
+use pacing::Pacing;
 use reads::MountReads;
 use recent::Recent;
 use rounds::Rounds;
@@ -57,7 +61,7 @@ use crate::io::ConnectionId;
 use crate::io::outputs::{OutboundMessage, Outputs};
 use crate::log::lineage::Lineage;
 use crate::planted::{Planted, PlantedBug};
-use crate::wire::{FeedMode, MountRefusal, ServerReply};
+use crate::wire::{FeedMode, MountRefusal, ServerReply, Skip};
 
 /// Bounds of one partition's mounts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -193,6 +197,9 @@ pub struct Mounts {
     rounds: Rounds,
     conflicts: Conflicts,
     unsettled: Unsettled,
+    pacing: Pacing,
+    /// Whether any client has asked for receipts.
+    has_receipts: bool,
     /// Reads of feeds that memory answered.
     tail_hits: u64,
     /// Those that went to the storage.
@@ -227,6 +234,8 @@ impl Mounts {
             rounds: Rounds::default(),
             conflicts: Conflicts::default(),
             unsettled: Unsettled::default(),
+            pacing: Pacing::default(),
+            has_receipts: false,
             tail_hits: 0,
             tail_misses: 0,
             planted: Planted::NONE,
@@ -269,11 +278,14 @@ impl Mounts {
 
     /// How many clients are mounted and how far they are.
     pub fn measure(&self) -> MountMeasurements {
-        let furthest = self.mounts.values().map(Mount::fed).min();
+        let furthest =
+            self.mounts.values().filter(|mount| !mount.is_deferred).map(Mount::fed).min();
         let behind = |fed: Mark| self.committed.count().saturating_sub(fed.count());
         MountMeasurements {
             mounted: self.mounts.len() as u64,
-            at_head: self.at_head.len() as u64,
+            at_head: (self.at_head.len()
+                + self.mounts.values().filter(|mount| mount.is_deferred).count())
+                as u64,
             largest_lag: furthest.map_or(0, behind),
             tail_hits: self.tail_hits,
             tail_misses: self.tail_misses,
@@ -314,6 +326,10 @@ impl Mounts {
             held: 0,
             sequence: None,
             numbered,
+            skip: Skip::Nothing,
+            gets_receipts: false,
+            is_deferred: false,
+            is_queued: false,
         };
         self.mounts.insert(name.client, mount);
         self.connections.insert((name.conn, name.client));
@@ -391,9 +407,7 @@ impl Mounts {
 
     /// A connection has ended, and with it its mounts and calls.
     pub fn closed(&mut self, conn: ConnectionId) {
-        let range = (conn, ClientId(0))..=(conn, ClientId(u64::MAX));
-        let clients: Vec<_> = self.connections.range(range).map(|(_, client)| *client).collect();
-        for client in clients {
+        for client in self.clients_of(conn) {
             self.remove(client);
         }
         self.rounds.remove_connection(conn);
@@ -440,6 +454,7 @@ impl Mounts {
             return;
         };
         for call in calls {
+            self.clients_of(call.conn).into_iter().for_each(|client| self.expedite(client));
             out.send(OutboundMessage::reply(
                 call.conn,
                 ServerReply::Current { call: call.call, mark },
@@ -478,6 +493,12 @@ impl Mounts {
     pub fn trimmed(&mut self, start: Mark, out: &mut MountsOutputs) {
         if start <= self.start {
             return;
+        }
+        // A client must not count as behind only because it was deferred.
+        let deferred =
+            self.mounts.iter().filter(|(_, mount)| mount.is_deferred && mount.fed() < start);
+        for client in deferred.map(|(client, _)| *client).collect::<Vec<_>>() {
+            self.feed(client, out);
         }
         self.start = start;
         if self.has_archive() {
@@ -518,6 +539,11 @@ impl Mounts {
             out.send(self.unmounted(mount.conn, mount.id, reason.clone()));
         }
         self.end_calls(out);
+    }
+
+    fn clients_of(&self, conn: ConnectionId) -> Vec<ClientId> {
+        let range = (conn, ClientId(0))..=(conn, ClientId(u64::MAX));
+        self.connections.range(range).map(|(_, client)| *client).collect()
     }
 
     /// The mount of this name, if it is the one that counts.

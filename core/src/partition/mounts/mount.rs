@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{Mark, MountId, TransactionId};
 use crate::io::ConnectionId;
 use crate::record::Run;
-use crate::wire::FeedMode;
+use crate::wire::{FeedMode, Skip};
 
 /// Where a feed's next records come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +55,13 @@ pub(super) struct Mount {
     pub(super) sequence: Option<u64>,
     /// The last id numbered for the client, if it may not be committed.
     pub(super) numbered: Mark,
+    /// The records that the client does not need.
+    pub(super) skip: Skip,
+    /// Whether it is sent receipts instead of records. None of its committed records is unreported then.
+    pub(super) gets_receipts: bool,
+    /// Whether commits are held back for it, and whether it has a place in a queue (`pacing.rs`).
+    pub(super) is_deferred: bool,
+    pub(super) is_queued: bool,
 }
 
 impl Mount {
@@ -63,10 +70,17 @@ impl Mount {
         Mark::before(self.next)
     }
 
+    /// Whether a later commit will bring it a receipt, and with that the mark.
+    pub(super) fn awaits_receipt(&self, committed: Mark) -> bool {
+        self.gets_receipts && self.numbered > committed
+    }
+
     /// How many bytes may be sent; none when a read has to come first.
     pub(super) fn room(&self) -> Option<usize> {
         let credit = usize::try_from(self.credit).ok().filter(|credit| *credit > 0)?;
-        (self.source == Source::Any).then_some(credit)
+        let will_skip = self.skip == Skip::OthersAndBacklog
+            && matches!(self.standing, MountStatus::Unconfirmed { .. });
+        (self.source == Source::Any && !will_skip).then_some(credit)
     }
 
     /// Takes from a run that was read what may be sent next: it must fit right after what was fed.

@@ -75,12 +75,12 @@ impl Lane {
         Self { keeper, most, under_way: 0, last: 0, feeds, fetches }
     }
 
-    fn begin(&mut self) -> Option<(u64, MountReadPurpose)> {
+    fn begin(&mut self, allows_feeds: bool) -> Option<(u64, MountReadPurpose)> {
         if self.under_way >= self.most {
             return None;
         }
         let prefers_feeds = self.last.is_multiple_of(2) || self.fetches.is_empty();
-        let feed = if prefers_feeds { self.feeds.pop_front() } else { None };
+        let feed = if prefers_feeds && allows_feeds { self.feeds.pop_front() } else { None };
         let purpose = match feed {
             Some(client) => MountReadPurpose::Feed(client),
             None => MountReadPurpose::Fetch(self.fetches.pop_front()?),
@@ -118,14 +118,20 @@ impl MountReads {
         self.lane(keeper).fetches.push_back(fetch);
     }
 
+    /// About how many feeds read from the storage.
+    pub(super) fn catching_up(&self) -> usize {
+        self.storage.feeds.len() + self.storage.under_way
+    }
+
     /// How many calls wait for their turn.
     pub(super) fn waiting_fetches(&self) -> usize {
         self.storage.fetches.len() + self.archive.fetches.len()
     }
 
-    /// The next one whose turn it is, with its number.
-    pub(super) fn begin(&mut self) -> Option<(u64, MountReadPurpose)> {
-        let (request, purpose) = self.storage.begin().or_else(|| self.archive.begin())?;
+    /// The next one whose turn it is, with its number. Feeds read the storage only if `allows_feeds` is set.
+    pub(super) fn begin(&mut self, allows_feeds: bool) -> Option<(u64, MountReadPurpose)> {
+        let (request, purpose) =
+            self.storage.begin(allows_feeds).or_else(|| self.archive.begin(true))?;
         self.under_way.insert(request, purpose);
         Some((request, purpose))
     }

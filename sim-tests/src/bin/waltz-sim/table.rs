@@ -31,6 +31,8 @@ fn shown_by(bug: PlantedBug) -> Option<&'static str> {
         | PlantedBug::ApplyPartOfGroup
         | PlantedBug::IgnoreDigests
         | PlantedBug::SkipUnindexed
+        | PlantedBug::DropReceipt
+        | PlantedBug::SkipUndecided
         | PlantedBug::SkipRequestSearch
         | PlantedBug::MarkBeforeApply
         | PlantedBug::SkipSavepointCheck

@@ -11,6 +11,7 @@ use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Output;
 
 use super::BenchArgs;
+use super::bystanders::{BystanderArgs, Bystanders};
 use super::load::{self, Load, Payloads, Tally};
 use super::target::{Durability, ServerCost, Target, print_cost};
 use super::turns::{self, Difference};
@@ -31,6 +32,13 @@ pub struct AppendBench {
     /// Submit contexts, which are executed again after a conflict, instead of single appends
     #[arg(long)]
     submit: bool,
+
+    /// Let each client also apply every transaction, like the instances of a service
+    #[arg(long)]
+    applying: bool,
+
+    #[command(flatten)]
+    bystanders: BystanderArgs,
 
     /// Start this many appends per second, up to the --in-flight limit. The latency of a delayed append counts from
     /// when it was due, so that stalls show
@@ -53,7 +61,7 @@ pub struct AppendBench {
     /// Break latency down by stage (server, disks, replicas, network), with N appends in flight (1 if omitted)
     #[cfg(feature = "replay")]
     #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "1", value_parser = clap::value_parser!(u32).range(1..=65_536))]
-    #[arg(conflicts_with_all = ["server", "in_flight", "connections", "partitions", "rate", "locks", "archive", "against"])]
+    #[arg(conflicts_with_all = ["server", "in_flight", "connections", "partitions", "rate", "locks", "archive", "against", "applying", "BystanderArgs"])]
     explain: Option<u32>,
 }
 
@@ -74,6 +82,7 @@ struct Report {
     failed: u64,
     committed_per_second: f64,
     latency: Percentiles,
+    replayed_bytes_per_second: f64,
     servers: ServerCost,
     durable: Durability,
     disk: SyncSpeed,
@@ -92,25 +101,28 @@ pub(super) async fn run(args: AppendBench) -> anyhow::Result<Exit> {
         partitions: args.bench.partitions,
         locks: args.locks,
         submit: args.submit,
+        applies: args.applying,
         rate: args.rate,
     };
     if is_by_turns {
         let difference =
             Difference { against: args.against, archive: args.archive, store: args.store };
-        return turns::run(&args.bench, &load, difference).await;
+        return turns::run(&args.bench, &load, args.bystanders, difference).await;
     }
     let target = Target::start(&args.bench).await?;
     let disk = target.sync_speed()?;
+    let bystanders = Bystanders::start(args.bystanders, &load, target.config()).await?;
     let clients = load.connect(&target.config()).await?;
     let phase = load::timed(WARM_UP, args.bench.duration);
     let measured = async {
         tokio::time::sleep_until(phase.from.into()).await;
-        let before = target.cpu_time();
+        let (before, replayed) = (target.cpu_time(), bystanders.replayed());
         tokio::time::sleep_until(phase.to.into()).await;
-        (before, target.cpu_time())
+        (before, target.cpu_time(), bystanders.replayed() - replayed)
     };
-    let (tally, (before, after)) = tokio::join!(load.drive(&clients, phase), measured);
+    let (tally, (before, after, replayed)) = tokio::join!(load.drive(&clients, phase), measured);
     let cost = target.cost(before, after, tally.committed + tally.conflicts);
+    bystanders.finish().await?;
     let durable = target.durability().await?;
     for client in clients {
         client.close().await;
@@ -119,12 +131,12 @@ pub(super) async fn run(args: AppendBench) -> anyhow::Result<Exit> {
     if let (0, Some(error)) = (tally.committed, &tally.first_error) {
         bail!("no append was committed: {error}");
     }
-    print(&args, &report(&args, tally, cost, durable, disk))
+    print(&args, &report(&args, (tally, replayed), cost, durable, disk))
 }
 
 fn report(
     args: &AppendBench,
-    tally: Tally,
+    (tally, replayed): (Tally, u64),
     servers: ServerCost,
     durable: Durability,
     disk: SyncSpeed,
@@ -144,6 +156,7 @@ fn report(
         conflicts: tally.conflicts,
         failed: tally.failed,
         committed_per_second: tally.committed as f64 / seconds,
+        replayed_bytes_per_second: replayed as f64 / seconds,
         latency: tally.latencies.percentiles(),
         servers,
         durable,
@@ -167,6 +180,12 @@ fn print(args: &AppendBench, report: &Report) -> anyhow::Result<Exit> {
             report.committed_per_second, report.committed, report.conflicts, report.failed
         ))?;
         output.line(format_args!("latency  {}", report.latency))?;
+        if report.replayed_bytes_per_second > 0.0 {
+            output.line(format_args!(
+                "replayed {:.0} MB/s",
+                report.replayed_bytes_per_second / 1e6
+            ))?;
+        }
         print_cost(&mut output, &report.servers, &report.durable, &report.disk)?;
     }
     output.flush()?;

@@ -121,6 +121,7 @@ pub(super) async fn run(args: BenchArgs, in_flight: u32) -> anyhow::Result<Exit>
         partitions: 1,
         locks: 0,
         submit: false,
+        applies: false,
         rate: None,
     };
     let clients = load.connect(&target.config()).await?;

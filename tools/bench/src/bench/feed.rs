@@ -10,7 +10,8 @@ use serde::Serialize;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Output;
 use waltz_client::{
-    CallbackError, Client, ClientCallbacks, ClientConfig, FeedMode, Mark, PartitionId, Transaction,
+    CallbackError, Client, ClientCallbacks, ClientConfig, FeedMode, Mark, PartitionId, Start,
+    Transaction,
 };
 
 use super::BenchArgs;
@@ -49,14 +50,19 @@ struct Report {
 
 /// Counts what a reader was fed.
 #[derive(Debug, Clone, Default)]
-struct Counter {
-    records: Arc<AtomicU64>,
-    bytes: Arc<AtomicU64>,
+pub(super) struct Counter {
+    pub(super) records: Arc<AtomicU64>,
+    pub(super) bytes: Arc<AtomicU64>,
+    pub(super) starts_at_end: bool,
 }
 
 impl ClientCallbacks for Counter {
     async fn high_water_mark(&self, _: PartitionId) -> Result<Mark, CallbackError> {
         Ok(Mark::NONE)
+    }
+
+    async fn start(&self, _: PartitionId) -> Result<Start, CallbackError> {
+        Ok(if self.starts_at_end { Start::Newest } else { Start::After(Mark::NONE) })
     }
 
     async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
@@ -80,7 +86,9 @@ impl ClientCallbacks for Counter {
 pub(super) async fn run(args: FeedBench) -> anyhow::Result<Exit> {
     let target = Target::start(&args.bench).await?;
     let disk = target.sync_speed()?;
-    let stored = store(&args, &target.config()).await?;
+    let records = (load::Payloads::same(args.bench.payload), args.records);
+    let stored =
+        store(&target.config(), records, args.bench.in_flight, args.bench.partitions).await?;
     let (counter, mut passes) = (Counter::default(), 0);
     let (start, before) = (Instant::now(), target.cpu_time());
     while passes == 0 || start.elapsed() < args.bench.duration {
@@ -113,19 +121,25 @@ pub(super) async fn run(args: FeedBench) -> anyhow::Result<Exit> {
 }
 
 /// Fills the log.
-async fn store(args: &FeedBench, config: &ClientConfig) -> anyhow::Result<u64> {
+pub(super) async fn store(
+    config: &ClientConfig,
+    (payloads, records): (load::Payloads, u64),
+    in_flight: u32,
+    partitions: u32,
+) -> anyhow::Result<u64> {
     let load = Load {
-        payloads: load::Payloads::same(args.bench.payload),
-        in_flight: args.bench.in_flight,
+        payloads,
+        in_flight,
         connections: 1,
-        partitions: args.bench.partitions,
+        partitions,
         locks: 0,
         submit: false,
+        applies: false,
         rate: None,
     };
     let clients = load.connect(config).await?;
     let now = Instant::now();
-    let phase = Phase { from: now, to: now + LONGEST, records: args.records };
+    let phase = Phase { from: now, to: now + LONGEST, records };
     let tally = load.drive(&clients, phase).await;
     for client in clients {
         client.close().await;

@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 use call::{Call, Ended};
 use pace::Pace;
 pub(super) use payloads::Payloads;
-use waltz_admin::command::connect::connect;
 use waltz_admin::command::window::Window;
-use waltz_client::{Client, ClientConfig, NoDatabase, PartitionId, PartitionLocalLock, Partitions};
+use waltz_client::{Client, ClientConfig, PartitionId, PartitionLocalLock, Partitions};
 use waltz_core::time::Random;
 
+use super::bystanders::follow;
 use crate::measure::latency::Latencies;
 
 /// What to send.
@@ -33,6 +33,8 @@ pub(super) struct Load {
     pub(super) locks: u64,
     /// Contexts, executed until they are committed, rather than single tries.
     pub(super) submit: bool,
+    /// Whether each client also applies every transaction.
+    pub(super) applies: bool,
     /// How many calls begin in a second, in all; without it as many as there is room for.
     pub(super) rate: Option<NonZeroU32>,
 }
@@ -95,9 +97,7 @@ impl Load {
         let config = config.max_outstanding(self.in_flight as usize);
         let mut clients = Vec::new();
         for _ in 0..self.connections {
-            let client = connect(config.clone(), NoDatabase::newest()).await?;
-            client.flush().await?;
-            clients.push(client);
+            clients.push(follow(config.clone(), self.applies).await?);
         }
         Ok(clients)
     }

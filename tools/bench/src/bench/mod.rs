@@ -2,6 +2,7 @@
 
 mod append;
 mod archive;
+mod bystanders;
 mod check;
 #[cfg(feature = "replay")]
 mod explain;
@@ -18,6 +19,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use waltz_admin::command::connect::CredentialArgs;
 use waltz_core::text::duration::parse_duration;
 
@@ -48,6 +50,9 @@ pub enum BenchCommand {
 /// # Errors
 /// When it can't be carried out.
 pub fn run(command: BenchCommand) -> Running {
+    // Each client needs a descriptor. If the limit stays too low, connecting says so.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
     match command {
         BenchCommand::Append(args) => Box::pin(append::run(args)),
         BenchCommand::Check(args) => Box::pin(check::run(args)),
@@ -72,7 +77,7 @@ pub struct BenchArgs {
     in_flight: u32,
 
     /// Clients, each with one connection to each server
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=64))]
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     connections: u32,
 
     /// Partitions of the cluster

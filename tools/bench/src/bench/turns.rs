@@ -14,6 +14,7 @@ use waltz_admin::command::output::Output;
 use waltz_client::Client;
 
 use super::append::WARM_UP;
+use super::bystanders::{BystanderArgs, Bystanders};
 use super::load::{self, Load, Tally};
 use super::target::Target;
 use super::{BenchArgs, archive};
@@ -64,6 +65,7 @@ struct Figures {
 struct Contender {
     target: Target,
     clients: Vec<Client>,
+    bystanders: Bystanders,
     cpu_before: Option<Duration>,
     tally: Tally,
     committed: Vec<f64>,
@@ -71,12 +73,24 @@ struct Contender {
 
 impl Contender {
     /// It stands still afterwards.
-    async fn warm_up(target: Target, load: &Load) -> anyhow::Result<Self> {
+    async fn warm_up(
+        target: Target,
+        load: &Load,
+        bystanders: BystanderArgs,
+    ) -> anyhow::Result<Self> {
+        let bystanders = Bystanders::start(bystanders, load, target.config()).await?;
         let clients = load.connect(&target.config()).await?;
         load.drive(&clients, load::timed(Duration::ZERO, WARM_UP)).await;
         target.signal(Signal::STOP)?;
         let cpu_before = target.cpu_time();
-        Ok(Self { target, clients, cpu_before, tally: Tally::default(), committed: Vec::new() })
+        Ok(Self {
+            target,
+            clients,
+            bystanders,
+            cpu_before,
+            tally: Tally::default(),
+            committed: Vec::new(),
+        })
     }
 
     async fn take_turn(&mut self, load: &Load) -> anyhow::Result<()> {
@@ -89,9 +103,10 @@ impl Contender {
     }
 
     async fn end(self) -> anyhow::Result<Figures> {
-        let Self { target, clients, cpu_before, tally, committed } = self;
+        let Self { target, clients, bystanders, cpu_before, tally, committed } = self;
         let cost = target.cost(cpu_before, target.cpu_time(), tally.committed + tally.conflicts);
         target.signal(Signal::CONT)?;
+        bystanders.finish().await?;
         let archived = archive::archived(&clients[0]).await?;
         for client in clients {
             client.close().await;
@@ -114,6 +129,7 @@ impl Contender {
 pub(super) async fn run(
     args: &BenchArgs,
     load: &Load,
+    bystanders: BystanderArgs,
     Difference { against, archive, store }: Difference,
 ) -> anyhow::Result<Exit> {
     let store =
@@ -123,8 +139,10 @@ pub(super) async fn run(
     let settings = store.as_ref().map(|store| archive::settings(store.path(), KEEP));
     let first = Target::start_of(args, against, |_| Vec::new()).await?;
     let second = Target::start_with(args, |_| settings.unwrap_or_default()).await?;
-    let mut both =
-        [Contender::warm_up(first, load).await?, Contender::warm_up(second, load).await?];
+    let mut both = [
+        Contender::warm_up(first, load, bystanders).await?,
+        Contender::warm_up(second, load, bystanders).await?,
+    ];
 
     let turns = (args.duration.div_duration_f64(TURN).ceil() as usize).max(2);
     for index in [0, 1].repeat(turns) {

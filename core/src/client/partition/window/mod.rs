@@ -194,6 +194,19 @@ impl Window {
         }
     }
 
+    /// Like [`Self::seen`], by receipts. A backlog has none, so it may hide an attempt that is asked about.
+    pub(super) fn skipped(&mut self, base: &mut Base, mark: Mark, ready: bool) {
+        self.seen = mark;
+        if !ready {
+            self.doubts.start(base, mark);
+        }
+    }
+
+    /// Whether no sent append is undecided.
+    pub(super) fn is_settled(&self) -> bool {
+        self.outstanding.is_empty()
+    }
+
     pub(super) fn submit(&mut self, base: &mut Base, call: CallId, patience: CallLimits) {
         if patience.is_over() {
             return base.end(call, Ending::Failed(Failure::Deadline));

@@ -152,6 +152,7 @@ impl Waits {
 /// How far a frame feeds a client.
 fn fed(frame: &Frame) -> Option<Mark> {
     match Message::decode(&frame.head) {
+        Ok(Message::Server(ServerReply::Skipped { partition: PARTITION, upto, .. })) => Some(upto),
         Ok(Message::Server(ServerReply::Feed { partition: PARTITION, first, count, .. })) => {
             Some(Mark::before(TransactionId(first.0 + u64::from(count))))
         }
