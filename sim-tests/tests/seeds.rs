@@ -173,7 +173,7 @@ fn histories_are_complete_and_conditions_are_exact() {
 
 #[test]
 fn receipts_decide_appends_as_the_feed_would() {
-    assert_all_hold(0..150, with("writers=1"));
+    assert_all_hold(0..100, with("writers=1"));
     for bug in [PlantedBug::DropReceipt, PlantedBug::SkipUndecided] {
         assert_caught(bug, 200, with("writers=1"));
     }

@@ -1,6 +1,7 @@
 //! Admission of appends by a partition's server: validates each record or atomic group, checks its locks, and assigns
 //! its ids or refuses it.
 
+use super::batching::MANY_CLIENTS;
 use super::mounts::{MountName, MountsOutputs};
 use super::server::{PartitionOutput, PartitionOutputs};
 use super::serving::Serving;
@@ -39,6 +40,9 @@ impl Serving {
         let last = self.sequencer.sequenced();
         if last > before {
             self.mounts.numbered(append.name.client, last);
+            if self.mounts.mounted() >= MANY_CLIENTS {
+                self.batching.appended(append.name.client);
+            }
         }
     }
 

@@ -6,6 +6,7 @@
 
 mod admission;
 mod archive;
+mod batching;
 mod boundaries;
 mod copying;
 mod counting;

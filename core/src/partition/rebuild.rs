@@ -95,6 +95,7 @@ impl PartitionServer {
             partition: self.partition,
             sequencer,
             locks: *locks,
+            batching: Default::default(),
             boundaries: *boundaries,
             mounts: mounts.with_start(start).with_planted(planted),
             searches: Searches::default(),

@@ -308,7 +308,17 @@ impl PartitionServer {
 
     /// Sends what was appended in this turn.
     pub fn flush(&mut self, cx: &mut Context<'_>, outputs: &mut PartitionOutputs) {
-        self.with_sequencer(cx, outputs, Sequencer::flush);
+        let is_held = match &mut self.state {
+            State::Serving(serving) => !serving.batching.releases(
+                cx.now,
+                serving.sequencer.sequenced(),
+                serving.sequencer.committed(),
+            ),
+            _ => false,
+        };
+        if !is_held {
+            self.with_sequencer(cx, outputs, Sequencer::flush);
+        }
         self.pace_mounts(cx, outputs);
         match &mut self.state {
             State::Resting { .. } | State::Seeking => {}

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::archive::Archive;
+use super::batching::Batching;
 use super::boundaries::Boundaries;
 use super::copying::Copying;
 use super::counting::Admissions;
@@ -46,6 +47,7 @@ pub(super) struct Serving {
     pub(super) retention: Retention,
     pub(super) waiting: Waiting,
     pub(super) boundaries: Boundaries,
+    pub(super) batching: Batching,
     pub(super) times: Times,
     pub(super) copying: Copying,
     pub(super) admissions: Admissions,
@@ -66,6 +68,7 @@ impl Serving {
             self.retry_at,
             self.archive.retry_at,
             self.mounts.deadline(),
+            self.batching.deadline(),
             self.retention.deadline(),
             self.waiting.deadline(),
             self.boundaries.deadline(),

@@ -233,8 +233,8 @@ mod tests {
     fn who_adds_a_message_says_which_version_brings_it() {
         let counts = [
             ("Message", count::<Message>(), 17),
-            ("ClientRequest", count::<ClientRequest>(), 22),
-            ("ServerReply", count::<ServerReply>(), 25),
+            ("ClientRequest", count::<ClientRequest>(), 24),
+            ("ServerReply", count::<ServerReply>(), 26),
             ("MountRefusal", count::<MountRefusal>(), 10),
             ("AppendRefusal", count::<AppendRefusal>(), 6),
             ("FetchRefusal", count::<FetchRefusal>(), 4),

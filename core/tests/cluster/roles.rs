@@ -33,7 +33,7 @@ const RULES: [(Rule, &str); 6] = [
     (
         Rule::InLog(Role::Reader),
         "Describe Mount MountLog Credit Unmount Fetch Current Search Status Consumers Logs HotLocks \
-         Terms Recollect Standing Trend Lineages",
+         Terms Recollect Standing Trend Lineages SearchArchive Skip",
     ),
     (
         Rule::InLog(Role::Writer),

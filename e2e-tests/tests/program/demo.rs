@@ -169,6 +169,23 @@ fn the_history_benchmark_reads_a_stored_index_after_restarts_and_from_the_archiv
 }
 
 #[test]
+fn the_append_benchmark_runs_beside_other_clients_and_against_a_bare_server() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = format!("--data={}", directory.path().display());
+    for flags in ["--bare", "--nodes=1 --applying --idle=70 --readers=3 --replaying=1 --backlog=1M"]
+    {
+        let usual = ["bench", "append", "--json", "--duration=2s", "--connections=8", &data];
+        let output =
+            super::support::bounded_command().args(usual).args(flags.split(' ')).output().unwrap();
+        assert_eq!(output.status.code(), Some(0), "{output:?}");
+        assert!(
+            json_lines(&output)[0]["committed_per_second"].as_f64().unwrap() > 0.0,
+            "{output:?}"
+        );
+    }
+}
+
+#[test]
 fn the_isolation_benchmark_compares_idle_turns_with_turns_beside_searches() {
     let directory = tempfile::tempdir().unwrap();
     let data = format!("--data={}", directory.path().display());

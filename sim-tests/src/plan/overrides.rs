@@ -163,7 +163,7 @@ impl Overrides {
             plan.workload = WorkloadKind::Histories;
         }
         if self.writers.is_some_and(|writers| writers != 0) {
-            (plan.workload, plan.services) = (WorkloadKind::Writers, plan.services + 4);
+            (plan.workload, plan.services) = (WorkloadKind::Writers, plan.services + 6);
         }
         if self.groups.is_some_and(|groups| groups != 0) {
             plan.groups = true;

@@ -133,10 +133,19 @@ async fn start<S: State>(
     app: Arc<App<S>>,
     numbers: Numbers,
 ) -> Instance<S> {
-    let follower = app.clone();
-    stage.followers.add(move |partition| follower.mark(partition));
     let history = (stage.operations.clone(), numbers);
-    Instance::start(&stage.world, (app.host().clone(), config), app, history).await
+    let instance =
+        Instance::start(&stage.world, (app.host().clone(), config), app.clone(), history);
+    if !app.is_append_only {
+        stage.followers.add(move |partition| app.mark(partition));
+        return instance.await;
+    }
+    let instance = instance.await;
+    let follower = instance.clone();
+    stage.followers.add(move |partition| {
+        app.advance(partition, follower.client().high_water_mark(partition).unwrap_or_default())
+    });
+    instance
 }
 
 /// Spreads the steps over the storm and over the workers of all instances.

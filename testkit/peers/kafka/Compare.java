@@ -61,13 +61,15 @@ public class Compare {
                 }
                 compare.signal("STOP");
                 var result = compare.waltz(arguments[0], workload);
+                var bare = compare.waltz(arguments[0], workload, "--bare");
                 compare.signal("CONT");
+                results.computeIfAbsent(workload + "bare", key -> new ArrayList<>()).add(bare);
                 results.computeIfAbsent(workload + "waltz", key -> new ArrayList<>()).add(result);
             }
         }
         System.out.printf("%-40s %-14s %12s %9s %9s%n", "", "", "a second", "p50 ms", "p99 ms");
         for (var workload : WORKLOADS) {
-            for (var name : List.of("waltz", "kafka", "kafka-synced")) {
+            for (var name : List.of("waltz", "kafka", "kafka-synced", "bare")) {
                 var of = results.get(workload + name);
                 System.out.printf("%5d B, %,5d clients, %,6d in flight  %-14s %,12.0f %9.2f %9.2f%n", workload.bytes,
                     workload.clients, workload.inFlight, name,
@@ -179,10 +181,11 @@ public class Compare {
         }
     }
 
-    Result waltz(String program, Workload workload) throws Exception {
+    Result waltz(String program, Workload workload, String... flags) throws Exception {
         var bench = new ProcessBuilder(program, "bench", "append", "--json", "--payload", "" + workload.bytes, "--in-flight",
             "" + workload.inFlight, "--connections", "" + workload.clients, "--duration", SECONDS + "s",
             "--data", directory.toString());
+        bench.command().addAll(List.of(flags));
         var process = bench.redirectError(ProcessBuilder.Redirect.INHERIT).start();
         var report = new ObjectMapper().readTree(process.getInputStream());
         if (process.waitFor() != 0) throw new IOException("waltz bench failed");

@@ -31,6 +31,8 @@ mod feeding;
 mod invariants;
 mod mount;
 mod pacing;
+#[cfg(test)]
+mod pacing_tests;
 mod reads;
 mod receipts;
 mod recent;

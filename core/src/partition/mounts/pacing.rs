@@ -2,7 +2,7 @@
 //!
 //! A commit is sent at once to the clients whose appends it decides. All others are *deferred*, and served at the end of
 //! the turn. After serving many of them the server pauses, so that their next write carries several commits. The first
-//! commit after a quiet time is never delayed.
+//! commit after a quiet time has no such delay. A client with an append in flight is usually served by that commit.
 //!
 //! While appends are committed, feeds that catch up from the storage share a budget of bytes. It grows with time and
 //! with the appends, so these feeds always gain on the log.
@@ -22,6 +22,8 @@ pub(super) const FEW: usize = 2;
 /// The pause for each further client that is sent records, and for all of them at most.
 const PAUSE_PER_FEED: Duration = Duration::from_micros(100);
 const LONGEST_FEED_PAUSE: Duration = Duration::from_millis(4);
+/// The longest that records wait for the commit of a client's own append.
+const LONGEST_WAIT: Duration = Duration::from_millis(10);
 /// The pause for each further client that is sent only a mark, and how many of those are served at a time.
 const PAUSE_PER_MARK: Duration = Duration::from_millis(1);
 const MARKS_AT_ONCE: usize = 16;
@@ -45,9 +47,11 @@ pub(super) struct Pacing {
     pub(super) is_on: bool,
     feeds: Queue,
     marks: Queue,
+    /// Clients of `feeds` that had an append in flight at their turn.
+    authors: Queue,
     /// Deferred clients that have begun to wait for the feed.
     urgent: Vec<ClientId>,
-    /// The bytes committed since `feeds` was served, and since the last turn.
+    /// The bytes committed since no records were deferred, and since the last turn.
     deferred_bytes: usize,
     new_bytes: usize,
     budget: i64,
@@ -97,8 +101,8 @@ impl Mounts {
 
     /// When a pause ends that a client waits for.
     pub fn deadline(&self) -> Option<Time> {
-        let Pacing { feeds, marks, urgent, budget, refilled_at, .. } = &self.pacing;
-        let queues = [feeds, marks].into_iter().filter(|queue| !queue.clients.is_empty());
+        let Pacing { feeds, marks, authors, urgent, budget, refilled_at, .. } = &self.pacing;
+        let queues = [feeds, marks, authors].into_iter().filter(|queue| !queue.clients.is_empty());
         let repaid = *refilled_at + Duration::from_nanos(budget.unsigned_abs() * NANOS_PER_BYTE);
         queues
             .map(|queue| queue.paused_until)
@@ -113,11 +117,25 @@ impl Mounts {
             self.feed(client, out);
         }
         // The records must still be in memory when they are sent.
-        if now >= self.pacing.feeds.paused_until
-            || self.pacing.deferred_bytes >= self.config.tail_bytes / 8
-        {
+        let is_overdue = self.pacing.deferred_bytes >= self.config.tail_bytes / 4;
+        if self.pacing.authors.clients.is_empty() {
+            self.pacing.authors.paused_until = now + LONGEST_WAIT;
+        }
+        if is_overdue || now >= self.pacing.feeds.paused_until {
+            let Pacing { feeds, authors, .. } = &mut self.pacing;
+            feeds.clients.retain(|client| {
+                let is_author =
+                    self.mounts.get(client).is_some_and(|mount| mount.numbered > self.committed);
+                authors.clients.extend(is_author.then_some(*client));
+                !is_author
+            });
             let served = self.serve(|pacing| &mut pacing.feeds, usize::MAX, out);
             self.pacing.feeds.paused_until = now + LONGEST_FEED_PAUSE.min(PAUSE_PER_FEED * served);
+        }
+        if is_overdue || now >= self.pacing.authors.paused_until {
+            self.serve(|pacing| &mut pacing.authors, usize::MAX, out);
+        }
+        if self.pacing.feeds.clients.is_empty() && self.pacing.authors.clients.is_empty() {
             self.pacing.deferred_bytes = 0;
         }
         if now >= self.pacing.marks.paused_until {

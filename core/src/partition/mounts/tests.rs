@@ -69,6 +69,9 @@ fn letter_text(letter: &OutboundMessage) -> String {
             format!("{to}: unmounted {mount}, {reason:?}")
         }
         ServerReply::Feed { first, count, .. } => format!("{to}: feed {first} x{count}"),
+        ServerReply::Skipped { upto, own, .. } => {
+            format!("{to}: skipped to {upto}, {} own", own.iter().map(|one| one.count).sum::<u32>())
+        }
         ServerReply::Ready { mark, .. } => format!("{to}: ready {mark}"),
         ServerReply::Conflict { sequence, id, .. } => {
             format!("{to}: conflict of #{sequence} with {id}")
@@ -114,7 +117,7 @@ impl Rig {
     }
 
     /// A client that has everything mounts and becomes ready. Nobody else waits for a round.
-    fn ready(&mut self, name: MountName) {
+    pub(super) fn ready(&mut self, name: MountName) {
         let (committed, mut out) = (self.mounts.committed, MountsOutputs::new());
         let wish = request(name, committed.count(), PLENTY);
         self.mounts.mount(wish, &mut out);

@@ -58,6 +58,10 @@ pub struct AppendBench {
     #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["server", "archive"])]
     against: Option<PathBuf>,
 
+    /// Measure a bare TCP server instead, which only syncs one file and answers
+    #[arg(long, conflicts_with_all = ["server", "archive", "against", "rate", "locks", "submit", "applying", "BystanderArgs"])]
+    bare: bool,
+
     /// Break latency down by stage (server, disks, replicas, network), with N appends in flight (1 if omitted)
     #[cfg(feature = "replay")]
     #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "1", value_parser = clap::value_parser!(u32).range(1..=65_536))]
@@ -92,6 +96,9 @@ pub(super) async fn run(args: AppendBench) -> anyhow::Result<Exit> {
     #[cfg(feature = "replay")]
     if let Some(in_flight) = args.explain {
         return super::explain::run(args.bench, in_flight).await;
+    }
+    if args.bare {
+        return super::bare::run(&args.bench).await;
     }
     let is_by_turns = args.archive || args.against.is_some();
     let load = Load {

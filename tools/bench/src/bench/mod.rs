@@ -2,6 +2,7 @@
 
 mod append;
 mod archive;
+mod bare;
 mod bystanders;
 mod check;
 #[cfg(feature = "replay")]
