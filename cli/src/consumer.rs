@@ -15,6 +15,8 @@ use waltz_client::tools::survey::{Survey, describe, names};
 use waltz_client::{
     Client, Mark, NoDatabase, OperateError, OperatorRefusal, OperatorRequest, PartitionId,
 };
+use waltz_core::cluster::MAX_CONSUMER_NAME;
+use waltz_core::cluster::kafka::{GROUP_HOLD_PREFIX, GROUP_PREFIX};
 
 use crate::status::consumer_table;
 
@@ -29,6 +31,24 @@ pub enum ConsumerCommand {
     Set(SetArgs),
     /// Remove a consumer, so that trims no longer wait for it
     Remove(RemoveArgs),
+    /// Make trims wait for a Kafka consumer group
+    Hold(HoldArgs),
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+This registers the consumer kafka-hold.NAME in all partitions of the log. It starts at the group's offsets, and follows
+the group's commits, which then need the role writer. Run the command again after adding partitions.
+
+Examples:
+  waltz consumer hold --log orders --group warehouse
+  waltz consumer remove --log orders --partition all --name kafka-hold.warehouse")]
+pub struct HoldArgs {
+    #[command(flatten)]
+    server: ServerArgs,
+    /// The group's name
+    #[arg(long, value_name = "NAME")]
+    group: String,
 }
 
 #[derive(Debug, Args)]
@@ -121,12 +141,14 @@ struct SetLine<'a> {
 pub async fn run(command: ConsumerCommand) -> anyhow::Result<Exit> {
     let server = match &command {
         ConsumerCommand::List(ListArgs { server, .. })
+        | ConsumerCommand::Hold(HoldArgs { server, .. })
         | ConsumerCommand::Remove(RemoveArgs { server, .. }) => server,
         ConsumerCommand::Set(SetArgs { name, .. }) => &name.server,
     };
     let client = connect(server.looking(), NoDatabase::newest()).await?;
     match command {
         ConsumerCommand::List(args) => list(&client, &args).await?,
+        ConsumerCommand::Hold(args) => hold(&client, &args.group).await?,
         ConsumerCommand::Set(args) => {
             require_partition(&client, PartitionId(args.name.partition)).await?;
             args.name.server.require_certain(&client, args.applied).await?;
@@ -159,6 +181,25 @@ async fn list(client: &Client, args: &ListArgs) -> anyhow::Result<()> {
         }
     }
     Ok(output.flush()?)
+}
+
+/// Registers the retention hold of a Kafka group. Where the group has no offset in this log, it holds everything.
+async fn hold(client: &Client, group: &str) -> anyhow::Result<()> {
+    let longest = MAX_CONSUMER_NAME - GROUP_HOLD_PREFIX.len();
+    if !(1..=longest).contains(&group.len()) {
+        bail!("only a group whose name has 1 to {longest} bytes can hold back retention");
+    }
+    let view = describe(client).await?;
+    let offsets =
+        client.consumer_marks(&format!("{GROUP_PREFIX}{group}")).await.context(UNCHANGED)?;
+    for partition in view.partitions.iter().map(|view| view.partition) {
+        let mark =
+            if offsets.log(partition).is_none() { offsets.mark(partition) } else { Mark::NONE };
+        let held =
+            client.advance_consumer(partition, format!("{GROUP_HOLD_PREFIX}{group}"), mark).await;
+        held.with_context(|| format!("partition {} and those after it are not held", partition.0))?;
+    }
+    Ok(())
 }
 
 /// Removes a consumer from these partitions. It has to be in one of them.

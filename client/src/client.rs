@@ -376,6 +376,18 @@ impl Client {
         feed
     }
 
+    /// Starts a feed for each partition, after a mark of a given log. The feeds are returned in the order of the map.
+    #[doc(hidden)]
+    pub fn shared_feeds(
+        &self,
+        starts: &BTreeMap<PartitionId, (Mark, crate::CreationId)>,
+        options: &FeedOptions,
+    ) -> Vec<crate::SharedFeed> {
+        let (feeds, begun) = crate::SharedFeed::begin(starts, options);
+        self.begin(begun);
+        feeds
+    }
+
     /// Has a feed's machine started.
     fn begin(&self, begun: Begun) {
         if let Err(TooLate(call)) = self.calls.send(Call::Feed(Box::new(begun)))

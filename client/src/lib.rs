@@ -72,6 +72,7 @@ mod error;
 mod feed;
 mod health;
 mod history;
+mod kafka;
 mod marks;
 mod named;
 mod newest;
@@ -124,6 +125,8 @@ pub use error::{
     AppendError, CallbackError, ClientEnd, ClientError, ConnectError, DataError, FeedError,
     FetchError, OperateError, Outcome, OutcomeError, RefusedAppend, SubmitError,
 };
+#[doc(hidden)]
+pub use feed::SharedFeed;
 pub use feed::{Feed, FeedAll, FeedOptions};
 pub use health::{Health, PartitionHealth, PartitionState};
 pub use history::HistoryOptions;

@@ -157,6 +157,11 @@ impl Simulation {
             | PlantedBug::EntityReadsStale
             | PlantedBug::EntityIgnoresLayout
             | PlantedBug::EntityIgnoresRepair
+            | PlantedBug::CommitOfOldGeneration
+            | PlantedBug::KeepMembersWhenFenced
+            | PlantedBug::OffsetsFromCache
+            | PlantedBug::KeepSilentMember
+            | PlantedBug::OffsetOfOtherHistory
             | FollowAfterTakeover
             | ArchiveIgnoresFork
             | DeleteUnarchived

@@ -187,6 +187,16 @@ pub enum PlantedBug {
     EntityIgnoresLayout,
     /// An instance that could read a transaction keeps its changes after a repair has replaced them.
     EntityIgnoresRepair,
+    /// A Kafka group coordinator accepts commits from members of an earlier generation, and from expelled members.
+    CommitOfOldGeneration,
+    /// A fenced Kafka group coordinator takes the offsets over again, and keeps its members.
+    KeepMembersWhenFenced,
+    /// A Kafka group's offsets are read from a node's cache, without fencing the writes in flight.
+    OffsetsFromCache,
+    /// A Kafka group never expels a member that has stopped sending heartbeats.
+    KeepSilentMember,
+    /// A Kafka group resumes at an offset of another log that had the topic's name.
+    OffsetOfOtherHistory,
     /// A cluster carries out the requests of a follower after it has taken over.
     FollowAfterTakeover,
     /// After a fork, the archiver goes on at its mark from before the fork.
@@ -219,7 +229,7 @@ pub enum PlantedBug {
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 98] = [
+    pub const ALL: [Self; 103] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -304,6 +314,11 @@ impl PlantedBug {
         Self::EntityReadsStale,
         Self::EntityIgnoresLayout,
         Self::EntityIgnoresRepair,
+        Self::CommitOfOldGeneration,
+        Self::KeepMembersWhenFenced,
+        Self::OffsetsFromCache,
+        Self::KeepSilentMember,
+        Self::OffsetOfOtherHistory,
         Self::FollowAfterTakeover,
         Self::ArchiveIgnoresFork,
         Self::DeleteUnarchived,

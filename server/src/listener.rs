@@ -1,4 +1,4 @@
-//! Accepts HTTP connections up to a limit, with optional TLS.
+//! Accepts the connections of HTTP and Kafka clients up to a limit, with optional TLS.
 
 use std::io;
 use std::net::SocketAddr;
@@ -89,7 +89,7 @@ async fn greet(stream: TcpStream, tls: Option<Tls>, from: SocketAddr) -> Option<
         Some(tls) => match timeout(HANDSHAKE, tls.accept(stream)).await {
             Ok(Ok(secured)) => Box::new(secured),
             Ok(Err(reason)) => {
-                tracing::debug!("TLS handshake with HTTP client {from} failed: {reason}");
+                tracing::debug!("TLS handshake with client {from} failed: {reason}");
                 return None;
             }
             Err(_) => return None,

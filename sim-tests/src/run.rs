@@ -259,9 +259,10 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
             unsettled
         }
     });
-    if plan.copying || plan.databases || plan.entities {
+    if plan.copying || plan.databases || plan.entities || plan.kafka {
         let (committed, mut violations) = match plan.copying {
             true => extra(|| copying::perform(&stage)).await,
+            false if plan.kafka => extra(|| crate::kafka::perform(&stage)).await,
             false if plan.entities => extra(|| crate::entities::perform(&stage)).await,
             false => extra(|| crate::databases::perform(&stage)).await,
         };

@@ -8,8 +8,8 @@ use waltz_core::explorer::Simulation;
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::planted::{Planted, PlantedBug};
 use waltz_sim_tests::{
-    ArchiveUse, ENTITY_BUGS, FaultKind, Outcome, Overrides, PINNED, RESTORE_BUGS, Request,
-    WorkloadKind, assert_all_hold, run, sweep,
+    ArchiveUse, ENTITY_BUGS, FaultKind, KAFKA_BUGS, Outcome, Overrides, PINNED, RESTORE_BUGS,
+    Request, WorkloadKind, assert_all_hold, run, sweep,
 };
 
 /// Seeds that found a bug, put back for the purpose, when they were kept; and which.
@@ -151,6 +151,7 @@ fn rules_without_a_smaller_simulation_show_in_clusters() {
             && !OF_DATABASES.contains(bug)
             && !ENTITY_BUGS.contains(bug)
             && !RESTORE_BUGS.contains(bug)
+            && !KAFKA_BUGS.contains(bug)
     };
     for bug in PlantedBug::ALL.into_iter().filter(shown) {
         assert_caught(bug, 200, Request::new);
@@ -235,6 +236,17 @@ fn entities_are_linearizable_and_stay_readable() {
     assert_eq!(run(with("entities=1")(0)), outcomes[&0], "a seed repeats its run");
     for bug in ENTITY_BUGS {
         assert_caught(bug, 200, with("entities=1"));
+    }
+}
+
+#[test]
+fn kafka_groups_rebalance_and_never_resume_before_a_commit() {
+    let outcomes = assert_all_hold(0..60, with("kafka=1"));
+    let commits: u64 = outcomes.values().map(|outcome| outcome.summary.committed).sum();
+    assert!(commits > 3_000, "only {commits} commits were acknowledged");
+    assert_eq!(run(with("kafka=1")(0)), outcomes[&0], "a seed repeats its run");
+    for bug in KAFKA_BUGS {
+        assert_caught(bug, 300, with("kafka=1"));
     }
 }
 

@@ -35,4 +35,7 @@ pub struct Ready {
     /// Where the HTTP interface is, if there is one; never port 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http: Option<String>,
+    /// Where the Kafka listener is, if there is one; never port 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kafka: Option<String>,
 }

@@ -11,6 +11,7 @@
 
 mod all;
 mod options;
+mod shared;
 mod source;
 mod sources;
 
@@ -24,6 +25,7 @@ use std::task::{Context, Poll, ready};
 pub use all::FeedAll;
 use futures_core::Stream;
 pub use options::FeedOptions;
+pub use shared::SharedFeed;
 use source::{Batch, Source};
 pub(crate) use sources::Sources;
 use tokio::sync::{mpsc, oneshot};

@@ -140,6 +140,7 @@ impl Server {
             | ClientRequest::Logs { .. }
             | ClientRequest::HotLocks { .. }
             | ClientRequest::Trend { .. }
+            | ClientRequest::Kafka { .. }
             | ClientRequest::Lineages { .. }
             | ClientRequest::Terms { .. }
             | ClientRequest::Standing { .. }

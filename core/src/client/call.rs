@@ -278,6 +278,10 @@ pub enum Answer {
     Trend(NodeTrend),
     /// The names that logs have had.
     Lineages(Lineages),
+    /// Brokers, topics and committed offsets.
+    Kafka(Box<crate::cluster::kafka::KafkaView>),
+    /// A partition's confirmed high-water mark.
+    End(Mark),
     /// What became of an attempt.
     Resolved(Resolution),
     /// The first page of a search.

@@ -224,6 +224,10 @@ pub enum NodeQuestion {
     Trend,
     /// The names that the log of one partition has had, or those of all.
     Lineages(Option<PartitionId>),
+    /// Brokers, topics and committed offsets.
+    Kafka(crate::cluster::kafka::KafkaQuestion),
+    /// A partition's high-water mark, confirmed by a quorum. The partition's server answers.
+    End(PartitionId),
 }
 
 /// An action that the client's state machine asks its driver to perform.

@@ -230,6 +230,8 @@ impl Requests {
                 | (NodeQuestion::Logs, Answer::Logs(_))
                 | (NodeQuestion::HotLocks, Answer::HotLocks(_))
                 | (NodeQuestion::Trend, Answer::Trend(_))
+                | (NodeQuestion::Kafka(_), Answer::Kafka(_))
+                | (NodeQuestion::End(_), Answer::End(_))
                 | (NodeQuestion::Lineages(_), Answer::Lineages(_))
                 | (NodeQuestion::Terms, Answer::Terms(_))
                 | (NodeQuestion::Recollection, Answer::Recollection(_))
@@ -361,6 +363,7 @@ impl What {
     /// Whether any node can answer it.
     fn is_for_anyone(&self) -> bool {
         match self {
+            Self::AskNode { question: NodeQuestion::End(_), .. } => false,
             Self::AskNode { node, .. } => node.is_none(),
             Self::Operate { request: OperatorRequest::Upgrade { .. }, .. } => false,
             Self::Operate { request, .. } => request.served().is_none(),
@@ -373,6 +376,7 @@ impl What {
         match self {
             Self::Fetch { partition, .. }
             | Self::Search { partition, .. }
+            | Self::AskNode { question: NodeQuestion::End(partition), .. }
             | Self::Mark { partition, .. } => cluster.owner(*partition).map(|(node, _)| node),
             Self::AskNode { node, .. } => *node,
             Self::Operate { request: OperatorRequest::Upgrade { node, .. }, .. } => Some(*node),
@@ -410,7 +414,13 @@ impl What {
             Self::AskNode { question: NodeQuestion::Standing, .. } => {
                 ClientRequest::Standing { call }
             }
-            Self::Mark { partition, .. } => ClientRequest::Current { partition: *partition, call },
+            Self::AskNode { question: NodeQuestion::Kafka(question), .. } => {
+                ClientRequest::Kafka { call, question: *question }
+            }
+            Self::AskNode { question: NodeQuestion::End(partition), .. }
+            | Self::Mark { partition, .. } => {
+                ClientRequest::Current { partition: *partition, call }
+            }
             Self::Operate { request, .. } => {
                 ClientRequest::Operate { call, request: request.clone() }
             }

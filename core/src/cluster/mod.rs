@@ -10,6 +10,7 @@
 //!   replicate the metadata.
 //! - `admin/`: admin requests, their validation, and their translation into edits.
 //! - `retention/`: the consumers and retention holds that block trimming.
+//! - `kafka/`: the addresses of Kafka listeners, and the offsets of consumer groups.
 //!
 //! Every write is a compare-and-set, so two concurrent controllers, or a delayed request from before a restart, do no
 //! harm. While the coordinator is unavailable, nodes continue with their stale cache. The safety of replication does
@@ -18,6 +19,7 @@
 mod admin;
 mod agent;
 mod controller;
+pub mod kafka;
 mod metadata;
 mod placement;
 mod retention;

@@ -29,6 +29,11 @@ impl Body {
             if self.changes_shared_hold(request, rights) {
                 needed = Role::Admin;
             }
+            if let OperatorRequest::ChangeGroup { change } = request
+                && self.agent.directory().moves_group_hold(change)
+            {
+                needed = Role::Writer;
+            }
         }
         if rights.may(needed) || self.may_in_its_log(conn, needed, &request) {
             if let (Role::Admin, ClientRequest::Operate { request, .. }) = (needed, &request)
@@ -117,11 +122,21 @@ impl Body {
     /// Whether a client that has a role in some logs has it in the one that it uses. Where there is no log
     /// there is nothing that it could see.
     fn may_in_its_log(&self, conn: ConnectionId, role: Role, request: &ClientRequest) -> bool {
+        if let ClientRequest::Operate { request: OperatorRequest::ChangeGroup { change }, .. } =
+            request
+        {
+            return self.has_role_in(conn, &change.topic, role);
+        }
         let is_about_logs = matches!(request, ClientRequest::UseLog { .. });
         // An inspection tells of all logs.
         !matches!(request, ClientRequest::Inspect { .. })
             && (is_about_logs && self.links.rights(conn).may_in_some_log(role)
                 || self.has_role_in_its_log(conn, role))
+    }
+
+    /// Whether a client has a role in the log of this name, whichever log it uses.
+    pub(super) fn has_role_in(&self, conn: ConnectionId, log: &str, role: Role) -> bool {
+        self.links.rights(conn).may(role) || self.links.may_in(conn, log, role)
     }
 
     fn has_role_in_its_log(&self, conn: ConnectionId, role: Role) -> bool {

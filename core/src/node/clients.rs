@@ -5,6 +5,8 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 
 use super::Body;
+use crate::access::Role;
+use crate::cluster::kafka::KafkaQuestion;
 use crate::cluster::{CopyStep, Scope};
 use crate::id::{ClientId, Member, PartitionId};
 use crate::io::outputs::OutboundMessage;
@@ -91,6 +93,11 @@ impl Body {
             }
             ClientRequest::Lineages { call, partition } => {
                 let reply = self.lineages(*call, *partition);
+                self.links.send(cx, conn, &Message::Server(reply));
+                return;
+            }
+            &ClientRequest::Kafka { call, question } => {
+                let reply = self.kafka_view(cx, conn, call, question);
                 self.links.send(cx, conn, &Message::Server(reply));
                 return;
             }
@@ -185,6 +192,24 @@ impl Body {
         }
     }
 
+    fn kafka_view(
+        &self,
+        cx: &Context<'_>,
+        conn: ConnectionId,
+        call: u64,
+        question: KafkaQuestion,
+    ) -> ServerReply {
+        let directory = self.agent.directory();
+        if directory.cluster().is_none() {
+            return ServerReply::FetchRefused { call, reason: FetchRefusal::NotOwner };
+        }
+        let mut view =
+            directory.kafka_view(question, |log| self.has_role_in(conn, log, Role::Reader));
+        (view.brokers, view.is_current) =
+            (self.agent.kafka_brokers(), self.agent.is_current(cx.now));
+        ServerReply::Kafka { call, view }
+    }
+
     fn lineages(&self, call: u64, only: Option<PartitionId>) -> ServerReply {
         let directory = self.agent.directory();
         if directory.cluster().is_none() {
@@ -207,7 +232,7 @@ impl Body {
             let listed = directory.listed_consumers(partition, self.config.archives);
             listed.into_iter().map(move |one| ConsumerStatus {
                 partition,
-                name: one.name.to_owned(),
+                name: one.name.to_string(),
                 applied: one.applied,
                 other_log: one.other_log,
                 lag: server.lag(one.consumed, time),
@@ -238,7 +263,7 @@ impl Body {
         let archives =
             self.config.archives && !self.config.planted.has(PlantedBug::ArchiveIgnoresFork);
         let listed = directory.listed_consumers(status.partition, archives);
-        status.consumers = listed.iter().map(|one| (one.name.to_owned(), one.applied)).collect();
+        status.consumers = listed.iter().map(|one| (one.name.to_string(), one.applied)).collect();
         status
     }
 }

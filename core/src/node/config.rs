@@ -61,6 +61,8 @@ pub struct NodeConfig {
     pub address: Address,
     /// Where people reach its console, if it has one: host and port.
     pub console: Option<String>,
+    /// The advertised address of its Kafka listener, if it has one.
+    pub kafka: Option<Address>,
     /// What it does.
     pub roles: Roles,
     /// Where the coordinator is.
@@ -118,6 +120,7 @@ impl NodeConfig {
             cluster,
             address,
             console: None,
+            kafka: None,
             roles: Roles::ALL,
             coordinator,
             lease: LEASE_TTL,

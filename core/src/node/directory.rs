@@ -125,6 +125,7 @@ impl Body {
             is_sealed: directory.is_sealed()
                 && !self.config.planted.has(PlantedBug::AppendWhileSealed),
             target: directory.target(partition).cloned(),
+            measured: kept_for.iter().copied().chain(directory.group_marks(partition)).collect(),
             kept_for,
             settings,
         };

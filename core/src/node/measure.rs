@@ -37,7 +37,8 @@ impl Body {
         let directory = self.agent.directory();
         let lags = self.partitions.iter().flat_map(|(partition, server)| {
             let consumers = directory.consumed(*partition).filter(|(name, _)| *name != ENTITY_HOLD);
-            consumers.map(|(_, mark)| server.lag(mark, None).transactions)
+            let marks = consumers.map(|(_, mark)| mark).chain(directory.group_marks(*partition));
+            marks.map(|mark| server.lag(mark, None).transactions)
         });
         let served = self.partitions.iter();
         let served = served.filter_map(|(partition, server)| Some((*partition, server.counts()?)));
@@ -57,7 +58,7 @@ impl Body {
             let listed = directory.listed_consumers(*partition, self.config.archives);
             // The hold of entities never advances, so its lag would keep an alert firing.
             let listed = listed.iter().filter(|one| one.name != ENTITY_HOLD);
-            server.measure(listed.map(|one| (one.name, one.consumed)), time)
+            server.measure(listed.map(|one| (&*one.name, one.consumed)), time)
         });
         Measurements {
             is_registered: self.agent.is_registered(),

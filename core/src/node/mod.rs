@@ -142,6 +142,7 @@ impl Node {
         let stamps = takes_stamps.then(|| noted_stamps(&coordinator)).flatten();
         let agent = AgentConfig {
             node: config.node,
+            kafka: config.kafka.clone().filter(|_| config.newest >= Version::HOLDS),
             address: Some(config.address.clone()),
             storage: config.roles.storage.then_some(storage),
             used: replicas.is_used(),

@@ -32,6 +32,8 @@ pub struct Instructions {
     pub target: Option<Target>,
     /// Up to where those have the log for whom it is kept: only commands trim more.
     pub kept_for: BTreeSet<Mark>,
+    /// The marks whose lag is measured: `kept_for`, and the offsets of Kafka consumer groups.
+    pub measured: BTreeSet<Mark>,
     /// What operators want of its log.
     pub settings: LogSettings,
 }
@@ -71,7 +73,7 @@ impl PartitionServer {
         let lineage = self.sequencer().map(|one| self.lineage(one.set().version.fork()));
         if let State::Serving(serving) = &mut self.state {
             lineage.into_iter().for_each(|lineage| serving.mounts.learn(lineage));
-            serving.expect_consumers(&self.instructions.kept_for);
+            serving.expect_consumers(&self.instructions.measured);
             serving.retention.configure(retention, cx.now);
             serving.copying.obey(&self.instructions);
         }

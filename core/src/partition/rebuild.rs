@@ -108,7 +108,7 @@ impl PartitionServer {
             unanswered_since: None,
             planted,
         };
-        serving.expect_consumers(&self.instructions.kept_for);
+        serving.expect_consumers(&self.instructions.measured);
         self.state = State::Serving(Box::new(serving));
     }
 

@@ -46,6 +46,7 @@ pub(crate) fn refuse(
         | ClientRequest::Logs { .. }
         | ClientRequest::HotLocks { .. }
         | ClientRequest::Trend { .. }
+        | ClientRequest::Kafka { .. }
         | ClientRequest::Lineages { .. }
         | ClientRequest::Terms { .. }
         | ClientRequest::Standing { .. }

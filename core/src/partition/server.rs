@@ -284,6 +284,7 @@ impl PartitionServer {
             | ClientRequest::Logs { .. }
             | ClientRequest::HotLocks { .. }
             | ClientRequest::Trend { .. }
+            | ClientRequest::Kafka { .. }
             | ClientRequest::Lineages { .. }
             | ClientRequest::Terms { .. }
             | ClientRequest::Standing { .. }

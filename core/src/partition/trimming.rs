@@ -182,7 +182,7 @@ impl PartitionServer {
         let start = serving.sequencer.start();
         serving.locks.trim(start);
         serving.retention.trimmed(start);
-        serving.waiting.expect(&self.instructions.kept_for, start);
+        serving.waiting.expect(&self.instructions.measured, start);
         let mut said = MountsOutputs::new();
         serving.mounts.trimmed(start, &mut said);
         self.settle_mounts(cx, said, outputs);

@@ -35,6 +35,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::access::AccessRefusal;
+use crate::cluster::kafka::{KafkaQuestion, KafkaView};
 use crate::cluster::{Log, LogRefusal, MetadataCopy, RetentionHolds};
 use crate::id::{
     CreationId, Generation, LogId, Mark, MountId, PartitionId, SessionId, TransactionId,
@@ -218,6 +219,13 @@ pub enum ClientRequest {
         call: u64,
         /// The one partition that is meant, unless all are.
         partition: Option<PartitionId>,
+    },
+    /// Requests brokers, topics and committed offsets for a Kafka listener. Answered by `Kafka`.
+    Kafka {
+        /// Numbers the call.
+        call: u64,
+        /// Which topics and groups.
+        question: KafkaQuestion,
     },
 }
 
@@ -436,6 +444,13 @@ pub enum ServerReply {
         call: u64,
         /// Those.
         lineages: Lineages,
+    },
+    /// Brokers, topics and committed offsets.
+    Kafka {
+        /// The call.
+        call: u64,
+        /// What the client may see of the topics and groups that it asked for.
+        view: KafkaView,
     },
 }
 

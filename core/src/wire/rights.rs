@@ -19,6 +19,7 @@ impl Role {
                 | OperatorRequest::ChangeTerms { change: HoldsChange::Archive { .. } } => {
                     Self::Writer
                 }
+                OperatorRequest::ChangeGroup { .. } => Self::Reader,
                 _ => Self::Admin,
             },
             // No wildcard: a new request must not be open to readers by default.
@@ -40,6 +41,7 @@ impl Role {
             | ClientRequest::Standing { .. }
             | ClientRequest::Search { .. }
             | ClientRequest::Trend { .. }
+            | ClientRequest::Kafka { .. }
             | ClientRequest::Lineages { .. } => Self::Reader,
         })
     }

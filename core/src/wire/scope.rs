@@ -33,6 +33,7 @@ impl ClientRequest {
             | Self::Logs { .. }
             | Self::HotLocks { .. }
             | Self::Trend { .. }
+            | Self::Kafka { .. }
             | Self::Terms { .. }
             | Self::Recollect { .. }
             | Self::Standing { .. } => {}
@@ -89,6 +90,7 @@ impl ServerReply {
             | Self::Terms { .. }
             | Self::Recollection { .. }
             | Self::Trend { .. }
+            | Self::Kafka { .. }
             | Self::Standing { .. } => {}
         }
         self

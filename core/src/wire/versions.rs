@@ -103,6 +103,7 @@ impl ClientRequest {
             Self::HotLocks { .. } => Version::LABELS,
             Self::Terms { .. } | Self::Recollect { .. } => Version::IDENTITIES,
             Self::Standing { .. } => Version::STANDING,
+            Self::Kafka { .. } => Version::HOLDS,
             Self::Search { .. } | Self::Trend { .. } | Self::Lineages { .. } => Version::QUERIES,
             _ => Version::RELEASED,
         }
@@ -121,6 +122,7 @@ impl ServerReply {
             | Self::Recollection { .. }
             | Self::Unmounted { reason: MountRefusal::Forked { .. }, .. } => Version::IDENTITIES,
             Self::Standing { .. } => Version::STANDING,
+            Self::Kafka { .. } => Version::HOLDS,
             Self::Found { .. } | Self::Trend { .. } | Self::Lineages { .. } => Version::QUERIES,
             Self::Log { .. } | Self::Logs { .. } => Version::LOGS,
             Self::HotLocks { .. } => Version::LABELS,
@@ -141,6 +143,7 @@ impl OperatorRequest {
             // It has to reach nodes that are held at any older version.
             Self::Upgrade { .. } => Version::OLDEST,
             Self::Seal { .. }
+            | Self::ChangeGroup { .. }
             | Self::Copy { step: CopyStep::Stage { .. } | CopyStep::Publish { .. } } => {
                 Version::HOLDS
             }

@@ -33,13 +33,14 @@ const RULES: [(Rule, &str); 6] = [
     (
         Rule::InLog(Role::Reader),
         "Describe Mount MountLog Credit Unmount Fetch Current Search Status Consumers Logs HotLocks \
-         Terms Recollect Standing Trend Lineages",
+         Terms Recollect Standing Trend Lineages Kafka",
     ),
     (
         Rule::InLog(Role::Writer),
         "Append AdvanceConsumer SetConsumer RemoveConsumer ChangeTerms.Archive",
     ),
-    (Rule::InCluster(Role::Reader), "Inspect"),
+    // `ChangeGroup` needs the role in the topic that it names, which is neither log here.
+    (Rule::InCluster(Role::Reader), "Inspect ChangeGroup"),
     (
         Rule::InCluster(Role::Admin),
         "SetReplicas Recover Trim AddPartitions DrainServer DrainStorage Prefer PreferRegion \

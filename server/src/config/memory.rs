@@ -17,7 +17,7 @@ struct Pool {
     copies: fn(&Settings, u64) -> u64,
 }
 
-const POOLS: [Pool; 6] = [
+const POOLS: [Pool; 7] = [
     Pool {
         key: "archive.read_memory",
         size: |settings| &mut settings.archive.read_memory,
@@ -40,6 +40,11 @@ const POOLS: [Pool; 6] = [
     },
     Pool { key: "limits.incoming", size: |all| &mut all.limits.incoming, copies: |_, _| 1 },
     Pool { key: "limits.recent", size: |all| &mut all.limits.recent, copies: |_, _| 1 },
+    Pool {
+        key: "kafka.read_memory",
+        size: |settings| &mut settings.kafka.read_memory,
+        copies: |settings, _| settings.kafka.listen.is_some().into(),
+    },
 ];
 
 /// The defaults that were lowered for a memory limit.

@@ -55,6 +55,8 @@ pub struct Settings {
     pub health: HealthSettings,
     /// The interface for programs in any language.
     pub http: HttpSettings,
+    /// The listener for Kafka consumers.
+    pub kafka: KafkaSettings,
 }
 
 /// A section of keys without defaults, none of which is set: it is nowhere then.
@@ -81,6 +83,7 @@ pub const SECTIONS: &[Section] = &[
     LogSettings::SECTION,
     HealthSettings::SECTION,
     HttpSettings::SECTION,
+    KafkaSettings::SECTION,
 ];
 
 section! {
@@ -392,5 +395,23 @@ section! {
         certificate: Option<PathBuf>, such as "/etc/waltz/http.pem", flag "http-cert" "FILE";
         /// The private key of the HTTP interface's certificate.
         key: Option<PathBuf>, such as "/etc/waltz/http.key", flag "http-key" "FILE";
+    }
+}
+
+section! {
+    /// The read-only listener for Kafka clients. It uses TLS if the node does, and takes a token as
+    /// the password of SASL PLAIN.
+    "kafka" => KafkaSettings {
+        /// The address of the Kafka listener. A port alone listens on loopback. Port 0 picks a free
+        /// port. If unset, the listener is off.
+        listen: Option<Listen>, such as "127.0.0.1:9092", flag "kafka" "ADDR";
+        /// The address that Kafka clients connect to, if it differs from the listener's. A listener
+        /// on all interfaces advertises the node's own host by default.
+        advertise: Option<Address>, such as "db1.example.com:9092", flag "kafka-advertise" "ADDR";
+        /// The label whose value becomes a record's key. Use the same value on all nodes.
+        key_label: String = "key", flag "kafka-key-label" "NAME";
+        /// Memory for records that are read ahead of Kafka consumers. Each partition that a
+        /// consumer reads takes between 16K and 4M of it. Units: K, M, G.
+        read_memory: Bytes = "256M";
     }
 }

@@ -7,6 +7,7 @@
 mod archive;
 #[cfg(test)]
 mod document;
+pub(crate) mod kafka;
 mod metric;
 mod node;
 mod partition;
@@ -81,6 +82,7 @@ fn metrics(
             number => metrics.iter_mut().zip(of_shard).for_each(|(all, one)| all.join(one, number)),
         }
     }
+    metrics.extend(kafka::metrics());
     metrics.extend(process::metrics(certificate));
     metrics
 }

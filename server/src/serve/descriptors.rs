@@ -18,7 +18,7 @@ const ARCHIVER: u64 = 24;
 /// What it takes to ask a coordinator outside of the cluster.
 const COORDINATOR: u64 = 4;
 
-/// What a connection of the HTTP interface takes: itself, and two to nodes when it is a feed.
+/// What a connection of an HTTP or Kafka client takes: itself, and two to nodes when it is a feed.
 const HTTP: u64 = 3;
 
 /// How many connections there may be of each kind.
@@ -34,6 +34,8 @@ pub(super) struct Shares {
     pub(super) health: u32,
     /// Of those who use the HTTP interface.
     pub(super) http: u32,
+    /// Of Kafka clients.
+    pub(super) kafka: u32,
 }
 
 impl Shares {
@@ -63,18 +65,20 @@ impl Shares {
             Some(_) => (limit / 16).clamp(4, 1024),
             None => 0,
         };
+        let kafka = settings.kafka.listen.map_or(0, |_| (limit / 16).clamp(4, 4096));
         let arriving = if shards > 1 { (limit / 16).clamp(4, 1024) } else { 0 };
         let nodes = (limit / 16 / shards).clamp(4, 512);
         let own = ALWAYS
             + settings.archive.url.as_ref().map_or(0, |_| ARCHIVE)
             + settings.archive.keep.map_or(0, |_| ARCHIVER)
             + if is_outside { COORDINATOR } else { 0 };
-        let of_process = health + HTTP * http + arriving;
+        let of_process = health + HTTP * (http + kafka) + arriving;
         let left = limit.saturating_sub(shards * (own + 2 * nodes) + of_process);
         let clients = (left / shards).max(1).min(settings.limits.connections.get().into());
-        let [clients, nodes, arriving, health, http] = [clients, nodes, arriving, health, http]
-            .map(|share| u32::try_from(share).unwrap_or(u32::MAX));
-        Self { clients, nodes, arriving, health, http }
+        let [clients, nodes, arriving, health, http, kafka] =
+            [clients, nodes, arriving, health, http, kafka]
+                .map(|share| u32::try_from(share).unwrap_or(u32::MAX));
+        Self { clients, nodes, arriving, health, http, kafka }
     }
 }
 
@@ -102,7 +106,7 @@ mod tests {
 
     #[test]
     fn clients_get_what_the_disk_and_other_nodes_leave() {
-        let none = Shares { clients: 24, nodes: 4, arriving: 0, health: 0, http: 0 };
+        let none = Shares { clients: 24, nodes: 4, arriving: 0, health: 0, http: 0, kafka: 0 };
         assert_eq!(shares(64, 1, &[]), none);
         assert_eq!(shares(1 << 20, 1, &[]), Shares { clients: 10_000, nodes: 512, ..none });
         let all = [
@@ -111,7 +115,7 @@ mod tests {
             ("ARCHIVE__URL", "s3://backups"),
             ("CLUSTER__COORDINATOR", "etcd://10.0.0.1:2379"),
         ];
-        let few = Shares { clients: 596, nodes: 64, arriving: 0, health: 64, http: 64 };
+        let few = Shares { clients: 596, nodes: 64, arriving: 0, health: 64, http: 64, kafka: 0 };
         assert_eq!(shares(1024, 1, &all), few);
         assert_eq!(shares(1024, 2, &[]), Shares { clients: 384, nodes: 32, arriving: 64, ..none });
         assert_eq!(shares(8, 1, &all).clients, 1, "nobody is shut out by arithmetic");

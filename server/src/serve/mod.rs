@@ -10,6 +10,7 @@ mod coordinator;
 mod descriptors;
 mod http;
 mod journal;
+mod kafka;
 mod leaving;
 mod node;
 pub(crate) mod own_client;
@@ -121,6 +122,10 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     if let Some(endpoint) = &http {
         prepared[0].has_console_at(endpoint.address());
     }
+    let kafka = kafka::listen(&settings)?.map(|endpoint| {
+        let advertised = prepared[0].advertise_kafka(endpoint.address());
+        (endpoint, advertised)
+    });
     let opened = open(prepared)?;
     protocol.record(&settings.node.data);
     tracing::info!("{memory}");
@@ -128,6 +133,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
         listen,
         health: health.as_ref().map(HealthListener::address),
         http: http.as_ref().map(Endpoint::address),
+        kafka: kafka.as_ref().map(|(endpoint, _)| endpoint.address()),
     };
     let runtime = Builder::new_current_thread().enable_io().enable_time().build();
     let runtime = runtime.context("could not start the process' runtime")?;
@@ -150,6 +156,9 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     }
     if let Some(endpoint) = http {
         http::start(endpoint, &settings, listen, shares.http, http_tls.or(tls.clone()))?;
+    }
+    if let Some(kafka) = kafka {
+        kafka::start(kafka, &settings, listen, shares.kafka, tls.clone())?;
     }
     let (rules, new_rules): (Vec<_>, Vec<_>) = shards.iter().map(|_| NewRules::way()).unzip();
     let common = Common { shares, tls: tls.clone() };

@@ -16,12 +16,14 @@ pub(super) struct Addresses {
     pub(super) health: Option<SocketAddr>,
     /// To HTTP requests.
     pub(super) http: Option<SocketAddr>,
+    /// To Kafka clients.
+    pub(super) kafka: Option<SocketAddr>,
 }
 
 /// Prints it, beside the command's output.
 pub(super) fn announce(
     settings: &Settings,
-    Addresses { listen, health, http }: Addresses,
+    Addresses { listen, health, http, kafka }: Addresses,
     json: bool,
 ) -> anyhow::Result<()> {
     let ready = Ready {
@@ -32,6 +34,7 @@ pub(super) fn announce(
         data: settings.node.data.clone(),
         health: health.map(|address| address.to_string()),
         http: http.map(|address| address.to_string()),
+        kafka: kafka.map(|address| address.to_string()),
     };
     let mut output = Output::aside();
     if json {
@@ -41,7 +44,7 @@ pub(super) fn announce(
             address.map(|address| format!(", {what} on {address}")).unwrap_or_default()
         };
         output.line(format_args!(
-            "ready: node {} of cluster {:?} listens on {listen}, data in {}{}{}{}",
+            "ready: node {} of cluster {:?} listens on {listen}, data in {}{}{}{}{}",
             ready.node,
             ready.cluster,
             ready.data.display(),
@@ -50,6 +53,7 @@ pub(super) fn announce(
                 shards => format!(", {shards} shards"),
             },
             beside("HTTP", ready.http),
+            beside("Kafka", ready.kafka),
             beside("health", ready.health)
         ))?;
     }

@@ -10,7 +10,7 @@ use waltz_archive::{Archive, StorePort};
 use waltz_core::access::AccessConfig;
 use waltz_core::diagnostics::recorder::Recorder;
 use waltz_core::id::{LogId, NodeId};
-use waltz_core::io::{Level, Report};
+use waltz_core::io::{Address, Level, Report};
 use waltz_core::node::{Node, NodeConfig};
 use waltz_core::text::lists::LogNames;
 use waltz_runtime::node::{World, run_recorded_node};
@@ -62,13 +62,28 @@ impl Prepared {
         self.config.awaits_upgrade = awaits;
     }
 
-    /// Has the node tell where its console is. One that listens on every address is at the node's own host.
+    /// Has the node tell where its console is.
     pub(super) fn has_console_at(&mut self, http: SocketAddr) {
+        self.config.console = Some(self.reachable(http));
+    }
+
+    /// Has the node register its Kafka listener, and returns the address that it registers.
+    pub(super) fn advertise_kafka(&mut self, listener: SocketAddr) -> Address {
+        let configured =
+            self.shard.settings.kafka.advertise.as_ref().map(|address| address.0.clone());
+        let address = Address(configured.unwrap_or_else(|| self.reachable(listener)));
+        self.config.kafka.insert(address).clone()
+    }
+
+    /// Returns where others reach a listener. One that listens on every address is at the node's own host.
+    fn reachable(&self, listener: SocketAddr) -> String {
         let (process, _) = self.config.address.process_and_shard();
-        self.config.console = Some(match process.rsplit_once(':') {
-            Some((host, _)) if http.ip().is_unspecified() => format!("{host}:{}", http.port()),
-            _ => http.to_string(),
-        });
+        match process.rsplit_once(':') {
+            Some((host, _)) if listener.ip().is_unspecified() => {
+                format!("{host}:{}", listener.port())
+            }
+            _ => listener.to_string(),
+        }
     }
 
     /// Reads the journal back.

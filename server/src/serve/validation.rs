@@ -12,7 +12,7 @@ use waltz_runtime_tokio::Tls;
 
 use super::shard::Prepared;
 use super::shards::{self, Shard};
-use super::{Conflict, http, security};
+use super::{Conflict, http, kafka, security};
 use crate::config::{Listen, Settings};
 
 /// The result of validation, from which `waltz serve` starts the node.
@@ -90,6 +90,7 @@ fn prepare(
     let prepare = |shard| Prepared::new(shard, listen, access.clone());
     let shards = shards.into_iter().map(prepare).collect::<anyhow::Result<_>>()?;
     http::check(settings)?;
+    kafka::check(settings)?;
     check_ports(settings)?;
     check_directory("--data (node.data)", &settings.node.data)?;
     if let Some(directory) = &settings.recorder.directory {
@@ -104,6 +105,7 @@ fn check_ports(settings: &Settings) -> Result<(), Conflict> {
         ("--listen (node.listen)", Some(settings.node.listen)),
         ("--health (health.listen)", settings.health.listen),
         ("--http (http.listen)", settings.http.listen),
+        ("--kafka (kafka.listen)", settings.kafka.listen),
     ];
     let mut earlier = Vec::new();
     for (name, listen) in listeners {

@@ -57,6 +57,7 @@ impl Cluster {
             .with_planted(self.plan.planted);
         config.roles =
             Roles { storage: index < shape.storages, server: index >= shape.nodes - shape.servers };
+        config.kafka = crate::kafka::listener(&self.plan, index);
         if self.lock().old.contains(&index) {
             config.newest = match (self.plan.upheaval, self.plan.past) {
                 (Some(_), Past::Released(version)) => version,

@@ -142,6 +142,8 @@ pub struct Plan {
     pub databases: bool,
     /// Instances that decide on entities take the place of the workload.
     pub entities: bool,
+    /// Kafka listeners and a consumer group take the place of the workload.
+    pub kafka: bool,
     /// What servers keep of the logs, where no operator trims them. All who follow the logs are
     /// registered then.
     pub retention: RetentionConfig,
@@ -210,6 +212,7 @@ impl Plan {
             groups: false,
             databases: false,
             entities: false,
+            kafka: false,
             retention: retention::draw(seed, is_trimmed),
             logs: false,
             upheaval: None,

@@ -65,6 +65,8 @@ pub struct Overrides {
     pub entities: Option<u32>,
     /// Clusters are archived, followed, backed up and restored, in place of the workload: 1 or 0.
     pub restores: Option<u32>,
+    /// Kafka listeners and a consumer group take the place of the workload: 1 or 0.
+    pub kafka: Option<u32>,
     /// Whether servers trim the logs, in seeds in which they do: 1 or 0.
     pub retention: Option<u32>,
     /// Whether nothing fails: 0 for a storm, 1 for clients that do as in a storm, 2 for some that never
@@ -157,6 +159,9 @@ impl Overrides {
         if self.databases.is_some_and(|databases| databases != 0) {
             crate::databases::prepare(plan);
         }
+        if self.kafka.is_some_and(|kafka| kafka != 0) {
+            crate::kafka::prepare(plan);
+        }
         if self.histories.is_some_and(|histories| histories != 0) {
             plan.workload = WorkloadKind::Histories;
         }
@@ -177,7 +182,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 27] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 28] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -196,6 +201,7 @@ impl Overrides {
             ("databases", self.databases),
             ("entities", self.entities),
             ("restores", self.restores),
+            ("kafka", self.kafka),
             ("retention", self.retention),
             ("calm", self.calm),
             ("logs", self.logs),
@@ -228,6 +234,7 @@ impl Overrides {
             "databases" => Some(&mut self.databases),
             "entities" => Some(&mut self.entities),
             "restores" => Some(&mut self.restores),
+            "kafka" => Some(&mut self.kafka),
             "retention" => Some(&mut self.retention),
             "calm" => Some(&mut self.calm),
             "logs" => Some(&mut self.logs),

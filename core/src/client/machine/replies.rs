@@ -75,6 +75,7 @@ impl ClientMachine {
                 self.stirred = true;
             }
             ServerReply::Current { call, mark } => {
+                self.requests.on_told(base, conn, call, Answer::End(mark));
                 let marked = self.requests.on_mark(conn, call, mark);
                 self.on_marked(marked);
             }
@@ -90,6 +91,10 @@ impl ClientMachine {
             }
             ServerReply::Trend { call, trend } => {
                 self.requests.on_told(base, conn, call, Answer::Trend(trend));
+                self.stirred = true;
+            }
+            ServerReply::Kafka { call, view } => {
+                self.requests.on_told(base, conn, call, Answer::Kafka(Box::new(view)));
                 self.stirred = true;
             }
             ServerReply::Lineages { call, lineages } => {
@@ -190,6 +195,7 @@ impl ClientMachine {
             | ServerReply::Terms { .. }
             | ServerReply::Standing { .. }
             | ServerReply::Trend { .. }
+            | ServerReply::Kafka { .. }
             | ServerReply::Lineages { .. }
             | ServerReply::Recollection { .. }
             | ServerReply::Denied { .. } => Ok(()),
@@ -221,6 +227,7 @@ fn partition_of(reply: &ServerReply) -> Option<PartitionId> {
         | ServerReply::Terms { .. }
         | ServerReply::Standing { .. }
         | ServerReply::Trend { .. }
+        | ServerReply::Kafka { .. }
         | ServerReply::Lineages { .. }
         | ServerReply::Recollection { .. }
         | ServerReply::Denied { .. } => None,

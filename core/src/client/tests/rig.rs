@@ -319,6 +319,7 @@ fn message_words(message: &Message, payload: &Bytes) -> String {
             ClientRequest::Inspect { call } => format!("inspect {call}"),
             ClientRequest::Consumers { call } => format!("consumers {call}"),
             ClientRequest::Recollect { call } => format!("recollect {call}"),
+            ClientRequest::Kafka { call, .. } => format!("kafka {call}"),
             ClientRequest::Trend { call } => format!("trend {call}"),
             ClientRequest::Lineages { call, .. } => format!("lineages {call}"),
             ClientRequest::Standing { call } => format!("standing {call}"),

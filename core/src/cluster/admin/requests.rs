@@ -191,6 +191,12 @@ pub enum OperatorRequest {
         /// If `false`, the node only checks whether it could restart.
         restart: bool,
     },
+    /// Writes the offsets of a Kafka consumer group. The Kafka listener sends it on behalf of a reader of the topic.
+    #[doc(hidden)]
+    ChangeGroup {
+        /// The write.
+        change: crate::cluster::kafka::GroupChange,
+    },
 }
 
 /// A partition's metadata as reconstructed from its replicas, after the cluster metadata was lost.
@@ -229,6 +235,7 @@ impl OperatorRequest {
             | Self::RecoverCluster { .. }
             | Self::Seal { .. }
             | Self::Upgrade { .. }
+            | Self::ChangeGroup { .. }
             | Self::CreateLog { .. }
             | Self::AlterLog { .. }
             | Self::DeleteLog { .. }
@@ -323,6 +330,7 @@ impl OperatorRequest {
             | Self::RecoverCluster { .. }
             | Self::Seal { .. }
             | Self::Upgrade { .. }
+            | Self::ChangeGroup { .. }
             | Self::CreateLog { .. }
             | Self::AlterLog { .. }
             | Self::DeleteLog { .. }

@@ -15,6 +15,7 @@ pub(crate) use cluster::RESTORED;
 pub use copying::CopyStep;
 pub(crate) use copying::edits_of_restore;
 
+use crate::cluster::kafka::{self, GROUP_PREFIX};
 use crate::cluster::placement::healing::wanted;
 use crate::cluster::{
     Directory, Edit, MAX_REPLICAS, Name, Operation, OperatorRefusal, OperatorRequest,
@@ -33,6 +34,20 @@ pub fn edits_of(
     request: OperatorRequest,
 ) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
     let edit = match request {
+        OperatorRequest::ChangeGroup { change } => {
+            return kafka::translate::change(directory, change);
+        }
+        OperatorRequest::RemoveConsumer { partition, consumer }
+            if consumer.starts_with(GROUP_PREFIX) =>
+        {
+            kafka::translate::remove(directory, partition, consumer)?
+        }
+        OperatorRequest::AdvanceConsumer { consumer, .. }
+        | OperatorRequest::SetConsumer { consumer, .. }
+            if consumer.starts_with(GROUP_PREFIX) =>
+        {
+            return Err(kafka::translate::not_a_consumer());
+        }
         OperatorRequest::SetReplicas { partition, nodes } => {
             let meta = meta(directory, partition)?;
             let check = |member| check_wanted(directory, meta, member);

@@ -13,6 +13,7 @@ mod disk_generation;
 mod duplicate_id;
 mod editing;
 mod epochs;
+mod kafka;
 mod pending;
 mod prolonged;
 mod renames;
@@ -56,6 +57,8 @@ pub struct AgentConfig {
     pub node: NodeId,
     /// Where it listens, if it does.
     pub address: Option<Address>,
+    /// The advertised address of its Kafka listener, if it has one.
+    pub kafka: Option<Address>,
     /// Its disk, if it keeps logs.
     pub storage: Option<StorageId>,
     /// Whether there are replicas on it.
@@ -448,6 +451,11 @@ impl Agent {
     ) {
         if current.as_ref().map(|versioned| versioned.revision) == self.mirror.revision(name) {
             return;
+        }
+        if let Name::Group(key) = name {
+            let before = self.mirror.directory.facts.groups.remove(&key).unwrap_or_default();
+            self.mirror.learn(cx, name, current);
+            return self.on_group_recorded(key, &before, events);
         }
         let partition = name.partition();
         let assignment = |mirror: &Mirror| {

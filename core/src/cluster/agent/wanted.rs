@@ -53,6 +53,7 @@ impl Agent {
         if self.mirror.holder(*node) != Some(self.lease) || directory.facts.nodes[node] != record {
             wanted.push(MetadataEntry::Node(*node, record));
         }
+        wanted.extend(self.wanted_broker());
         if directory.locality(*node) != Some(locality) {
             wanted.push(MetadataEntry::Locality(*node, locality.clone()));
         }

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::kafka::NO_LOG;
 use crate::cluster::metadata::schema::{Loads, MetadataEntries};
 use crate::cluster::placement::failover::{Claim, Lost};
 use crate::cluster::retention::entities::ENTITY_HOLD;
@@ -69,6 +70,7 @@ impl Directory {
     pub fn scope(&self, name: &str, id: Option<LogId>) -> Result<Scope, LogRefusal> {
         match (name, id) {
             (DEFAULT_LOG, _) => return Ok(Scope::default()),
+            (NO_LOG, _) => return Ok(Scope::Nothing),
             (ALL_LOGS | ALL_LOGS_OF_COPY, _) => return Ok(Scope::All),
             (_, Some(id)) if self.logs().is_deleted(id) => return Err(LogRefusal::Deleted),
             (_, Some(id)) if self.logs().get(id).is_some() => return Ok(Scope::Log(id)),

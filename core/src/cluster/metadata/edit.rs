@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::kafka::{FencingToken, GroupChange, GroupKey};
 use crate::cluster::metadata::logs::Rename;
 use crate::cluster::metadata::schema::MetadataEntries;
 use crate::cluster::{
@@ -132,6 +133,14 @@ pub enum Edit {
     RepeatRenames(Vec<Rename>),
     /// Appends are stopped, or admitted again.
     Seal(bool),
+    /// A group coordinator writes a group's offsets in the topic that is this log.
+    Group { log: LogId, change: GroupChange },
+    /// Deletes a group's entry, unless it was written after `token`.
+    EvictGroup { key: GroupKey, token: FencingToken },
+    /// An operator deletes a group's offset, which also fences the group's coordinator.
+    RemoveGroupOffset { key: GroupKey, partition: u32 },
+    /// Moves a consumer in either direction, if it is still registered.
+    MoveConsumer { partition: PartitionId, consumer: String, mark: Mark },
 }
 
 /// An operator's setting of a node.
@@ -156,6 +165,7 @@ impl Edit {
             Self::AdvanceConsumer { partition, .. }
             | Self::RemoveConsumer { partition, .. }
             | Self::MoveHold { partition }
+            | Self::MoveConsumer { partition, .. }
             | Self::SetConsumer { partition, .. } => Name::Consumers(*partition),
             Self::ConsumerLog { partition, .. } | Self::MoveHoldLog { partition } => {
                 Name::ConsumerLogs(*partition)
@@ -166,6 +176,8 @@ impl Edit {
             Self::Loads(_) => Name::Loads,
             Self::Source(_) => Name::Source,
             Self::Seal(_) => Name::Sealed,
+            Self::Group { change, .. } => Name::Group(change.key()),
+            Self::EvictGroup { key, .. } | Self::RemoveGroupOffset { key, .. } => Name::Group(*key),
             Self::Descend { partition, .. } | Self::Copied { partition, .. } => {
                 Name::Descent(*partition)
             }
@@ -292,6 +304,26 @@ impl Edit {
             }
             Self::WhileCopying(edit) => edit.apply(facts)?,
             Self::Fence(_) => {}
+            Self::Group { log, change } => {
+                let changed = change.apply(*log, facts.groups.remove(&change.key()))?;
+                facts.groups.insert(change.key(), changed);
+            }
+            Self::EvictGroup { key, token } => {
+                facts.groups.retain(|other, entry| other != key || entry.token != *token)
+            }
+            Self::RemoveGroupOffset { key, partition } => {
+                if let Some(entry) = facts.groups.get_mut(key) {
+                    entry.offsets.remove(partition);
+                    entry.token.term = entry.token.term.wrapping_add(1);
+                }
+            }
+            Self::MoveConsumer { partition, consumer, mark } => {
+                if let Some(consumers) = facts.consumers.get_mut(partition)
+                    && let Some(applied) = consumers.applied(consumer)
+                {
+                    consumers.set(consumer, *mark, Some(applied))?;
+                }
+            }
             Self::StageLog(log) => {
                 facts.logs.entry(()).or_default().stage(log.clone())?;
             }

@@ -52,14 +52,19 @@ impl Mirror {
         self.directory.facts.epochs.get(&partition).copied()
     }
 
+    /// The lease that a key is tied to.
+    pub(crate) fn lease(&self, name: Name) -> Option<LeaseId> {
+        self.entries.get(&name)?.lease
+    }
+
     /// The lease a node's key is tied to.
     pub(crate) fn holder(&self, node: NodeId) -> Option<LeaseId> {
-        self.entries.get(&Name::Node(node))?.lease
+        self.lease(Name::Node(node))
     }
 
     /// The lease of whoever controls.
     pub(crate) fn controller(&self) -> Option<LeaseId> {
-        self.entries.get(&Name::Controller)?.lease
+        self.lease(Name::Controller)
     }
 
     /// Starts over with a snapshot. Only where nodes last listened is kept, how high generations were,

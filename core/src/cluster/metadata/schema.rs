@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::declare::SchemaError;
 use self::declare::{Subject, about, declare_record, decode, encode};
+use crate::cluster::kafka::{GroupKey, GroupOffsets};
 use crate::cluster::{ConsumerLogs, Consumers, Locality, Logs, Operations, RetentionHolds, Voters};
 use crate::coordinator::{Key, Revision};
 use crate::id::{
@@ -73,6 +74,10 @@ declare_record! {
     Sealed                        = sealed:        bool,          [Shown Deleted];
     /// Which version of the named logs survived the last unsafe recovery of the metadata.
     Survived                      = survived:      Survived,      [Deleted];
+    /// The advertised address of a node's Kafka listener.
+    Broker(of: NodeId)            = brokers:       Address,       [Leased];
+    /// The offsets of a Kafka consumer group in one topic.
+    Group(of: GroupKey)           = groups:        GroupOffsets,  [Deleted];
 }
 
 /// What the values of a key are to the nodes.
@@ -325,6 +330,25 @@ mod tests {
             ),
             MetadataEntry::Sealed(true),
             MetadataEntry::Survived(Survived { fork: Fork(2), revision: Revision(9) }),
+            MetadataEntry::Broker(NodeId(3), Address("host:1".to_owned())),
+            MetadataEntry::Group(
+                GroupKey::new("orders", "audit"),
+                GroupOffsets {
+                    group: "audit".to_owned(),
+                    topic: "orders".to_owned(),
+                    log: crate::id::LogId(2),
+                    token: crate::cluster::kafka::FencingToken { term: 5, sequence: 6 },
+                    offsets: [(
+                        7,
+                        crate::cluster::kafka::CommittedOffset {
+                            mark: mark(3),
+                            log: CreationId(9),
+                            metadata: "m".to_owned(),
+                        },
+                    )]
+                    .into(),
+                },
+            ),
         ]
     }
 
@@ -340,7 +364,7 @@ mod tests {
     /// Whoever changes an encoding adds a version, and reads this one as well.
     #[test]
     fn facts_are_recorded_as_former_releases_do() {
-        let recorded: [(&str, &[u8]); 23] = [
+        let recorded: [(&str, &[u8]); 25] = [
             ("cluster", b"\x01\x04\x03"),
             ("nodes/3", b"\x01\x01\x06host:1\x00\x01\x01\x07"),
             ("storages/3", b"\x01\x05\x00\x01"),
@@ -369,6 +393,8 @@ mod tests {
             ("descents/7", b"\x01\t\x01\x08\x04\x02\x01\x07"),
             ("sealed", b"\x01\x01"),
             ("survived", b"\x01\x02\t"),
+            ("brokers/3", b"\x01\x06host:1"),
+            ("groups/7565046998534675538", b"\x01\x05audit\x06orders\x02\x05\x06\x01\x07\x04\t\x01m"),
         ];
         assert_eq!(facts().len(), recorded.len(), "every key has its row");
         for (fact, (key, value)) in facts().into_iter().zip(recorded) {

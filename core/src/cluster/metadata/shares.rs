@@ -21,11 +21,13 @@ impl Edit {
             Self::AdvanceConsumer { partition, consumer, .. }
             | Self::SetConsumer { partition, consumer, .. }
             | Self::RemoveConsumer { partition, consumer }
+            | Self::MoveConsumer { partition, consumer, .. }
             | Self::ConsumerLog { partition, consumer, .. } => (partition.log(), consumer),
             Self::Terms(
                 HoldsChange::Archive { log, consumer, .. }
                 | HoldsChange::NoArchive { log, consumer, .. },
             ) => (*log, consumer),
+            Self::Group { log, .. } => return Some(*log),
             _ => return None,
         };
         (!is_system_consumer(consumer)).then_some(log)
@@ -40,6 +42,9 @@ impl Edit {
     ) -> Result<(), OperatorRefusal> {
         match self {
             _ if self.tenant().is_none() => Ok(()),
+            Self::Group { log, change } => {
+                all.check_group_share(&change.apply(*log, key.groups.get(&change.key()).cloned())?)
+            }
             Self::AdvanceConsumer { partition, consumer, .. }
             | Self::SetConsumer { partition, consumer, .. } => {
                 let known = key.consumers.get(partition).into_iter().flat_map(|all| all.iter());

@@ -11,6 +11,7 @@
 
 use std::borrow::Cow;
 
+use crate::cluster::kafka::GROUP_PREFIX;
 use crate::cluster::metadata::schema::MetadataEntries;
 use crate::cluster::{Consumers, Directory, Edit, HoldsChange, OperatorRefusal};
 use crate::id::{ArchiveId, CreationId, LogId, Mark, PartitionId};
@@ -31,9 +32,9 @@ pub fn listed_archive_hold<T>(consumers: &[(String, T)]) -> Option<&(String, T)>
 }
 
 /// A consumer of a partition, as clients and metrics see it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ListedConsumer<'a> {
-    pub(crate) name: &'a str,
+    pub(crate) name: Cow<'a, str>,
     /// The registered mark.
     pub(crate) applied: Mark,
     /// The log that `applied` refers to, if that is not the partition's current log.
@@ -43,8 +44,27 @@ pub(crate) struct ListedConsumer<'a> {
 }
 
 impl Directory {
-    /// Lists a partition's consumers by name. `archives` says whether this node writes the archive.
+    /// Lists a partition's consumers and Kafka groups by name. `archives` says whether this node writes the archive.
     pub(crate) fn listed_consumers(
+        &self,
+        partition: PartitionId,
+        archives: bool,
+    ) -> Vec<ListedConsumer<'_>> {
+        let mut listed = self.registered_consumers(partition, archives);
+        listed.extend(self.group_offsets(partition).filter_map(|(entry, offset)| {
+            let lineage = self.lineage(partition)?;
+            Some(ListedConsumer {
+                name: format!("{GROUP_PREFIX}{}", entry.group).into(),
+                applied: offset.mark,
+                other_log: Some(offset.log).filter(|log| *log != lineage.log()),
+                consumed: lineage.translated(offset.log, offset.mark),
+            })
+        }));
+        listed.sort_by(|one, other| one.name.cmp(&other.name));
+        listed
+    }
+
+    fn registered_consumers(
         &self,
         partition: PartitionId,
         archives: bool,
@@ -56,10 +76,15 @@ impl Directory {
             .map(|((name, applied), (_, consumed))| {
                 // After a fork, the archiver resumes where the two logs diverge.
                 if archives && name == terms.archive_hold() {
-                    return ListedConsumer { name, applied: consumed, other_log: None, consumed };
+                    return ListedConsumer {
+                        name: name.into(),
+                        applied: consumed,
+                        other_log: None,
+                        consumed,
+                    };
                 }
                 let other_log = self.other_log(partition, name);
-                ListedConsumer { name, applied, other_log, consumed }
+                ListedConsumer { name: name.into(), applied, other_log, consumed }
             })
             .collect();
         if terms.archive_hold() != ARCHIVE_HOLD || terms.is_exempt(partition.log()) {
@@ -69,13 +94,13 @@ impl Directory {
         let has_ordinary = listed.iter().any(|one| one.name == ARCHIVE_CONSUMER);
         match listed.iter_mut().find(|one| one.name == ARCHIVE_HOLD) {
             Some(hold) if !has_ordinary && !claims.contains_key(ARCHIVE_CONSUMER) => {
-                hold.name = ARCHIVE_CONSUMER;
+                hold.name = ARCHIVE_CONSUMER.into();
             }
             // Without this row, the ordinary consumer would be mistaken for the hold.
             None if has_ordinary && (archives || claims.contains_key(ARCHIVE_HOLD)) => {
                 let (applied, consumed) = (Mark::NONE, Mark::NONE);
                 listed.push(ListedConsumer {
-                    name: ARCHIVE_HOLD,
+                    name: ARCHIVE_HOLD.into(),
                     applied,
                     other_log: None,
                     consumed,
@@ -83,7 +108,6 @@ impl Directory {
             }
             _ => {}
         }
-        listed.sort_by_key(|one| one.name);
         listed
     }
 

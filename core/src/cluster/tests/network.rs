@@ -174,6 +174,7 @@ impl Checks {
 /// The configuration of a node that keeps logs and serves.
 pub(super) fn config(node: NodeId) -> AgentConfig {
     AgentConfig {
+        kafka: None,
         node,
         address: Some(Address(format!("{}:7400", node.short()))),
         storage: Some(StorageId(100 + u64::from(node.0))),

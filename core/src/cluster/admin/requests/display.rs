@@ -172,6 +172,11 @@ impl OperatorRequest {
                 }
                 CopyStep::Publish { name, .. } => format!("publish restored log {}", Quoted(name)),
             },
+            Self::ChangeGroup { change } => format!(
+                "change the offsets of group {} in log {}",
+                Quoted(&change.group),
+                Quoted(&change.topic)
+            ),
             Self::Seal { sealed: true } => "seal the cluster against appends".to_owned(),
             Self::Seal { sealed: false } => "unseal the cluster".to_owned(),
             Self::Upgrade { node, to, restart } => {

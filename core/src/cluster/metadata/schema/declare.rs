@@ -153,6 +153,7 @@ pub(super) trait Subject {
 
 impl Subject for () {}
 impl Subject for NodeId {}
+impl Subject for crate::cluster::kafka::GroupKey {}
 impl Subject for StorageId {}
 impl Subject for PartitionId {
     fn partition(&self) -> Option<PartitionId> {

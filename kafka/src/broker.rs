@@ -1,0 +1,110 @@
+//! [`Broker`]: the state that all connections of one listener share.
+
+use std::collections::HashMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, Weak};
+
+use futures_util::future::BoxFuture;
+use waltz_client::{Address, Client, ClientConfig, ConnectError, NodeId};
+use waltz_core::codec::hash::stable_hash;
+use waltz_core::text::secret::Secret;
+use waltz_runtime::{Clock, Runtime};
+
+use crate::caller::{Caller, Connect};
+use crate::group::Groups;
+use crate::lock;
+use crate::read::ReadBudget;
+
+/// The settings of a listener.
+#[derive(Debug, Clone)]
+pub struct BrokerConfig {
+    /// The node whose id is the broker's id.
+    pub node: NodeId,
+    /// The address at which Kafka clients reach this listener.
+    pub advertised: Address,
+    /// How to reach the cluster. It must mount no partition, and have no token or certificate.
+    pub client: ClientConfig,
+    /// The label whose value becomes a record's key.
+    pub key_label: String,
+    /// The memory for records that are read ahead of consumers, in bytes.
+    pub read_memory: u64,
+    /// The maximum number of connections to nodes for reading records.
+    pub feeds: usize,
+}
+
+/// The counters behind a listener's metrics.
+#[derive(Debug, Default)]
+pub struct Statistics {
+    /// Open connections.
+    pub connections: AtomicU64,
+    /// Requests that were answered.
+    pub requests: AtomicU64,
+    /// The bytes of all responses.
+    pub sent_bytes: AtomicU64,
+    /// Connections that the listener has closed with a logged reason.
+    pub disconnects: AtomicU64,
+}
+
+/// One node's Kafka listener, without its socket.
+pub struct Broker {
+    pub(crate) config: BrokerConfig,
+    pub(crate) clock: Clock,
+    pub(crate) spawn: Box<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>,
+    pub(crate) budget: ReadBudget,
+    /// The consumer groups that this listener coordinates.
+    pub groups: Groups,
+    /// What the listener has done so far.
+    pub statistics: Arc<Statistics>,
+    connect: Connect,
+    callers: Mutex<HashMap<Option<Secret>, Weak<Caller>>>,
+}
+
+impl Broker {
+    /// Creates a listener. `connect` connects a client without a database on the same runtime.
+    pub fn new<F: Future<Output = Result<Client, ConnectError>> + Send + 'static>(
+        config: BrokerConfig,
+        runtime: impl Runtime,
+        connect: impl Fn(ClientConfig) -> F + Send + Sync + 'static,
+    ) -> Self {
+        let clock = Clock::of(runtime.clone());
+        Self {
+            groups: Groups::new(config.node, runtime.clone(), config.client.planted),
+            budget: ReadBudget::new(config.read_memory, config.feeds),
+            spawn: Box::new(move |task| runtime.spawn(task)),
+            statistics: Arc::default(),
+            connect: Arc::new(move |config| Box::pin(connect(config))),
+            callers: Mutex::default(),
+            config,
+            clock,
+        }
+    }
+
+    /// Returns the cluster clients of a token. Connections with the same token share them.
+    ///
+    /// # Errors
+    /// When the cluster gives the token no role, or can't be reached.
+    pub async fn caller(&self, token: Option<Secret>) -> Result<Arc<Caller>, ConnectError> {
+        let known = lock(&self.callers).get(&token).and_then(Weak::upgrade);
+        if let Some(caller) = known.filter(|caller| !caller.client.is_spent()) {
+            return Ok(caller);
+        }
+        let config = token
+            .iter()
+            .fold(self.config.client.clone(), |config, token| config.token(token.expose()));
+        let caller = Arc::new(Caller::connect(config, self.connect.clone()).await?);
+        let mut callers = lock(&self.callers);
+        callers.retain(|_, caller| caller.strong_count() > 0);
+        callers.insert(token, Arc::downgrade(&caller));
+        Ok(caller)
+    }
+}
+
+/// Chooses a broker by rendezvous hashing, so that a broker which joins or leaves moves only its own share of keys.
+pub(crate) fn choose<'a>(
+    brokers: &'a [(NodeId, Address)],
+    key: &[u8],
+) -> Option<&'a (NodeId, Address)> {
+    brokers
+        .iter()
+        .max_by_key(|(node, _)| stable_hash(key.iter().copied().chain(node.0.to_le_bytes())))
+}

@@ -1,0 +1,109 @@
+//! Decides whether committed offsets belong to the current history of their partitions.
+
+use waltz_client::{CreationId, Mark, TransactionId};
+use waltz_core::cluster::kafka::{
+    CommittedOffset, FencingToken, GroupOffsets, KafkaView, MAX_OFFSET_METADATA,
+};
+use waltz_core::planted::{Planted, PlantedBug};
+
+use super::{Membership, Offset};
+use crate::caller::Topics;
+use crate::error::{ErrorCode, Result};
+
+/// The error for an offset of another history. Clients neither retry it nor apply `auto.offset.reset`.
+pub(super) const OTHER_HISTORY: ErrorCode = ErrorCode::PolicyViolation;
+
+/// What a node's cache has of one group in one topic.
+#[derive(Debug)]
+pub(super) struct Stored<'a> {
+    group: &'a str,
+    topic: &'a str,
+    topics: Topics,
+    entry: Option<GroupOffsets>,
+    planted: Planted,
+}
+
+impl<'a> Stored<'a> {
+    /// Fails if the caller may not read the topic, or if neither the topic nor offsets under its name exist.
+    pub(super) fn new(
+        mut view: KafkaView,
+        group: &'a str,
+        topic: &'a str,
+        planted: Planted,
+    ) -> Result<Self> {
+        let topics = Topics::take_from(&mut view);
+        let entry =
+            view.groups.into_iter().find(|entry| entry.group == group && entry.topic == topic);
+        if entry.is_none() {
+            topics.get(topic)?;
+        }
+        Ok(Self { group, topic, topics, entry, planted })
+    }
+
+    pub(super) fn token(&self) -> Option<FencingToken> {
+        self.entry.as_ref().map(|entry| entry.token)
+    }
+
+    /// The identities of the topic's partitions.
+    pub(super) fn logs(&self) -> Vec<CreationId> {
+        let partitions =
+            self.topics.get(self.topic).into_iter().flat_map(|topic| &topic.partitions);
+        partitions.map(|partition| partition.lineage.log()).collect()
+    }
+
+    /// A group's retention hold stands in for a missing offset, because restores and renames keep only the hold.
+    fn committed(&self, partition: u32) -> Option<&CommittedOffset> {
+        self.entry.as_ref().and_then(|entry| entry.offsets.get(&partition)).or_else(|| {
+            let holds =
+                &self.topics.get(self.topic).ok()?.partitions.get(partition as usize)?.holds;
+            let (_, hold) = holds.iter().find(|(group, _)| group == self.group)?;
+            (hold.mark > Mark::NONE).then_some(hold)
+        })
+    }
+
+    /// Returns the offset at which the group resumes, if it has one.
+    pub(super) fn offset(&self, partition: u32) -> Result<Option<Offset>> {
+        let Some(CommittedOffset { mark, log, metadata }) = self.committed(partition) else {
+            return Ok(None);
+        };
+        let epochs = self.topics.epochs(self.topic, partition)?;
+        if epochs.lineage.translated(*log, *mark) < *mark
+            && !self.planted.has(PlantedBug::OffsetOfOtherHistory)
+        {
+            return Err(OTHER_HISTORY);
+        }
+        Ok(Some(Offset {
+            offset: mark.count() as i64,
+            epoch: epochs.current(),
+            metadata: metadata.clone(),
+        }))
+    }
+
+    /// Returns what a commit stores. Only a commit from outside the group replaces an offset of another history.
+    pub(super) fn accept(
+        &self,
+        who: &Membership,
+        partition: u32,
+        offset: &Offset,
+    ) -> Result<Option<CommittedOffset>> {
+        let epochs = self.topics.epochs(self.topic, partition)?;
+        if offset.metadata.len() > MAX_OFFSET_METADATA {
+            return Err(ErrorCode::OffsetMetadataTooLarge);
+        }
+        if who.generation >= 0 {
+            self.offset(partition)?;
+        }
+        // Some tools reset a group by committing a negative offset.
+        let Ok(next) = u64::try_from(offset.offset) else { return Ok(None) };
+        let mark = Mark::before(TransactionId(next));
+        // Several clients send 0 where they have no epoch.
+        if offset.epoch > 0 && epochs.divergence(offset.epoch).is_some_and(|shared| shared < mark) {
+            return Err(OTHER_HISTORY);
+        }
+        Ok(Some(CommittedOffset {
+            mark,
+            log: epochs.lineage.log(),
+            metadata: offset.metadata.clone(),
+        }))
+    }
+}

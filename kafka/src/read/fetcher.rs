@@ -1,0 +1,258 @@
+//! Answers one connection's fetches from its cursors, with long polling.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use waltz_client::{ClientError, CreationId, FeedOptions, Mark, PartitionId, TransactionId};
+use waltz_core::cluster::MAX_PARTITIONS;
+use waltz_core::time::Time;
+
+use super::cursor::{Cursor, Stop};
+use crate::caller::{Topics, including};
+use crate::epoch::Epochs;
+use crate::error::{ErrorCode, Result};
+use crate::wire::ByTopic;
+use crate::wire::request::{Fetch, FetchPartition};
+use crate::{Broker, Caller};
+
+/// The most bytes of records in a response, unless its first record is longer.
+const RESPONSE_BYTES: usize = 8 << 20;
+
+/// The response for one partition.
+#[derive(Debug)]
+pub(crate) struct Fetched {
+    wanted: FetchPartition,
+    bytes: usize,
+    pub(crate) error: Option<ErrorCode>,
+    pub(crate) end: Option<u64>,
+    pub(crate) batches: Vec<Bytes>,
+}
+
+/// How far a connection has read a partition. It outlives its cursor, to protect clients without leader epochs from
+/// continuing in another log.
+#[derive(Debug)]
+struct Position {
+    log: CreationId,
+    mark: Mark,
+    used: Time,
+    cursor: Option<Cursor>,
+}
+
+impl Position {
+    fn continues_with(&self, wanted: FetchPartition) -> bool {
+        let has_epoch = |cursor: &Cursor| wanted.epoch < 0 || wanted.epoch == cursor.epoch;
+        self.mark.count() as i64 == wanted.offset && self.cursor.as_ref().is_some_and(has_epoch)
+    }
+}
+
+/// The positions of one connection, by topic and partition.
+#[derive(Debug, Default)]
+pub(crate) struct Fetcher(BTreeMap<String, BTreeMap<u32, Position>>);
+
+impl Fetcher {
+    /// A cursor is closed when no fetch has named it for this long. No fetch waits longer, either.
+    pub(crate) const IDLE: Duration = Duration::from_secs(30);
+
+    pub(crate) fn close_idle(&mut self, now: Time) {
+        let is_crowded =
+            self.0.values().map(BTreeMap::len).sum::<usize>() > 2 * MAX_PARTITIONS as usize;
+        self.0.retain(|_, positions| {
+            positions.retain(|_, position| {
+                position.cursor.take_if(|_| now.since(position.used) >= Self::IDLE);
+                position.cursor.is_some() || !is_crowded
+            });
+            !positions.is_empty()
+        });
+    }
+
+    pub(crate) async fn fetch(
+        &mut self,
+        broker: &Broker,
+        caller: &Caller,
+        fetch: Fetch,
+    ) -> Result<ByTopic<Fetched>, ClientError> {
+        let (now, max_bytes) = (broker.clock.now(), fetch.max_bytes.min(RESPONSE_BYTES));
+        let (mut response, mut moved) = (Vec::new(), Vec::new());
+        for (topic, partitions) in fetch.topics {
+            let (mut entries, mut has_moved) = (Vec::new(), false);
+            for (number, mut wanted) in partitions {
+                match self
+                    .position(&topic, number)
+                    .filter(|position| position.continues_with(wanted))
+                {
+                    Some(position) => position.used = now,
+                    None => has_moved = true,
+                }
+                wanted.max_bytes = wanted.max_bytes.min(max_bytes);
+                entries.push((
+                    number,
+                    Fetched { wanted, bytes: 0, error: None, end: None, batches: Vec::new() },
+                ));
+            }
+            moved.extend(has_moved.then_some(response.len()));
+            response.push((topic, entries));
+        }
+        self.close_idle(now);
+        if !moved.is_empty() {
+            let topics =
+                caller.topics(including(moved.iter().map(|index| &response[*index].0))).await?;
+            for index in moved {
+                let (topic, entries) = &mut response[index];
+                self.seek(broker, caller, &topics, topic, entries).await;
+            }
+        }
+        let mut bytes = 0;
+        let filled = poll_fn(|cx| {
+            let mut is_due = false;
+            for (topic, entries) in &mut response {
+                for (number, entry) in entries {
+                    match self.position(topic, *number).filter(|_| entry.error.is_none()) {
+                        Some(position) => {
+                            is_due |= entry.fill(cx, position, caller, &mut bytes, max_bytes)
+                        }
+                        None => is_due = true,
+                    }
+                }
+            }
+            if is_due || bytes >= fetch.min_bytes { Poll::Ready(()) } else { Poll::Pending }
+        });
+        broker.clock.timeout(fetch.max_wait.min(Self::IDLE), filled).await;
+        Ok(response)
+    }
+
+    fn position(&mut self, topic: &str, partition: u32) -> Option<&mut Position> {
+        self.0.get_mut(topic)?.get_mut(&partition)
+    }
+
+    /// Opens the missing cursors of one topic, or sets the errors of their entries.
+    async fn seek(
+        &mut self,
+        broker: &Broker,
+        caller: &Caller,
+        topics: &Topics,
+        topic: &str,
+        entries: &mut [(u32, Fetched)],
+    ) {
+        let (mut starts, mut opening) = (BTreeMap::new(), BTreeMap::new());
+        for (number, entry) in entries {
+            match self.position(topic, *number) {
+                Some(position) if position.continues_with(entry.wanted) => continue,
+                Some(position) => position.cursor = None,
+                None => {}
+            }
+            match self.check_start(topics, topic, *number, entry.wanted) {
+                Ok((mark, epochs)) => {
+                    starts.insert(PartitionId(*number), (mark, epochs.lineage.log()));
+                    opening.insert(*number, (entry, mark, epochs));
+                }
+                Err(code) => entry.error = Some(code),
+            }
+        }
+        if starts.is_empty() {
+            return;
+        }
+        let granted = async {
+            Ok((caller.log(topics.get(topic)?).await?, broker.budget.grant(starts.len())?))
+        };
+        let (client, allowances) = match granted.await {
+            Ok(granted) => granted,
+            Err(code) => {
+                return opening.into_values().for_each(|(entry, ..)| entry.error = Some(code));
+            }
+        };
+        let options =
+            FeedOptions::new().needs_labels().credit_bytes(allowances[0].window() as u32 / 2);
+        let feeds = client.shared_feeds(&starts, &options).into_iter().zip(allowances);
+        let (positions, used) = (self.0.entry(topic.to_owned()).or_default(), broker.clock.now());
+        for ((number, (entry, mark, epochs)), (feed, allowance)) in opening.into_iter().zip(feeds) {
+            let cursor = Cursor::open(
+                broker,
+                client.clone(),
+                feed,
+                epochs,
+                allowance,
+                entry.wanted.max_bytes,
+            );
+            positions.insert(
+                number,
+                Position { log: epochs.lineage.log(), mark, used, cursor: Some(cursor) },
+            );
+        }
+    }
+
+    fn check_start<'a>(
+        &mut self,
+        topics: &'a Topics,
+        topic: &str,
+        partition: u32,
+        wanted: FetchPartition,
+    ) -> Result<(Mark, Epochs<'a>)> {
+        let epochs = topics.epochs(topic, partition)?;
+        epochs.check(wanted.epoch)?;
+        let offset = u64::try_from(wanted.offset).map_err(|_| ErrorCode::OffsetOutOfRange)?;
+        let mark = Mark::before(TransactionId(offset));
+        if let Some(last) = self.position(topic, partition)
+            && wanted.epoch < 0
+            && last.mark == mark
+            && epochs.lineage.translated(last.log, mark) < mark
+        {
+            tracing::warn!(
+                "a Kafka client has read {topic}/{partition} up to offset {offset} in a log that was replaced since"
+            );
+            // The client is told once. Its reset may lead to this very offset.
+            last.log = epochs.lineage.log();
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
+        Ok((mark, epochs))
+    }
+}
+
+impl Fetched {
+    /// Takes the batches that are ready and fit. `total` counts the bytes of the whole response. Returns whether there
+    /// is no use in waiting for more.
+    fn fill(
+        &mut self,
+        cx: &mut Context<'_>,
+        position: &mut Position,
+        caller: &Caller,
+        total: &mut usize,
+        max_total: usize,
+    ) -> bool {
+        while let Some(cursor) = &mut position.cursor {
+            // The first batch of a response may exceed the limits, so that a long record never blocks a consumer.
+            let room = self
+                .wanted
+                .max_bytes
+                .saturating_sub(self.bytes)
+                .min(max_total.saturating_sub(*total));
+            let polled = cursor.poll(cx, if *total == 0 { usize::MAX } else { room });
+            self.end = cursor.end();
+            match polled {
+                Poll::Pending => return false,
+                Poll::Ready(Ok(Some(batch))) => {
+                    assert_eq!(batch.first_offset, position.mark.count(), "a cursor has no gaps");
+                    position.mark = Mark::before(TransactionId(batch.next_offset));
+                    self.bytes += batch.bytes.len();
+                    *total += batch.bytes.len();
+                    self.batches.push(batch.bytes);
+                }
+                // After records, the error waits for the next fetch.
+                Poll::Ready(Err(stop)) if self.batches.is_empty() => {
+                    (position.cursor, self.end) = (None, None);
+                    self.error = Some(match stop {
+                        Stop::Failed(code) => code,
+                        Stop::Trimmed => {
+                            caller.gaps.note(position.used, position.log, position.mark.next());
+                            ErrorCode::OffsetOutOfRange
+                        }
+                    });
+                }
+                Poll::Ready(_) => break,
+            }
+        }
+        true
+    }
+}

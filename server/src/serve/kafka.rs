@@ -1,0 +1,82 @@
+//! Validates the settings of the Kafka listener, binds its socket, and runs it on a thread of its own.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::serve::Listener;
+use waltz_client::{Address, Client, ClientConfig, Limits, NoDatabase, NodeId, Version};
+use waltz_kafka::{Broker, BrokerConfig};
+use waltz_runtime_tokio::{Tls, TokioRuntime};
+
+use super::{Conflict, own_client, security};
+use crate::config::{Listen, Settings, TlsClients};
+use crate::endpoint::Endpoint;
+use crate::listener::HttpListener;
+
+/// Idle connections are closed after this time, as by Kafka's `connections.max.idle.ms`.
+const IDLE: Duration = Duration::from_secs(600);
+/// The size of the steps in which a feed hands its records over. A few of them wait beyond the feed's credit.
+const FEED_BATCH_BYTES: u32 = 256 << 10;
+
+/// Binds the listener's socket, if the listener is on.
+pub(super) fn listen(settings: &Settings) -> anyhow::Result<Option<Endpoint>> {
+    settings
+        .kafka
+        .listen
+        .map(|Listen(address)| Endpoint::bind(address, "Kafka clients"))
+        .transpose()
+}
+
+/// Checks that the listener is not open by accident, and that its clients don't get the node's own roles.
+pub(super) fn check(settings: &Settings) -> Result<(), Conflict> {
+    let Some(Listen(address)) = settings.kafka.listen else { return Ok(()) };
+    security::check(settings, address)?;
+    if settings.tls.certificate.is_some() && settings.tls.clients == TlsClients::Required {
+        return Err(Conflict::new(
+            "Kafka clients use tokens, not certificates: set --tls-clients optional (tls.clients) \
+             on all nodes, or leave --kafka (kafka.listen) out",
+        ));
+    }
+    if i32::try_from(settings.node.id).is_err() {
+        return Err(Conflict::new(
+            "with --kafka (kafka.listen), --node (node.id) must be below 2147483648",
+        ));
+    }
+    Ok(())
+}
+
+/// Serves up to `connections` clients at a time from now on. `node` is where this node listens.
+pub(super) fn start(
+    (endpoint, advertised): (Endpoint, Address),
+    settings: &Settings,
+    node: SocketAddr,
+    connections: u32,
+    tls: Option<Tls>,
+) -> anyhow::Result<()> {
+    if settings.node.protocol_version.is_some_and(|held| held.0 < Version::HOLDS) {
+        tracing::warn!(
+            "the Kafka listener serves nothing until `waltz admin cluster upgrade` has run"
+        );
+    }
+    let client = own_client::config(settings, node).limits(Limits::WIDEST);
+    let config = BrokerConfig {
+        node: NodeId(settings.node.id),
+        advertised,
+        client: ClientConfig { batch_bytes: FEED_BATCH_BYTES, ..client },
+        key_label: settings.kafka.key_label.clone(),
+        read_memory: settings.kafka.read_memory.0,
+        // Feeds come from this node's own address, as do its archiver and its HTTP interface.
+        feeds: connections.min(settings.limits.connections_per_address.get().div_ceil(2)) as usize,
+    };
+    endpoint.serve("kafka", move |listener| async move {
+        let connect = |config| Client::connect(config, NoDatabase::newest());
+        let broker = Arc::new(Broker::new(config, TokioRuntime::current(), connect));
+        crate::metrics::kafka::export(broker.statistics.clone());
+        let mut listener = HttpListener::open(listener, connections, IDLE, tls)?;
+        loop {
+            let ((stream, from), broker) = (listener.accept().await, broker.clone());
+            tokio::spawn(async move { broker.serve(stream, from.ip()).await });
+        }
+    })
+}

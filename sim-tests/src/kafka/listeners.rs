@@ -1,0 +1,80 @@
+//! Runs a Kafka listener for each node, and carries the consumers' requests to it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use madsim::time::timeout;
+use tokio::sync::{mpsc, oneshot};
+use waltz_client::{Client, ClientConfig, NoDatabase, NodeId, Partitions};
+use waltz_kafka::group::GroupHandle;
+use waltz_kafka::{Broker, BrokerConfig, ErrorCode};
+
+use crate::cluster::address;
+use crate::workloads::{Stage, service_host};
+
+/// Short, so that many writes end in doubt.
+const CLUSTER_TIMEOUT: Duration = Duration::from_millis(700);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+type Job = Box<dyn for<'a> FnOnce(GroupHandle<'a>) -> BoxFuture<'a, ()> + Send>;
+
+#[derive(Clone)]
+pub(super) struct Listeners {
+    stage: Stage,
+    inboxes: Arc<Mutex<BTreeMap<NodeId, mpsc::UnboundedSender<Job>>>>,
+}
+
+impl Listeners {
+    pub(super) fn new(stage: &Stage) -> Self {
+        let listeners = Self { stage: stage.clone(), inboxes: Arc::default() };
+        (0..stage.plan.services).for_each(|index| listeners.start(index));
+        listeners
+    }
+
+    /// Starts a listener, and kills the one that ran on its host.
+    pub(super) fn start(&self, index: u32) {
+        let (node, (inbox, mut jobs)) = (NodeId(index + 1), mpsc::unbounded_channel::<Job>());
+        self.inboxes.lock().expect("nothing panics").insert(node, inbox);
+        let client = ClientConfig { bootstrap: vec![address(index)], ..self.stage.client_config() };
+        let client = client.partitions(Partitions::none()).request_timeout(CLUSTER_TIMEOUT);
+        let advertised = service_host(index);
+        let config = BrokerConfig {
+            node,
+            advertised,
+            client,
+            key_label: String::new(),
+            read_memory: 0,
+            feeds: 0,
+        };
+        drop(self.stage.world.start(&service_host(index), |host| async move {
+            let runtime = host.runtime();
+            let connect =
+                move |config| Client::connect_on(runtime.clone(), config, NoDatabase::newest());
+            let broker = Arc::new(Broker::new(config, host.runtime(), connect));
+            let caller = broker.caller(None).await.expect("nobody gives up");
+            while let Some(job) = jobs.recv().await {
+                let (broker, caller) = (broker.clone(), caller.clone());
+                drop(madsim::task::spawn(async move {
+                    job(broker.groups.get(&caller, "reports")).await
+                }));
+            }
+        }));
+    }
+
+    /// Runs a request on a listener. Returns `None` if the listener was killed or did not answer.
+    pub(super) async fn call<T: Send + 'static>(
+        &self,
+        node: NodeId,
+        request: impl for<'a> FnOnce(GroupHandle<'a>) -> BoxFuture<'a, Result<T, ErrorCode>>
+        + Send
+        + 'static,
+    ) -> Option<Result<T, ErrorCode>> {
+        let (done, answer) = oneshot::channel();
+        let job: Job =
+            Box::new(|group| Box::pin(async move { drop(done.send(request(group).await)) }));
+        self.inboxes.lock().expect("nothing panics")[&node].send(job).ok()?;
+        timeout(REQUEST_TIMEOUT, answer).await.ok()?.ok()
+    }
+}
