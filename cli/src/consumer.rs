@@ -88,6 +88,7 @@ pub struct NameArgs {
 #[command(after_help = "\
 Transactions that a registered consumer has not applied are not trimmed by age or size.
 Names that begin with __waltz. belong to the nodes, and only an admin can change them.
+The name __waltz.kafka.GROUP sets the offset of a Kafka consumer group, which does not block trimming.
 
 Example:
   waltz consumer set --partition 0 --name audit --applied 1000")]
@@ -189,12 +190,12 @@ async fn hold(client: &Client, group: &str) -> anyhow::Result<()> {
     if !(1..=longest).contains(&group.len()) {
         bail!("only a group whose name has 1 to {longest} bytes can hold back retention");
     }
-    let view = describe(client).await?;
+    let lineages = client.lineages(None).await.context(UNCHANGED)?;
     let offsets =
         client.consumer_marks(&format!("{GROUP_PREFIX}{group}")).await.context(UNCHANGED)?;
-    for partition in view.partitions.iter().map(|view| view.partition) {
-        let mark =
-            if offsets.log(partition).is_none() { offsets.mark(partition) } else { Mark::NONE };
+    for (partition, lineage) in lineages.partitions {
+        let log = offsets.log(partition).unwrap_or(lineage.log());
+        let mark = lineage.translated(log, offsets.mark(partition));
         let held =
             client.advance_consumer(partition, format!("{GROUP_HOLD_PREFIX}{group}"), mark).await;
         held.with_context(|| format!("partition {} and those after it are not held", partition.0))?;

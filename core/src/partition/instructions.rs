@@ -73,7 +73,7 @@ impl PartitionServer {
         let lineage = self.sequencer().map(|one| self.lineage(one.set().version.fork()));
         if let State::Serving(serving) = &mut self.state {
             lineage.into_iter().for_each(|lineage| serving.mounts.learn(lineage));
-            serving.expect_consumers(&self.instructions.measured);
+            serving.expect_consumers(&self.instructions);
             serving.retention.configure(retention, cx.now);
             serving.copying.obey(&self.instructions);
         }

@@ -108,7 +108,7 @@ impl PartitionServer {
             unanswered_since: None,
             planted,
         };
-        serving.expect_consumers(&self.instructions.measured);
+        serving.expect_consumers(&self.instructions);
         self.state = State::Serving(Box::new(serving));
     }
 

@@ -1,7 +1,6 @@
 //! The `Serving` state of a partition's server, which passes commits and read results from the replication session to
 //! the clients' feeds and the other components.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +10,7 @@ use super::archive::Archive;
 use super::boundaries::Boundaries;
 use super::copying::Copying;
 use super::counting::Admissions;
+use super::instructions::Instructions;
 use super::mounts::{Mounts, MountsOutput, MountsOutputs};
 use super::retention::Retention;
 use super::searches::Searches;
@@ -18,7 +18,7 @@ use super::server::PartitionOutputs;
 use super::times::Times;
 use super::waiting::Waiting;
 use crate::diagnostics::measure::PartitionCounts;
-use crate::id::{Mark, PartitionId};
+use crate::id::PartitionId;
 use crate::io::outputs::OutboundMessage;
 use crate::io::{ArchiveRead, ArchiveTicket};
 use crate::locks::LockTable;
@@ -73,10 +73,10 @@ impl Serving {
         waits.into_iter().flatten().min()
     }
 
-    /// Consumers have applied the log up to these marks.
-    pub(super) fn expect_consumers(&mut self, applied: &BTreeSet<Mark>) {
-        self.retention.consumed(applied.first().copied());
-        self.waiting.expect(applied, self.sequencer.start());
+    /// Takes in the marks that block trimming, and the marks whose lag is measured.
+    pub(super) fn expect_consumers(&mut self, instructions: &Instructions) {
+        self.retention.consumed(instructions.kept_for.first().copied());
+        self.waiting.expect(&instructions.measured, self.sequencer.start());
     }
 
     pub(super) fn on_said(

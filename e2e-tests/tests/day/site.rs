@@ -33,6 +33,7 @@ const ARCHIVING: &str = "[archive]\nkeep = \"all\"\nlag = \"2s\"\n";
 pub(crate) struct Machine {
     pub(crate) node: NodeProcess,
     health: Held,
+    pub(crate) kafka: Held,
     /// `None` where this user may not mount one.
     pub(crate) disk: Option<SmallDisk>,
 }
@@ -88,20 +89,23 @@ impl Site {
         let node = NodeProcess::new(&self.plan, self.last, None)?;
         let disk = SmallDisk::mount(node.data_directory().to_owned(), DISK_MEBIBYTES);
         let health = Held::new(Ipv4Addr::LOCALHOST.into())?;
-        self.machines.insert(self.last, Machine { node, health, disk });
+        let kafka = Held::new(Ipv4Addr::LOCALHOST.into())?;
+        self.machines.insert(self.last, Machine { node, health, kafka, disk });
         Ok(self.last)
     }
 
     /// Starts a node, and tells it where the others are.
     pub(crate) async fn start(&mut self, number: u32) -> anyhow::Result<()> {
         let mut others = self.addresses();
-        let Machine { node, health, .. } = self.machines.get_mut(&number).expect("it is set up");
+        let Machine { node, health, kafka, .. } =
+            self.machines.get_mut(&number).expect("it is set up");
         others.retain(|other| other != node.address());
         ["roles", "replicas", "coordinator"].iter().for_each(|flag| node.unset(flag));
         if !others.is_empty() {
             node.set("coordinator", others.join(","));
         }
         node.set("health", health.number());
+        node.set("kafka", kafka.number());
         Ok(node.restart().await?)
     }
 

@@ -51,13 +51,12 @@ impl<'a> Stored<'a> {
         partitions.map(|partition| partition.lineage.log()).collect()
     }
 
-    /// A group's retention hold stands in for a missing offset, because restores and renames keep only the hold.
+    /// A group's retention hold stands in for a missing offset, because the hold belongs to the log and not to its name.
     fn committed(&self, partition: u32) -> Option<&CommittedOffset> {
         self.entry.as_ref().and_then(|entry| entry.offsets.get(&partition)).or_else(|| {
             let holds =
                 &self.topics.get(self.topic).ok()?.partitions.get(partition as usize)?.holds;
-            let (_, hold) = holds.iter().find(|(group, _)| group == self.group)?;
-            (hold.mark > Mark::NONE).then_some(hold)
+            holds.iter().find(|(group, _)| group == self.group).map(|(_, hold)| hold)
         })
     }
 

@@ -228,6 +228,7 @@ impl Members {
         member.refuse_waiting(step, ErrorCode::RebalanceInProgress);
         member.syncing = Some(ticket);
         if self.phase != Phase::Stable && who.member.id == self.leader {
+            self.members.values_mut().for_each(|member| member.assignment = Bytes::new());
             for (id, assignment) in assignments {
                 self.members.entry(id).and_modify(|member| member.assignment = assignment);
             }
@@ -332,7 +333,7 @@ impl Members {
             .filter_map(|(id, member)| Some((member.joining?, Ok(self.joined(id)))));
         step.joined.extend(replies);
         for member in self.members.values_mut() {
-            (member.joining, member.heard, member.assignment) = (None, step.now, Bytes::new());
+            (member.joining, member.heard) = (None, step.now);
         }
     }
 
@@ -397,20 +398,20 @@ impl Members {
             Phase::Joining { .. } => "PreparingRebalance",
             Phase::Syncing { .. } => "CompletingRebalance",
         };
-        let if_stable = |bytes| if self.phase == Phase::Stable { bytes } else { Bytes::new() };
+        let is_stable = self.phase == Phase::Stable;
         let members = self.members.values().map(|member| MemberDescription {
             name: member.request.member.clone(),
             client: member.request.client.clone(),
             host: member.request.host.clone(),
-            metadata: if_stable(self.metadata(member)),
-            assignment: if_stable(member.assignment.clone()),
+            metadata: if is_stable { self.metadata(member) } else { Bytes::new() },
+            assignment: member.assignment.clone(),
         });
         let protocol_type =
             self.members.values().next().map_or("consumer", |one| &one.request.protocol_type);
         Description {
             state,
             protocol_type: protocol_type.to_owned(),
-            protocol: self.protocol.clone(),
+            protocol: if is_stable { self.protocol.clone() } else { String::new() },
             members: members.collect(),
         }
     }

@@ -191,6 +191,11 @@ impl Fetcher {
         wanted: FetchPartition,
     ) -> Result<(Mark, Epochs<'a>)> {
         let epochs = topics.epochs(topic, partition)?;
+        if wanted.epoch > epochs.current() {
+            tracing::warn!(
+                "a Kafka client knows a newer log than {topic}/{partition}; if an older log has taken the name, restart the client"
+            );
+        }
         epochs.check(wanted.epoch)?;
         let offset = u64::try_from(wanted.offset).map_err(|_| ErrorCode::OffsetOutOfRange)?;
         let mark = Mark::before(TransactionId(offset));

@@ -12,7 +12,7 @@ use waltz_core::time::Random;
 use waltz_kafka::ErrorCode;
 use waltz_kafka::group::{GroupHandle, Join, JoinOutcome, MemberName, Membership, Offset};
 
-use super::listeners::Listeners;
+use super::listeners::{ListenerId, Listeners};
 use super::oracle::Oracle;
 use super::{PARTITIONS, PAUSE};
 use crate::workloads::Stage;
@@ -22,7 +22,7 @@ pub(super) struct Consumer {
     listeners: Listeners,
     oracle: Oracle,
     random: Random,
-    coordinator: Option<NodeId>,
+    coordinator: Option<ListenerId>,
     name: MemberName,
     session_timeout: Duration,
 }
@@ -59,7 +59,11 @@ impl Consumer {
         + Send
         + 'static,
     ) -> Result<T, ErrorCode> {
-        let stalls = self.stage.whole.borrow().is_none() && self.random.bits().is_multiple_of(30);
+        let is_stormy = self.stage.whole.borrow().is_none();
+        self.coordinator.take_if(|listener| {
+            if is_stormy { self.random.bits().is_multiple_of(20) } else { listener.is_rival }
+        });
+        let stalls = is_stormy && self.random.bits().is_multiple_of(60);
         sleep(self.random.between(Duration::ZERO, if stalls { 60 * PAUSE } else { PAUSE / 10 }))
             .await;
         let node = loop {
@@ -69,11 +73,14 @@ impl Consumer {
             sleep(PAUSE / 4).await;
             let any = (self.random.bits() % u64::from(self.stage.plan.services)) as u32;
             if !self.stage.cluster.is_dead(any) {
-                let found = self
-                    .listeners
-                    .call(NodeId(any + 1), |group| Box::pin(group.coordinator()))
-                    .await;
-                self.coordinator = found.and_then(Result::ok).map(|(node, _)| node);
+                let listener = ListenerId {
+                    node: NodeId(any + 1),
+                    is_rival: is_stormy && self.random.bits().is_multiple_of(4),
+                };
+                let found =
+                    self.listeners.call(listener, |group| Box::pin(group.coordinator())).await;
+                self.coordinator =
+                    found.and_then(Result::ok).map(|(node, _)| ListenerId { node, ..listener });
             }
         };
         let answer = self.listeners.call(node, request).await;
@@ -108,7 +115,9 @@ impl Consumer {
                 }
                 25..35 => self.monitor().await,
                 _ => {
-                    positions.iter_mut().for_each(|(_, offset)| *offset += 1);
+                    positions
+                        .iter_mut()
+                        .for_each(|(_, offset)| *offset += 1 + (self.random.bits() % 9) as i64);
                     self.oracle.consumed(&positions);
                     self.commit(who, DEFAULT_LOG, positions.clone())
                         .await

@@ -1,15 +1,19 @@
 //! Runs a Kafka listener for each node, and carries the consumers' requests to it.
+//!
+//! Nodes disagree about a group's coordinator only for moments, which few seeds would hit. So each listener has a
+//! rival with the same broker id, which reads another node's cache. Both believe that they coordinate the group.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use madsim::time::timeout;
 use tokio::sync::{mpsc, oneshot};
 use waltz_client::{Client, ClientConfig, NoDatabase, NodeId, Partitions};
 use waltz_kafka::group::GroupHandle;
 use waltz_kafka::{Broker, BrokerConfig, ErrorCode};
+use waltz_runtime_sim::SimRuntime;
 
 use crate::cluster::address;
 use crate::workloads::{Stage, service_host};
@@ -20,10 +24,16 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Job = Box<dyn for<'a> FnOnce(GroupHandle<'a>) -> BoxFuture<'a, ()> + Send>;
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ListenerId {
+    pub(super) node: NodeId,
+    pub(super) is_rival: bool,
+}
+
 #[derive(Clone)]
 pub(super) struct Listeners {
     stage: Stage,
-    inboxes: Arc<Mutex<BTreeMap<NodeId, mpsc::UnboundedSender<Job>>>>,
+    inboxes: Arc<Mutex<BTreeMap<ListenerId, mpsc::UnboundedSender<Job>>>>,
 }
 
 impl Listeners {
@@ -33,11 +43,18 @@ impl Listeners {
         listeners
     }
 
-    /// Starts a listener, and kills the one that ran on its host.
+    /// Starts a listener and its rival, and kills those that ran on their host.
     pub(super) fn start(&self, index: u32) {
+        drop(self.stage.world.start(&service_host(index), |host| {
+            join_all([false, true].map(|is_rival| self.serve(index, is_rival, host.runtime())))
+        }));
+    }
+
+    fn serve(&self, index: u32, is_rival: bool, runtime: SimRuntime) -> BoxFuture<'static, ()> {
         let (node, (inbox, mut jobs)) = (NodeId(index + 1), mpsc::unbounded_channel::<Job>());
-        self.inboxes.lock().expect("nothing panics").insert(node, inbox);
-        let client = ClientConfig { bootstrap: vec![address(index)], ..self.stage.client_config() };
+        self.inboxes.lock().expect("nothing panics").insert(ListenerId { node, is_rival }, inbox);
+        let bootstrap = vec![address((index + u32::from(is_rival)) % self.stage.plan.services)];
+        let client = ClientConfig { bootstrap, ..self.stage.client_config() };
         let client = client.partitions(Partitions::none()).request_timeout(CLUSTER_TIMEOUT);
         let advertised = service_host(index);
         let config = BrokerConfig {
@@ -48,11 +65,10 @@ impl Listeners {
             read_memory: 0,
             feeds: 0,
         };
-        drop(self.stage.world.start(&service_host(index), |host| async move {
-            let runtime = host.runtime();
-            let connect =
-                move |config| Client::connect_on(runtime.clone(), config, NoDatabase::newest());
-            let broker = Arc::new(Broker::new(config, host.runtime(), connect));
+        Box::pin(async move {
+            let broker = Arc::new(Broker::new(config, runtime.clone(), move |config| {
+                Client::connect_on(runtime.clone(), config, NoDatabase::newest())
+            }));
             let caller = broker.caller(None).await.expect("nobody gives up");
             while let Some(job) = jobs.recv().await {
                 let (broker, caller) = (broker.clone(), caller.clone());
@@ -60,13 +76,13 @@ impl Listeners {
                     job(broker.groups.get(&caller, "reports")).await
                 }));
             }
-        }));
+        })
     }
 
     /// Runs a request on a listener. Returns `None` if the listener was killed or did not answer.
     pub(super) async fn call<T: Send + 'static>(
         &self,
-        node: NodeId,
+        listener: ListenerId,
         request: impl for<'a> FnOnce(GroupHandle<'a>) -> BoxFuture<'a, Result<T, ErrorCode>>
         + Send
         + 'static,
@@ -74,7 +90,7 @@ impl Listeners {
         let (done, answer) = oneshot::channel();
         let job: Job =
             Box::new(|group| Box::pin(async move { drop(done.send(request(group).await)) }));
-        self.inboxes.lock().expect("nothing panics")[&node].send(job).ok()?;
+        self.inboxes.lock().expect("nothing panics")[&listener].send(job).ok()?;
         timeout(REQUEST_TIMEOUT, answer).await.ok()?.ok()
     }
 }

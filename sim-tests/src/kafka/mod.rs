@@ -39,7 +39,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(crate) fn prepare(plan: &mut Plan) {
     (plan.kafka, plan.old) = (true, false);
     (plan.shape.partitions, plan.services) = (PARTITIONS, plan.shape.nodes);
-    plan.faults.remove(&FaultKind::Roll);
+    // Older versions have no groups, and drained nodes take no new log.
+    plan.faults.retain(|fault, _| ![FaultKind::Roll, FaultKind::Operate].contains(fault));
 }
 
 /// The address that a node advertises for its listener.

@@ -33,20 +33,14 @@ pub fn edits_of(
     directory: &Directory,
     request: OperatorRequest,
 ) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
+    if let Some(group) = request.consumer().and_then(|name| name.strip_prefix(GROUP_PREFIX))
+        && let Some(partition) = request.partition()
+    {
+        return kafka::translate::reset(directory, partition, group, &request);
+    }
     let edit = match request {
         OperatorRequest::ChangeGroup { change } => {
             return kafka::translate::change(directory, change);
-        }
-        OperatorRequest::RemoveConsumer { partition, consumer }
-            if consumer.starts_with(GROUP_PREFIX) =>
-        {
-            kafka::translate::remove(directory, partition, consumer)?
-        }
-        OperatorRequest::AdvanceConsumer { consumer, .. }
-        | OperatorRequest::SetConsumer { consumer, .. }
-            if consumer.starts_with(GROUP_PREFIX) =>
-        {
-            return Err(kafka::translate::not_a_consumer());
         }
         OperatorRequest::SetReplicas { partition, nodes } => {
             let meta = meta(directory, partition)?;

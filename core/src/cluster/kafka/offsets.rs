@@ -108,6 +108,18 @@ impl GroupChange {
         GroupKey::new(&self.topic, &self.group)
     }
 
+    /// Returns the entry after this write in a new term, which no coordinator has.
+    pub(crate) fn force(
+        &self,
+        log: LogId,
+        current: Option<GroupOffsets>,
+    ) -> Result<GroupOffsets, OperatorRefusal> {
+        let (group, topic) = (self.group.clone(), self.topic.clone());
+        let current = current.unwrap_or(GroupOffsets { group, topic, ..GroupOffsets::default() });
+        let token = FencingToken { term: current.token.term.wrapping_add(1), sequence: 0 };
+        Self { token, ..self.clone() }.apply(log, Some(GroupOffsets { token, ..current }))
+    }
+
     /// Returns the entry after this write. Repeating the last write changes nothing.
     pub(crate) fn apply(
         &self,

@@ -89,3 +89,47 @@ pub(super) fn evictions(directory: &Directory, topic: &str) -> Vec<Edit> {
     };
     dropped.into_iter().map(evict).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::kafka::CommittedOffset;
+    use crate::id::{CreationId, LogId, Mark};
+
+    #[test]
+    fn only_entries_without_offsets_and_those_of_the_oldest_deleted_logs_are_evicted() {
+        let mut directory = Directory::default();
+        let mut add = |topic: &str, log, group: usize, bytes: Option<usize>| {
+            let offset = |bytes| {
+                (
+                    0,
+                    CommittedOffset {
+                        mark: Mark::NONE,
+                        log: CreationId(1),
+                        metadata: "m".repeat(bytes),
+                    },
+                )
+            };
+            let (topic, group, offsets) =
+                (topic.to_owned(), group.to_string(), bytes.map(offset).into_iter().collect());
+            let entry =
+                GroupOffsets { group, topic, log: LogId(log), offsets, ..GroupOffsets::default() };
+            for edit in evictions(&directory, &entry.topic) {
+                edit.apply(&mut directory.facts).unwrap();
+            }
+            directory.facts.groups.insert(GroupKey::new(&entry.topic, &entry.group), entry);
+        };
+        add("newer", 2, 0, Some(ORPHAN_BYTES / 2));
+        add("older", 1, 0, Some(ORPHAN_BYTES / 2));
+        add("default", 0, 0, Some(1));
+        (1..=EMPTY_ENTRIES + 1).for_each(|group| add("default", 0, group, None));
+        let mut left: Vec<_> = directory
+            .facts
+            .groups
+            .values()
+            .map(|one| format!("{}/{}", one.topic, one.group))
+            .collect();
+        left.sort();
+        assert_eq!(left, ["default/0", "default/129", "newer/0"]);
+    }
+}

@@ -137,8 +137,8 @@ pub enum Edit {
     Group { log: LogId, change: GroupChange },
     /// Deletes a group's entry, unless it was written after `token`.
     EvictGroup { key: GroupKey, token: FencingToken },
-    /// An operator deletes a group's offset, which also fences the group's coordinator.
-    RemoveGroupOffset { key: GroupKey, partition: u32 },
+    /// An admin changes a group's offsets, whatever the last token is. This fences the group's coordinator.
+    ResetGroup { log: LogId, change: GroupChange },
     /// Moves a consumer in either direction, if it is still registered.
     MoveConsumer { partition: PartitionId, consumer: String, mark: Mark },
 }
@@ -176,8 +176,10 @@ impl Edit {
             Self::Loads(_) => Name::Loads,
             Self::Source(_) => Name::Source,
             Self::Seal(_) => Name::Sealed,
-            Self::Group { change, .. } => Name::Group(change.key()),
-            Self::EvictGroup { key, .. } | Self::RemoveGroupOffset { key, .. } => Name::Group(*key),
+            Self::Group { change, .. } | Self::ResetGroup { change, .. } => {
+                Name::Group(change.key())
+            }
+            Self::EvictGroup { key, .. } => Name::Group(*key),
             Self::Descend { partition, .. } | Self::Copied { partition, .. } => {
                 Name::Descent(*partition)
             }
@@ -311,11 +313,9 @@ impl Edit {
             Self::EvictGroup { key, token } => {
                 facts.groups.retain(|other, entry| other != key || entry.token != *token)
             }
-            Self::RemoveGroupOffset { key, partition } => {
-                if let Some(entry) = facts.groups.get_mut(key) {
-                    entry.offsets.remove(partition);
-                    entry.token.term = entry.token.term.wrapping_add(1);
-                }
+            Self::ResetGroup { log, change } => {
+                let changed = change.force(*log, facts.groups.remove(&change.key()))?;
+                facts.groups.insert(change.key(), changed);
             }
             Self::MoveConsumer { partition, consumer, mark } => {
                 if let Some(consumers) = facts.consumers.get_mut(partition)

@@ -2,6 +2,7 @@
 
 mod disasters;
 mod events;
+mod kafka;
 mod logs;
 mod nodes;
 mod space;
@@ -56,6 +57,8 @@ pub(crate) enum Step {
     Seal,
     /// A log gets a named atomic group and an entity, and keeps them through a blackout and attempts to trim it.
     Events,
+    /// A Kafka client reads a log. A group keeps its offset through a blackout, and its retention hold follows it.
+    Kafka,
     /// A log of many partitions is made and deleted.
     Sprawl,
     /// Logs are made, filled and deleted, beside one that is trimmed.
@@ -93,7 +96,7 @@ impl Day {
             Step::RenameLog => (2..MOST_LOGS).contains(&logs),
             Step::DeleteLog | Step::AddPartition => logs > 1,
             Step::FillDisks => self.site.machines.values().all(|machine| machine.disk.is_some()),
-            Step::Blackout | Step::Readdress | Step::Seal => true,
+            Step::Blackout | Step::Readdress | Step::Kafka | Step::Seal => true,
             Step::RestoreLog => self.site.archives && logs > 1,
             Step::Expire => self.site.archives,
             Step::Events | Step::Archive | Step::Sprawl | Step::Churn | Step::Audit => true,
@@ -124,6 +127,7 @@ impl Day {
             Step::RestoreLog => self.restore_log().await,
             Step::Expire => self.expire().await,
             Step::Seal => self.seal().await,
+            Step::Kafka => self.kafka().await,
             Step::Sprawl => self.sprawl().await,
             Step::Churn => self.churn().await,
             Step::FillDisks => self.fill_disks().await,

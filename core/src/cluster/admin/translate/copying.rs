@@ -162,6 +162,8 @@ pub(super) fn steps(
         CopyStep::End { ends } => {
             let copied = ends.into_iter().map(|(partition, end)| Edit::Copied { partition, end });
             let consumers = directory.facts.consumers.keys().copied().map(Name::Consumers);
+            let consumers =
+                consumers.chain(directory.facts.groups.keys().copied().map(Name::Group));
             let changed = [Name::Cluster, Name::Logs, Name::Terms].into_iter().chain(consumers);
             let fences = changed.map(Edit::Fence).collect();
             return Ok(vec![copied.collect(), fences, vec![Edit::Delete(Name::Source)]]);

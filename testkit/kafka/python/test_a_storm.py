@@ -1,0 +1,63 @@
+"""Three consumers in a group, through 50 kills of consumers and nodes."""
+
+import os
+import random
+import sys
+from collections import Counter
+from subprocess import Popen
+
+from servers import HERE, WALTZ, Site, attempt, brokers, cluster, kill, until
+
+PARTITIONS = 3
+ASSIGNOR = os.environ.get("WALTZ_TEST_ASSIGNOR", "range")
+
+
+def test_a_group_misses_nothing_and_repeats_only_what_it_had_not_committed(site: Site) -> None:
+    nodes, chance = cluster(site, 3, PARTITIONS), random.Random(os.environ.get("WALTZ_TEST_SEED", "1"))
+    servers = [f"--server={node.listen}" for node in nodes]
+
+    def member() -> Popen[bytes]:
+        return site.spawn("members", sys.executable, HERE / "member.py", brokers(nodes), ASSIGNOR)
+
+    def events(kind: str = "") -> list[tuple[str, str, int, int, str]]:
+        rows = (row.split() for row in site.lines("members.out") if kind in row)
+        return [(who, event, int(partition), int(offset), value) for who, event, partition, offset, value in rows]
+
+    def work_until_a_commit() -> None:
+        commits = len(events("committed"))
+
+        def work() -> bool:
+            # The log decides what must be read, so an append may fail.
+            values = "\n".join(str(chance.random()) for _ in range(13))
+            attempt(WALTZ, "append", *servers, f"--partition={chance.randrange(PARTITIONS)}", "-", stdin=values)
+            return len(events("committed")) > commits + 12
+
+        until(work)
+
+    members = [member() for _ in range(3)]
+    work_until_a_commit()
+    for turn, index in enumerate([chance.randrange(3) for _ in range(50)]):
+        if turn % 2:
+            kill(nodes[index].process)
+            work_until_a_commit()
+            nodes[index].start()
+        else:
+            kill(members[index])
+            members[index] = member()
+            work_until_a_commit()
+
+    feeds = {number: nodes[0].json(f"feed --partition={number} --data") for number in range(PARTITIONS)}
+    log = {(number, one["id"], one["data"]) for number, feed in feeds.items() for one in feed}
+    until(lambda: {event[2:] for event in events("read")} >= log)
+    committed, allowed = Counter(), {}
+    for who, event, partition, offset, value in events():
+        if event == "assigned":
+            allowed[who, partition] = range(committed[partition], len(log))
+        elif event == "read":
+            assert (partition, offset, value) in log
+            assert offset in allowed[who, partition], f"{who} in partition {partition}"
+            allowed[who, partition] = [offset + 1]
+        else:
+            committed[partition] = max(committed[partition], offset)
+    assert not any("panicked" in node.log() for node in nodes)
+    print(f"{len(log)} records, {len(events('read')) - len(log)} repeated, {len(events('assigned'))} assignments")

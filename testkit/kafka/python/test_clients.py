@@ -1,0 +1,103 @@
+"""Unmodified clients and tools read a log from three nodes, and can't write it."""
+
+import json
+from collections.abc import Iterator
+
+import pytest
+from clients import commit, consumer, consumer_groups, fill, kcat, line, offset_of, poll, set_offset
+from confluent_kafka import TopicPartition
+from servers import BUILT, QUICK_JAVA, TIMEOUT, Node, Site, attempt, brokers, cluster, request, run, until
+
+Filled = tuple[list[Node], list[str]]
+
+
+@pytest.fixture(scope="module")
+def filled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Filled]:
+    with Site(tmp_path_factory.mktemp("clients")) as site:
+        nodes = cluster(site, 3, 4)
+        yield nodes, fill(nodes[0])
+        assert not any("panicked" in node.log() or "malformed" in node.log() for node in nodes)
+
+
+@pytest.mark.parametrize("client", ["kcat", "java", "confluent-kafka", "kafkajs", "franz-go"])
+def test_a_client_reads_the_log_completely_and_in_order(filled: Filled, client: str) -> None:
+    nodes, expected = filled
+    address, count = nodes[1].kafka, len(expected)
+    if client == "kcat":
+        earliest = "-Xauto.offset.reset=earliest"
+        lines = kcat(address, "-G", client, earliest, "-e", "-f", r"%p|%o|%T|%k|%h|%s\n", "default")
+    elif client == "confluent-kafka":
+        with consumer(address, client, {"enable.auto.commit": True}) as reader:
+            reader.subscribe(["default"])
+            lines = [line(poll(reader)) for _ in expected]
+    else:
+        programs = {
+            "java": [*QUICK_JAVA, "Read"],
+            "kafkajs": ["node", BUILT / "node/read.js"],
+            "franz-go": [BUILT / "read-go"],
+        }
+        lines = run(*programs[client], address, "default", client, count).splitlines()
+    for read, wanted in zip(sorted(lines, key=lambda one: one[0]), expected, strict=True):
+        assert read == wanted
+    assert offset_of(nodes[0], client, "default") == count // 4
+
+
+def test_tools_show_topics_groups_and_lag(filled: Filled) -> None:
+    nodes, _ = filled
+    address, name = brokers(nodes), "__waltz.kafka.report"
+    topics = run(*QUICK_JAVA, "org.apache.kafka.tools.TopicCommand", "--bootstrap-server", address, "--describe")
+    assert "PartitionCount: 4" in topics
+    with consumer(address, "report", {"client.id": "reporter"}) as reader:
+        reader.subscribe(["default"])
+        poll(reader)
+        assert commit(reader, [TopicPartition("default", 0, 450)]) == "OK"
+        assert ["report", "Stable"] in consumer_groups(address, "--list --state")
+        rows = [row[:6] + row[-1:] for row in consumer_groups(address, "--describe --group report")]
+        assert ["report", "default", "0", "450", "600", "150", "reporter"] in rows
+
+    def listed() -> list[dict[str, object]]:
+        return [one for one in nodes[0].json("consumer list") if one["name"] == name and "lag_seconds" in one]
+
+    assert [(one["applied"], one["lag"]) for one in until(listed)] == [(449, 150)]
+    assert any(f'consumer="{name}"}} 150' in request(f"{node.health}/metrics") for node in nodes)
+    until(lambda: name in request(f"{nodes[0].http}/v1/cluster"))
+    consumer_groups(address, "--delete-offsets --group report --topic default")
+    assert offset_of(nodes[0], "report", "default") < 0
+    assert set_offset(nodes[0], "report", "default", 7) == "OK"
+    until(lambda: [one["applied"] for one in listed()] == [6])
+    nodes[0].waltz(f"consumer remove --partition=all --name={name}")
+    assert offset_of(nodes[0], "report", "default") < 0
+
+
+def test_writes_are_refused_with_a_reason_and_not_retried(filled: Filled) -> None:
+    nodes, _ = filled
+    *explained, trim, transaction = run(*QUICK_JAVA, "Write", brokers(nodes), "default").splitlines()
+    assert ["PolicyViolationException: Waltz's Kafka listener is read-only" in one for one in explained] == [True] * 5
+    assert "PolicyViolation" in trim
+    assert "TransactionalIdAuthorization" in transaction
+    assert "Policy violation" in attempt("kcat", "-b", brokers(nodes), "-P", "-t", "default", stdin="x\n").stderr
+
+
+def test_fields_become_headers_and_the_listener_can_be_configured(site: Site) -> None:
+    [node] = cluster(site, 1, 1, "--kafka-key-label=order")
+    first = {"partition": 0, "data": "a", "header": 7, "labels": {"order": "17", "waltz.event": "forged"}}
+    node.post([first, {"partition": 0, "data": "", "event": "paid"}], atomic=True)
+    node.waltz("append --partition=0 --append-lock=user=ada --tags --data=c")
+    assert kcat(node.kafka, "-C", "-t", "default", "-e", "-f", r"%K %k|%h|%S\n") == [
+        "2 17|order=17,waltz.label.waltz.event=forged,waltz.group=0-1,waltz.header=7|1",
+        "-1 |waltz.event=paid,waltz.group=0-1|0",
+        "-1 |waltz.tag=user=ada|1",
+    ]
+    mapped = f"127.0.0.1:{site.port()}"
+    Node(site, 2, f"--coordinator={node.listen}", f"--kafka-advertise={mapped}")
+    until(lambda: {"id": 2, "name": mapped} in json.loads(kcat(node.kafka, "-L", "-J")[0])["brokers"])
+
+
+def test_one_consumer_reads_and_commits_many_partitions_of_two_shards(site: Site) -> None:
+    [node] = cluster(site, 1, 300, "--shards=2")
+    node.post([{"partition": number, "data": str(number)} for number in range(300)])
+    with consumer(node.kafka, "g" * 255) as reader:
+        reader.subscribe(["default"])
+        assert sorted(int(poll(reader).value()) for _ in range(300)) == list(range(300))
+        assert commit(reader, [TopicPartition("default", number, 1, "m" * 99) for number in range(300)]) == "OK"
+        assert {(one.offset, one.metadata) for one in reader.committed(reader.assignment(), TIMEOUT)} == {(1, "m" * 99)}
