@@ -1,6 +1,6 @@
 //! Answers one connection's fetches from its cursors, with long polling.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -20,6 +20,9 @@ use crate::{Broker, Caller};
 
 /// The most bytes of records in a response, unless its first record is longer.
 const RESPONSE_BYTES: usize = 8 << 20;
+/// Cursors that are opened together share a feed. Some clients add partitions one by one, so a topic's cursors are
+/// opened anew when a fetch would use more feeds than this.
+const FEEDS_PER_TOPIC: usize = 4;
 
 /// The response for one partition.
 #[derive(Debug)]
@@ -38,6 +41,8 @@ struct Position {
     log: CreationId,
     mark: Mark,
     used: Time,
+    /// When the cursor was opened, which identifies its feed.
+    opened: Time,
     cursor: Option<Cursor>,
 }
 
@@ -136,10 +141,15 @@ impl Fetcher {
         topic: &str,
         entries: &mut [(u32, Fetched)],
     ) {
+        let feeds = entries.iter().filter_map(|(number, entry)| {
+            let position = self.0.get(topic)?.get(number)?;
+            position.continues_with(entry.wanted).then_some(position.opened)
+        });
+        let keeps_feeds = feeds.collect::<BTreeSet<_>>().len() < FEEDS_PER_TOPIC;
         let (mut starts, mut opening) = (BTreeMap::new(), BTreeMap::new());
         for (number, entry) in entries {
             match self.position(topic, *number) {
-                Some(position) if position.continues_with(entry.wanted) => continue,
+                Some(position) if keeps_feeds && position.continues_with(entry.wanted) => continue,
                 Some(position) => position.cursor = None,
                 None => {}
             }
@@ -178,7 +188,13 @@ impl Fetcher {
             );
             positions.insert(
                 number,
-                Position { log: epochs.lineage.log(), mark, used, cursor: Some(cursor) },
+                Position {
+                    log: epochs.lineage.log(),
+                    mark,
+                    used,
+                    opened: used,
+                    cursor: Some(cursor),
+                },
             );
         }
     }

@@ -113,7 +113,7 @@ impl Consumer {
                 ..25 => {
                     self.call(|group| Box::pin(async move { group.heartbeat(&who).await })).await
                 }
-                25..35 => self.monitor().await,
+
                 _ => {
                     positions
                         .iter_mut()
@@ -124,6 +124,9 @@ impl Consumer {
                         .map(|()| self.oracle.committed(&positions))
                 }
             };
+            if self.stage.whole.borrow().is_none() && self.random.bits().is_multiple_of(12) {
+                self.monitor();
+            }
             // Like Kafka's clients, it keeps its partitions while it looks for the coordinator.
             if !matches!(
                 result,
@@ -134,12 +137,22 @@ impl Consumer {
         }
     }
 
-    /// Reads all offsets, as a tool that shows the lag does.
-    async fn monitor(&mut self) -> Result<(), ErrorCode> {
-        let floor = self.oracle.acknowledged();
-        let offsets = self.offsets(DEFAULT_LOG, (0..PARTITIONS).collect()).await?;
-        self.oracle.resumed(&floor, &(0..).zip(offsets).collect::<Vec<_>>());
-        Ok(())
+    /// Reads all offsets at once from the other one of the two rivals, as a tool that shows the lag might.
+    fn monitor(&self) {
+        let Some(own) = self.coordinator else { return };
+        let (listeners, oracle, other) = (
+            self.listeners.clone(),
+            self.oracle.clone(),
+            ListenerId { is_rival: !own.is_rival, ..own },
+        );
+        drop(madsim::task::spawn(async move {
+            let floor = oracle.acknowledged();
+            let read = listeners
+                .call(other, |group| Box::pin(read(group, DEFAULT_LOG, (0..PARTITIONS).collect())));
+            if let Some(Ok(offsets)) = read.await {
+                oracle.resumed(&floor, &(0..).zip(offsets).collect::<Vec<_>>());
+            }
+        }));
     }
 
     async fn join(&mut self) -> Result<(Membership, Vec<u32>), ErrorCode> {
@@ -182,10 +195,7 @@ impl Consumer {
         topic: &'static str,
         partitions: Vec<u32>,
     ) -> Result<Vec<i64>, ErrorCode> {
-        let offsets = self
-            .call(move |group| Box::pin(async move { group.offsets(topic, &partitions).await }))
-            .await?;
-        offsets.into_iter().map(|offset| Ok(offset?.map_or(0, |one| one.offset))).collect()
+        self.call(move |group| Box::pin(read(group, topic, partitions))).await
     }
 
     pub(super) async fn commit(
@@ -202,4 +212,13 @@ impl Consumer {
             .call(move |group| Box::pin(async move { group.commit(&who, topic, &offsets).await }));
         results.await?.into_iter().collect()
     }
+}
+
+async fn read(
+    group: GroupHandle<'_>,
+    topic: &'static str,
+    partitions: Vec<u32>,
+) -> Result<Vec<i64>, ErrorCode> {
+    let offsets = group.offsets(topic, &partitions).await?;
+    offsets.into_iter().map(|offset| Ok(offset?.map_or(0, |one| one.offset))).collect()
 }

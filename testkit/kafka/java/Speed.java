@@ -12,8 +12,8 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 /** Speed WALTZ KAFKA HTTP_PORT RECORDS: reads both brokers in turns, then measures the delay of Waltz's appends. */
 public final class Speed {
   private static final List<TopicPartition> PARTITION = List.of(new TopicPartition("default", 0));
-  private static final int WARM_TURNS = 5;
-  private static final int TURNS = 11;
+  private static final int WARM_TURNS = 10;
+  private static final int TURNS = 21;
   private static final int APPENDS = 4000;
 
   private static KafkaConsumer<byte[], byte[]> consumer(String brokers) {

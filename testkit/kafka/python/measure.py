@@ -8,14 +8,14 @@ from tempfile import TemporaryDirectory
 from confluent_kafka import Producer
 from servers import JAVA, TIMEOUT, Site, brokers, cluster, real_kafka
 
-# Four times what a node keeps in memory of its newest records.
-RECORDS = 1_000_000
+# Only the older half is read, because a node has the newest 256 MiB in its cache.
+RECORDS = 500_000
 STEP = 50_000
 
 with TemporaryDirectory() as directory, Site(Path(directory)) as site:
     nodes, kafka = cluster(site, 3, 1), real_kafka(site, 1, JAVA)
     # The batch size is the default of Kafka's own producer.
-    producer = Producer({"bootstrap.servers": kafka, "batch.size": 16384, "enable.idempotence": True})
+    producer = Producer({"bootstrap.servers": kafka, "batch.size": 16384, "enable.idempotence": True, "log_level": 0})
     values = [random.randbytes(512).hex() for _ in range(STEP)]
     for _ in range(RECORDS // STEP):
         nodes[0].append("default", " ".join(values))
@@ -23,4 +23,4 @@ with TemporaryDirectory() as directory, Site(Path(directory)) as site:
             producer.produce("default", value)
         assert producer.flush(TIMEOUT) == 0
     http = nodes[0].http.split(":")[1]
-    subprocess.run([*JAVA, "Speed", brokers(nodes), kafka, http, str(RECORDS)], check=True, timeout=1800)
+    subprocess.run([*JAVA, "Speed", brokers(nodes), kafka, http, str(RECORDS // 2)], check=True, timeout=1800)

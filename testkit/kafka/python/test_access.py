@@ -3,12 +3,12 @@
 import json
 import random
 import signal
-import socket
 import struct
 
 from clients import commit, consumer, kcat, poll, set_offset
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
+from raw import connect, exchange, fetch, framed
 from servers import TIMEOUT, WALTZ, Node, Site, attempt, cluster, request, run, until
 
 
@@ -99,17 +99,27 @@ def test_the_groups_of_one_log_cannot_use_up_the_metadata(site: Site) -> None:
     assert store(7, "default") == "OK"
 
 
-def exchange(node: Node, frame: bytes) -> bytes:
-    """Sends bytes on a new connection, and returns all that comes back."""
-    with socket.create_connection(("127.0.0.1", int(node.kafka.split(":")[1])), TIMEOUT) as connection:
-        connection.sendall(frame)
-        connection.shutdown(socket.SHUT_WR)
-        with connection.makefile("rb") as answer:
-            return answer.read()
+def test_partitions_that_are_added_one_by_one_do_not_use_up_the_feeds(site: Site) -> None:
+    (site.path / "few.toml").write_text("[limits]\nconnections_per_address = 60\n")
+    [node] = cluster(site, 1, 50, "--config=few.toml")
+    node.post([{"partition": number, "data": "x" * 5000} for number in range(50)])
+    with connect(node) as connection:
+        assert [count for count in range(50) if fetch(connection, "default", [1] * count + [0])[1] < 5000] == []
 
 
-def framed(key: int, version: int, body: bytes) -> bytes:
-    return struct.pack(">ihhih", 10 + len(body), key, version, 1, 0) + body
+def test_the_first_sasl_handshake_takes_bare_credentials(site: Site) -> None:
+    made = json.loads(run(WALTZ, "token", "reader", "--json"))
+    (site.path / "tokens").write_text(made["line"])
+    node = Node(site, 1, "--tokens=tokens")
+
+    def topics(token: str) -> bytes:
+        plain = f"\0user\0{token}".encode()
+        return exchange(
+            node, framed(17, 0, b"\0\5PLAIN") + struct.pack(">i", len(plain)) + plain + framed(3, 0, bytes(4))
+        )
+
+    until(lambda: b"default" in topics(made["token"]))
+    assert b"default" not in topics("guess")
 
 
 def test_malformed_requests_close_the_connection_with_a_logged_reason(site: Site) -> None:

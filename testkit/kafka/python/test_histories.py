@@ -1,7 +1,8 @@
 """Forks, restores, replaced logs, retention and the archive, as Kafka's clients see them."""
 
 from clients import consumer, consumer_groups, kcat, millis, offset_of, poll, set_offset
-from confluent_kafka import TopicPartition
+from confluent_kafka import KafkaError, TopicPartition
+from raw import connect, fetch
 from servers import QUICK_JAVA, WALTZ, Node, Site, attempt, brokers, cluster, is_whole, kill, until
 
 
@@ -50,12 +51,14 @@ def test_a_new_log_under_an_old_name_is_not_taken_for_the_old_one(site: Site) ->
     site.spawn("follow", *QUICK_JAVA, "Follow", node.kafka, "orders")
     follows(site, "a b")
     assert set_offset(node, "report", "orders", 2) == "OK"
-    with consumer(node.kafka, "alone", {"auto.offset.reset": "error"}) as reader:
-        reader.assign([TopicPartition("orders", 0, 0)])
-        assert [poll(reader).value() for _ in range(2)] == [b"a", b"b"]
+    with connect(node) as without_epochs:
+        assert fetch(without_epochs, "orders", [1])[0] == 0
         node.waltz("admin log delete orders --yes")
         node.waltz("admin log alter next --rename=orders")
-        assert poll(reader).error() is not None
+        errors = (fetch(without_epochs, "orders", [2])[0] for _ in range(5))
+        assert (
+            next(one for one in errors if one != KafkaError.NOT_LEADER_FOR_PARTITION) == KafkaError.OFFSET_OUT_OF_RANGE
+        )
     follows(site, "a b truncated at 0 x y z")
     refused = attempt(*QUICK_JAVA, "Read", node.kafka, "orders", "report", 1)
     assert (refused.stdout, "policy" in refused.stderr) == ("", True)
@@ -87,10 +90,25 @@ def test_reads_go_on_into_the_archive_and_through_restores(site: Site) -> None:
     assert offset_of(node, "report", "orders") == 4
 
     node.waltz("consumer hold --log=orders --group=report")
+    assert {one["applied"] for one in node.json("consumer list --log=orders") if "report" in one["name"]} == {3}
     node.waltz(f"backup create --to={site.path}/backup")
     restored = Node(site, 2, "--partitions=1", "--cluster=restored")
     restored.waltz(f"restore {site.path}/backup")
     assert kcat(restored.kafka, "-G", "report", "-e", "orders") == ["e", "f"]
+
+
+def test_a_reset_continues_after_a_gap_in_the_archive(site: Site) -> None:
+    (site.path / "archive").mkdir()
+    archive = f"--archive={site.path}/archive"
+    [node] = cluster(site, 1, 1, archive)
+    node.append("default", "a b c d e f g")
+    for trim in (f"--to=1 {archive}", "--to=3", f"--to=5 {archive} --accept-gap"):
+        node.waltz(f"admin partition trim --partition=0 --yes {trim}")
+        # A node serves trimmed records for as long as they are in its cache.
+        node.process.terminate()
+        node.process.wait()
+        node.start()
+    assert kcat(node.kafka, "-C", "-t", "default", "-c", 5, "-Xauto.offset.reset=earliest") == list("abefg")
 
 
 def test_a_group_holds_back_retention_only_if_an_operator_says_so(site: Site) -> None:
