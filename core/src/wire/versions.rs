@@ -234,13 +234,13 @@ mod tests {
     fn who_adds_a_message_says_which_version_brings_it() {
         let counts = [
             ("Message", count::<Message>(), 17),
-            ("ClientRequest", count::<ClientRequest>(), 22),
-            ("ServerReply", count::<ServerReply>(), 25),
+            ("ClientRequest", count::<ClientRequest>(), 23),
+            ("ServerReply", count::<ServerReply>(), 26),
             ("MountRefusal", count::<MountRefusal>(), 10),
             ("AppendRefusal", count::<AppendRefusal>(), 6),
             ("FetchRefusal", count::<FetchRefusal>(), 4),
             ("LogRefusal", count::<LogRefusal>(), 3),
-            ("OperatorRequest", count::<OperatorRequest>(), 25),
+            ("OperatorRequest", count::<OperatorRequest>(), 26),
             ("CopyStep", count::<CopyStep>(), 7),
             ("OperatorRefusal", count::<OperatorRefusal>(), 43),
             ("ReplicaRequest", count::<ReplicaRequest>(), 15),
