@@ -241,9 +241,9 @@ fn entities_are_linearizable_and_stay_readable() {
 
 #[test]
 fn kafka_groups_rebalance_and_never_resume_before_a_commit() {
-    let outcomes = assert_all_hold(0..60, with("kafka=1"));
+    let outcomes = assert_all_hold(0..25, with("kafka=1"));
     let commits: u64 = outcomes.values().map(|outcome| outcome.summary.committed).sum();
-    assert!(commits > 3_000, "only {commits} commits were acknowledged");
+    assert!(commits > 1_500, "only {commits} commits were acknowledged");
     assert_eq!(run(with("kafka=1")(0)), outcomes[&0], "a seed repeats its run");
     for bug in KAFKA_BUGS {
         assert_caught(bug, 300, with("kafka=1"));

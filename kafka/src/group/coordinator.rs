@@ -151,7 +151,7 @@ impl Coordinator {
         result
     }
 
-    /// Forgets a group that was deleted or has moved to another listener.
+    /// Forgets a group. Its members have to join again.
     pub(super) fn unload(&mut self, step: &mut Step, name: &str) {
         if let Some(mut group) = self.groups.remove(name) {
             self.bytes -= group.bytes();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use waltz_client::{OperateError, OperatorRefusal, OperatorRequest};
 use waltz_core::cluster::kafka::{
-    CommittedOffset, FencingToken, GroupAction, GroupChange, Selection,
+    CommittedOffset, FencingToken, GroupAction, GroupChange, KafkaView, Selection,
 };
 use waltz_core::planted::PlantedBug;
 
@@ -27,11 +27,16 @@ const OFFSET_BYTES: usize = 28;
 type Changes = Vec<(u32, Option<CommittedOffset>)>;
 
 impl<'a> GroupHandle<'a> {
-    async fn stored(self, topic: &'a str) -> Result<Stored<'a>> {
-        let view = self.view(Selection::named(topic)).await?;
+    async fn current_view(self, topics: Selection) -> Result<KafkaView> {
+        let view = self.view(topics).await?;
         if !view.is_current {
             return Err(no_coordinator("this node has lost contact with it"));
         }
+        Ok(view)
+    }
+
+    async fn stored(self, topic: &'a str) -> Result<Stored<'a>> {
+        let view = self.current_view(Selection::named(topic)).await?;
         Stored::new(view, self.name, topic, self.groups.planted)
     }
 
@@ -141,6 +146,16 @@ impl<'a> GroupHandle<'a> {
         topic: &'a str,
         partitions: &[u32],
     ) -> Result<Vec<Result<Option<Offset>>>> {
+        let offsets = self.read(topic, partitions).await;
+        // librdkafka gives this request up after a few errors, and then keeps its partitions without reading them. As
+        // a new member it asks again.
+        if offsets == Err(ErrorCode::CoordinatorNotAvailable) {
+            self.unload();
+        }
+        offsets
+    }
+
+    async fn read(self, topic: &'a str, partitions: &[u32]) -> Result<Vec<Result<Option<Offset>>>> {
         let stored = if self.groups.planted.has(PlantedBug::OffsetsFromCache) {
             self.stored(topic).await?
         } else {
@@ -187,7 +202,7 @@ impl<'a> GroupHandle<'a> {
 
     /// Returns the existing partitions in which the group has an offset.
     pub(crate) async fn committed_partitions(self) -> Result<ByTopic<()>> {
-        let mut view = self.view(Selection::All).await?;
+        let mut view = self.current_view(Selection::All).await?;
         let topics = Topics::take_from(&mut view);
         let each = view.groups.into_iter().filter_map(|entry| {
             let existing = entry

@@ -122,7 +122,7 @@ impl GroupHandle<'_> {
         self.groups.step(|state, step| state.coordinator.step(step, self.name, 0, input))
     }
 
-    fn unload(self) {
+    pub(super) fn unload(self) {
         self.groups.step(|state, step| state.coordinator.unload(step, self.name));
     }
 

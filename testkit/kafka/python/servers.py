@@ -76,10 +76,14 @@ class Site(ExitStack):
 
 
 class Node:
-    def __init__(self, site: Site, number: int, *flags: str) -> None:
+    def __init__(self, site: Site, number: int, *flags: str, is_broker: bool = True) -> None:
         self.site, self.name = site, f"node-{number}"
         self.listen, self.kafka, self.http, self.health = (f"127.0.0.1:{site.port()}" for _ in range(4))
-        ports = [f"--{flag}={getattr(self, flag)}" for flag in ("listen", "kafka", "http", "health")]
+        ports = [
+            f"--{flag}={getattr(self, flag)}"
+            for flag in ("listen", "kafka", "http", "health")
+            if is_broker or flag != "kafka"
+        ]
         self.flags = [f"--node={number}", f"--data={self.name}", *ports, *flags]
         self.start()
 

@@ -1,4 +1,4 @@
-"""Three consumers in a group, through 50 kills of consumers and nodes."""
+"""Groups through 50 kills of consumers and nodes, and through an outage of the cluster metadata."""
 
 import os
 import random
@@ -6,7 +6,8 @@ import sys
 from collections import Counter
 from subprocess import Popen
 
-from servers import HERE, WALTZ, Site, attempt, brokers, cluster, kill, until
+from clients import consumer, set_offset
+from servers import HERE, WALTZ, Node, Site, attempt, brokers, cluster, is_whole, kill, until
 
 PARTITIONS = 3
 ASSIGNOR = os.environ.get("WALTZ_TEST_ASSIGNOR", "range")
@@ -61,3 +62,22 @@ def test_a_group_misses_nothing_and_repeats_only_what_it_had_not_committed(site:
             committed[partition] = max(committed[partition], offset)
     assert not any("panicked" in node.log() for node in nodes)
     print(f"{len(log)} records, {len(events('read')) - len(log)} repeated, {len(events('assigned'))} assignments")
+
+
+def test_a_member_that_joins_during_an_outage_reads_after_it(site: Site) -> None:
+    broker = Node(site, 1, "--partitions=1", "--replicas=3")
+    others = [Node(site, number, f"--coordinator={broker.listen}", is_broker=False) for number in (2, 3)]
+    until(lambda: is_whole(broker))
+    broker.append("default", "a b")
+    assert set_offset(broker, "report", "default", 1) == "OK"
+    for node in others:
+        kill(node.process)
+    # A cooperative member fetches offsets only for partitions that are new to it.
+    settings = {"heartbeat.interval.ms": 100, "partition.assignment.strategy": "cooperative-sticky"}
+    with consumer(broker.kafka, "report", settings) as reader:
+        reader.subscribe(["default"])
+        # The outage outlasts the five seconds for which a node waits for a metadata write.
+        assert all(message.error() for message in reader.consume(100, 8))
+        for node in others:
+            node.start()
+        assert until(lambda: [one.value() for one in reader.consume(1, 1) if not one.error()]) == [b"b"]

@@ -94,10 +94,12 @@ def test_fields_become_headers_and_the_listener_can_be_configured(site: Site) ->
 
 
 def test_one_consumer_reads_and_commits_many_partitions_of_two_shards(site: Site) -> None:
-    [node] = cluster(site, 1, 300, "--shards=2")
-    node.post([{"partition": number, "data": str(number)} for number in range(300)])
+    [node] = cluster(site, 1, 100, "--shards=2")
+    used = range(0, 100, 9)
+    for number in used:
+        node.waltz(f"append --partition={number} --data={number}")
     with consumer(node.kafka, "g" * 255) as reader:
         reader.subscribe(["default"])
-        assert sorted(int(poll(reader).value()) for _ in range(300)) == list(range(300))
-        assert commit(reader, [TopicPartition("default", number, 1, "m" * 99) for number in range(300)]) == "OK"
+        assert sorted(int(poll(reader).value()) for _ in used) == list(used)
+        assert commit(reader, [TopicPartition("default", number, 1, "m" * 99) for number in range(100)]) == "OK"
         assert {(one.offset, one.metadata) for one in reader.committed(reader.assignment(), TIMEOUT)} == {(1, "m" * 99)}

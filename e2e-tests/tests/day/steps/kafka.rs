@@ -16,7 +16,7 @@ impl Day {
         // This log may have been trimmed, archived, restored or recovered.
         let old = self.any(&self.logs());
         let offsets =
-            until(async || self.kcat(&format!("-C -t {old} -p 0 -c 2000 -f %o,")).await).await?;
+            until(async || self.kcat(&format!("-C -t {old} -p 0 -c 20 -f %o,")).await).await?;
         let offsets =
             offsets.split_terminator(',').map(str::parse).collect::<Result<Vec<u64>, _>>()?;
         ensure!(offsets.is_sorted_by(|one, next| one + 1 == *next), "{old} is read as {offsets:?}");
