@@ -110,7 +110,7 @@ impl PartitionServer {
             unanswered_since: None,
             planted,
         };
-        serving.expect_consumers(&self.instructions.kept_for);
+        serving.expect_consumers(&self.instructions);
         self.state = State::Serving(Box::new(serving));
     }
 

@@ -48,6 +48,7 @@ pub(crate) fn refuse(
         | ClientRequest::Logs { .. }
         | ClientRequest::HotLocks { .. }
         | ClientRequest::Trend { .. }
+        | ClientRequest::Kafka { .. }
         | ClientRequest::Lineages { .. }
         | ClientRequest::Terms { .. }
         | ClientRequest::Standing { .. }

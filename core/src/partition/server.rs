@@ -289,6 +289,7 @@ impl PartitionServer {
             | ClientRequest::Logs { .. }
             | ClientRequest::HotLocks { .. }
             | ClientRequest::Trend { .. }
+            | ClientRequest::Kafka { .. }
             | ClientRequest::Lineages { .. }
             | ClientRequest::Terms { .. }
             | ClientRequest::Standing { .. }

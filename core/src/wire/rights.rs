@@ -19,6 +19,7 @@ impl Role {
                 | OperatorRequest::ChangeTerms { change: HoldsChange::Archive { .. } } => {
                     Self::Writer
                 }
+                OperatorRequest::ChangeGroup { .. } => Self::Reader,
                 _ => Self::Admin,
             },
             // No wildcard: a new request must not be open to readers by default.
@@ -42,6 +43,7 @@ impl Role {
             | ClientRequest::Search { .. }
             | ClientRequest::SearchArchive { .. }
             | ClientRequest::Trend { .. }
+            | ClientRequest::Kafka { .. }
             | ClientRequest::Lineages { .. } => Self::Reader,
         })
     }

@@ -35,6 +35,7 @@ impl ClientRequest {
             | Self::Logs { .. }
             | Self::HotLocks { .. }
             | Self::Trend { .. }
+            | Self::Kafka { .. }
             | Self::Terms { .. }
             | Self::Recollect { .. }
             | Self::Standing { .. } => {}
@@ -92,6 +93,7 @@ impl ServerReply {
             | Self::Terms { .. }
             | Self::Recollection { .. }
             | Self::Trend { .. }
+            | Self::Kafka { .. }
             | Self::Standing { .. } => {}
         }
         self

@@ -103,7 +103,7 @@ impl ClientRequest {
             Self::HotLocks { .. } => Version::LABELS,
             Self::Terms { .. } | Self::Recollect { .. } => Version::IDENTITIES,
             Self::Standing { .. } => Version::STANDING,
-            Self::SearchArchive { .. } | Self::Skip { .. } => Version::HOLDS,
+            Self::SearchArchive { .. } | Self::Skip { .. } | Self::Kafka { .. } => Version::HOLDS,
             Self::Search { .. } | Self::Trend { .. } | Self::Lineages { .. } => Version::QUERIES,
             _ => Version::RELEASED,
         }
@@ -122,7 +122,7 @@ impl ServerReply {
             | Self::Recollection { .. }
             | Self::Unmounted { reason: MountRefusal::Forked { .. }, .. } => Version::IDENTITIES,
             Self::Standing { .. } => Version::STANDING,
-            Self::Skipped { .. } => Version::HOLDS,
+            Self::Skipped { .. } | Self::Kafka { .. } => Version::HOLDS,
             Self::Found { .. } | Self::Trend { .. } | Self::Lineages { .. } => Version::QUERIES,
             Self::Log { .. } | Self::Logs { .. } => Version::LOGS,
             Self::HotLocks { .. } => Version::LABELS,
@@ -143,6 +143,7 @@ impl OperatorRequest {
             // It has to reach nodes that are held at any older version.
             Self::Upgrade { .. } => Version::OLDEST,
             Self::Seal { .. }
+            | Self::ChangeGroup { .. }
             | Self::Copy { step: CopyStep::Stage { .. } | CopyStep::Publish { .. } } => {
                 Version::HOLDS
             }
@@ -233,13 +234,13 @@ mod tests {
     fn who_adds_a_message_says_which_version_brings_it() {
         let counts = [
             ("Message", count::<Message>(), 17),
-            ("ClientRequest", count::<ClientRequest>(), 24),
-            ("ServerReply", count::<ServerReply>(), 26),
+            ("ClientRequest", count::<ClientRequest>(), 25),
+            ("ServerReply", count::<ServerReply>(), 27),
             ("MountRefusal", count::<MountRefusal>(), 10),
             ("AppendRefusal", count::<AppendRefusal>(), 6),
             ("FetchRefusal", count::<FetchRefusal>(), 4),
             ("LogRefusal", count::<LogRefusal>(), 3),
-            ("OperatorRequest", count::<OperatorRequest>(), 25),
+            ("OperatorRequest", count::<OperatorRequest>(), 26),
             ("CopyStep", count::<CopyStep>(), 7),
             ("OperatorRefusal", count::<OperatorRefusal>(), 43),
             ("ReplicaRequest", count::<ReplicaRequest>(), 15),

@@ -15,6 +15,7 @@ pub(crate) use cluster::RESTORED;
 pub use copying::CopyStep;
 pub(crate) use copying::edits_of_restore;
 
+use crate::cluster::kafka::{self, GROUP_PREFIX};
 use crate::cluster::placement::healing::wanted;
 use crate::cluster::{
     Directory, Edit, MAX_REPLICAS, Name, Operation, OperatorRefusal, OperatorRequest,
@@ -32,7 +33,15 @@ pub fn edits_of(
     directory: &Directory,
     request: OperatorRequest,
 ) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
+    if let Some(group) = request.consumer().and_then(|name| name.strip_prefix(GROUP_PREFIX))
+        && let Some(partition) = request.partition()
+    {
+        return kafka::translate::reset(directory, partition, group, &request);
+    }
     let edit = match request {
+        OperatorRequest::ChangeGroup { change } => {
+            return kafka::translate::change(directory, change);
+        }
         OperatorRequest::SetReplicas { partition, nodes } => {
             let meta = meta(directory, partition)?;
             let check = |member| check_wanted(directory, meta, member);
