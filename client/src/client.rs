@@ -81,6 +81,7 @@ pub struct Client {
     pub(crate) shared: Arc<Shared>,
     clock: Clock,
     pub(crate) planted: Planted,
+    pub(crate) connect_timeout: Duration,
 }
 
 impl Client {
@@ -137,8 +138,14 @@ impl Client {
         let (calls, receiver) = call_queue();
         let shared = Shared::new(config.max_pending, config.max_pending_bytes, telemetry);
         let id = ClientId(runtime.random());
-        let client =
-            Self { id, calls, shared, clock: Clock::of(runtime.clone()), planted: config.planted };
+        let client = Self {
+            id,
+            calls,
+            shared,
+            clock: Clock::of(runtime.clone()),
+            planted: config.planted,
+            connect_timeout: config.connect_timeout,
+        };
         let handles = driver::Handles {
             calls: receiver,
             weak: client.calls.downgrade(),
@@ -391,7 +398,14 @@ impl Client {
         let (calls, receiver) = call_queue();
         self.begin(Begun::idle(log.to_owned(), receiver, calls.downgrade()));
         let shared = Shared::new(0, 0, Telemetry::silent());
-        Self { id: self.id, calls, shared, clock: self.clock.clone(), planted: self.planted }
+        Self {
+            id: self.id,
+            calls,
+            shared,
+            clock: self.clock.clone(),
+            planted: self.planted,
+            connect_timeout: self.connect_timeout,
+        }
     }
 
     /// Has transactions load their data by this client.

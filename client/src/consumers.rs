@@ -86,7 +86,7 @@ impl Client {
         self.advance(partition, consumer.into(), mark, Some(log)).await
     }
 
-    async fn advance(
+    pub(crate) async fn advance(
         &self,
         partition: PartitionId,
         consumer: String,

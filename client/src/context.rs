@@ -214,6 +214,15 @@ impl TransactionBuilder {
         self
     }
 
+    /// Ends this transaction and adds a prepared one, such as a timer, to its [atomic group](AppendRequest::followed_by).
+    /// Later calls change the added transaction. The request's timeout and retries are ignored.
+    pub fn followed_by(&mut self, next: AppendRequest) -> &mut Self {
+        self.draft.extend_group(next.draft);
+        self.computed_at = self.computed_at.into_iter().chain(next.at).min();
+        self.reserved_label = self.reserved_label.or(next.reserved_label);
+        self
+    }
+
     /// Adds a write lock: the transaction conflicts if the lock was changed after the high-water mark, and changes the
     /// lock when it commits.
     pub fn write_lock(&mut self, lock: impl Into<LockId>) -> &mut Self {

@@ -41,6 +41,8 @@
 //! | `tokio` | yes | [`Client::connect`] on tokio, with TLS |
 //! | `plain` | | the same without TLS, for a shorter build |
 //! | `json`, `postcard` | yes | the serializers `Json` and `Postcard`; `json` also enables `Entities` |
+//! | `workers` | yes | `workers`: jobs, timers and messages between partitions |
+//! | `erasure` | yes | `erasure`: encrypted fields that can be erased |
 //! | `blocking` | | `blocking::Client`, for programs without async code |
 //! | `testing` | | `testing::TestCluster`: a whole cluster within a test; `testing::execute`: a context without one |
 
@@ -68,6 +70,8 @@ mod driver;
 #[cfg(feature = "json")]
 mod entities;
 mod erased;
+#[cfg(feature = "erasure")]
+pub mod erasure;
 mod error;
 mod feed;
 mod health;
@@ -77,12 +81,16 @@ mod named;
 mod newest;
 mod notices;
 mod partitioning;
+#[cfg(any(feature = "json", feature = "erasure"))]
+mod retained;
 mod search;
 mod serializer;
 mod settings;
 mod shared;
 mod stall;
 mod submission;
+#[cfg(feature = "workers")]
+mod taps;
 mod telemetry;
 mod time_search;
 #[cfg(feature = "tools")]
@@ -91,6 +99,8 @@ pub mod tools;
 mod trace;
 mod transaction;
 mod watches;
+#[cfg(feature = "workers")]
+pub mod workers;
 
 #[cfg(feature = "testing")]
 pub mod testing;

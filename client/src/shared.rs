@@ -35,6 +35,8 @@ pub(crate) struct Shared {
     pub(crate) monitor: Monitor,
     /// The locks whose changes somebody waits for.
     pub(crate) watches: Arc<Watches>,
+    #[cfg(feature = "workers")]
+    pub(crate) taps: crate::taps::Taps,
     /// Why the client has ended, once it has.
     pub(crate) end: watch::Sender<Option<ClientEnd>>,
     pub(crate) telemetry: Telemetry,
@@ -58,6 +60,8 @@ impl Shared {
             progress: ProgressSignals::default(),
             monitor: Monitor::default(),
             watches: Arc::default(),
+            #[cfg(feature = "workers")]
+            taps: Default::default(),
             end: watch::Sender::new(None),
             room: CallPermits::new(most, telemetry.pending.clone()),
             telemetry,

@@ -157,6 +157,14 @@ impl Simulation {
             | PlantedBug::EntityReadsStale
             | PlantedBug::EntityIgnoresLayout
             | PlantedBug::EntityIgnoresRepair
+            | PlantedBug::CommitLostJob
+            | PlantedBug::JobsOutOfOrder
+            | PlantedBug::FireTimerEarly
+            | PlantedBug::CompleteCancelledTimer
+            | PlantedBug::TrimUnfinishedJobs
+            | PlantedBug::CheckpointDropsTimers
+            | PlantedBug::DeliverMessageTwice
+            | PlantedBug::SkipErasureReplay
             | FollowAfterTakeover
             | ArchiveIgnoresFork
             | DeleteUnarchived

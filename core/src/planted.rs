@@ -187,6 +187,22 @@ pub enum PlantedBug {
     EntityIgnoresLayout,
     /// An instance that could read a transaction keeps its changes after a repair has replaced them.
     EntityIgnoresRepair,
+    /// A worker commits results without checking that it has not been evicted.
+    CommitLostJob,
+    /// A job runs while an earlier job of its key waits for a retry.
+    JobsOutOfOrder,
+    /// A timer fires shortly before the partition's commit time reaches its deadline.
+    FireTimerEarly,
+    /// A timer's result is committed without the timer's lock.
+    CompleteCancelledTimer,
+    /// A worker's retention hold covers only its checkpoint.
+    TrimUnfinishedJobs,
+    /// A worker's checkpoint leaves out the pending timers.
+    CheckpointDropsTimers,
+    /// A worker delivers messages without checking what their destination has received.
+    DeliverMessageTwice,
+    /// A key store is used without replaying the erasures that it lacks.
+    SkipErasureReplay,
     /// A cluster carries out the requests of a follower after it has taken over.
     FollowAfterTakeover,
     /// After a fork, the archiver goes on at its mark from before the fork.
@@ -219,7 +235,7 @@ pub enum PlantedBug {
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 98] = [
+    pub const ALL: [Self; 106] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -304,6 +320,14 @@ impl PlantedBug {
         Self::EntityReadsStale,
         Self::EntityIgnoresLayout,
         Self::EntityIgnoresRepair,
+        Self::CommitLostJob,
+        Self::JobsOutOfOrder,
+        Self::FireTimerEarly,
+        Self::CompleteCancelledTimer,
+        Self::TrimUnfinishedJobs,
+        Self::CheckpointDropsTimers,
+        Self::DeliverMessageTwice,
+        Self::SkipErasureReplay,
         Self::FollowAfterTakeover,
         Self::ArchiveIgnoresFork,
         Self::DeleteUnarchived,

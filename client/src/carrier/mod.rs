@@ -329,7 +329,8 @@ impl<R: Recipient> Carrier<R> {
             };
             *known = Some(lineage.clone());
             let (recipient, delivery) = (self.recipient.clone(), delivery.clone());
-            let reason = match self.client.submit(Give { recipient, delivery, lineage }).await {
+            let give = Give { recipient, delivery, lineage, planted: self.client.planted };
+            let reason = match self.client.submit(give).await {
                 Outcome::Ignored => return Ok(()),
                 Outcome::Committed(id) => break id,
                 Outcome::Failed(SubmitError::Closed) | Outcome::Abandoned => {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use waltz_core::id::PartitionId;
 use waltz_core::log::lineage::Lineage;
+use waltz_core::planted::{Planted, PlantedBug};
 
 use super::origin::Origin;
 use crate::context::{TransactionBuilder, TransactionContext};
@@ -88,6 +89,7 @@ pub(super) struct Give<R> {
     pub(super) delivery: Delivery,
     /// The names of the log that it was sent in.
     pub(super) lineage: Lineage,
+    pub(super) planted: Planted,
 }
 
 impl<R: Recipient> TransactionContext for Give<R> {
@@ -107,7 +109,9 @@ impl<R: Recipient> TransactionContext for Give<R> {
         }
         // Whoever gives something of that partition changes it: of two carriers one is refused, applies
         // what the other has given, and finds it above.
-        builder.write_lock(origin.lock());
+        if !self.planted.has(PlantedBug::DeliverMessageTwice) {
+            builder.write_lock(origin.lock());
+        }
         if last.is_none_or(|last| last.log != origin.log) {
             // So is one that knows the log by a former name.
             for (log, _) in self.lineage.names().skip(1) {

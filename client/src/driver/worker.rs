@@ -174,6 +174,8 @@ impl<T: Timer> Worker<T> {
         let runs: Vec<_> = runs.iter().filter_map(|run| run.slice(first, mark)).collect();
         self.shared.watches.applied(self.partition, &runs, self.loader.is_none());
         self.shared.marks.store(self.partition, mark);
+        #[cfg(feature = "workers")]
+        self.shared.taps.applied(self.partition, &runs, self.loader.is_none());
         self.telemetry.high_water_mark.set(mark.count() as f64);
         let failure = result.as_ref().err().map(not_applied);
         self.count(&runs, matches!(failure, Some(NotApplied::Failed(_))));

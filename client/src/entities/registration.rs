@@ -23,10 +23,9 @@ use super::format::{self, Layout};
 use super::model::Model;
 use crate::channel::call::Call;
 use crate::client::Client;
-use crate::error::{AppendError, FeedError, OperateError};
+use crate::error::{AppendError, OperateError};
 use crate::history::HistoryOptions;
 use crate::partitioning::partition_of;
-use crate::search::History;
 
 const FIRST: PartitionId = PartitionId(0);
 /// The check of a partition's existing entities ends after this many keys or this many transactions.
@@ -115,7 +114,7 @@ impl Registration {
 async fn look_up<M: Model>(engine: &Engine<M>) -> Result<Recorded, EntityError> {
     let (query, newest) =
         (Layout::query(engine.model.kind()), HistoryOptions::new().newest_first().limit(1));
-    let history = retained(&engine.client, FIRST, &query, newest).await?;
+    let history = engine.client.retained_history(FIRST, &query, newest).await?;
     let Some(record) = history.transactions.first() else {
         return Ok(Recorded::Missing(history.newest));
     };
@@ -177,7 +176,8 @@ async fn sample<M: Model>(engine: &Engine<M>) -> Result<(), EntityError> {
         let (mut seen, mut left) = (BTreeSet::new(), SAMPLED_TRANSACTIONS);
         let mut page = HistoryOptions::new().partial();
         while seen.len() < SAMPLED_KEYS && left > 0 {
-            let history = retained(client, partition, &query, page.clone().limit(left)).await?;
+            let history =
+                client.retained_history(partition, &query, page.clone().limit(left)).await?;
             for transaction in &history.transactions {
                 for key in format::changed_keys(kind, transaction) {
                     if seen.insert(key.to_owned())
@@ -199,24 +199,6 @@ async fn sample<M: Model>(engine: &Engine<M>) -> Result<(), EntityError> {
         }
     }
     Ok(())
-}
-
-/// Searches what is left of a partition. A trim must not stop the entities of other partitions.
-async fn retained(
-    client: &Client,
-    partition: PartitionId,
-    query: &Query,
-    mut options: HistoryOptions,
-) -> Result<History, FeedError> {
-    let mut after = Mark::NONE;
-    loop {
-        match client.history_with(partition, query, options.clone()).await {
-            Err(FeedError::Trimmed { start, .. }) if start > after => {
-                (options, after) = (options.after(start), start)
-            }
-            result => return result,
-        }
-    }
 }
 
 /// Registers the retention hold. A hold that an admin has advanced stays where it is.

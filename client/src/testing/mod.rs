@@ -30,6 +30,7 @@
 //!
 //! [`execute`] tests what a single context computes, without a cluster.
 
+mod clock;
 mod computing;
 mod disk;
 mod faults;
@@ -40,11 +41,12 @@ use std::future::{Future, pending};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use clock::{TestClock, TestTimer};
 pub use computing::{Draft, execute};
 use disk::{TestDisk, TestJournal};
 use network::{Network, TestNet};
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
+
 use waltz_core::client::ClientConfig;
 use waltz_core::cluster::{ControllerConfig, ControllerConfigError};
 use waltz_core::id::{ClusterKey, NodeId};
@@ -57,7 +59,7 @@ use waltz_core::text::lists::LogNames;
 use waltz_runtime::Runtime;
 use waltz_runtime::journal::{Journal, JournalConfig};
 use waltz_runtime::node::{World, run_node};
-use waltz_runtime_tokio::{TokioRuntime, TokioTimer};
+use waltz_runtime_tokio::TokioRuntime;
 
 use crate::callbacks::ClientCallbacks;
 use crate::client::Client;
@@ -103,7 +105,7 @@ pub struct TestCluster {
     config: TestClusterConfig,
     controller: ControllerConfig,
     network: Network,
-    origin: Instant,
+    clock: TestClock,
     disks: BTreeMap<NodeId, TestDisk>,
     running: Mutex<BTreeMap<NodeId, JoinHandle<()>>>,
 }
@@ -132,7 +134,7 @@ impl TestCluster {
             config,
             controller,
             network: Network::new(seed, latency),
-            origin: Instant::now(),
+            clock: TestClock::new(),
             disks,
             running: Mutex::default(),
         };
@@ -176,7 +178,7 @@ impl TestCluster {
     /// What its clients run on.
     pub(crate) fn runtime(&self) -> impl Runtime + use<> {
         let (network, tokio) = (self.network.clone(), TokioRuntime::current());
-        TestRuntime { network, tokio, origin: self.origin }
+        TestRuntime { network, tokio, clock: self.clock.clone() }
     }
 
     /// Drops the next `appends` appends of any client. Contexts are executed again, and appends without retries fail.
@@ -249,6 +251,19 @@ impl TestCluster {
         }
     }
 
+    /// Moves the date forward for all nodes and clients, so that timers fire without a wait. Timeouts and backoffs stay.
+    ///
+    /// Nodes compare their clocks when they connect, so the running nodes are restarted. Appends in flight may be lost,
+    /// as in a failover.
+    pub async fn advance_clock(&self, by: Duration) {
+        let running: Vec<_> = self.lock().keys().copied().collect();
+        for node in &running {
+            self.stop_node(*node).await;
+        }
+        self.clock.advance(by);
+        running.into_iter().for_each(|node| self.start_node(node));
+    }
+
     /// One life of a node.
     fn live(&self, node: NodeId, disk: TestDisk) -> impl Future<Output = ()> + Send + use<> {
         let (limits, cluster) = (Limits::default(), ClusterKey(self.config.seed));
@@ -273,7 +288,7 @@ impl TestCluster {
         let world = World {
             net: self.network.listener(address(node)),
             journal: TestJournal::new(journal, disk),
-            timer: TokioTimer::counting_from(self.origin),
+            timer: self.clock.timer(),
             coordinator: None,
             archive: None,
             observer: None,
@@ -326,12 +341,12 @@ fn report(report: Report, names: &LogNames) {
 struct TestRuntime {
     network: Network,
     tokio: TokioRuntime,
-    origin: Instant,
+    clock: TestClock,
 }
 
 impl Runtime for TestRuntime {
     type Net = TestNet;
-    type Timer = TokioTimer;
+    type Timer = TestTimer;
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tokio.spawn(task);
@@ -341,8 +356,8 @@ impl Runtime for TestRuntime {
         self.network.dialer()
     }
 
-    fn timer(&self) -> TokioTimer {
-        TokioTimer::counting_from(self.origin)
+    fn timer(&self) -> TestTimer {
+        self.clock.timer()
     }
 
     fn random(&self) -> u64 {

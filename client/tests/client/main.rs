@@ -32,3 +32,4 @@ mod statements;
 mod test_cluster;
 mod trace_context;
 mod turns;
+mod workers;

@@ -163,6 +163,8 @@ mod connection;
 mod database;
 mod driver;
 mod error;
+#[cfg(feature = "erasure")]
+mod keys;
 mod options;
 mod snapshot;
 mod statement;
@@ -173,6 +175,8 @@ pub use callbacks::{SqlApply, SqlCallbacks};
 pub use connection::{Connection, StatementError};
 pub use database::SqlDatabase;
 pub use error::SqlError;
+#[cfg(feature = "erasure")]
+pub use keys::SqlKeyStore;
 pub use options::SqlOptions;
 pub use sqlx;
 pub use waltz_marks::{TableName, TableNameError};

@@ -3,6 +3,7 @@
 mod crash;
 mod end_to_end;
 mod failover;
+mod keys;
 mod ledger;
 mod node;
 mod other_log;

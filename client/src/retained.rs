@@ -1,0 +1,29 @@
+//! Searches the part of a partition that has not been trimmed.
+
+use waltz_core::id::{Mark, PartitionId};
+use waltz_core::query::Query;
+
+use crate::client::Client;
+use crate::error::FeedError;
+use crate::history::HistoryOptions;
+use crate::search::History;
+
+impl Client {
+    /// Like [`Self::history_with`], but skips what neither the log nor its archive has.
+    pub(crate) async fn retained_history(
+        &self,
+        partition: PartitionId,
+        query: &Query,
+        mut options: HistoryOptions,
+    ) -> Result<History, FeedError> {
+        let mut after = Mark::NONE;
+        loop {
+            match self.history_with(partition, query, options.clone()).await {
+                Err(FeedError::Trimmed { start, .. }) if start > after => {
+                    (options, after) = (options.after(start), start)
+                }
+                result => return result,
+            }
+        }
+    }
+}

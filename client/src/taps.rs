@@ -1,0 +1,76 @@
+//! Taps pass the transactions that a client has applied on to its workers, which therefore need no feed of their own.
+//!
+//! A tap never slows the client down. If its buffer is full or the feed has no data, it leaves transactions out, and
+//! its reader fetches them with a history query.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use tokio::sync::Notify;
+use waltz_core::id::{Mark, PartitionId};
+use waltz_core::record::Run;
+
+const BUFFER_BYTES: usize = 8 << 20;
+
+#[derive(Debug, Default)]
+pub(crate) struct Taps {
+    open: Mutex<BTreeMap<PartitionId, Vec<Weak<Tap>>>>,
+    count: AtomicU64,
+}
+
+#[derive(Debug)]
+pub(crate) struct Tap {
+    /// Unique among the client's taps.
+    pub(crate) number: u64,
+    /// Wakes the reader.
+    pub(crate) wake: Notify,
+    buffer: Mutex<Tapped>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Tapped {
+    /// Ascending, possibly with gaps.
+    pub(crate) runs: Vec<Run>,
+    /// The end of what was applied, including what was left out.
+    pub(crate) applied: Mark,
+    bytes: usize,
+}
+
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Taps {
+    pub(crate) fn open(&self, partition: PartitionId) -> Arc<Tap> {
+        let number = self.count.fetch_add(1, Ordering::Relaxed);
+        let tap = Arc::new(Tap { number, wake: Notify::new(), buffer: Mutex::default() });
+        let mut open = locked(&self.open);
+        let taps = open.entry(partition).or_default();
+        taps.retain(|tap| tap.strong_count() > 0);
+        taps.push(Arc::downgrade(&tap));
+        tap
+    }
+
+    pub(crate) fn applied(&self, partition: PartitionId, runs: &[Run], has_data: bool) {
+        let Some(last) = runs.last() else { return };
+        for tap in
+            locked(&self.open).get(&partition).into_iter().flatten().filter_map(Weak::upgrade)
+        {
+            let mut buffer = locked(&tap.buffer);
+            buffer.applied = last.last();
+            if has_data && buffer.bytes < BUFFER_BYTES {
+                buffer.bytes += runs.iter().map(|run| run.bytes.len()).sum::<usize>();
+                buffer.runs.extend_from_slice(runs);
+            }
+            drop(buffer);
+            tap.wake.notify_one();
+        }
+    }
+}
+
+impl Tap {
+    pub(crate) fn take(&self) -> Tapped {
+        std::mem::take(&mut locked(&self.buffer))
+    }
+}

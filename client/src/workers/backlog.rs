@@ -1,0 +1,227 @@
+//! The unfinished jobs of one partition that are in memory, and which of them may run: the first of each key, unless it
+//! waits for a retry or is parked.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+
+use serde::{Deserialize, Serialize};
+use waltz_core::id::{Mark, TransactionId};
+use waltz_core::planted::{Planted, PlantedBug};
+use waltz_core::time::{Time, WallTime};
+
+use super::cache::Cache;
+use super::format::KeyHash;
+use super::roster::{SLOTS, each_slot, slot_of};
+use crate::transaction::Transaction;
+
+/// Orders jobs: the transaction at which a job became due, then its own. They differ only for timers.
+type Position = (TransactionId, TransactionId);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Source {
+    Event,
+    Timer(KeyHash),
+    Message,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Entry {
+    pub(super) key: u64,
+    pub(super) due_at: TransactionId,
+    pub(super) source: Source,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Failure {
+    pub(super) attempts: u32,
+    /// `None` if the job is parked.
+    pub(super) retry_at: Option<WallTime>,
+    pub(super) error: String,
+}
+
+#[derive(Debug)]
+pub(super) struct Backlog {
+    jobs: BTreeMap<TransactionId, Entry>,
+    /// Each key's jobs in order. The map is never iterated, so its random order has no effect.
+    by_key: HashMap<u64, VecDeque<Position>>,
+    /// The jobs that may run and that this process has not taken, by slot.
+    ready: [BTreeSet<Position>; SLOTS],
+    /// Also has jobs that are not in memory yet.
+    failures: BTreeMap<TransactionId, Failure>,
+    /// When each backoff ends on this process's clock, or `None` until that is computed.
+    backoffs: BTreeMap<TransactionId, Option<Time>>,
+    backoffs_by_end: BTreeSet<(Option<Time>, TransactionId)>,
+    events: usize,
+    cache: Cache,
+    planted: Planted,
+}
+
+impl Backlog {
+    pub(super) fn new(planted: Planted) -> Self {
+        let (jobs, by_key, failures, backoffs, backoffs_by_end) = Default::default();
+        let ready = std::array::from_fn(|_| BTreeSet::new());
+        Self {
+            jobs,
+            by_key,
+            ready,
+            failures,
+            backoffs,
+            backoffs_by_end,
+            events: 0,
+            cache: Cache::default(),
+            planted,
+        }
+    }
+
+    pub(super) fn jobs(&self) -> impl ExactSizeIterator<Item = (TransactionId, Entry)> {
+        self.jobs.iter().map(|(id, entry)| (*id, *entry))
+    }
+
+    pub(super) fn contains(&self, id: TransactionId) -> bool {
+        self.jobs.contains_key(&id)
+    }
+
+    pub(super) fn failures(&self) -> &BTreeMap<TransactionId, Failure> {
+        &self.failures
+    }
+
+    pub(super) fn attempts(&self, id: TransactionId) -> u32 {
+        self.failures.get(&id).map_or(0, |failure| failure.attempts)
+    }
+
+    pub(super) fn is_parked(&self, id: TransactionId) -> bool {
+        self.failures.get(&id).is_some_and(|failure| failure.retry_at.is_none())
+    }
+
+    pub(super) fn parked(&self) -> impl Iterator<Item = TransactionId> {
+        self.failures.iter().filter(|(_, failure)| failure.retry_at.is_none()).map(|(id, _)| *id)
+    }
+
+    /// How many of the jobs are events.
+    pub(super) fn events(&self) -> usize {
+        self.events
+    }
+
+    pub(super) fn ready_in(&self, slots: u64) -> usize {
+        each_slot(slots).map(|slot| self.ready[slot].len()).sum()
+    }
+
+    pub(super) fn insert(
+        &mut self,
+        id: TransactionId,
+        entry: Entry,
+        transaction: Option<Transaction>,
+    ) {
+        if let Some(transaction) = transaction {
+            self.cache.insert(transaction, self.jobs.len());
+        }
+        self.events += usize::from(entry.source == Source::Event);
+        self.jobs.insert(id, entry);
+        let of_key = self.by_key.entry(entry.key).or_default();
+        let (position, first) = ((entry.due_at, id), of_key.front().copied());
+        of_key.insert(of_key.partition_point(|other| *other < position), position);
+        if first.is_none_or(|first| position < first) {
+            // The scan may add an event before a timer or message of the same key.
+            if let Some(first) = first {
+                self.ready[slot_of(entry.key)].remove(&first);
+            }
+            self.offer(entry.key, position);
+        } else if self.planted.has(PlantedBug::JobsOutOfOrder)
+            && first.is_some_and(|it| self.is_held(it.1))
+        {
+            self.offer(entry.key, position);
+        }
+    }
+
+    /// Removes a job and its failure.
+    pub(super) fn remove(&mut self, id: TransactionId) -> Option<Entry> {
+        self.forget_failure(id);
+        let entry = self.jobs.remove(&id)?;
+        self.cache.trim(self.jobs.first_key_value().map(|(oldest, _)| *oldest));
+        self.events -= usize::from(entry.source == Source::Event);
+        let (position, of_key) = ((entry.due_at, id), self.by_key.entry(entry.key).or_default());
+        of_key.remove(of_key.partition_point(|other| *other < position));
+        self.ready[slot_of(entry.key)].remove(&position);
+        match of_key.front() {
+            Some(&next) if next > position => self.offer(entry.key, next),
+            Some(_) => {}
+            None => _ = self.by_key.remove(&entry.key),
+        }
+        Some(entry)
+    }
+
+    pub(super) fn fail(&mut self, id: TransactionId, failure: Failure) {
+        self.forget_failure(id);
+        if failure.retry_at.is_some() {
+            self.back_off(id, None);
+        }
+        self.failures.insert(id, failure);
+        if let Some(entry) = self.jobs.get(&id) {
+            self.ready[slot_of(entry.key)].remove(&(entry.due_at, id));
+        }
+    }
+
+    pub(super) fn forget_failure(&mut self, id: TransactionId) {
+        self.failures.remove(&id);
+        if let Some(end) = self.backoffs.remove(&id) {
+            self.backoffs_by_end.remove(&(end, id));
+        }
+    }
+
+    fn back_off(&mut self, id: TransactionId, end: Option<Time>) {
+        self.backoffs.insert(id, end);
+        self.backoffs_by_end.insert((end, id));
+    }
+
+    /// Ends the backoffs that have passed, and returns when the next one ends. They run on the monotonic clock, because
+    /// the commit time, which is `committed` now, may stand still.
+    pub(super) fn end_backoffs(&mut self, committed: WallTime, now: Time) -> Option<Time> {
+        loop {
+            let (end, id) = *self.backoffs_by_end.first()?;
+            if end > Some(now) {
+                return end;
+            }
+            self.backoffs_by_end.pop_first();
+            self.backoffs.remove(&id);
+            match self.failures[&id].retry_at.filter(|_| end.is_none()) {
+                Some(retry_at) => self.back_off(id, Some(now + retry_at.since(committed))),
+                None => self.release(id),
+            }
+        }
+    }
+
+    /// The oldest job in these slots that may run. A job beyond `scanned` may have unknown predecessors.
+    pub(super) fn next(&self, slots: u64, scanned: Mark) -> Option<(Position, usize)> {
+        let firsts = each_slot(slots).filter_map(|slot| Some((*self.ready[slot].first()?, slot)));
+        firsts.min().filter(|((due_at, _), _)| scanned.includes(*due_at))
+    }
+
+    /// Takes the [next](Self::next) job. It is not offered again until it is released, or its failure is recorded.
+    pub(super) fn take(
+        &mut self,
+        slots: u64,
+        scanned: Mark,
+    ) -> Option<(TransactionId, usize, Option<Transaction>)> {
+        let ((_, id), slot) = self.next(slots, scanned)?;
+        self.ready[slot].pop_first();
+        Some((id, slot, self.cache.get(id)))
+    }
+
+    /// Offers a job again, if it may run.
+    pub(super) fn release(&mut self, id: TransactionId) {
+        if let Some(&Entry { key, due_at, .. }) = self.jobs.get(&id)
+            && self.by_key[&key].front() == Some(&(due_at, id))
+        {
+            self.offer(key, (due_at, id));
+        }
+    }
+
+    fn offer(&mut self, key: u64, position: Position) {
+        if !self.is_held(position.1) {
+            self.ready[slot_of(key)].insert(position);
+        }
+    }
+
+    fn is_held(&self, id: TransactionId) -> bool {
+        self.is_parked(id) || self.backoffs.contains_key(&id)
+    }
+}

@@ -1,0 +1,58 @@
+//! Keeps the transactions of upcoming jobs, so that most jobs start without a fetch.
+//!
+//! Transactions leave oldest first. Neighbours can therefore share the buffer of a history page, and a parked job does
+//! not keep that buffer alive for ever.
+
+use std::collections::VecDeque;
+
+use waltz_core::id::TransactionId;
+
+use crate::transaction::Transaction;
+
+const BYTES: usize = 16 << 20;
+
+#[derive(Debug, Default)]
+pub(super) struct Cache {
+    /// Ascending by id.
+    transactions: VecDeque<Transaction>,
+    bytes: usize,
+}
+
+impl Cache {
+    pub(super) fn get(&self, id: TransactionId) -> Option<Transaction> {
+        let index = self.transactions.binary_search_by_key(&id, Transaction::id).ok()?;
+        Some(self.transactions[index].clone())
+    }
+
+    /// A full cache makes room only if most of it belongs to finished jobs.
+    pub(super) fn insert(&mut self, transaction: Transaction, unfinished: usize) {
+        while self.bytes >= BYTES && self.transactions.len() > 2 * unfinished {
+            self.pop();
+        }
+        if self.bytes < BYTES {
+            self.bytes += transaction.fed_bytes();
+            let is_older = |other: &Transaction| other.id() < transaction.id();
+            match self.transactions.back().is_none_or(is_older) {
+                true => self.transactions.push_back(transaction),
+                false => self
+                    .transactions
+                    .insert(self.transactions.partition_point(is_older), transaction),
+            }
+        }
+    }
+
+    /// Drops everything before the oldest unfinished job.
+    pub(super) fn trim(&mut self, oldest: Option<TransactionId>) {
+        while self
+            .transactions
+            .front()
+            .is_some_and(|first| oldest.is_none_or(|oldest| first.id() < oldest))
+        {
+            self.pop();
+        }
+    }
+
+    fn pop(&mut self) {
+        self.bytes -= self.transactions.pop_front().map_or(0, |first| first.fed_bytes());
+    }
+}

@@ -1,0 +1,201 @@
+//! The state that a worker's handles share with its partition tasks, and the task that starts those.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use futures_util::future::select;
+use tokio::sync::{Notify, oneshot, watch};
+use waltz_core::id::PartitionId;
+use waltz_core::time::Time;
+
+use super::format::Name;
+use super::member::{Assignment, Demand, Member, PAUSE, Ticket};
+use super::queue::Queue;
+use super::{JobError, WorkerError, WorkerOptions, task};
+use crate::channel::call::Call;
+use crate::client::Client;
+use crate::taps::{Tap, locked};
+
+pub(super) struct Engine {
+    pub(super) client: Client,
+    pub(super) options: WorkerOptions,
+    pub(super) name: Name,
+    state: Mutex<State>,
+    /// Wakes a caller that waits for a job.
+    pub(super) jobs: Notify,
+    /// Signals changes of the tasks, their partitions and their problems.
+    changed: Notify,
+    /// Ends all tasks at once.
+    stopped: watch::Sender<bool>,
+}
+
+/// A partition whose state is loaded.
+pub(super) struct Loaded {
+    pub(super) member: Member,
+    pub(super) tap: Arc<Tap>,
+    pub(super) waiters: BTreeMap<Ticket, oneshot::Sender<Result<(), JobError>>>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) partitions: BTreeMap<PartitionId, Loaded>,
+    pub(super) tasks: BTreeSet<PartitionId>,
+    /// The last error in each partition, and when it happened.
+    pub(super) problems: BTreeMap<PartitionId, (WorkerError, Time)>,
+    /// How many callers wait for a job.
+    pub(super) takers: usize,
+    /// When a caller last waited for a job or had one.
+    pub(super) active_at: Option<Time>,
+    pub(super) is_closing: bool,
+    /// The partition of the last job, for round-robin.
+    turn: u32,
+}
+
+impl State {
+    /// Takes a job. The tap's number tells its member from a later one of the same partition.
+    pub(super) fn take(&mut self, now: Time) -> Option<(PartitionId, u64, Assignment)> {
+        let last = PartitionId(self.turn);
+        let ranges =
+            [(Bound::Excluded(last), Bound::Unbounded), (Bound::Unbounded, Bound::Included(last))];
+        let taken = ranges.into_iter().find_map(|range| {
+            self.partitions
+                .range_mut(range)
+                .find_map(|(partition, it)| Some((*partition, it.tap.number, it.member.take(now)?)))
+        })?;
+        (self.turn, self.active_at) = (taken.0.0, Some(now));
+        Some(taken)
+    }
+
+    pub(super) fn demand(&self, options: &WorkerOptions, now: Time) -> Demand {
+        if self.is_closing {
+            Demand::Closing
+        } else if self.takers > 0
+            || self.active_at.is_some_and(|then| now.since(then) < options.lease)
+        {
+            Demand::Wanted
+        } else {
+            Demand::Idle
+        }
+    }
+
+    pub(super) fn wake_tasks(&self) {
+        self.partitions.values().for_each(|loaded| loaded.tap.wake.notify_one());
+    }
+}
+
+impl Engine {
+    pub(super) fn start(client: Client, options: WorkerOptions) -> Arc<Self> {
+        let (name, stopped) = (Name::new(&options.name), watch::Sender::new(false));
+        let (state, jobs, changed) = Default::default();
+        let engine = Arc::new(Self { client, options, name, state, jobs, changed, stopped });
+        engine.start_tasks();
+        let (supervised, guard) = (engine.clone(), StopOnDrop(engine.clone()));
+        engine.spawn(async move {
+            // The worker stops with its client or its runtime.
+            let _guard = guard;
+            while supervised.client.pause(2 * PAUSE).await.is_ok() {
+                supervised.start_tasks();
+            }
+        });
+        engine
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        locked(&self.state)
+    }
+
+    pub(super) fn change(&self, change: impl FnOnce(&mut State)) {
+        change(&mut self.state());
+        self.changed.notify_waiters();
+    }
+
+    pub(super) async fn wait_for<T>(&self, check: impl Fn(&State) -> Option<T>) -> T {
+        loop {
+            let changed = self.changed.notified();
+            if let Some(found) = check(&self.state()) {
+                return found;
+            }
+            changed.await;
+        }
+    }
+
+    pub(super) fn with_queue<T>(
+        &self,
+        partition: PartitionId,
+        read: impl FnOnce(&Queue) -> T,
+    ) -> Option<T> {
+        self.state().partitions.get(&partition).map(|loaded| read(&loaded.member.queue))
+    }
+
+    /// Notes an error that will be retried, and logs it unless it repeats the last one.
+    pub(super) fn report(&self, partition: PartitionId, error: WorkerError) {
+        if self.state().problems.get(&partition).is_none_or(|(last, _)| *last != error) {
+            tracing::warn!(worker = self.name.text, %partition, %error, "a worker is blocked");
+        }
+        self.change(|state| {
+            _ = state.problems.insert(partition, (error, self.client.clock().now()))
+        });
+    }
+
+    pub(super) fn is_mounted(&self, partition: PartitionId) -> bool {
+        self.client.shared.inspect(|machine| machine.progress(partition).is_some()).unwrap_or(false)
+    }
+
+    pub(super) fn begin_to_close(&self) {
+        self.change(|state| {
+            state.is_closing = true;
+            state.wake_tasks();
+        });
+        self.jobs.notify_waiters();
+    }
+
+    fn start_tasks(self: &Arc<Self>) {
+        for partition in
+            (0..self.client.partitions()).map(PartitionId).filter(|one| self.is_mounted(*one))
+        {
+            let mut state = self.state();
+            if !state.is_closing && state.tasks.insert(partition) {
+                drop(state);
+                let slot = TaskSlot(self.clone(), partition);
+                self.spawn(async move {
+                    task::run(&slot.0, partition).await;
+                    drop(slot);
+                });
+            }
+        }
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let mut stopped = self.stopped.subscribe();
+        // A closed client drops the task.
+        let _ = self.client.calls.send(Call::Spawn(Box::pin(async move {
+            select(pin!(async { drop(stopped.wait_for(|stopped| *stopped).await) }), pin!(task))
+                .await;
+        })));
+    }
+}
+
+/// Unregisters a partition's task, however it ends.
+struct TaskSlot(Arc<Engine>, PartitionId);
+
+impl Drop for TaskSlot {
+    fn drop(&mut self) {
+        self.0.change(|state| {
+            state.tasks.remove(&self.1);
+            state.partitions.remove(&self.1);
+            state.problems.remove(&self.1);
+        });
+    }
+}
+
+/// Stops the worker as if its process had died.
+pub(super) struct StopOnDrop(pub(super) Arc<Engine>);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        self.0.begin_to_close();
+        self.0.stopped.send_replace(true);
+    }
+}

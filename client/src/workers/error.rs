@@ -1,0 +1,86 @@
+//! The errors of workers and jobs.
+
+use thiserror::Error;
+use waltz_core::id::{PartitionId, TransactionId};
+
+use crate::error::{AppendError, ClientError, FeedError, FetchError, OperateError};
+
+/// Why a worker can't be opened, inspected or changed.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum WorkerError {
+    /// The options are invalid, or differ from those that the log records.
+    #[error("{0}")]
+    Invalid(String),
+    /// There is no such worker or parked job.
+    #[error("{0}")]
+    NotFound(String),
+    /// A record of the worker can't be decoded.
+    #[error("the worker's transaction {id} in partition {partition} can't be read: {reason}")]
+    Unreadable {
+        /// The partition.
+        partition: PartitionId,
+        /// The transaction.
+        id: TransactionId,
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// An explicit trim has removed the worker's checkpoint.
+    #[error(
+        "partition {0} was trimmed beyond the worker's state, so its unfinished jobs and timers are unknown; restore the log, or start a worker with a new name"
+    )]
+    StateTrimmed(PartitionId),
+    /// Commit times never decrease, so they stand still after the nodes' clocks were set back.
+    #[error(
+        "the timers of partition {0} are late, because its commit time is ahead of the nodes' clocks and stands still; check those clocks"
+    )]
+    ClockStuck(PartitionId),
+    /// The log can't be read.
+    #[error(transparent)]
+    Read(#[from] FeedError),
+    /// A transaction can't be fetched.
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    /// A record of the worker can't be appended.
+    #[error(transparent)]
+    Append(#[from] AppendError),
+    /// The worker's consumers can't be changed.
+    #[error("the worker's retention hold can't be changed: {0}")]
+    Hold(#[from] OperateError),
+    /// The cluster does not answer.
+    #[error(transparent)]
+    Cluster(#[from] ClientError),
+}
+
+impl WorkerError {
+    /// Whether waiting for the cluster can't help.
+    pub(super) fn is_permanent(&self) -> bool {
+        matches!(
+            self,
+            Self::Invalid(_)
+                | Self::Unreadable { .. }
+                | Self::StateTrimmed(_)
+                | Self::Hold(OperateError::Denied(_))
+        )
+    }
+}
+
+/// Why the outcome of an attempt was not recorded.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum JobError {
+    /// The attempt timed out, its timer was cancelled, or another process took the job over.
+    #[error(
+        "this attempt no longer has the job: it timed out, was cancelled or was taken over; nothing was appended"
+    )]
+    Lost,
+    /// A lock or condition of the result has a conflict. The job runs again, and the attempt does not count.
+    #[error("the job's result conflicts with transaction {0}; the job will run again")]
+    Conflict(TransactionId),
+    /// The result can't be appended, for example because it is too large. The attempt counts as failed.
+    #[error("the job's result was refused: {0}")]
+    Refused(String),
+    /// The worker lost contact with the log. The job runs again unless its result was committed.
+    #[error("the job's result may have been committed; if not, the job will run again")]
+    InDoubt,
+}

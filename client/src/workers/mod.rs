@@ -1,0 +1,214 @@
+//! Workers run a handler for each matching event, due [`Timer`] and [`message`]. A handler runs at least once, and its
+//! result is committed exactly once. All state is in the log.
+//!
+//! ```
+//! use waltz_client::workers::{WorkerError, WorkerOptions};
+//! use waltz_client::{AppendRequest, CallbackError, Client};
+//!
+//! # async fn charge(order: &[u8], idempotency_key: &str) -> Result<String, CallbackError> { Ok(String::new()) }
+//! # async fn example(client: Client) -> Result<(), WorkerError> {
+//! let worker = client.worker(WorkerOptions::new("charge").event("order.placed").key("customer")).await?;
+//! worker.run(8, async |job| {
+//!     let receipt = charge(job.data(), &job.id()).await?;
+//!     Ok(Some(AppendRequest::new(receipt).event("order.paid")))
+//! }).await;
+//! # Ok(())
+//! # }
+//! ```
+
+// The state machines, which do no I/O:
+// - `queue` is the replicated state of one partition, with its `backlog` and `roster`. `format` has its records.
+// - `member` is one process's part, with its `detector` and `log_clock`.
+// The rest reaches the cluster and the clock only through a client, so the simulator runs it unchanged.
+mod admin;
+mod backlog;
+mod cache;
+mod detector;
+mod engine;
+mod error;
+mod format;
+mod gauges;
+mod job;
+mod log_clock;
+mod member;
+mod options;
+mod queue;
+mod relay;
+mod requests;
+mod roster;
+mod store;
+mod task;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::pin::pin;
+use std::sync::Arc;
+
+pub use admin::{ParkedJob, Unpark, WorkerStatus};
+use engine::{Engine, StopOnDrop};
+pub use error::{JobError, WorkerError};
+use futures_util::future::{join_all, select};
+pub use job::{Completion, Job};
+use member::Demand;
+pub use options::{WorkerOptions, WorkerStart};
+pub use requests::{Timer, message};
+use waltz_core::id::PartitionId;
+use waltz_core::time::Time;
+
+use crate::client::Client;
+use crate::context::AppendRequest;
+use crate::error::{CallbackError, ClientError};
+
+/// One process's share of a worker. Created by [`Client::worker`]. If all clones are dropped without [`Self::close`],
+/// other processes take over after the lease.
+#[derive(Clone)]
+pub struct Worker(Arc<StopOnDrop>);
+
+impl Client {
+    /// Opens a worker in all partitions that this client mounts, and creates it if it is new. The process gets a share
+    /// of the jobs once it asks for one.
+    ///
+    /// A job starts only after this client's callbacks have applied its transaction. The callbacks also see the
+    /// worker's own records, whose event names begin with `waltz-`, and have to skip them.
+    ///
+    /// # Errors
+    /// When the options are invalid or differ from the recorded ones, or the cluster refuses the worker. Other
+    /// errors are retried for the client's [`connect_timeout`](crate::ClientConfig::connect_timeout).
+    pub async fn worker(&self, options: WorkerOptions) -> Result<Worker, WorkerError> {
+        options.check()?;
+        let worker = Worker(Arc::new(StopOnDrop(Engine::start(self.clone(), options))));
+        let began = self.clock().now();
+        let is_final = |(error, time): &&(WorkerError, Time)| {
+            error.is_permanent() || time.since(began) >= self.connect_timeout
+        };
+        let opened =
+            worker.engine().wait_for(|state| match state.problems.values().find(is_final) {
+                _ if state.is_closing => Some(Err(ClientError::Closed.into())),
+                Some((error, _)) => Some(Err(error.clone())),
+                None if state.tasks.is_empty() => Some(Err(WorkerError::Invalid(
+                    "a worker needs a client that mounts partitions".to_owned(),
+                ))),
+                None => (state.partitions.len() == state.tasks.len()).then_some(Ok(())),
+            });
+        opened.await?;
+        Ok(worker)
+    }
+}
+
+impl Worker {
+    fn engine(&self) -> &Arc<Engine> {
+        &self.0.0
+    }
+
+    /// Waits for a job. Returns `None` once the worker or its client is closed. Any number of tasks may call this, and
+    /// it is cancel safe.
+    pub async fn next(&self) -> Option<Job> {
+        let (engine, mut waiting) = (self.engine(), None);
+        loop {
+            let offered = engine.jobs.notified();
+            let taken = match &mut *engine.state() {
+                state if state.is_closing => return None,
+                state => state.take(engine.client.clock().now()),
+            };
+            let Some(taken) = taken else {
+                waiting.get_or_insert_with(|| Taker::new(engine));
+                offered.await;
+                continue;
+            };
+            // There may be a job for the next caller too.
+            engine.jobs.notify_one();
+            if let Some(job) = Job::start(engine, taken).await {
+                return Some(job);
+            }
+        }
+    }
+
+    /// Runs up to `concurrency` handlers at a time in the calling task, until the worker or its client is closed. A
+    /// handler returns the result for [`Job::complete`], or an error for [`Job::fail`]. It is dropped at its timeout.
+    pub async fn run(
+        &self,
+        concurrency: usize,
+        handler: impl AsyncFn(&Job) -> Result<Option<AppendRequest>, CallbackError>,
+    ) {
+        let Engine { client, options, .. } = &**self.engine();
+        let work = |_| async {
+            while let Some(job) = self.next().await {
+                let late = || {
+                    Err(format!("the handler did not finish within {:?}", options.timeout).into())
+                };
+                match client
+                    .clock()
+                    .timeout(options.timeout, handler(&job))
+                    .await
+                    .unwrap_or_else(late)
+                {
+                    Ok(result) => drop(job.complete(result)),
+                    Err(error) => {
+                        tracing::warn!(job = job.id(), attempt = job.attempt(), %error, "a job has failed");
+                        drop(job.fail(error));
+                    }
+                }
+            }
+        };
+        join_all((0..concurrency.max(1)).map(work)).await;
+    }
+
+    /// Returns how long an attempt may take.
+    pub fn timeout(&self) -> std::time::Duration {
+        self.engine().options.timeout
+    }
+
+    /// Returns the errors that currently block this process, by partition. The worker keeps trying.
+    pub fn problems(&self) -> BTreeMap<PartitionId, WorkerError> {
+        self.engine()
+            .state()
+            .problems
+            .iter()
+            .map(|(partition, (error, _))| (*partition, error.clone()))
+            .collect()
+    }
+
+    /// Stops taking jobs, waits until the running ones are committed, and hands this process's share to the others.
+    /// Once the handlers have ended or timed out, it waits at most one lease for the cluster.
+    pub async fn close(&self) {
+        let engine = self.engine();
+        let _stop = StopOnDrop(engine.clone());
+        engine.begin_to_close();
+        let left = engine.wait_for(|state| state.tasks.is_empty().then_some(()));
+        let give_up = async {
+            while engine.state().partitions.values().any(|loaded| loaded.member.is_running()) {
+                engine.client.pause(member::PAUSE).await?;
+            }
+            engine.client.pause(engine.options.lease).await
+        };
+        select(pin!(left), pin!(give_up)).await;
+    }
+}
+
+impl fmt::Debug for Worker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Worker").field(&self.engine().options).finish()
+    }
+}
+
+/// Counts a caller that waits for a job.
+struct Taker<'a>(&'a Engine);
+
+impl<'a> Taker<'a> {
+    fn new(engine: &'a Engine) -> Self {
+        let (mut state, now) = (engine.state(), engine.client.clock().now());
+        if state.demand(&engine.options, now) == Demand::Idle {
+            state.wake_tasks();
+        }
+        (state.takers, state.active_at) = (state.takers + 1, Some(now));
+        Self(engine)
+    }
+}
+
+impl Drop for Taker<'_> {
+    fn drop(&mut self) {
+        self.0.state().takers -= 1;
+    }
+}

@@ -1,0 +1,91 @@
+//! The members of a worker in one partition, and the slots that they own. Keys are hashed to slots, like Kafka's keys to
+//! partitions. A slot moves only when its owner hands it over, leaves or is evicted.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use waltz_core::id::Mark;
+
+use super::format::MemberId;
+
+/// A set of slots is a `u64`.
+pub(super) const SLOTS: usize = 64;
+
+pub(super) fn slot_of(key: u64) -> usize {
+    (key % SLOTS as u64) as usize
+}
+
+/// Iterates over a set of slots.
+pub(super) fn each_slot(mut slots: u64) -> impl Iterator<Item = usize> {
+    std::iter::from_fn(move || {
+        let slot = slots.trailing_zeros() as usize;
+        slots &= slots.checked_sub(1)?;
+        Some(slot)
+    })
+}
+
+/// The finalizer of SplitMix64, a bijection. It is part of the format, as all members must compute the same owners.
+pub(super) fn mix(mut bits: u64) -> u64 {
+    bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    bits ^ (bits >> 31)
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(super) struct Membership {
+    /// The member's newest record.
+    pub(super) heard: Mark,
+    pub(super) owned: u64,
+    /// The slots that it owns once all are balanced.
+    share: u64,
+}
+
+impl Membership {
+    /// The slots that the member has to hand over.
+    pub(super) fn surplus(self) -> u64 {
+        self.owned & !self.share
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(super) struct Roster {
+    pub(super) members: BTreeMap<MemberId, Membership>,
+    /// The newest roll call.
+    pub(super) call: Mark,
+}
+
+impl Roster {
+    pub(super) fn join(&mut self, member: MemberId, at: Mark) {
+        self.members.entry(member).or_default().heard = at;
+        self.call = at;
+        self.balance();
+    }
+
+    pub(super) fn remove(&mut self, member: MemberId) {
+        self.members.remove(&member);
+        self.balance();
+    }
+
+    pub(super) fn hand_over(&mut self, member: MemberId, slots: u64) {
+        self.members.entry(member).and_modify(|it| it.owned &= !slots);
+        self.assign_free_slots();
+    }
+
+    /// Computes the shares by rendezvous hashing with bounded loads, which moves few slots.
+    fn balance(&mut self) {
+        let most = SLOTS.div_ceil(self.members.len().max(1)) as u32;
+        self.members.values_mut().for_each(|it| it.share = 0);
+        for slot in 0..SLOTS as u64 {
+            let candidates = self.members.iter_mut().filter(|(_, it)| it.share.count_ones() < most);
+            if let Some((_, chosen)) = candidates.max_by_key(|(id, _)| mix(id.0 ^ mix(slot))) {
+                chosen.share |= 1 << slot;
+            }
+        }
+        self.assign_free_slots();
+    }
+
+    fn assign_free_slots(&mut self) {
+        let free = !self.members.values().fold(0, |owned, it| owned | it.owned);
+        self.members.values_mut().for_each(|it| it.owned |= it.share & free);
+    }
+}

@@ -1,0 +1,280 @@
+//! Reads a worker's state from one partition, and writes its checkpoints and retention holds.
+
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_core::query::Query;
+use waltz_core::record::RecordView;
+use waltz_core::wire::OperatorRefusal;
+
+use super::format::{
+    self, BACKLOG_CONSUMER, CHECKPOINT, CheckpointHead, Definition, Name, Progress, STATE_CONSUMER,
+    Step,
+};
+use super::member::{PAUSE, is_unfit};
+use super::queue::{Checkpoint, Queue};
+use super::{WorkerError, WorkerOptions, WorkerStart};
+use crate::client::Client;
+use crate::context::AppendRequest;
+use crate::error::{AppendError, FeedError, FetchError, OperateError};
+use crate::history::HistoryOptions;
+use crate::search::History;
+use crate::transaction::{Transaction, wall_time_of};
+
+/// The largest and smallest part of a checkpoint. The size is halved until the server accepts it.
+const PART_BYTES: (usize, usize) = (256 << 10, 512);
+const FETCHES_AT_ONCE: usize = 32;
+
+pub(super) struct Store<'a> {
+    pub(super) client: &'a Client,
+    pub(super) options: &'a WorkerOptions,
+    pub(super) partition: PartitionId,
+    pub(super) name: Name,
+    /// The log that all reads must come from.
+    pub(super) log: Option<CreationId>,
+}
+
+impl<'a> Store<'a> {
+    pub(super) fn new(
+        client: &'a Client,
+        options: &'a WorkerOptions,
+        partition: PartitionId,
+    ) -> Self {
+        Self { client, options, partition, name: Name::new(&options.name), log: None }
+    }
+
+    fn history(&self) -> HistoryOptions {
+        self.log.into_iter().fold(HistoryOptions::new(), HistoryOptions::log)
+    }
+
+    fn unreadable(&self, id: TransactionId) -> impl Fn(String) -> WorkerError {
+        move |reason| WorkerError::Unreadable { partition: self.partition, id, reason }
+    }
+
+    pub(super) fn apply(
+        &self,
+        queue: &mut Queue,
+        record: &RecordView<'_>,
+    ) -> Result<(), WorkerError> {
+        queue.apply(record).map_err(self.unreadable(record.id()))
+    }
+
+    /// Reads a page of control records for [`Self::apply_page`].
+    pub(super) async fn control_page(&self, after: Mark, upto: Mark) -> Result<History, FeedError> {
+        let options = self.history().after(after).upto(upto).partial();
+        self.client.history_with(self.partition, &self.name.query(), options).await
+    }
+
+    pub(super) fn apply_page(&self, queue: &mut Queue, page: &History) -> Result<(), WorkerError> {
+        page.transactions.iter().try_for_each(|record| self.apply(queue, &record.view()))?;
+        queue.skip_to(page.mark);
+        Ok(())
+    }
+
+    /// Reads a page of events for [`Queue::scan`].
+    pub(super) async fn event_page(
+        &self,
+        definition: &Definition,
+        after: Mark,
+        upto: Mark,
+    ) -> Result<History, FeedError> {
+        let query = definition.events.iter().fold(Query::new(), Query::event);
+        let options =
+            self.history().after(after).upto(upto).partial().limit(self.options.window as u64);
+        self.client.history_with(self.partition, &query, options).await
+    }
+
+    /// Fetches a transaction from the log or its archive.
+    pub(super) async fn fetch(&self, id: TransactionId) -> Result<Transaction, WorkerError> {
+        match self.client.fetch(self.partition, id).await {
+            Err(trimmed @ FetchError::Trimmed { .. }) => {
+                let only = self.history().after(Mark::before(id)).upto(id.mark());
+                let mut found =
+                    self.client.history_with(self.partition, &Query::new(), only).await?;
+                Ok(found.transactions.pop().ok_or(trimmed)?)
+            }
+            fetched => Ok(fetched?),
+        }
+    }
+
+    pub(super) fn fetch_all(
+        &self,
+        ids: Vec<TransactionId>,
+    ) -> stream::BoxStream<'_, Result<Transaction, WorkerError>> {
+        stream::iter(ids).map(|id| self.fetch(id)).buffered(FETCHES_AT_ONCE).boxed()
+    }
+
+    /// Finds the newest checkpoint, with the transaction that published it. Also returns the search's result.
+    async fn find_head(
+        &self,
+    ) -> Result<(Option<(CheckpointHead, TransactionId)>, History), WorkerError> {
+        let (query, newest) = (
+            Query::new().lock(self.name.checkpoint_lock()),
+            self.history().newest_first().limit(1),
+        );
+        let found = self.client.retained_history(self.partition, &query, newest).await?;
+        let Some(record) = found.transactions.first() else { return Ok((None, found)) };
+        let id = record.id();
+        let mut progress: Progress =
+            format::decode(&record.data_at_hand()).map_err(self.unreadable(id))?;
+        match progress.steps.pop() {
+            Some(Step::Checkpoint(head)) => Ok((Some((head, id)), found)),
+            _ => {
+                Err(self.unreadable(id)("it has the lock of a checkpoint, but is none".to_owned()))
+            }
+        }
+    }
+
+    async fn replay(&self, checkpoint: Checkpoint, end: Mark) -> Result<Queue, WorkerError> {
+        let mut queue =
+            Queue::new(self.name.clone(), checkpoint, self.options.window, self.client.planted);
+        while queue.mark < end {
+            let page = self.control_page(queue.mark, end).await?;
+            self.apply_page(&mut queue, &page)?;
+        }
+        Ok(queue)
+    }
+
+    /// Reads the state at the log's end, or returns `None` if the worker has no checkpoint.
+    pub(super) async fn load(&self) -> Result<Option<Queue>, WorkerError> {
+        let mut tried = None;
+        loop {
+            let (Some((head, id)), found) = self.find_head().await? else { return Ok(None) };
+            let read = async {
+                let (mut parts, mut bytes) = (self.fetch_all(head.parts), Vec::new());
+                while let Some(part) = parts.try_next().await? {
+                    bytes.extend_from_slice(&part.data_at_hand());
+                }
+                let checkpoint = format::decode(&bytes).map_err(self.unreadable(id))?;
+                self.replay(checkpoint, found.newest).await
+            };
+            match read.await {
+                // A newer checkpoint may have let retention remove this one.
+                Err(WorkerError::Read(FeedError::Trimmed { .. })) if tried != Some(id) => {
+                    tried = Some(id)
+                }
+                Err(WorkerError::Read(FeedError::Trimmed { .. })) => {
+                    return Err(WorkerError::StateTrimmed(self.partition));
+                }
+                queue => return queue.map(Some),
+            }
+        }
+    }
+
+    /// Reads the state, and creates the worker first if it is new.
+    pub(super) async fn open(&self) -> Result<Queue, WorkerError> {
+        loop {
+            match self.load().await? {
+                Some(queue) if *queue.definition == self.options.definition => return Ok(queue),
+                Some(Queue { definition, .. }) => {
+                    let key = definition
+                        .key
+                        .as_ref()
+                        .map_or("no key".to_owned(), |key| format!("the key {key:?}"));
+                    return Err(WorkerError::Invalid(format!(
+                        "worker {:?} exists with the events {:?} and {key}; use these, or choose a new name",
+                        self.name.text, definition.events
+                    )));
+                }
+                None => self.create().await?,
+            }
+        }
+    }
+
+    async fn create(&self) -> Result<(), WorkerError> {
+        let Self { client, partition, .. } = *self;
+        if matches!(self.options.start, WorkerStart::Time(time) if wall_time_of(time) > client.clock().wall_time())
+        {
+            return Err(WorkerError::Invalid(format!(
+                "worker {:?} can't start at a future time",
+                self.name.text
+            )));
+        }
+        self.hold(STATE_CONSUMER, Mark::NONE).await?;
+        let (None, History { after: first, newest: end, .. }) = self.find_head().await? else {
+            return Ok(());
+        };
+        if first > Mark::NONE && self.has_run().await? {
+            // Another process may have created it just now.
+            return self.find_head().await?.0.map(drop).ok_or(WorkerError::StateTrimmed(partition));
+        }
+        let recorded = Self::new(client, self.options, PartitionId(0)).find_head().await?.0;
+        let partitions = recorded.map_or(client.partitions(), |(head, _)| head.partitions);
+        let scanned = match self.options.start {
+            WorkerStart::End if partition.0 < partitions => end,
+            WorkerStart::Time(time) => client.mark_before(partition, time).await?.clamp(first, end),
+            _ => first,
+        };
+        let queue = self
+            .replay(Checkpoint::empty(self.options.definition.clone(), first, scanned), end)
+            .await?;
+        self.write_checkpoint(queue.checkpoint(), partitions).await?;
+        self.hold(BACKLOG_CONSUMER, Mark::NONE).await
+    }
+
+    /// Whether the log or the cluster metadata shows that the worker has existed.
+    async fn has_run(&self) -> Result<bool, WorkerError> {
+        let (query, one) = (self.name.query().event(format::PROGRESS), self.history().limit(1));
+        let consumer = format!("{BACKLOG_CONSUMER}{}", self.name.text);
+        Ok(!self
+            .client
+            .retained_history(self.partition, &query, one)
+            .await?
+            .transactions
+            .is_empty()
+            || self
+                .client
+                .consumer_marks(&consumer)
+                .await?
+                .partitions()
+                .any(|one| one == self.partition))
+    }
+
+    /// Appends a checkpoint. It is not published if another one was published after its mark.
+    pub(super) async fn write_checkpoint(
+        &self,
+        checkpoint: Checkpoint,
+        partitions: u32,
+    ) -> Result<(), WorkerError> {
+        let (mut head, mark) = (checkpoint.head(partitions, self.client.planted), checkpoint.mark);
+        let (mut rest, mut size) = (format::encode(&checkpoint), PART_BYTES.0);
+        drop(checkpoint);
+        while !rest.is_empty() {
+            size = size.min(rest.len());
+            let part = AppendRequest::new(rest.slice(..size)).event(CHECKPOINT).retries(u32::MAX);
+            match self.client.append(self.partition, part).await {
+                Err(error) if is_unfit(&error) && size > PART_BYTES.1 => size /= 2,
+                appended => {
+                    head.parts.push(appended?);
+                    rest = rest.slice(size..);
+                }
+            }
+        }
+        let lock = self.name.checkpoint_lock();
+        let request = self
+            .name
+            .progress(None, vec![Step::Checkpoint(head)])
+            .append_lock(lock)
+            .retries(u32::MAX);
+        match self
+            .client
+            .append_unless(self.partition, request, &Query::new().lock(lock), mark)
+            .await
+        {
+            Ok(_) | Err(AppendError::Conflict { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Registers or advances one of the worker's consumers.
+    pub(super) async fn hold(&self, prefix: &str, mark: Mark) -> Result<(), WorkerError> {
+        let consumer = format!("{prefix}{}", self.name.text);
+        loop {
+            match self.client.advance(self.partition, consumer.clone(), mark, self.log).await {
+                Err(OperateError::Refused(OperatorRefusal::Busy)) => {
+                    self.client.pause(PAUSE).await.map_err(|_| OperateError::Closed)?;
+                }
+                result => return Ok(result?),
+            }
+        }
+    }
+}
