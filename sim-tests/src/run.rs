@@ -259,9 +259,11 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
             unsettled
         }
     });
-    if plan.copying || plan.databases || plan.entities {
+    if plan.copying || plan.databases || plan.entities || plan.jobs || plan.carriers {
         let (committed, mut violations) = match plan.copying {
             true => extra(|| copying::perform(&stage)).await,
+            false if plan.jobs => extra(|| crate::jobs::perform(&stage)).await,
+            false if plan.carriers => extra(|| crate::carriers::perform(&stage)).await,
             false if plan.entities => extra(|| crate::entities::perform(&stage)).await,
             false => extra(|| crate::databases::perform(&stage)).await,
         };

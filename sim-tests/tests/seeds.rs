@@ -8,8 +8,8 @@ use waltz_core::explorer::Simulation;
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::planted::{Planted, PlantedBug};
 use waltz_sim_tests::{
-    ArchiveUse, ENTITY_BUGS, FaultKind, Outcome, Overrides, PINNED, RESTORE_BUGS, Request,
-    WorkloadKind, assert_all_hold, run, sweep,
+    ArchiveUse, ENTITY_BUGS, FaultKind, JOB_BUGS, Outcome, Overrides, PINNED, RESTORE_BUGS,
+    Request, WorkloadKind, assert_all_hold, run, sweep,
 };
 
 /// Seeds that found a bug, put back for the purpose, when they were kept; and which.
@@ -150,6 +150,7 @@ fn rules_without_a_smaller_simulation_show_in_clusters() {
             && !OF_GROUPS.contains(bug)
             && !OF_DATABASES.contains(bug)
             && !ENTITY_BUGS.contains(bug)
+            && !JOB_BUGS.contains(bug)
             && !RESTORE_BUGS.contains(bug)
     };
     for bug in PlantedBug::ALL.into_iter().filter(shown) {
@@ -236,6 +237,24 @@ fn entities_are_linearizable_and_stay_readable() {
     for bug in ENTITY_BUGS {
         assert_caught(bug, 200, with("entities=1"));
     }
+}
+
+#[test]
+fn jobs_timers_and_messages_are_completed_exactly_once() {
+    let outcomes = assert_all_hold(0..30, with("jobs=1"));
+    let results: u64 = outcomes.values().map(|outcome| outcome.summary.committed).sum();
+    assert!(results > 1_000, "the jobs have only {results} results");
+    assert_eq!(run(with("jobs=1")(0)), outcomes[&0], "a seed repeats its run");
+    assert_all_hold(0..8, with("jobs=1,restores=1"));
+    for bug in JOB_BUGS {
+        assert_caught(bug, 200, with("jobs=1"));
+    }
+}
+
+#[test]
+fn carriers_deliver_every_transfer_once() {
+    assert_all_hold(0..15, with("carriers=1"));
+    assert_caught(PlantedBug::DeliverMessageTwice, 200, with("carriers=1"));
 }
 
 #[test]

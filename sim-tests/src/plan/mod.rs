@@ -142,6 +142,10 @@ pub struct Plan {
     pub databases: bool,
     /// Instances that decide on entities take the place of the workload.
     pub entities: bool,
+    /// Processes that share a worker take the place of the workload.
+    pub jobs: bool,
+    /// Carriers take the place of the workload.
+    pub carriers: bool,
     /// What servers keep of the logs, where no operator trims them. All who follow the logs are
     /// registered then.
     pub retention: RetentionConfig,
@@ -210,6 +214,8 @@ impl Plan {
             groups: false,
             databases: false,
             entities: false,
+            jobs: false,
+            carriers: false,
             retention: retention::draw(seed, is_trimmed),
             logs: false,
             upheaval: None,

@@ -63,6 +63,10 @@ pub struct Overrides {
     pub databases: Option<u32>,
     /// Instances that decide on entities take the place of the workload: 1 or 0.
     pub entities: Option<u32>,
+    /// Processes that share a worker take the place of the workload: 1 or 0.
+    pub jobs: Option<u32>,
+    /// Carriers take the place of the workload: 1 or 0.
+    pub carriers: Option<u32>,
     /// Clusters are archived, followed, backed up and restored, in place of the workload: 1 or 0.
     pub restores: Option<u32>,
     /// Whether servers trim the logs, in seeds in which they do: 1 or 0.
@@ -154,6 +158,12 @@ impl Overrides {
         if self.entities.is_some_and(|entities| entities != 0) {
             crate::entities::prepare(plan);
         }
+        if self.jobs.is_some_and(|jobs| jobs != 0) {
+            crate::jobs::prepare(plan);
+        }
+        if self.carriers.is_some_and(|carriers| carriers != 0) {
+            crate::carriers::prepare(plan);
+        }
         if self.databases.is_some_and(|databases| databases != 0) {
             crate::databases::prepare(plan);
         }
@@ -177,7 +187,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 27] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 29] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -195,6 +205,8 @@ impl Overrides {
             ("copying", self.copying),
             ("databases", self.databases),
             ("entities", self.entities),
+            ("jobs", self.jobs),
+            ("carriers", self.carriers),
             ("restores", self.restores),
             ("retention", self.retention),
             ("calm", self.calm),
@@ -227,6 +239,8 @@ impl Overrides {
             "copying" => Some(&mut self.copying),
             "databases" => Some(&mut self.databases),
             "entities" => Some(&mut self.entities),
+            "jobs" => Some(&mut self.jobs),
+            "carriers" => Some(&mut self.carriers),
             "restores" => Some(&mut self.restores),
             "retention" => Some(&mut self.retention),
             "calm" => Some(&mut self.calm),

@@ -11,6 +11,7 @@ mod audit;
 mod bucket;
 mod faults;
 mod image;
+mod jobs;
 mod ledger;
 mod one_log;
 mod operator;
@@ -142,7 +143,7 @@ async fn retry<T>(mut attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow
 pub(crate) async fn perform(world: &SimWorld, plan: &Plan) -> (Summary, Vec<String>) {
     let (planted, group_length) = (plan.planted, if plan.groups { 3 } else { 1 });
     world.clocks().synchronize();
-    let shared = world.clone();
+    let (shared, has_jobs) = (world.clone(), plan.jobs);
     let ended = world.start(&Address(HOST.to_owned()), move |host| async move {
         spawn_local(async move {
             let (serial, committed, boots) = Default::default();
@@ -155,8 +156,9 @@ pub(crate) async fn perform(world: &SimWorld, plan: &Plan) -> (Summary, Vec<Stri
                 committed,
                 boots,
             };
-            let violation =
-                all_clusters(&scene).await.err().map(|error| format!("promise 11: {error:#}"));
+            let result =
+                if has_jobs { jobs::perform(&scene).await } else { all_clusters(&scene).await };
+            let violation = result.err().map(|error| format!("promise 11: {error:#}"));
             let summary = Summary {
                 committed: scene.committed.get(),
                 ..Summary::of(&scene.world, scene.boots.get())

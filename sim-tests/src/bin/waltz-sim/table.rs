@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use serde_json::{Value, json};
 use waltz_core::explorer::Simulation;
 use waltz_core::planted::{Planted, PlantedBug};
-use waltz_sim_tests::{ENTITY_BUGS, RESTORE_BUGS, Request, sweep};
+use waltz_sim_tests::{ENTITY_BUGS, JOB_BUGS, RESTORE_BUGS, Request, sweep};
 
 use crate::arguments::name_of;
 use crate::many::run_all;
@@ -35,7 +35,7 @@ fn shown_by(bug: PlantedBug) -> Option<&'static str> {
         | PlantedBug::SkipSavepointCheck
         | PlantedBug::TrustLostCommit
         | PlantedBug::IgnoreCaughtDeadlock => Some("sim-tests/tests/seeds.rs"),
-        _ => (RESTORE_BUGS.contains(&bug) || ENTITY_BUGS.contains(&bug))
+        _ => (RESTORE_BUGS.contains(&bug) || ENTITY_BUGS.contains(&bug) || JOB_BUGS.contains(&bug))
             .then_some("sim-tests/tests/seeds.rs"),
     }
 }

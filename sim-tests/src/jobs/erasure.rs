@@ -1,0 +1,79 @@
+//! Erases people while the key store fails and is restored from backups, and the log is trimmed.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use anyhow::ensure;
+use madsim::time::sleep;
+use waltz_client::erasure::KeyStore;
+use waltz_client::{CallbackError, Client};
+use waltz_core::time::Random;
+
+use super::PAUSE;
+
+const PEOPLE: usize = 4;
+
+type Entries = BTreeMap<String, String>;
+
+struct Keys(Mutex<(Entries, Random)>);
+
+impl Keys {
+    /// Fails now and then, before or after the operation takes effect.
+    fn perform<T>(&self, operation: impl FnOnce(&mut Entries) -> T) -> Result<T, CallbackError> {
+        let (entries, random) = &mut *self.0.lock().expect("nobody panics");
+        let luck = random.bits() % 24;
+        (luck > 0)
+            .then(|| operation(entries))
+            .filter(|_| luck > 1)
+            .ok_or_else(|| "the connection broke".into())
+    }
+}
+
+impl KeyStore for &Keys {
+    async fn get(&self, name: &str) -> Result<Option<String>, CallbackError> {
+        self.perform(|entries| entries.get(name).cloned())
+    }
+
+    async fn insert(&self, name: &str, value: &str) -> Result<(), CallbackError> {
+        self.perform(|entries| _ = entries.entry(name.to_owned()).or_insert(value.to_owned()))
+    }
+
+    async fn update(&self, name: &str, value: &str) -> Result<(), CallbackError> {
+        self.perform(|entries| _ = entries.insert(name.to_owned(), value.to_owned()))
+    }
+}
+
+async fn insist<T, E, F: Future<Output = Result<T, E>>>(call: impl Fn() -> F) -> Result<T, E> {
+    for _ in 0..100 {
+        match call().await {
+            Err(_) => sleep(PAUSE / 10).await,
+            done => return done,
+        }
+    }
+    call().await
+}
+
+pub(super) async fn check(client: &Client, mut random: Random) -> anyhow::Result<()> {
+    let keys = Keys(Mutex::new((Entries::new(), Random::new(random.bits()))));
+    let (vault, mut secrets, mut backups) = (client.vault(&keys), Vec::new(), Vec::new());
+    let people: Vec<_> = (0..PEOPLE).map(|person| person.to_string()).collect();
+    for person in &people {
+        secrets.push(insist(|| vault.encrypt(person, person)).await?);
+    }
+    for erased in 0..PEOPLE {
+        backups.push(keys.0.lock().expect("nobody panics").0.clone());
+        insist(|| vault.erase(&people[erased])).await?;
+        sleep(PAUSE).await;
+        keys.0.lock().expect("nobody panics").0 =
+            backups[random.bits() as usize % backups.len()].clone();
+        for (person, secret) in secrets.iter().enumerate() {
+            let read = insist(|| vault.decrypt(secret)).await?;
+            let expected = (person > erased).then(|| people[person].as_bytes());
+            ensure!(
+                read.as_deref() == expected,
+                "person {person} reads as {read:?} after the erasure of {erased}"
+            );
+        }
+    }
+    Ok(())
+}
