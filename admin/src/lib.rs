@@ -13,3 +13,4 @@ pub mod node;
 pub mod operate;
 pub mod status;
 pub mod values;
+pub mod workers;

@@ -21,3 +21,4 @@ mod row;
 pub mod signals;
 pub mod status;
 pub mod token;
+pub mod worker;

@@ -189,3 +189,15 @@ tests:
         eval_time: 6m
         exp_samples:
           - { labels: '{instance="a:1"}', value: 1 }
+
+  - name: an old job raises an alert, and the hold of a distant timer does not
+    interval: 15s
+    input_series:
+      - { series: 'waltz_node_info{job="waltz", instance="a:1", node="1", cluster="a"}', values: "1x40" }
+      - { series: 'waltz_consumer_lag_seconds{job="waltz", instance="a:1", consumer="worker.charge"}', values: "5000x40" }
+      - { series: 'waltz_consumer_lag_seconds{job="waltz", instance="a:1", consumer="worker-state.expire"}', values: "5000x40" }
+    promql_expr_test:
+      - expr: count by (alertname, consumer) (ALERTS{alertstate="firing", consumer!=""})
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{alertname="WaltzJobsWaiting", consumer="worker.charge"}', value: 1 }

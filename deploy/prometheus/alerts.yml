@@ -101,12 +101,19 @@ groups:
           summary: "{{ $value }} replicas on node {{ $labels.node }} of cluster {{ $labels.cluster }} fall behind"
           action: "Compare the sync times of the nodes: this node's disk or network is slower."
       - alert: WaltzConsumerBehind
-        expr: max by (cluster, consumer) (waltz_consumer_lag_seconds * on (job, instance, shard) group_left (cluster) waltz_node_info) > 3600
+        expr: max by (cluster, consumer) (waltz_consumer_lag_seconds{consumer!~"erasures|worker(-state)?[.].*"} * on (job, instance, shard) group_left (cluster) waltz_node_info) > 3600
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "Consumer {{ $labels.consumer }} of cluster {{ $labels.cluster }} is over an hour behind"
           action: "See whether it runs: nothing that it has not applied is trimmed by age or size. Remove it if it is gone for good."
+      - alert: WaltzJobsWaiting
+        expr: max by (cluster, consumer) (waltz_consumer_lag_seconds{consumer=~"worker[.].*"} * on (job, instance, shard) group_left (cluster) waltz_node_info) > 900
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The oldest job of {{ $labels.consumer }} in cluster {{ $labels.cluster }} has waited for over 15 minutes"
+          action: "`waltz worker list` shows the backlog. Start the worker, or retry or discard its parked jobs."
       - alert: WaltzArchiveFails
         expr: sum by (job, instance) (increase(waltz_archive_failed_writes_total[3m])) > 0
         for: 5m

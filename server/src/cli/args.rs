@@ -52,6 +52,9 @@ pub enum Command {
     /// Show, register and remove consumers: readers that trims wait for
     #[command(subcommand)]
     Consumer(consumer::ConsumerCommand),
+    /// Show workers, and retry or discard their parked jobs
+    #[command(subcommand)]
+    Worker(waltz_cli::worker::WorkerCommand),
     /// Back up the cluster to a folder, or one partition to a file
     #[command(subcommand)]
     Backup(backup::BackupCommand),

@@ -20,6 +20,7 @@ use waltz_core::text::secret::Secret;
 
 use super::overview::Newest;
 use super::refusal::Refusal;
+use super::workers::Hosted;
 
 /// How long a client stays whose token nobody uses.
 const IDLE: Duration = Duration::from_secs(600);
@@ -146,6 +147,7 @@ pub(super) struct Caller {
     pub(super) client: Client,
     /// What was told of the whole cluster last.
     pub(super) overview: Newest,
+    pub(super) workers: Hosted,
     /// The log's name.
     name: String,
     /// Whether other logs had it before. It stays so while this client has its log.
@@ -159,7 +161,7 @@ pub(super) struct Caller {
 impl Caller {
     async fn connect(config: ClientConfig, name: &str) -> Result<Arc<Self>, Refusal> {
         let (logs, record_limit) = (Arc::<Logs>::default(), config.limits.record);
-        let client = Client::connect(config, Following(logs.clone())).await?;
+        let client = Client::connect(config.clone(), Following(logs.clone())).await?;
         // A node that has just started does not know yet which partitions there are.
         let known = describe(&client).await?;
         if known.partitions.is_empty() {
@@ -171,6 +173,7 @@ impl Caller {
         Ok(Arc::new(Self {
             client,
             overview: Newest::default(),
+            workers: Hosted::new(config),
             name: name.to_owned(),
             had_others,
             record_limit,

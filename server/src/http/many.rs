@@ -67,6 +67,11 @@ struct Ended {
 /// What is wrong with the request, or with the first one that is wrong.
 pub(super) fn read(request: &Parts, body: &[u8]) -> Result<Vec<Unit>, Refusal> {
     Query::of(&request.uri).end()?;
+    read_body(body)
+}
+
+/// Like [`read`], for a request whose parameters the caller reads.
+pub(super) fn read_body(body: &[u8]) -> Result<Vec<Unit>, Refusal> {
     // The first pass holds one transaction at a time, so refusing a malformed request takes little memory.
     let mut parts = 0;
     for (index, Checked(checked)) in parse(body)?.transactions.0.into_iter().enumerate() {

@@ -8,6 +8,7 @@
 //!                                             ├─ search    the newest transactions that pass a filter
 //!                                             ├─ feed      server-sent events, NDJSON
 //!                                             ├─ operations  admin operations
+//!                                             ├─ workers   taking and completing jobs
 //!                                             └─ overview  the whole cluster, for the console's page
 //! ```
 //!
@@ -41,6 +42,7 @@ mod routes;
 mod search;
 mod transaction_json;
 mod trend;
+mod workers;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

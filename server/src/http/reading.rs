@@ -155,7 +155,7 @@ fn read_limit(text: &str) -> Result<u64, String> {
     limit.ok_or_else(|| format!("write a number from 1 to {MOST}"))
 }
 
-fn read_wait(text: &str) -> Result<Duration, String> {
+pub(super) fn read_wait(text: &str) -> Result<Duration, String> {
     parse_duration(text).map(|wait| wait.min(LONGEST_WAIT))
 }
 

@@ -17,6 +17,7 @@ use futures_util::StreamExt;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use waltz_admin::status;
+use waltz_client::workers::Unpark;
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
 
 use super::answer::{JSON, bytes, json, with_care};
@@ -29,7 +30,9 @@ use super::operations::OperationRequest;
 use super::path_params::{Place, log_of};
 use super::query::Query;
 use super::refusal::Refusal;
-use super::{attempt, console, consumers, hot_locks, many, overview, reading, search, trend};
+use super::{
+    attempt, console, consumers, hot_locks, many, overview, reading, search, trend, workers,
+};
 
 /// The description of this interface for programs; tests compare the two.
 const DESCRIPTION: &str = include_str!("openapi.json");
@@ -116,6 +119,18 @@ fn routes() -> Vec<(String, MethodRouter<Arc<Front>>)> {
             ("/partitions/{partition}/transactions/{id}", get(read_one)),
             ("/partitions/{partition}/transactions/{id}/data", get(read_data)),
             ("/partitions/{partition}/consumers/{name}", put(advance).delete(remove)),
+            ("/workers", get(list_workers)),
+            ("/workers/{name}/take", post(take_jobs)),
+            (
+                "/workers/{name}/retry",
+                post(|front, place, request| unpark(front, place, request, Unpark::Retry)),
+            ),
+            (
+                "/workers/{name}/discard",
+                post(|front, place, request| unpark(front, place, request, Unpark::Discard)),
+            ),
+            ("/jobs/complete", post(complete_job)),
+            ("/jobs/fail", post(fail_job)),
         ]
         .map(|(path, answer)| (format!("{begin}{path}"), answer))
     };
@@ -271,6 +286,28 @@ async fn remove(State(front): Shared, place: Place, request: Request) -> Answer 
     let (request, _) = request.into_parts();
     let caller = front.caller(&request, place.log()?).await?;
     consumers::remove(&caller, place.partition()?, place.name, &request).await
+}
+
+async fn list_workers(State(front): Shared, place: Place, request: Parts) -> Answer {
+    workers::list(&*front.caller(&request, place.log()?).await?, &request).await
+}
+
+async fn take_jobs(State(front): Shared, place: Place, request: Parts) -> Answer {
+    workers::take(&*front.caller(&request, place.log()?).await?, place.name, &request).await
+}
+
+async fn unpark(State(front): Shared, place: Place, request: Parts, action: Unpark) -> Answer {
+    workers::unpark(&*front.caller(&request, place.log()?).await?, &place.name, action, &request)
+        .await
+}
+
+async fn complete_job(State(front): Shared, place: Place, request: Parts, body: Body) -> Answer {
+    let caller = front.caller(&request, place.log()?).await?;
+    workers::complete(&caller, &request, &front.body(&request, body, front.longest).await?).await
+}
+
+async fn fail_job(State(front): Shared, place: Place, request: Parts) -> Answer {
+    workers::fail(&*front.caller(&request, place.log()?).await?, &request).await
 }
 
 async fn feed_one(State(front): Shared, place: Place, request: Request) -> Answer {

@@ -2,6 +2,7 @@
 
 mod disasters;
 mod events;
+mod jobs;
 mod logs;
 mod nodes;
 mod space;
@@ -56,6 +57,8 @@ pub(crate) enum Step {
     Seal,
     /// A log gets a named atomic group and an entity, and keeps them through a blackout and attempts to trim it.
     Events,
+    /// A parked job, a timer, a message and an erasure survive a blackout.
+    Jobs,
     /// A log of many partitions is made and deleted.
     Sprawl,
     /// Logs are made, filled and deleted, beside one that is trimmed.
@@ -93,7 +96,7 @@ impl Day {
             Step::RenameLog => (2..MOST_LOGS).contains(&logs),
             Step::DeleteLog | Step::AddPartition => logs > 1,
             Step::FillDisks => self.site.machines.values().all(|machine| machine.disk.is_some()),
-            Step::Blackout | Step::Readdress | Step::Seal => true,
+            Step::Jobs | Step::Blackout | Step::Readdress | Step::Seal => true,
             Step::RestoreLog => self.site.archives && logs > 1,
             Step::Expire => self.site.archives,
             Step::Events | Step::Archive | Step::Sprawl | Step::Churn | Step::Audit => true,
@@ -107,6 +110,7 @@ impl Day {
         match step {
             Step::Grow => self.grow().await,
             Step::Events => self.events().await,
+            Step::Jobs => self.jobs().await,
             Step::Shrink => self.shrink().await,
             Step::Crash => self.crash().await,
             Step::Blackout => self.blackout().await,

@@ -244,3 +244,27 @@ fn five_thousand_partitions_are_a_table_like_fifty() {
     browser.until_shown("1 of 5,000 partitions");
     browser.assert_untroubled();
 }
+
+#[test]
+fn an_operator_retries_and_discards_a_parked_job() {
+    waltz_databases::needs!(&[("chromium", "chromium")]);
+    let mut browser = Browser::start();
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--http=0", "--partitions=1"]);
+    let address = node.http.as_deref().unwrap();
+    crate::http::workers::place_order(address, "order");
+    for (action, left) in [("Retry", "1 unfinished job"), ("Discard for good", "0 unfinished jobs")]
+    {
+        crate::http::workers::park(address, "%3Cimg%20src=x%20onerror=document.title='broken'%3E");
+        browser.open(&format!("http://{address}/"));
+        browser.until_shown("1 of 1 partition");
+        browser.press("6");
+        browser.until_shown(MARKUP);
+        browser.press("ArrowDown");
+        browser.press("Enter");
+        browser.click(action);
+        browser.until_shown("0 parked");
+        browser.until_shown(left);
+    }
+    browser.assert_untroubled();
+}

@@ -11,3 +11,4 @@ mod histories;
 mod logs;
 mod names;
 mod roles;
+pub(crate) mod workers;

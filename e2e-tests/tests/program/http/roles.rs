@@ -56,7 +56,7 @@ impl Caller {
 
     /// Sends a valid request. Returns its status, or that of its transaction if it appends many.
     fn send(&self, address: &str, method: &str, operation: &Operation) -> u16 {
-        let request = format!("{method} {}", operation.target(&[]));
+        let request = format!("{method} {}", operation.target(&[("wait", "1ms".to_owned())]));
         if method == "HEAD" || operation.path.ends_with("/feed") {
             return begin(address, &request, &self.headers(), b"").unwrap().0;
         }
@@ -101,13 +101,20 @@ fn every_role_is_allowed_or_refused_on_every_route_as_its_rule_says() {
         ask(address, &request, &admin.headers(), br#"{"data": "first"}"#).of_status(201);
     }
 
+    for log in ["default", "orders"] {
+        let request = format!("POST /v1/logs/{log}/workers/charge/take?wait=1ms");
+        ask(address, &request, &admin.headers(), b"").of_status(200);
+    }
+
     let mut appended = 0;
     for caller in &callers {
         for operation in Operation::all() {
             let head = (operation.method == "GET").then_some("HEAD");
             for method in [operation.method.as_str()].into_iter().chain(head) {
                 let status = caller.send(address, method, &operation);
-                let expected = caller.refusal(&operation).map_or(200..=204, |one| one..=one);
+                // No job has the receipt of the example.
+                let allowed = if operation.path.contains("/jobs/") { 409..=409 } else { 200..=204 };
+                let expected = caller.refusal(&operation).map_or(allowed, |one| one..=one);
                 let Caller { role, log, .. } = caller;
                 let path = operation.path;
                 assert!(expected.contains(&status), "{role} of {log:?}, {method} {path}: {status}");
@@ -116,8 +123,20 @@ fn every_role_is_allowed_or_refused_on_every_route_as_its_rule_says() {
         }
     }
     let newest = [default, orders].map(|partition| {
-        let page = ask(address, &format!("GET {partition}/transactions"), &admin.headers(), b"");
-        page.of_status(200)["transactions"].as_array().unwrap().len() as u64 - 1
+        let page = ask(
+            address,
+            &format!("GET {partition}/transactions?limit=1000"),
+            &admin.headers(),
+            b"",
+        );
+        // Only the worker's own records have an event.
+        page.of_status(200)["transactions"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|one| one["event"].is_null())
+            .count() as u64
+            - 1
     });
     assert_eq!(newest.iter().sum::<u64>(), appended, "no refused request has appended");
 

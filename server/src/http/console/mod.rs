@@ -20,7 +20,7 @@ macro_rules! part {
     };
 }
 
-const FILES: [(&str, &str); 18] = [
+const FILES: [(&str, &str); 19] = [
     ("/", include_str!("page/page.html")),
     part!("style.css"),
     part!("main.js"),
@@ -39,6 +39,7 @@ const FILES: [(&str, &str); 18] = [
     part!("table.js"),
     part!("transactions-view.js"),
     part!("words.js"),
+    part!("workers-view.js"),
 ];
 
 /// The routes of all files.

@@ -9,6 +9,7 @@ import { ConsumersView } from './consumers-view.js';
 import { PartitionsView } from './partitions-view.js';
 import { TransactionsView } from './transactions-view.js';
 import { rate } from './words.js';
+import { WorkersView } from './workers-view.js';
 
 /** How often to ask, in milliseconds: usually, and while partitions move. */
 const USUALLY = 1000;
@@ -21,7 +22,7 @@ const TREND = 5000;
 const MOST_LINKS = 3;
 
 const cluster = new Cluster();
-const views = [new ClusterView(), new PartitionsView(), new ConsumersView(), new ConflictsView(), new TransactionsView()];
+const views = [new ClusterView(), new PartitionsView(), new ConsumersView(), new ConflictsView(), new TransactionsView(), new WorkersView()];
 let shown;
 let nextLook;
 let lookedBack = 0;

@@ -1,0 +1,5 @@
+// `bindings/test build` installs these packages, and lints the console's newer scripts.
+module.exports = [
+  require('@eslint/js').configs.recommended,
+  { languageOptions: { globals: { document: 'readonly' } } },
+];
