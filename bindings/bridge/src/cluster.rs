@@ -47,6 +47,13 @@ impl Target for Cluster {
                     Ok(())
                 }));
             }
+            "advance_clock" => {
+                let (kept, by) = (self.clone(), arguments.duration("a duration")?);
+                return Ok(self.engine.spawn(async move {
+                    kept.cluster.advance_clock(by).await;
+                    Ok(())
+                }));
+            }
             "stop_nodes" => {
                 let kept = self.clone();
                 return Ok(self.engine.spawn(async move {

@@ -167,6 +167,7 @@ impl Connection {
                 }
                 Value::Nothing
             }
+            "worker" => crate::workers::open(client, given).await?,
             "end_of" => end_of(&client, given.partition()?, patience).await?.into(),
             "fetch" => {
                 let (partition, id) = (given.partition()?, TransactionId(given.number("an id")?));
@@ -255,6 +256,7 @@ impl Target for Connection {
             }
             "submit" => self.submit(client, arguments)?,
             "entities" => Entities::open(client, self.closing.listener(), arguments)?,
+            "vault" => crate::vault::begin(client, arguments),
             "id" => Call::answer(client.id().0),
             "cluster" => Call::answer(client.cluster_key().map(|key| key.to_string())),
             "partitions" => Call::answer(client.partitions()),

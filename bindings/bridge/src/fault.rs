@@ -4,6 +4,8 @@
 use std::fmt;
 
 use tokio::task::JoinError;
+use waltz_client::erasure::VaultError;
+use waltz_client::workers::WorkerError;
 use waltz_client::{
     AppendError, AppendRefusal, ClientError, ClientId, ClusterKey, Conflict, ConnectError,
     EntityError, FeedError, FetchError, Generation, InDoubt, Mark, OnceError, OperateError,
@@ -301,6 +303,35 @@ impl From<EntityError> for Fault {
             _ => Kind::Failed,
         };
         Self::new(kind, error)
+    }
+}
+
+impl From<WorkerError> for Fault {
+    fn from(error: WorkerError) -> Self {
+        match error {
+            WorkerError::Invalid(_) => Self::invalid(error),
+            WorkerError::Read(cause) => cause.into(),
+            WorkerError::Fetch(cause) => cause.into(),
+            WorkerError::Append(cause) => cause.into(),
+            WorkerError::Hold(cause) => cause.into(),
+            WorkerError::Cluster(cause) => cause.into(),
+            _ => Self::new(Kind::Refused, error),
+        }
+    }
+}
+
+impl From<VaultError> for Fault {
+    fn from(error: VaultError) -> Self {
+        let message = error.to_string();
+        let kind = match error {
+            VaultError::Invalid(_) => Kind::Invalid,
+            VaultError::Store(_) => Kind::Unavailable,
+            VaultError::Replay(cause) => Self::from(cause).kind,
+            VaultError::Append(cause) => Self::from(cause).kind,
+            VaultError::Hold(cause) => Self::from(cause).kind,
+            _ => Kind::Refused,
+        };
+        Self { kind, message }
     }
 }
 

@@ -27,6 +27,8 @@ mod marks;
 mod recorder;
 mod submitted;
 mod value;
+mod vault;
+mod workers;
 
 /// One thread makes an append and another one frees it, which is slow with the system's allocator.
 #[global_allocator]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use waltz_client::erasure::KeyTable;
 use waltz_client::{AppendRequest, Batch, BatchRecord, Transaction, TransactionId, partition_of};
 
 use crate::call::Call;
@@ -31,6 +32,12 @@ impl Target for Library {
             "check_marks_table" => {
                 Call::answer(crate::marks::take_table(&mut arguments).map(drop)?)
             }
+            "key_table" => Call::answer(list![
+                KeyTable::CREATE,
+                KeyTable::GET,
+                KeyTable::INSERT,
+                KeyTable::UPDATE
+            ]),
             "lock" => Call::answer(take_lock(&mut arguments)?.id().0),
             "partition_of" => match (arguments.bytes("a key")?, arguments.number("partitions")?) {
                 (_, 0) => return Err(Fault::invalid("a log has at least one partition")),

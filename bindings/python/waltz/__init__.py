@@ -37,19 +37,26 @@ from ._errors import (
     WouldDeadlock,
 )
 from ._health import Health, PartitionHealth
+from ._jobs import Job, Timer, message
+from ._keys import SqlKeyStore
 from ._native import Pending, Transaction, __version__
 from ._process import PerProcess
 from ._statements import Statements
 from ._values import END, NOTHING, History, Lock, Match, Position, Record, batch, partition_of, records
+from ._vault import ERASED, AsyncVault, KeyStore, Vault
+from ._workers import AsyncWorker, Worker, WorkerOptions
 
 __all__ = [
     "END",
+    "ERASED",
     "NOTHING",
     "AppendedOnce",
     "AppendsFailed",
     "AsyncClient",
     "AsyncEntities",
     "AsyncFeed",
+    "AsyncVault",
+    "AsyncWorker",
     "Callbacks",
     "Client",
     "Closed",
@@ -67,6 +74,8 @@ __all__ = [
     "Health",
     "History",
     "InDoubt",
+    "Job",
+    "KeyStore",
     "Lock",
     "Match",
     "NotFound",
@@ -78,18 +87,24 @@ __all__ = [
     "Position",
     "Record",
     "Refused",
+    "SqlKeyStore",
     "Statements",
     "TimedOut",
+    "Timer",
     "Transaction",
     "Trimmed",
     "Unavailable",
     "Unreadable",
+    "Vault",
     "WaltzError",
+    "Worker",
+    "WorkerOptions",
     "WouldDeadlock",
     "__version__",
     "batch",
     "connect",
     "connect_async",
+    "message",
     "partition_of",
     "records",
 ]

@@ -4,7 +4,8 @@ import asyncio
 import inspect
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any, TypeVar, overload
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from ._callbacks import Callbacks, in_callback, logger
 from ._connection import Connection, Reading, Server, positions_of
@@ -30,6 +31,10 @@ from ._values import (
     micros,
     position_of,
 )
+from ._workers import AsyncWorker, Handler, WorkerOptions
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 T = TypeVar("T")
 
@@ -273,6 +278,10 @@ class AsyncClient(Connection):
         entities._calls = self._calls
         return entities
 
+    def worker(self, name: str, **options: "Unpack[WorkerOptions]") -> Callable[[Handler], AsyncWorker]:
+        """Like `Client.worker`. The handler runs in this event loop, and is cancelled at its timeout."""
+        return partial(AsyncWorker, self, name, options)
+
     async def set_partitions(self, partitions: Iterable[int] | None) -> None:
         """Mounts these partitions and unmounts all others. `None` mounts all partitions."""
         await self._ask("set_partitions", partitions)
@@ -301,6 +310,8 @@ class AsyncClient(Connection):
             return
         if self._calls.is_in_loop():
             await self._ask("close")
+            for worker in list(self._async_workers):
+                worker._cancel()
         self._closer.close(0)
         self._calls.close()
         # Callbacks that are coroutines need the loop to end, and one of them may be closing the client.
@@ -311,9 +322,10 @@ class AsyncClient(Connection):
         return self
 
     async def __aexit__(self, kind: object = None, error: BaseException | None = None, trace: object = None) -> None:
-        """Closes the client. Unless the task is cancelled, it first lets other tasks finish their appends."""
+        """Closes the client. Unless the task is cancelled, it first lets jobs and other tasks' appends finish."""
         try:
             if not isinstance(error, asyncio.CancelledError | KeyboardInterrupt | GeneratorExit):
+                await asyncio.gather(*(worker.close() for worker in self._async_workers))
                 await self._finish_appends()
         finally:
             await self.close()

@@ -1,7 +1,9 @@
 """The blocking, thread-safe client."""
 
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import TypeVar
+from functools import partial
+from typing import TYPE_CHECKING, TypeVar
 
 from ._callbacks import Callbacks
 from ._connection import Connection, Reading, Server, positions_of
@@ -26,6 +28,10 @@ from ._values import (
     micros,
     position_of,
 )
+from ._workers import Handler, Worker, WorkerOptions
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 T = TypeVar("T")
 
@@ -306,6 +312,14 @@ class Client(Connection):
         """
         return Entities(self, type, partitions, capacity, snapshots)
 
+    def worker(self, name: str, **options: "Unpack[WorkerOptions]") -> Callable[[Handler], Worker]:
+        """Returns a decorator that starts a worker with the decorated function as its handler.
+
+        All processes that use the same name share the jobs. The handler gets a `Job`, and runs at least once for each,
+        on the worker's own threads. `WorkerOptions` describes the options.
+        """
+        return partial(Worker, self, name, options)
+
     def set_partitions(self, partitions: Iterable[int] | None) -> None:
         """Mounts these partitions and unmounts all others. `None` mounts all partitions."""
         self._native.ask("set_partitions", partitions)
@@ -328,7 +342,7 @@ class Client(Connection):
             self._native.ask("remove_consumer", consumer, partition)
 
     def close(self, timeout: float | None = None) -> None:
-        """Waits for appends started by `append_nowait`, then stops the client, its feeds and its threads.
+        """Waits for running jobs and for appends started by `append_nowait`, then stops the client and its feeds.
 
         The wait is limited by `timeout`, which defaults to the `close_timeout` of `connect`, and is skipped inside a
         callback. Unfinished calls then fail with `InDoubt` if they were sent, and with `Closed` otherwise. Failed
@@ -338,7 +352,14 @@ class Client(Connection):
             return
         if self._deadlocks.is_in_callback():
             timeout = 0
-        self._closer.close(self._closer.timeout if timeout is None else timeout)
+        timeout = self._closer.timeout if timeout is None else timeout
+        deadline = time.monotonic() + timeout
+        try:
+            for worker in list(self._workers):
+                worker.close(timeout)
+                timeout = max(0, deadline - time.monotonic())
+        finally:
+            self._closer.close(timeout)
         self._join()
 
     def __enter__(self) -> "Client":

@@ -10,6 +10,7 @@ from functools import partial
 from itertools import chain, islice
 from typing import Any, TypeAlias
 
+from . import _workers
 from ._callbacks import Callbacks, Worker, check_callbacks
 from ._closing import Closer
 from ._deadlocks import Deadlocks
@@ -48,6 +49,8 @@ class Connection:
         self._native: Object = opener.ask("open", pairs, callbacks is not None, bool(lazy))
         self._deadlocks = Deadlocks(loop, has_one_worker=callbacks is not None and threads == 1)
         self._closer = Closer(self._native, close_timeout, self._deadlocks.before_applied)
+        self._workers: set[_workers.Worker] = set()
+        self._async_workers: set[_workers.AsyncWorker] = set()
         # A client that is forgotten must not keep its threads.
         weakref.finalize(self, self._closer.close_forgotten).atexit = False
         if callbacks is None:

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime, timezone
 
 from ._native import Object, Transaction, library
-from ._values import Data, Lock, since_1970
+from ._values import Data, Lock, micros, since_1970
 
 
 def transaction(
@@ -67,6 +67,10 @@ class TestCluster:
     def restart(self) -> None:
         """Stops all nodes as a crash would, and starts them again."""
         self._native.ask("restart")
+
+    def advance_clock(self, seconds: float) -> None:
+        """Moves the cluster's date forward, so that timers fire. The nodes restart, as for `restart`."""
+        self._native.ask("advance_clock", micros(seconds))
 
     def stop_nodes(self) -> None:
         """Stops all nodes as a crash would, until `start_nodes`."""

@@ -1,5 +1,6 @@
 package waltz.client;
 
+import java.time.Duration;
 import java.util.Map;
 
 /** An in-process cluster for tests. It runs the production state machines without sockets or disks. */
@@ -56,6 +57,11 @@ public final class TestCluster implements AutoCloseable {
     /** Stops all nodes as a crash would, and starts them again. */
     public void restart() {
         cluster.ask("restart");
+    }
+
+    /** Moves the cluster's date forward, so that timers fire. The nodes restart, as for {@link #restart}. */
+    public void advanceClock(Duration time) {
+        cluster.ask("advance_clock", time);
     }
 
     /** Stops all nodes as a crash would, for a test of an outage. */

@@ -36,6 +36,7 @@ public class WaltzClient implements AutoCloseable {
 
     private final Threads threads;
     private final Set<Feed> feeds = ConcurrentHashMap.newKeySet();
+    private final Set<Worker> workers = ConcurrentHashMap.newKeySet();
     private final String clusterName;
     private final Handle client;
     private final Tracing tracing;
@@ -316,6 +317,18 @@ public class WaltzClient implements AutoCloseable {
         return new Entities<>(client, threads, deadlocks, type, numPartitions);
     }
 
+    /** Starts this process's share of a worker, and creates the worker if it is new. */
+    public Worker worker(WorkerOptions options, JobHandler handler) {
+        Objects.requireNonNull(handler, "the handler");
+        Handle worker = (Handle) ((List<?>) client.ask(options.toRequest())).get(0);
+        return new Worker(worker, handler, source, workers).start(threads, options);
+    }
+
+    /** Returns a vault that keeps its keys in a store, and its erasures in this client's log. */
+    public Vault vault(VaultKeyStore keys) {
+        return new Vault(client, deadlocks, Objects.requireNonNull(keys, "the key store"));
+    }
+
     /** Returns the number of partitions in the log. */
     public int getNumPartitions() {
         return (int) client.askNumber("partitions");
@@ -375,7 +388,7 @@ public class WaltzClient implements AutoCloseable {
     }
 
     /**
-     * Waits for the appends and submissions in flight, then stops the client, its feeds and its threads. Calls that
+     * Waits for the jobs, appends and submissions in flight, then stops the client, its feeds and threads. Calls that
      * outlast the timeout fail, with {@link InDoubtException} if they were sent, and a warning is logged. Running
      * callbacks and decisions are awaited without a limit. On a client's own thread, or after an interrupt, this method
      * returns at once and the client closes in the background.
@@ -401,7 +414,9 @@ public class WaltzClient implements AutoCloseable {
         synchronized (threads) {
             if (closing == null) {
                 closing = threads.beside("waltz-close", () -> {
-                    drain(inFlight, timeout);
+                    long began = System.nanoTime();
+                    workers.forEach(worker -> worker.close(timeout.minusNanos(System.nanoTime() - began)));
+                    drain(inFlight, timeout.minusNanos(System.nanoTime() - began));
                     release();
                 });
             }

@@ -158,6 +158,20 @@ class DatabaseTest extends OnCluster {
     }
 
     @Test
+    void anErasedPersonCannotBeDecrypted() throws Exception {
+        String person = java.util.UUID.randomUUID().toString();
+        String email = "someone@example.com";
+        Vault vault = client.vault(new SqlKeyStore(pool));
+        String encrypted = vault.encrypt(person, Serializer.UTF_8.serialize(email));
+        client.append(0, new Draft(encrypted).writeLock(new PartitionLocalLock("email", vault.blind(email)))).join();
+        assertEquals(email, Serializer.UTF_8.deserialize(vault.decrypt(encrypted).orElseThrow()));
+        vault.erase(person);
+        assertTrue(vault.decrypt(encrypted).isEmpty());
+        assertThrows(RefusedException.class, () -> vault.encrypt(person, new byte[0]));
+        assertEquals(Vault.ERASED, client.fetch(0, vault.replay()).getEvent());
+    }
+
+    @Test
     void instancesThatShareADatabaseApplyEachTransactionOnce() throws SQLException {
         Runnable serve = () -> {
             Noting noting = new Noting();

@@ -1,0 +1,16 @@
+package waltz.client;
+
+/**
+ * Durable storage for the keys of one log's {@link Vault}, outside that log. Names and values are up to 80 ASCII
+ * characters. A read must see all completed writes, and a write must be durable when it returns.
+ */
+public interface VaultKeyStore {
+    /** Returns an entry's value, or null. */
+    String get(String name) throws Exception;
+
+    /** Adds an entry. If the name exists, this must leave it unchanged, and may throw. */
+    void insert(String name, String value) throws Exception;
+
+    /** Overwrites an existing entry. */
+    void update(String name, String value) throws Exception;
+}

@@ -1,0 +1,98 @@
+package waltz.client;
+
+import java.time.Duration;
+import java.time.Instant;
+import java.util.List;
+import java.util.Objects;
+
+/**
+ * The settings of a {@link Worker}. The methods modify these options and return them for chaining. The log records the
+ * events and the key, which can never change.
+ */
+public final class WorkerOptions {
+    private static final int MAX_CONCURRENCY = 4096;
+
+    final String name;
+    int concurrency = 8;
+
+    private List<String> events;
+    private String key;
+    private Object start = "beginning";
+    private Integer attempts;
+    private Duration backoff;
+    private Duration maxBackoff;
+    private Duration timeout;
+    private Duration lease;
+
+    /** A worker that handles only its timers and messages. The name has up to 48 letters, digits, and "-_.". */
+    public WorkerOptions(String name) {
+        this.name = Objects.requireNonNull(name, "the worker's name");
+    }
+
+    /** Makes every transaction with one of these event names a job. */
+    public WorkerOptions events(String... names) {
+        events = List.of(names);
+        return this;
+    }
+
+    /** Names the label, tag or top-level JSON field that orders jobs. By default they are not ordered. */
+    public WorkerOptions key(String field) {
+        key = field;
+        return this;
+    }
+
+    /** Lets a new worker skip all existing events. By default it starts at the log's beginning. */
+    public WorkerOptions startAtEnd() {
+        start = "end";
+        return this;
+    }
+
+    /** Lets a new worker skip the events that were committed before a time. */
+    public WorkerOptions startAt(Instant time) {
+        start = Duration.between(Instant.EPOCH, time);
+        return this;
+    }
+
+    /** Sets how many threads of this process run handlers; 8 by default. */
+    public WorkerOptions concurrency(int threads) {
+        if (threads < 1 || threads > MAX_CONCURRENCY) {
+            throw new IllegalArgumentException("the concurrency has to be from 1 to 4096, not " + threads);
+        }
+        concurrency = threads;
+        return this;
+    }
+
+    /** Parks a job after this many failed attempts; 10 by default. */
+    public WorkerOptions attempts(int count) {
+        attempts = count;
+        return this;
+    }
+
+    /** Sets the wait before the first retry; 1 s by default. It doubles with each failure. */
+    public WorkerOptions backoff(Duration time) {
+        backoff = time;
+        return this;
+    }
+
+    /** Limits the doubling of the backoff; 5 minutes by default. */
+    public WorkerOptions maxBackoff(Duration time) {
+        maxBackoff = time;
+        return this;
+    }
+
+    /** Fails an attempt that takes longer, and refuses its result; 30 s by default. Its thread is not interrupted. */
+    public WorkerOptions timeout(Duration time) {
+        timeout = time;
+        return this;
+    }
+
+    /** Sets how long a silent process keeps its jobs; 3 s by default. */
+    public WorkerOptions lease(Duration time) {
+        lease = time;
+        return this;
+    }
+
+    Request toRequest() {
+        return Request.of("worker", name, events, key, start, attempts, backoff, maxBackoff, timeout, lease);
+    }
+}

@@ -1,0 +1,105 @@
+"""Jobs as handlers see them, and the transactions that create them: timers and messages."""
+
+import json
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any
+
+from ._callbacks import logger
+from ._decision import Decision
+from ._draft import Draft
+from ._errors import failure_of
+from ._native import Transaction
+from ._tracing import current_labels
+from ._values import Data, Lock, micros, since_1970
+
+
+class Job(Decision):
+    """One attempt at a job. It is done when the handler returns, and has failed if the handler raises an exception.
+
+    What the handler appends is committed together with the job's completion, exactly once. A job is a `Decision`: its
+    locks are checked against `mark`, and a conflict runs the handler again.
+    """
+
+    __slots__ = ("attempt", "id", "key", "transaction")
+
+    def __init__(self, task: list[Any]) -> None:
+        (transaction,), mark, id, key, attempt, native = task
+        super().__init__(transaction.partition, mark, native)
+        self.transaction: Transaction = transaction
+        """The event, timer or delivered message that caused the job."""
+        self.id: str = id
+        """The idempotency key for calls to other systems. It is the same in every attempt."""
+        self.key: str | None = key
+        """The key that orders the job, or `None` for an event of a worker without a key."""
+        self.attempt: int = attempt
+        """One more than the number of recorded failures."""
+
+    @property
+    def data(self) -> bytes:
+        """The data of the job's transaction."""
+        return self.transaction.data
+
+    def json(self) -> Any:
+        """Parses the data as JSON."""
+        return json.loads(self.data)
+
+    def _complete(self) -> None:
+        self._has_ended = True
+        self._finish(current_labels())
+
+    def _fail(self, error: BaseException) -> None:
+        self._has_ended = True
+        logger.warning("attempt %d of job %s has failed", self.attempt, self.id, exc_info=error)
+        self._asker.ask("fail", *failure_of(error))
+
+
+@dataclass(frozen=True)
+class Timer:
+    """Names a job for a later time. Its methods return transactions for `append_group`.
+
+    A worker has at most one timer per key and partition, and scheduling it again replaces it. The key is stored as
+    text, so keep personal data out of it.
+    """
+
+    worker: str
+    key: str
+
+    def after(self, delay: float | timedelta, data: Data = b"") -> Draft:
+        """Schedules the job for `delay` seconds after the commit."""
+        return self._schedule(data, "after", micros(delay.total_seconds() if isinstance(delay, timedelta) else +delay))
+
+    def at(self, time: datetime, data: Data = b"") -> Draft:
+        """Schedules the job for a time on the cluster's clock."""
+        return self._schedule(data, "at", max(0, since_1970(time)))
+
+    def cancel(self) -> Draft:
+        """Cancels the timer, even if its handler is running.
+
+        The append conflicts if the timer was scheduled or completed after its mark.
+        """
+        locks, labels = [_lock_of(self.worker)], {"key": self.key}
+        return Draft(b"", event="waltz-timer-cancelled", labels=labels, write_locks=[self._lock()], append_locks=locks)
+
+    def _schedule(self, data: Data, label: str, time: int | None) -> Draft:
+        labels = {"key": self.key, label: str(time)}
+        return Draft(data, event="waltz-timer", labels=labels, append_locks=[_lock_of(self.worker), self._lock()])
+
+    def _lock(self) -> Lock:
+        return Lock("waltz-timer", f"{self.worker}/{self.key}")
+
+
+def message(worker: str, to: int, key: str, data: Data) -> Draft:
+    """Returns a transaction that becomes a job of `worker` in the partition `to`, exactly once.
+
+    Messages from one partition with the same destination and key run in order.
+    """
+    if not 0 <= to < 2**32:
+        raise ValueError(f"a partition can't be {to}")
+    return Draft(data, event="waltz-message", labels={"key": key, "to": f"{to:d}"}, append_locks=[_lock_of(worker)])
+
+
+def _lock_of(worker: str) -> Lock:
+    if not isinstance(worker, str):
+        raise TypeError(f"a worker is given by its name, not as {type(worker).__name__}")
+    return Lock("waltz-worker", worker)
