@@ -1,12 +1,14 @@
-"""The tables. Only `ledger.apply` writes to them."""
+"""The tables. Only the `apply` functions write to them."""
 
 import os
 
-from sqlalchemy import BigInteger, Index, NullPool, create_engine
+from sqlalchemy import BigInteger, NullPool, create_engine
 from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 engine = create_async_engine(os.environ["DATABASE_URL"], pool_pre_ping=True)
+# The log can't rebuild the customers' keys, so they have a database of their own.
+key_engine = create_engine(os.environ["KEYS_URL"], pool_pre_ping=True)
 
 
 class Base(DeclarativeBase):
@@ -28,15 +30,23 @@ class Payment(Base):
     """The journal. No unique constraint protects it: a transaction that was applied twice would have two rows."""
 
     __tablename__ = "payments"
-    __table_args__ = (Index("payments_by_key", "currency", "key"),)
 
     id: Mapped[int] = mapped_column(BigInteger, primary_key=True)
     transaction_id: Mapped[int] = mapped_column(BigInteger)
+    event: Mapped[str]
+    reference: Mapped[str] = mapped_column(index=True)
     currency: Mapped[str]
     key: Mapped[str]
     payer: Mapped[str | None]
     payee: Mapped[str]
     cents: Mapped[int] = mapped_column(BigInteger)
+
+
+class Customer(Base):
+    __tablename__ = "customers"
+
+    id: Mapped[str] = mapped_column(primary_key=True)
+    email: Mapped[str] = mapped_column(index=True)
 
 
 def create_tables() -> None:

@@ -37,6 +37,9 @@ pub(super) async fn check_log<S: Service>(
     while let Some(transaction) = feed.next().await {
         let transaction = transaction?;
         let (id, event) = (transaction.id().0, transaction.event().context("no event")?.to_owned());
+        if event.starts_with("waltz-") {
+            continue;
+        }
         let data: Value = transaction.data(&Json).await?;
         let key = data[S::KEY_FIELD].as_str().context("no idempotency key")?.to_owned();
         let (operation, told) = acknowledged

@@ -151,7 +151,11 @@ impl<S: Service> Deployment<S> {
         self.instances.iter().map(tail).collect()
     }
 
-    async fn kill_workers(&mut self, instance: usize, limit: usize) -> anyhow::Result<()> {
+    pub(super) async fn kill_workers(
+        &mut self,
+        instance: usize,
+        limit: usize,
+    ) -> anyhow::Result<()> {
         let process = &mut self.instances[instance].process;
         if S::FORKS_WORKERS {
             process.kill_children(limit)

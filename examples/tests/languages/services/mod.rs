@@ -4,6 +4,7 @@
 mod audit;
 mod deployment;
 mod load;
+mod payments;
 mod plumbing;
 mod process;
 mod shop;

@@ -9,6 +9,8 @@ use std::fs;
 use crate::root;
 
 const MAX_LINES: usize = 20;
+/// The wallet also has three workers and a vault.
+const MAX_WALLET_LINES: usize = 39;
 
 /// The plumbing of all files in a folder of `examples`, and in the `other_files`.
 fn plumbing(folder: &str, other_files: &[&str]) -> Vec<String> {
@@ -23,7 +25,7 @@ fn plumbing(folder: &str, other_files: &[&str]) -> Vec<String> {
 fn plumbing_of(source: &str) -> Vec<String> {
     let imports_of_waltz = source.lines().filter(|line| is_import(line) && line.contains(" waltz"));
     let mut names: Vec<_> = imports_of_waltz.filter_map(|line| words(line).last()).collect();
-    names.extend(["waltz", "client", "database", "lifespan"]);
+    names.extend(["waltz", "client", "database", "lifespan", "vault"]);
 
     let (mut counted, mut in_plumbing) = (Vec::new(), false);
     // The indentation of the enclosing business rule, and of the enclosing YAML section `waltz`.
@@ -33,7 +35,7 @@ fn plumbing_of(source: &str) -> Vec<String> {
         rule = rule.filter(|outer| indentation > *outer);
         section = section.filter(|outer| indentation > *outer);
         in_plumbing |= code == "# Plumbing" || code == "// Plumbing";
-        let rules = ["def apply(", "def decide(", "void apply(", "Long decide("];
+        let rules = ["def apply(", "def decide", "void apply(", "Long decide("];
         if rules.iter().any(|signature| code.contains(signature)) {
             rule = Some(indentation);
         } else if code == "waltz:" {
@@ -60,7 +62,7 @@ fn words(line: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn the_wallet_has_little_plumbing() {
     let lines = plumbing("wallet", &[]);
-    assert!((1..=MAX_LINES).contains(&lines.len()), "{} lines: {lines:#?}", lines.len());
+    assert!((1..=MAX_WALLET_LINES).contains(&lines.len()), "{} lines: {lines:#?}", lines.len());
 }
 
 #[test]

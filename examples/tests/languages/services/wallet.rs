@@ -3,6 +3,7 @@
 use reqwest::Method;
 use serde_json::json;
 use tokio::process::Command;
+use waltz_client::partition_of;
 use waltz_core::time::Random;
 
 use super::load::Operation;
@@ -11,7 +12,7 @@ use crate::root;
 
 const CURRENCIES: [&str; 3] = ["CHF", "EUR", "USD"];
 /// Few, so that transfers conflict.
-const OWNERS: [&str; 3] = ["ada", "bo", "cy"];
+const OWNERS: usize = 3;
 
 pub(super) struct Wallet;
 
@@ -25,10 +26,10 @@ impl Service for Wallet {
     const BALANCES_TABLE: &str = "accounts";
     const SELECT_BALANCES: &str =
         "SELECT '/' || currency || '/accounts/' || owner, cents FROM accounts";
-    const SELECT_JOURNAL: &str = "SELECT transaction_id, \
-        CASE WHEN payer IS NULL THEN 'deposited' ELSE 'transferred' END, key FROM payments";
+    const SELECT_JOURNAL: &str = "SELECT transaction_id, event, key FROM payments";
 
     fn command(name: &str, port: u16, nodes: &str, database_url: &str) -> anyhow::Result<Command> {
+        let database_url = database_url.replacen("postgres:", "postgresql+psycopg:", 1);
         let mut gunicorn = Command::new("gunicorn");
         gunicorn
             .args(["--preload", "--workers=3", "--worker-class=uvicorn_worker.UvicornWorker"])
@@ -37,15 +38,26 @@ impl Service for Wallet {
             .arg("--no-control-socket")
             .current_dir(root().join("examples"))
             .env("WALTZ_CLIENT_SERVER", nodes)
-            .env("DATABASE_URL", database_url.replacen("postgres:", "postgresql+psycopg:", 1))
+            .env("KEYS_URL", database_url.replace("/readers", "/writers"))
+            .env("DATABASE_URL", database_url)
+            .env("PROVIDER_URL", &*super::payments::provider::URL)
+            .env("no_proxy", "*")
             .env("PGAPPNAME", name);
         Ok(gunicorn)
     }
 
     fn operation(random: &mut Random, key: String, _: Option<&Operation>) -> Operation {
-        let (currency, payee) = (pick(random, &CURRENCIES), pick(random, &OWNERS));
+        let currency = pick(random, &CURRENCIES);
+        // These accounts share a partition, so a transfer is one transaction. `payments` tests other transfers.
+        let is_local = |owner: &String| {
+            partition_of(format!("{currency}/{owner}"), 4) == partition_of(currency, 4)
+        };
+        let owners: Vec<_> =
+            (0..).map(|number| format!("owner-{number}")).filter(is_local).take(OWNERS).collect();
+        let owners: Vec<_> = owners.iter().map(String::as_str).collect();
+        let payee = pick(random, &owners);
         // One operation in three is a deposit. Deposits are small, so that accounts run dry.
-        let payer = Some(pick(random, &OWNERS)).filter(|payer| *payer != payee);
+        let payer = Some(pick(random, &owners)).filter(|payer| *payer != payee);
         let cents = pick(random, if payer.is_some() { &[30, 200, 5000] } else { &[1, 20, 50] });
         let account = |owner| format!("/{currency}/accounts/{owner}");
         let mut changes = vec![(account(payee), cents)];
