@@ -166,6 +166,14 @@ pub(crate) struct Watch {
     number: u64,
 }
 
+impl Client {
+    /// Has servers send all records from now on, even if the client has no callbacks.
+    pub(crate) fn need_records(&self) {
+        // A closed client needs nothing.
+        let _ = self.calls.send(Call::NeedRecords);
+    }
+}
+
 impl Watch {
     pub(crate) fn new(client: &Client, name: (PartitionId, LockId)) -> Self {
         let watches = client.shared.watches.clone();
@@ -176,8 +184,7 @@ impl Watch {
         inboxes.push(Inbox { watch: number, client: client.id(), changed: Changed::default() });
         drop(state);
         if number == 1 {
-            // A closed client needs nothing.
-            let _ = client.calls.send(Call::NeedRecords);
+            client.need_records();
         }
         Self { watches, name, number }
     }

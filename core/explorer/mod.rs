@@ -168,6 +168,14 @@ impl Simulation {
             | PlantedBug::OffsetsFromCache
             | PlantedBug::KeepSilentMember
             | PlantedBug::OffsetOfOtherHistory
+            | PlantedBug::CommitLostJob
+            | PlantedBug::JobsOutOfOrder
+            | PlantedBug::FireTimerEarly
+            | PlantedBug::CompleteCancelledTimer
+            | PlantedBug::TrimUnfinishedJobs
+            | PlantedBug::CheckpointDropsTimers
+            | PlantedBug::DeliverMessageTwice
+            | PlantedBug::SkipErasureReplay
             | FollowAfterTakeover
             | ArchiveIgnoresFork
             | DeleteUnarchived

@@ -209,6 +209,22 @@ pub enum PlantedBug {
     KeepSilentMember,
     /// A Kafka group resumes at an offset of another log that had the topic's name.
     OffsetOfOtherHistory,
+    /// A worker commits results without checking that it has not been evicted.
+    CommitLostJob,
+    /// A job runs while an earlier job of its key waits for a retry.
+    JobsOutOfOrder,
+    /// A timer fires shortly before the partition's commit time reaches its deadline.
+    FireTimerEarly,
+    /// A timer's result is committed without the timer's lock.
+    CompleteCancelledTimer,
+    /// A worker's retention hold covers only its checkpoint.
+    TrimUnfinishedJobs,
+    /// A worker's checkpoint leaves out the pending timers.
+    CheckpointDropsTimers,
+    /// A worker delivers messages without checking what their destination has received.
+    DeliverMessageTwice,
+    /// A key store is used without replaying the erasures that it lacks.
+    SkipErasureReplay,
     /// A cluster carries out the requests of a follower after it has taken over.
     FollowAfterTakeover,
     /// After a fork, the archiver goes on at its mark from before the fork.
@@ -241,7 +257,7 @@ pub enum PlantedBug {
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 109] = [
+    pub const ALL: [Self; 117] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -337,6 +353,14 @@ impl PlantedBug {
         Self::OffsetsFromCache,
         Self::KeepSilentMember,
         Self::OffsetOfOtherHistory,
+        Self::CommitLostJob,
+        Self::JobsOutOfOrder,
+        Self::FireTimerEarly,
+        Self::CompleteCancelledTimer,
+        Self::TrimUnfinishedJobs,
+        Self::CheckpointDropsTimers,
+        Self::DeliverMessageTwice,
+        Self::SkipErasureReplay,
         Self::FollowAfterTakeover,
         Self::ArchiveIgnoresFork,
         Self::DeleteUnarchived,

@@ -38,8 +38,7 @@ pub(crate) enum Call {
     Cancel {
         call: CallId,
     },
-    /// Locks are watched from now on, which needs the records of the feed.
-    #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "only entities watch"))]
+    /// Entities or workers need the records of the feed from now on.
     NeedRecords,
     /// A feed with a machine of its own.
     Feed(Box<Begun>),

@@ -144,6 +144,10 @@ pub struct Plan {
     pub entities: bool,
     /// Kafka listeners and a consumer group take the place of the workload.
     pub kafka: bool,
+    /// Processes that share a worker take the place of the workload.
+    pub jobs: bool,
+    /// Carriers take the place of the workload.
+    pub carriers: bool,
     /// What servers keep of the logs, where no operator trims them. All who follow the logs are
     /// registered then.
     pub retention: RetentionConfig,
@@ -213,6 +217,8 @@ impl Plan {
             databases: false,
             entities: false,
             kafka: false,
+            jobs: false,
+            carriers: false,
             retention: retention::draw(seed, is_trimmed),
             logs: false,
             upheaval: None,

@@ -63,6 +63,10 @@ pub struct Overrides {
     pub databases: Option<u32>,
     /// Instances that decide on entities take the place of the workload: 1 or 0.
     pub entities: Option<u32>,
+    /// Processes that share a worker take the place of the workload: 1 or 0.
+    pub jobs: Option<u32>,
+    /// Carriers take the place of the workload: 1 or 0.
+    pub carriers: Option<u32>,
     /// Clusters are archived, followed, backed up and restored, in place of the workload: 1 or 0.
     pub restores: Option<u32>,
     /// Kafka listeners and a consumer group take the place of the workload: 1 or 0.
@@ -158,6 +162,12 @@ impl Overrides {
         if self.entities.is_some_and(|entities| entities != 0) {
             crate::entities::prepare(plan);
         }
+        if self.jobs.is_some_and(|jobs| jobs != 0) {
+            crate::jobs::prepare(plan);
+        }
+        if self.carriers.is_some_and(|carriers| carriers != 0) {
+            crate::carriers::prepare(plan);
+        }
         if self.databases.is_some_and(|databases| databases != 0) {
             crate::databases::prepare(plan);
         }
@@ -187,7 +197,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 29] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 31] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -205,6 +215,8 @@ impl Overrides {
             ("copying", self.copying),
             ("databases", self.databases),
             ("entities", self.entities),
+            ("jobs", self.jobs),
+            ("carriers", self.carriers),
             ("restores", self.restores),
             ("kafka", self.kafka),
             ("retention", self.retention),
@@ -239,6 +251,8 @@ impl Overrides {
             "copying" => Some(&mut self.copying),
             "databases" => Some(&mut self.databases),
             "entities" => Some(&mut self.entities),
+            "jobs" => Some(&mut self.jobs),
+            "carriers" => Some(&mut self.carriers),
             "restores" => Some(&mut self.restores),
             "kafka" => Some(&mut self.kafka),
             "retention" => Some(&mut self.retention),

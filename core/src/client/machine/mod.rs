@@ -211,6 +211,7 @@ impl ClientMachine {
                     self.touched.insert(attachment.partition);
                 }
             }
+            ClientInput::NeedRecords if !self.base.is_append_only => {}
             ClientInput::NeedRecords => {
                 self.base.is_append_only = false;
                 self.partitions

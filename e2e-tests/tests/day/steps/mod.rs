@@ -3,6 +3,7 @@
 mod disasters;
 mod events;
 mod index;
+mod jobs;
 mod kafka;
 mod logs;
 mod nodes;
@@ -62,6 +63,8 @@ pub(crate) enum Step {
     Index,
     /// A Kafka client reads a log. A group keeps its offset through a blackout, and its retention hold follows it.
     Kafka,
+    /// A parked job, a timer, a message and an erasure survive a blackout.
+    Jobs,
     /// A log of many partitions is made and deleted.
     Sprawl,
     /// Logs are made, filled and deleted, beside one that is trimmed.
@@ -99,7 +102,12 @@ impl Day {
             Step::RenameLog => (2..MOST_LOGS).contains(&logs),
             Step::DeleteLog | Step::AddPartition => logs > 1,
             Step::FillDisks => self.site.machines.values().all(|machine| machine.disk.is_some()),
-            Step::Blackout | Step::Readdress | Step::Index | Step::Kafka | Step::Seal => true,
+            Step::Jobs
+            | Step::Blackout
+            | Step::Readdress
+            | Step::Index
+            | Step::Kafka
+            | Step::Seal => true,
             Step::RestoreLog => self.site.archives && logs > 1,
             Step::Expire => self.site.archives,
             Step::Events | Step::Archive | Step::Sprawl | Step::Churn | Step::Audit => true,
@@ -114,6 +122,7 @@ impl Day {
             Step::Grow => self.grow().await,
             Step::Events => self.events().await,
             Step::Index => self.index().await,
+            Step::Jobs => self.jobs().await,
             Step::Shrink => self.shrink().await,
             Step::Crash => self.crash().await,
             Step::Blackout => self.blackout().await,
