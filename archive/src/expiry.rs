@@ -181,9 +181,10 @@ fn expirable(then: &StatePartition, now: &ManifestPartition) -> Mark {
     let before_last = then.end.id().map_or(Mark::NONE, Mark::before);
     let shared = now.lineage.translated(then.chain.lineage().log(), before_last);
     then.consumers
-        .values()
-        .chain(now.consumers.values())
-        .copied()
+        .iter()
+        .chain(&now.consumers)
+        .filter(|(name, _)| !name.starts_with(waltz_core::cluster::kafka::GROUP_PREFIX))
+        .map(|(_, mark)| *mark)
         .fold(shared.min(now.start), Mark::min)
 }
 

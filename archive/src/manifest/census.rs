@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, ensure};
 use waltz_client::tools::survey::{Survey, ask_all};
 use waltz_client::{Client, ConsumerStatus, LogId, LogSettings, Mark, PartitionId};
+use waltz_core::cluster::kafka::GROUP_PREFIX;
 use waltz_core::cluster::{DEFAULT_LOG, ENTITY_HOLD, is_system_consumer, listed_archive_hold};
 
 use crate::{Manifest, ManifestLog, ManifestPartition};
@@ -57,6 +58,7 @@ impl Census {
                 if is_hold {
                     archived.insert(id, mark);
                 } else if name == ENTITY_HOLD
+                    || name.starts_with(GROUP_PREFIX)
                     || !is_system_consumer(name) && !claims.contains_key(name.as_str())
                 {
                     applied.insert(name.clone(), mark);

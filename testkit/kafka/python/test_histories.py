@@ -91,10 +91,12 @@ def test_reads_go_on_into_the_archive_and_through_restores(site: Site) -> None:
 
     node.waltz("consumer hold --log=orders --group=report")
     assert {one["applied"] for one in node.json("consumer list --log=orders") if "report" in one["name"]} == {3}
+    assert set_offset(node, "unheld", "orders", 5) == "OK"
     node.waltz(f"backup create --to={site.path}/backup")
     restored = Node(site, 2, "--partitions=1", "--cluster=restored")
     restored.waltz(f"restore {site.path}/backup")
     assert kcat(restored.kafka, "-G", "report", "-e", "orders") == ["e", "f"]
+    assert offset_of(restored, "unheld", "orders") == 5
 
 
 def test_a_reset_continues_after_a_gap_in_the_archive(site: Site) -> None:
