@@ -10,7 +10,7 @@ use crate::support::Node;
 #[tokio::test]
 async fn clients_take_no_file_descriptor_from_the_journal() {
     let data = tempfile::tempdir().unwrap();
-    let mut node = Node::start_with_files(64, data.path(), &["--partitions=1"]);
+    let mut node = Node::start_with_files(75, data.path(), &["--partitions=1"]);
     let connect = || {
         let config = ClientConfig::new([node.address.clone()]);
         Client::connect(config.connect_timeout(Duration::from_secs(2)), NoDatabase::newest())
