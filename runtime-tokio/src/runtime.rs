@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 use waltz_core::io::tls::TlsFiles;
 use waltz_runtime::Runtime;
 
-use crate::net::{NetConfig, TcpNet};
+use crate::net::{LocalDelivery, NetConfig, TcpNet};
 use crate::timer::TokioTimer;
 use crate::tls::{ClientCertificates, Tls};
 
@@ -16,7 +16,7 @@ use crate::tls::{ClientCertificates, Tls};
 pub struct TokioRuntime {
     handle: Handle,
     net: NetConfig,
-    is_unhurried: bool,
+    local_delivery: LocalDelivery,
 }
 
 impl TokioRuntime {
@@ -30,14 +30,20 @@ impl TokioRuntime {
 
     /// A runtime by its handle, and how its connections behave.
     pub fn new(handle: Handle, net: NetConfig) -> Self {
-        Self { handle, net, is_unhurried: false }
+        Self { handle, net, local_delivery: LocalDelivery::Socket }
     }
 
     /// For a reader that is to cost a node in its own process little. That node hands over its frames through memory,
     /// and those with records a few milliseconds late.
     #[must_use]
     pub fn unhurried(self) -> Self {
-        Self { is_unhurried: true, ..self }
+        Self { local_delivery: LocalDelivery::MemoryInBatches, ..self }
+    }
+
+    /// Receives the frames of a node in the same process through memory, without a delay.
+    #[must_use]
+    pub fn in_process(self) -> Self {
+        Self { local_delivery: LocalDelivery::Memory, ..self }
     }
 
     /// Tokio compiles its tasks four times for each type of future. Here they have one type.
@@ -63,7 +69,7 @@ impl Runtime for TokioRuntime {
     }
 
     fn net(&self) -> TcpNet {
-        TcpNet::dialing(self.net.clone()).unhurried(self.is_unhurried)
+        TcpNet::dialing(self.net.clone()).with_local_delivery(self.local_delivery)
     }
 
     fn timer(&self) -> TokioTimer {

@@ -2,7 +2,7 @@
 //!
 //! The connection still opens over a socket, with the usual handshake and access checks, and closes with that socket.
 //! Only frames from the accepting end go through memory. So a feed costs the node's event loop no copy, encryption or
-//! system call. The reader is not latency-sensitive: it pauses after it has taken records, and is woken early only for
+//! system call. A reader that is not latency-sensitive pauses after it has taken records, and is woken early only for
 //! replies or for many records.
 
 use std::collections::BTreeMap;
@@ -21,6 +21,15 @@ const PLENTY_BYTES: usize = 512 << 10;
 
 /// The shortcuts that dialling ends of this process offer, until their other ends take them.
 static OFFERED: Mutex<BTreeMap<Ends, Arc<InProcessTransport>>> = Mutex::new(BTreeMap::new());
+
+/// How a dialing end receives frames from a node in its own process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LocalDelivery {
+    Socket,
+    Memory,
+    /// Through memory, with a pause after records.
+    MemoryInBatches,
+}
 
 /// The addresses of a socket's two ends. No other socket of the machine has both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,14 +101,15 @@ impl InProcessTransport {
 pub(super) struct Offer {
     ends: Ends,
     shortcut: Arc<InProcessTransport>,
+    delivery: LocalDelivery,
 }
 
 impl Offer {
     /// Offers an in-process transport to the peer, which may be another process and never take it.
-    pub(super) fn new(ends: Ends) -> Self {
+    pub(super) fn new(ends: Ends, delivery: LocalDelivery) -> Self {
         let shortcut = Arc::<InProcessTransport>::default();
         lock(&OFFERED).insert(ends, shortcut.clone());
-        Self { ends, shortcut }
+        Self { ends, shortcut, delivery }
     }
 
     /// Waits until frames are due. It may be dropped meanwhile.
@@ -125,7 +135,8 @@ impl Offer {
     /// Takes all frames that were passed on.
     pub(super) fn frames(&self) -> Vec<Frame> {
         let mut state = lock(&self.shortcut.0);
-        let is_resting = state.frames.last().is_some_and(|last| !last.payload.is_empty());
+        let is_resting = self.delivery == LocalDelivery::MemoryInBatches
+            && state.frames.last().is_some_and(|last| !last.payload.is_empty());
         std::mem::replace(&mut *state, State { is_resting, ..State::default() }).frames
     }
 }
@@ -144,9 +155,21 @@ mod tests {
     use crate::net::tests::frame;
 
     #[tokio::test(start_paused = true)]
+    async fn a_latency_sensitive_reader_never_pauses() {
+        let [here, there] = ["192.0.2.1:3", "192.0.2.1:4"].map(|end| end.parse().unwrap());
+        let offer = Offer::new(Ends::new(here, there), LocalDelivery::Memory);
+        let (transport, began) = (InProcessTransport::take(offer.ends).unwrap(), Instant::now());
+        for number in 0..2 {
+            transport.pass([frame(number, 9)].into_iter());
+            offer.due().await;
+            assert_eq!((began.elapsed(), offer.frames()), (Duration::ZERO, vec![frame(number, 9)]));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_reader_rests_after_records_unless_a_reply_or_plenty_comes() {
         let [here, there] = ["192.0.2.1:1", "[::ffff:192.0.2.1]:2"].map(|end| end.parse().unwrap());
-        let offer = Offer::new(Ends::new(here, there));
+        let offer = Offer::new(Ends::new(here, there), LocalDelivery::MemoryInBatches);
         let shortcut =
             InProcessTransport::take(Ends::new(here, "192.0.2.1:2".parse().unwrap())).unwrap();
         let (soon, late) = (Duration::ZERO, REST);

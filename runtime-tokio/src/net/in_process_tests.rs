@@ -7,7 +7,7 @@ use super::*;
 async fn pair(config: NetConfig) -> (End, ConnectionId, End, ConnectionId) {
     let (mut server, address) = End::listening(config.clone());
     let (mut client, dialed) = (End::dialing(config), ConnectionId::dialed(1));
-    client.net.is_unhurried = true;
+    client.net.local_delivery = LocalDelivery::MemoryInBatches;
     client.net.connect(dialed, &address);
     server.while_polled(client.opened()).await;
     let accepted = server.opened().await;

@@ -45,6 +45,7 @@ use std::time::Duration;
 use bounds::FramePermits;
 use connection::Connection;
 pub use dispatcher::{Dispatcher, Entrance};
+pub(crate) use in_process::LocalDelivery;
 use inbox::{Arrival, Inbox};
 use listener::{Accepting, Source};
 use meters::Meters;
@@ -142,8 +143,8 @@ pub struct TcpNet {
     accepting: Option<JoinHandle<()>>,
     /// What accepted connections share for long frames.
     room: Arc<FramePermits>,
-    /// Whether the connections that it dials offer shortcuts.
-    is_unhurried: bool,
+    /// Applies to the connections that it dials.
+    local_delivery: LocalDelivery,
 }
 
 impl TcpNet {
@@ -165,13 +166,12 @@ impl TcpNet {
             ended: Vec::new(),
             arrivals: Vec::new(),
             accepting: None,
-            is_unhurried: false,
+            local_delivery: LocalDelivery::Socket,
         }
     }
 
-    /// Has a node of this process hand its frames over through memory, and its records a few milliseconds late.
-    pub(crate) fn unhurried(mut self, is_unhurried: bool) -> Self {
-        self.is_unhurried = is_unhurried;
+    pub(crate) fn with_local_delivery(mut self, delivery: LocalDelivery) -> Self {
+        self.local_delivery = delivery;
         self
     }
 
@@ -264,7 +264,7 @@ impl Net for TcpNet {
             stopped,
             inbox,
             config,
-            self.is_unhurried,
+            self.local_delivery,
         ));
     }
 

@@ -14,7 +14,7 @@ use waltz_core::wire::{Frame, FrameError, announced_frame_bytes, preface, split_
 
 use super::NetConfig;
 use super::bounds::{ALLOWANCE_BYTES, Bounds};
-use super::in_process::{Ends, Offer};
+use super::in_process::{Ends, LocalDelivery, Offer};
 use super::inbox::{Arrival, Inbox, Untaken};
 use super::names::connect_to_first;
 use super::stream::{ReadHalf, Stream};
@@ -34,7 +34,7 @@ pub(super) async fn dial(
     mut stop: oneshot::Receiver<()>,
     inbox: Arc<Inbox>,
     config: Arc<NetConfig>,
-    is_unhurried: bool,
+    delivery: LocalDelivery,
 ) {
     let outcome = tokio::select! {
         biased;
@@ -44,8 +44,9 @@ pub(super) async fn dial(
     let failure = match outcome {
         Ok(stream) => {
             let identity = stream.identity();
-            let addresses = is_unhurried.then(|| stream.addresses()).flatten();
-            let offer = addresses.map(|(here, there)| Offer::new(Ends::new(here, there)));
+            let addresses =
+                (delivery != LocalDelivery::Socket).then(|| stream.addresses()).flatten();
+            let offer = addresses.map(|(here, there)| Offer::new(Ends::new(here, there), delivery));
             let (read, write) = stream.split();
             inbox.leave(Arrival::Dialed { conn, write, identity });
             let reader = Reader { offer, ..Reader::free(conn, read, &inbox, &config) };

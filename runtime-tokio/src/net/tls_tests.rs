@@ -35,7 +35,9 @@ async fn pair_of(
     let (mut server, address) = End::listening(secured(node));
     let mut client = End::dialing(secured(authority.certificate("service", "service.example")));
     let dialed = ConnectionId::dialed(1);
-    client.net.is_unhurried = is_unhurried;
+    if is_unhurried {
+        client.net.local_delivery = super::LocalDelivery::MemoryInBatches;
+    }
     client.net.connect(dialed, &by_name(&address));
     let theirs = server.while_polled(client.next()).await;
     let ours = client.while_polled(server.next()).await;

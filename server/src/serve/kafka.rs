@@ -70,7 +70,10 @@ pub(super) fn start(
         feeds: connections.min(settings.limits.connections_per_address.get().div_ceil(2)) as usize,
     };
     endpoint.serve("kafka", move |listener| async move {
-        let connect = |config| Client::connect(config, NoDatabase::newest());
+        // Consumers fetch from a partition's server, so most records come from this very process.
+        let connect = |config| {
+            Client::connect_on(TokioRuntime::current().in_process(), config, NoDatabase::newest())
+        };
         let broker = Arc::new(Broker::new(config, TokioRuntime::current(), connect));
         crate::metrics::kafka::export(broker.statistics.clone());
         let mut listener = HttpListener::open(listener, connections, IDLE, tls)?;
