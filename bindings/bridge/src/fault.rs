@@ -329,6 +329,7 @@ impl From<VaultError> for Fault {
             VaultError::Replay(cause) => Self::from(cause).kind,
             VaultError::Append(cause) => Self::from(cause).kind,
             VaultError::Hold(cause) => Self::from(cause).kind,
+            VaultError::Consumers(cause) => Self::from(cause).kind,
             _ => Kind::Refused,
         };
         Self { kind, message }

@@ -31,7 +31,10 @@ def test_damage_is_not_mistaken_for_an_erasure(client, tmp_path):
     vault, other = (waltz.Vault(client, keys(tmp_path / name)) for name in "ab")
     secret = vault.encrypt("p1", "value")
     assert secret != vault.encrypt("p1", "value")
-    assert vault.blind("value") == vault.blind("value") != other.blind("value")
+    assert vault.blind("value") == vault.blind("value") != vault.blind("other")
+    for call in lambda: other.blind("value"), lambda: other.encrypt("p2", "value"):
+        with pytest.raises(ValueError, match="has used a vault before"):
+            call()
     for damaged in "", "value", secret[:-4], secret + "AAAA":
         with pytest.raises(ValueError):
             vault.decrypt(damaged)

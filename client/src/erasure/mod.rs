@@ -24,7 +24,7 @@ use waltz_core::query::Query;
 
 use crate::client::Client;
 use crate::context::AppendRequest;
-use crate::error::{AppendError, CallbackError, FeedError, OperateError};
+use crate::error::{AppendError, CallbackError, ClientError, FeedError, OperateError};
 use crate::history::HistoryOptions;
 
 /// The event that [`Vault::erase`] appends to every partition. Its data is the person's id.
@@ -36,6 +36,7 @@ const FIRST: PartitionId = PartitionId(0);
 const CONSUMER: &str = "erasures";
 const TOMBSTONE: &str = "erased";
 const REPLAYED: &str = "replayed";
+const BLINDING: &str = "blinding";
 /// Without erasures, the replay position is stored after so many transactions.
 const STORE_POSITION_EVERY: u64 = 10_000;
 const LONGEST_ID: usize = 256;
@@ -84,6 +85,9 @@ pub enum VaultError {
     /// The consumer that retains erasures can't be registered.
     #[error("the retention hold of erasures can't be registered: {0}")]
     Hold(#[from] OperateError),
+    /// The cluster can't tell whether the log has had a key store before.
+    #[error("a new key store can't be checked against the log's consumers: {0}")]
+    Consumers(#[from] ClientError),
 }
 
 /// Encrypts, decrypts and erases personal data. Created by [`Client::vault`].
@@ -115,7 +119,7 @@ impl<S: KeyStore> Vault<S> {
     /// Encrypts a value with a person's key, which is created on first use. The result is ASCII text for a JSON field.
     ///
     /// # Errors
-    /// When the person was erased, or the key store or the log is unavailable.
+    /// When the person was erased, the key store has lost its keys, or it or the log is unavailable.
     pub async fn encrypt(
         &self,
         person: &str,
@@ -123,7 +127,14 @@ impl<S: KeyStore> Vault<S> {
     ) -> Result<String, VaultError> {
         let entry = entry_of(person)?;
         self.replay().await?;
-        match self.get_or_insert(&entry, &Key::generate()?).await?.as_str() {
+        let key = match self.store.get(&entry).await? {
+            Some(key) => key,
+            None => {
+                self.blinding_key().await?;
+                self.get_or_insert(&entry, &Key::generate()?).await?
+            }
+        };
+        match key.as_str() {
             TOMBSTONE => Err(VaultError::Erased(person.to_owned())),
             key => Key::parse(key)?.seal(person, value.as_ref()),
         }
@@ -150,10 +161,9 @@ impl<S: KeyStore> Vault<S> {
     /// confirm a guess of the value.
     ///
     /// # Errors
-    /// When the key store is unavailable.
+    /// When the key store is unavailable, or has lost its keys.
     pub async fn blind(&self, value: impl AsRef<[u8]>) -> Result<String, VaultError> {
-        Ok(Key::parse(&self.get_or_insert("blinding", &Key::generate()?).await?)?
-            .blind(value.as_ref()))
+        Ok(self.blinding_key().await?.blind(value.as_ref()))
     }
 
     /// Destroys a person's key, and appends [`ERASED_EVENT`] to every partition. The client must mount all of them.
@@ -162,7 +172,7 @@ impl<S: KeyStore> Vault<S> {
     /// When the key store or a partition is unavailable. Repeat the call until it succeeds.
     pub async fn erase(&self, person: &str) -> Result<(), VaultError> {
         let entry = entry_of(person)?;
-        self.client.advance_consumer(FIRST, CONSUMER, Mark::NONE).await?;
+        self.register().await?;
         let event = AppendRequest::new(person.to_owned()).event(ERASED_EVENT).retries(u32::MAX);
         self.client.append(FIRST, event.clone()).await?;
         self.put(&entry, TOMBSTONE).await?;
@@ -200,7 +210,7 @@ impl<S: KeyStore> Vault<S> {
         let (is_new, found) = match newer {
             Some(found) => (false, found),
             None => {
-                client.advance_consumer(FIRST, CONSUMER, Mark::NONE).await?;
+                self.register().await?;
                 (true, client.retained_history(FIRST, &query, HistoryOptions::new()).await?)
             }
         };
@@ -217,6 +227,31 @@ impl<S: KeyStore> Vault<S> {
             return Ok(found.mark);
         }
         Ok(found.after)
+    }
+
+    /// Registers the consumer. The log's first key store gets its blinding key before that. So a store that lacks this
+    /// key although the consumer exists is a wrong one, or has lost its contents.
+    async fn register(&self) -> Result<(), VaultError> {
+        if self.store.get(BLINDING).await?.is_none()
+            && self.client.consumer_marks(CONSUMER).await?.partitions().next().is_none()
+        {
+            self.get_or_insert(BLINDING, &Key::generate()?).await?;
+        }
+        Ok(self.client.advance_consumer(FIRST, CONSUMER, Mark::NONE).await?)
+    }
+
+    /// Refuses to replace a lost key, because locks that were blinded with another key would not conflict.
+    async fn blinding_key(&self) -> Result<Key, VaultError> {
+        if let Some(key) = self.store.get(BLINDING).await? {
+            return Key::parse(&key);
+        }
+        self.register().await?;
+        Key::parse(&self.store.get(BLINDING).await?.ok_or_else(|| {
+            VaultError::Invalid(format!(
+                "the key store has no keys, but this log has used a vault before; connect the right key store or \
+                 restore its backup, or give up the old keys with `waltz consumer remove --partition 0 --name {CONSUMER}`"
+            ))
+        })?)
     }
 
     /// Returns an entry's value. If processes race to create the entry, all get the value of the first.

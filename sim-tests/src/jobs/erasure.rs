@@ -75,5 +75,12 @@ pub(super) async fn check(client: &Client, mut random: Random) -> anyhow::Result
             );
         }
     }
+    let blinded = insist(|| vault.blind("a value")).await?;
+    keys.0.lock().expect("nobody panics").0.clear();
+    let again = vault.blind("a value").await.ok();
+    ensure!(
+        again.is_none_or(|again| again == blinded),
+        "an emptied key store blinds a value with a new key"
+    );
     Ok(())
 }
