@@ -141,7 +141,7 @@ public class Compare {
         byte[] payload = new byte[workload.bytes];
         new Random(1).nextBytes(payload);
         var settings = Map.<String, Object>of("bootstrap.servers", bootstrap, "acks", "all", "batch.size",
-            workload.clients == 1 ? 256 << 10 : 16 << 10, "linger.ms", workload.inFlight / workload.clients < 1000 ? 0 : 1);
+            workload.clients == 1 ? 256 << 10 : 16 << 10, "linger.ms", workload.inFlight < 1000 ? 0 : 1);
         var producers = new ArrayList<KafkaProducer<byte[], byte[]>>();
         try {
             for (int i = 0; i < workload.clients; i++) {
