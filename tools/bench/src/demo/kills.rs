@@ -76,9 +76,11 @@ impl Kills {
         }
     }
 
-    /// What was done, and what users noticed of it.
+    /// The kills, and the longest operation after each. A kill that came after the last operation is left out, as no
+    /// operation has survived it.
     pub(super) fn told(&self, pauses: &Pauses) -> Vec<Kill> {
         let killed = self.killed.iter().zip(pauses.longest());
+        let killed = killed.filter(|(_, longest)| !longest.is_zero());
         let told = killed.map(|(&(node, coordinated), longest)| {
             let longest_pause_ms = longest.as_secs_f64() * 1000.0;
             Kill { node, coordinated, longest_pause_ms }
@@ -122,6 +124,17 @@ async fn coordinator(client: &Client) -> anyhow::Result<Option<NodeId>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_kill_after_the_last_operation_is_not_reported_as_survived() {
+        let (mut kills, pauses) = (Kills::new(Duration::ZERO, 7, 3), Pauses::default());
+        kills.killed = vec![(1, true), (3, false)];
+        pauses.begin();
+        pauses.record(Duration::from_secs(1));
+        pauses.begin();
+        let survived = Kill { node: 1, coordinated: true, longest_pause_ms: 1000.0 };
+        assert_eq!(kills.told(&pauses), [survived]);
+    }
 
     #[test]
     fn every_round_kills_each_node_once_and_a_seed_repeats_it() {
