@@ -136,12 +136,18 @@ public class Compare {
         }
     }
 
+    /** Lingering pays only when a producer has many records to combine, or competes with other producers for the broker. */
+    static int lingerMillis(Workload workload) {
+        if (workload.clients == 1) return workload.inFlight < 1000 ? 0 : 1;
+        return workload.inFlight == workload.clients ? 0 : 5;
+    }
+
     /** A closed loop: each acknowledgement sends the next record, from the producer's own thread. */
     Result kafka(String topic, Workload workload, int warmUpSeconds) throws Exception {
         byte[] payload = new byte[workload.bytes];
         new Random(1).nextBytes(payload);
         var settings = Map.<String, Object>of("bootstrap.servers", bootstrap, "acks", "all", "batch.size",
-            workload.clients == 1 ? 256 << 10 : 16 << 10, "linger.ms", workload.inFlight < 1000 ? 0 : 1);
+            workload.clients == 1 ? 256 << 10 : 16 << 10, "linger.ms", lingerMillis(workload));
         var producers = new ArrayList<KafkaProducer<byte[], byte[]>>();
         try {
             for (int i = 0; i < workload.clients; i++) {
