@@ -45,7 +45,7 @@ enum Way {
     Undecided(Ends),
     Socket,
     /// With the frames that are queued for it.
-    Shortcut(Arc<InProcessTransport>, Vec<Frame>),
+    InProcess(Arc<InProcessTransport>, Vec<Frame>),
 }
 
 impl Connection {
@@ -79,7 +79,7 @@ impl Connection {
     /// Whether anything is yet to be written.
     pub(super) fn has_queued(&self) -> bool {
         match &self.way {
-            Way::Shortcut(_, queued) => !queued.is_empty(),
+            Way::InProcess(_, queued) => !queued.is_empty(),
             _ => !self.outgoing.is_empty(),
         }
     }
@@ -87,7 +87,7 @@ impl Connection {
     /// How much waits for the peer in this process.
     pub(super) fn waiting_bytes(&self) -> usize {
         match &self.way {
-            Way::Shortcut(shortcut, _) => shortcut.bytes(),
+            Way::InProcess(transport, _) => transport.bytes(),
             _ => self.outgoing.bytes(),
         }
     }
@@ -99,10 +99,10 @@ impl Connection {
     pub(super) fn queue(&mut self, frame: Frame) {
         if let Way::Undecided(ends) = self.way {
             self.way = InProcessTransport::take(ends)
-                .map_or(Way::Socket, |one| Way::Shortcut(one, Vec::new()));
+                .map_or(Way::Socket, |one| Way::InProcess(one, Vec::new()));
         }
         match (&mut self.way, &self.socket) {
-            (Way::Shortcut(_, queued), _) => queued.push(frame),
+            (Way::InProcess(_, queued), _) => queued.push(frame),
             (_, Socket::Failed) => {}
             _ => self.outgoing.push(&frame),
         }
@@ -110,8 +110,8 @@ impl Connection {
 
     /// Writes all that the socket takes now.
     pub(super) fn write(&mut self) {
-        if let Way::Shortcut(shortcut, queued) = &mut self.way {
-            return shortcut.pass(queued.drain(..));
+        if let Way::InProcess(transport, queued) = &mut self.way {
+            return transport.pass(queued.drain(..));
         }
         match &self.socket {
             Socket::Open(WriteHalf::Plain(_)) => self.write_plain(),
