@@ -133,8 +133,13 @@ async fn weather<B: Book>(
     let (began, wanted) = (Instant::now(), arguments.transactions);
     let mut parts = start()?;
     let mut bounces = Bounces::new(arguments.seed, arguments.kill_every, parts.count(), 1);
-    // A database that was just killed can't be asked.
-    while !bounces.is_enough() || book.total().await.unwrap_or(0) < wanted {
+    // The database's part follows the nodes. While it is down, a query would block this loop, which has to restart it,
+    // until the pool's timeout.
+    let database = parts.cluster.len();
+    while !bounces.is_enough()
+        || bounces.is_away(database)
+        || book.total().await.unwrap_or(0) < wanted
+    {
         parts.check()?;
         bounces.go_on(&mut parts).await?;
         tokio::time::sleep(LOOK_EVERY).await;
