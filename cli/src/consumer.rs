@@ -191,8 +191,10 @@ async fn hold(client: &Client, group: &str) -> anyhow::Result<()> {
         bail!("only a group whose name has 1 to {longest} bytes can hold back retention");
     }
     let lineages = client.lineages(None).await.context(UNCHANGED)?;
-    let offsets =
-        client.consumer_marks(&format!("{GROUP_PREFIX}{group}")).await.context(UNCHANGED)?;
+    let offsets = client
+        .wait_for_consumer_marks(&format!("{GROUP_PREFIX}{group}"))
+        .await
+        .context(UNCHANGED)?;
     for (partition, lineage) in lineages.partitions {
         let log = offsets.log(partition).unwrap_or(lineage.log());
         let mark = lineage.translated(log, offsets.mark(partition));

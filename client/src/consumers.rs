@@ -1,6 +1,7 @@
 //! Reads, advances and removes registered consumers: named marks in the cluster metadata that hold back retention.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use waltz_core::id::{CreationId, Mark, PartitionId};
 use waltz_core::wire::{OperatorRefusal, OperatorRequest};
@@ -51,6 +52,19 @@ impl Client {
                 let reason = format!("partition {partition} is getting another server; ask again");
                 Err(ClientError::TimedOut(reason))
             }
+        }
+    }
+
+    /// Like [`Self::consumer_marks`], but asks again for up to 10 s while a partition has no server, as in a new log.
+    #[doc(hidden)]
+    pub async fn wait_for_consumer_marks(&self, consumer: &str) -> Result<Marks, ClientError> {
+        let deadline = self.clock().now() + Duration::from_secs(10);
+        loop {
+            match self.consumer_marks(consumer).await {
+                Err(ClientError::TimedOut(_)) if self.clock().now() < deadline => {}
+                result => return result,
+            }
+            self.clock().sleep(Duration::from_millis(20)).await;
         }
     }
 

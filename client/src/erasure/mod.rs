@@ -233,7 +233,7 @@ impl<S: KeyStore> Vault<S> {
     /// key although the consumer exists is a wrong one, or has lost its contents.
     async fn register(&self) -> Result<(), VaultError> {
         if self.store.get(BLINDING).await?.is_none()
-            && self.client.consumer_marks(CONSUMER).await?.partitions().next().is_none()
+            && self.client.wait_for_consumer_marks(CONSUMER).await?.partitions().next().is_none()
         {
             self.get_or_insert(BLINDING, &Key::generate()?).await?;
         }
