@@ -19,6 +19,8 @@ fn old_restore_points_expire_and_only_named_logs_lose_what_nobody_needs() {
         now()
     });
     done(node.run(["consumer", "set", "--partition=0", "--name=audit", "--applied=9"]));
+    // A Kafka group without a hold delays neither the trim nor the expiry.
+    done(node.run(["consumer", "set", "--partition=0", "--name=__waltz.kafka.g", "--applied=2"]));
     done(node.run(["admin", "partition", "trim", "--partition=0", "--to=19", "--yes"]));
     wait_until(|| bounds(&node, 0).0 >= 20, "it is trimmed");
     append(&node, 0, 1);
