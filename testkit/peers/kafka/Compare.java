@@ -136,10 +136,10 @@ public class Compare {
         }
     }
 
-    /** Lingering pays only when a producer has many records to combine, or competes with other producers for the broker. */
+    /** Producers linger if each has several records in flight, and all together at least 1,000. */
     static int lingerMillis(Workload workload) {
-        if (workload.clients == 1) return workload.inFlight < 1000 ? 0 : 1;
-        return workload.inFlight == workload.clients ? 0 : 5;
+        if (workload.inFlight < 1000 || workload.inFlight == workload.clients) return 0;
+        return workload.clients == 1 ? 1 : 5;
     }
 
     /** A closed loop: each acknowledgement sends the next record, from the producer's own thread. */
