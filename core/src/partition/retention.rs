@@ -67,8 +67,11 @@ struct Sample {
 pub(super) struct Retention {
     config: RetentionConfig,
     newest: Sample,
-    /// Ascending; none older than what is trimmed.
+    /// Ascending; none older than what is trimmed. The last one is the newest commit, so that all records of an idle
+    /// log expire.
     samples: VecDeque<Sample>,
+    /// The first commit that the last sample covers. Commits within a grain of it replace that sample.
+    grain_start: Sample,
     /// What every registered consumer has applied, if there is one.
     consumed: Option<Mark>,
     looked: Time,
@@ -85,7 +88,7 @@ impl Retention {
             true => ([newest].into(), Some(InheritedLog::new(committed))),
             false => (VecDeque::new(), None),
         };
-        Self { config, newest, samples, consumed: None, looked: now, former }
+        Self { config, newest, samples, grain_start: newest, consumed: None, looked: now, former }
     }
 
     /// Keeps something else from now on. What there is counts as if it came before the session.
@@ -105,22 +108,27 @@ impl Retention {
     pub(super) fn committed(&mut self, now: Time, committed: Mark, bytes: usize) {
         let bytes = self.newest.bytes + bytes as u64;
         self.newest = Sample { at: now, committed, bytes };
-        let last = self.samples.back();
         let RetentionConfig { bytes: kept, age, .. } = self.config;
-        let is_due = last.is_none_or(|last| {
-            kept.is_some_and(|kept| bytes - last.bytes >= (kept / u64::from(GRAIN)).max(1))
-                || age.is_some_and(|age| now.since(last.at) >= age / GRAIN)
-        });
-        if is_due && (kept.is_some() || age.is_some()) {
-            self.samples.push_back(self.newest);
-            if self.samples.len() > MOST {
-                let mut nth = 0;
-                self.samples.retain(|_| {
-                    nth += 1;
-                    nth % 2 == 0
-                });
-            }
+        if kept.is_none() && age.is_none() {
+            return;
         }
+        let start = self.grain_start;
+        let is_next_grain = kept
+            .is_some_and(|kept| bytes - start.bytes >= (kept / u64::from(GRAIN)).max(1))
+            || age.is_some_and(|age| now.since(start.at) >= age / GRAIN);
+        if let Some(last) = self.samples.back_mut().filter(|_| !is_next_grain) {
+            *last = self.newest;
+            return;
+        }
+        if self.samples.len() == MOST {
+            let mut nth = 0;
+            self.samples.retain(|_| {
+                nth += 1;
+                nth % 2 == 0
+            });
+        }
+        self.samples.push_back(self.newest);
+        self.grain_start = self.newest;
     }
 
     /// Returns up to where the log may be trimmed now; [`Mark::NONE`]: nothing. A registered

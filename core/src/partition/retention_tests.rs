@@ -1,10 +1,10 @@
-//! Randomized test that retention never trims a record that a registered consumer has not applied.
+//! Randomized tests that retention trims records on time, and never one that a registered consumer has not applied.
 
 use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::retention::{Retention, RetentionConfig};
+use super::retention::{Retention, RetentionConfig, grain};
 use crate::id::{Mark, TransactionId};
 use crate::time::Time;
 
@@ -73,6 +73,25 @@ proptest! {
                     retention.trimmed(due);
                 }
             }
+        }
+    }
+
+    #[test]
+    fn a_record_expires_within_a_grain_after_its_age_whatever_is_committed_later(
+        pauses in prop::collection::vec(prop_oneof![0..20_u64, 0..7_000_u64], 1..40),
+    ) {
+        let age = Duration::from_millis(6_400);
+        let config = RetentionConfig { age: Some(age), ..RetentionConfig::default() };
+        let (mut now, mut commits) = (Time::ZERO, Vec::new());
+        let mut retention = Retention::new(config, now, Mark::NONE);
+        for pause in pauses.into_iter().chain([7_000]) {
+            commits.push(now);
+            retention.committed(now, mark(commits.len() as u64), 1);
+            now = now + Duration::from_millis(pause);
+            let older_than = |age| mark(commits.partition_point(|at| now.since(*at) >= age) as u64);
+            let expected = older_than(age + grain(age))..=older_than(age);
+            let due = retention.due(now, Mark::NONE);
+            prop_assert!(expected.contains(&due), "{due} is due instead of {expected:?}");
         }
     }
 }
