@@ -1,11 +1,11 @@
-"""member.py BROKERS ASSIGNOR: a group member that reports each assignment, record and acknowledged commit."""
+"""member.py BROKERS ASSIGNOR: a group member that reports each assignment, record, commit and lost offset."""
 
 import os
 import select
 import sys
 from contextlib import suppress
 
-from confluent_kafka import Consumer, KafkaException, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 
 
 def report(event: str, partition: int, offset: int, value: str = "-") -> None:
@@ -23,7 +23,7 @@ member = Consumer(
         "bootstrap.servers": sys.argv[1],
         "partition.assignment.strategy": sys.argv[2],
         "group.id": "storm",
-        "auto.offset.reset": "earliest",
+        "auto.offset.reset": "error",
         "enable.auto.commit": False,
         "session.timeout.ms": 1000,
         "heartbeat.interval.ms": 100,
@@ -35,7 +35,11 @@ member.subscribe(["default"], on_assign=assigned)
 # Standard input ends with the test.
 while not select.select([0], [], [], 0)[0]:
     message = member.poll(0.2)
-    if message is None or message.error():
+    if message is None:
+        continue
+    if message.error():
+        if message.error().code() == KafkaError._AUTO_OFFSET_RESET:
+            report("lost", message.partition(), -1)
         continue
     report("read", message.partition(), message.offset(), message.value().decode())
     if message.offset() % 5 == 4:

@@ -6,7 +6,8 @@ import sys
 from collections import Counter
 from subprocess import Popen
 
-from clients import consumer, set_offset
+from clients import commit, consumer, set_offset
+from confluent_kafka import TopicPartition
 from servers import HERE, WALTZ, Node, Site, attempt, brokers, cluster, is_whole, kill, until
 
 PARTITIONS = 3
@@ -35,6 +36,10 @@ def test_a_group_misses_nothing_and_repeats_only_what_it_had_not_committed(site:
 
         until(work)
 
+    # The group begins with offsets. librdkafka restarts a partition that is revoked while it asks for the earliest
+    # offset, and delivers those records when it gets the partition again, whatever was committed in between.
+    with consumer(brokers(nodes), "storm") as starter:
+        assert commit(starter, [TopicPartition("default", number, 0) for number in range(PARTITIONS)]) == "OK"
     members = [member() for _ in range(3)]
     work_until_a_commit()
     for turn, index in enumerate([chance.randrange(3) for _ in range(50)]):
@@ -59,6 +64,7 @@ def test_a_group_misses_nothing_and_repeats_only_what_it_had_not_committed(site:
             assert offset in allowed[who, partition], f"{who} in partition {partition}"
             allowed[who, partition] = [offset + 1]
         else:
+            assert event == "committed", f"{who} lost its offset in partition {partition}"
             committed[partition] = max(committed[partition], offset)
     assert not any("panicked" in node.log() for node in nodes)
     print(f"{len(log)} records, {len(events('read')) - len(log)} repeated, {len(events('assigned'))} assignments")
