@@ -66,6 +66,9 @@ pub fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Completions(args) => completions::run(&args),
         Command::Man(args) => man::run(&args),
         Command::Demo(command) => on_all_threads(interruptible(demo::run(command))),
+        Command::Bench(command) if command.has_many_clients() => {
+            on_all_threads(interruptible(bench::run(command)))
+        }
         Command::Bench(command) => on_this_thread(interruptible(bench::run(command))),
     }
 }
@@ -107,7 +110,7 @@ fn to_its_end(
     exit
 }
 
-/// Several threads: for services that also use a database.
+/// A thread for each core, for commands that run many clients.
 fn on_all_threads(command: impl Future<Output = anyhow::Result<Exit>>) -> anyhow::Result<Exit> {
     waltz_admin::command::logging::start("warn");
     let runtime = Builder::new_multi_thread().enable_all().build().context("could not start")?;

@@ -23,7 +23,7 @@ pub(super) const WARM_UP: Duration = Duration::from_secs(1);
 #[derive(Debug, Args)]
 pub struct AppendBench {
     #[command(flatten)]
-    bench: BenchArgs,
+    pub(super) bench: BenchArgs,
 
     /// Make every append change one of this many locks; a refused append counts as a conflict and is not retried
     #[arg(long, value_name = "N", default_value_t = 0)]

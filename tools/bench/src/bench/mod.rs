@@ -46,6 +46,13 @@ pub enum BenchCommand {
     Restart(restart::RestartBench),
 }
 
+impl BenchCommand {
+    /// Whether the load needs several threads. On one thread, many clients would saturate it before the servers.
+    pub fn has_many_clients(&self) -> bool {
+        matches!(self, Self::Append(append) if append.bench.connections > 1)
+    }
+}
+
 /// Runs one.
 ///
 /// # Errors
