@@ -57,6 +57,8 @@ public class Compare {
             for (var workload : WORKLOADS) {
                 for (var topic : TOPICS) {
                     var result = compare.kafka(topic, workload, WARM_UP_SECONDS);
+                    // Otherwise the next contender would share the disk with the writeback of these records.
+                    new ProcessBuilder("sync").start().waitFor();
                     results.computeIfAbsent(workload + topic, key -> new ArrayList<>()).add(result);
                 }
                 compare.signal("STOP");
