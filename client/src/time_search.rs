@@ -2,9 +2,11 @@
 
 use std::time::SystemTime;
 
+use waltz_core::client::{Answer, NodeQuestion, Unanswered};
 use waltz_core::id::{Mark, PartitionId};
 use waltz_core::log::time_search::TimeSearch;
 
+use crate::channel::call::{Question, ask};
 use crate::client::Client;
 use crate::error::FetchError;
 use crate::marks::Marks;
@@ -51,7 +53,7 @@ impl Client {
     /// Returns [`Self::end_of`] for every partition, as a start for [`Self::feed_all`].
     ///
     /// # Errors
-    /// When any partition currently has no server.
+    /// When a partition's server does not answer in time.
     pub async fn end_marks(&self) -> Result<Marks, FetchError> {
         let mut marks = Marks::default();
         for partition in self.every_partition().await? {
@@ -65,19 +67,18 @@ impl Client {
         Ok(view.partitions.iter().map(|view| view.partition).collect())
     }
 
-    /// Asks a partition's server for the mark of its last committed transaction.
+    /// Returns the mark of a partition's last committed transaction. A quorum of replicas confirms it, so it includes
+    /// every append that was acknowledged before the call. During a failover, the call waits for the next server.
     ///
     /// # Errors
-    /// When the partition does not exist or currently has no server.
+    /// When the partition does not exist. [`FetchError::Failed`] if no server answers within the request timeout.
     pub async fn end_of(&self, partition: PartitionId) -> Result<Mark, FetchError> {
-        let failed = |error: &dyn std::fmt::Display| FetchError::Failed(error.to_string());
-        let cluster = self.cluster().await.map_err(|error| failed(&error))?;
-        let view = cluster.partitions.iter().find(|view| view.partition == partition);
-        let view = view.ok_or(FetchError::UnknownPartition(partition))?;
-        let status = self.status(view.owner).await.map_err(|error| failed(&error))?;
-        let served = status.partitions.iter().find(|status| status.partition == partition);
-        served
-            .map(|status| status.committed)
-            .ok_or_else(|| failed(&"no node serves the partition now"))
+        let question = NodeQuestion::End(partition);
+        match ask(&self.calls, Question::AskNode { node: None, question }).await {
+            Ok(Answer::End(mark)) => Ok(mark),
+            Ok(other) => unreachable!("expected a mark, got {other:?}"),
+            Err(Unanswered::UnknownPartition(_)) => Err(FetchError::UnknownPartition(partition)),
+            Err(error) => Err(FetchError::Failed(error.to_string())),
+        }
     }
 }

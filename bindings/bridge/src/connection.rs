@@ -19,7 +19,7 @@ use crate::draft::{CallOptions, Draft, take_query};
 use crate::engine::{Engine, Signal};
 use crate::entities::Entities;
 use crate::fault::{Fault, parse_attempt};
-use crate::feed::{Wanted, end_of};
+use crate::feed::Wanted;
 use crate::logging::Lines;
 use crate::recorder::ClientRecorder;
 use crate::submitted::{Reporter, Submitted};
@@ -168,7 +168,7 @@ impl Connection {
                 Value::Nothing
             }
             "worker" => crate::workers::open(client, given).await?,
-            "end_of" => end_of(&client, given.partition()?, patience).await?.into(),
+            "end_of" => client.end_of(given.partition()?).await?.into(),
             "fetch" => {
                 let (partition, id) = (given.partition()?, TransactionId(given.number("an id")?));
                 vec![client.fetch(partition, id).await?].into()
@@ -187,7 +187,7 @@ impl Connection {
             }
             "feed" => {
                 let wanted = Wanted::take(&mut given)?;
-                Arc::new(wanted.open(client, patience, self.closing.listener()).await?).into()
+                Arc::new(wanted.open(client, self.closing.listener()).await?).into()
             }
             "outcome_of" => {
                 match client.outcome_of(&parse_attempt(&given.text("an attempt")?)?).await? {

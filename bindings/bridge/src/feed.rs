@@ -7,8 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::StreamExt;
 use waltz_client::{
-    Client, Feed, FeedAll, FeedError, FeedOptions, FetchError, Mark, Marks, PartitionId,
-    Transaction,
+    Client, Feed, FeedAll, FeedError, FeedOptions, Mark, Marks, PartitionId, Transaction,
 };
 
 use crate::call::{Call, Ended};
@@ -20,8 +19,6 @@ use crate::value::{Arguments, Target, Value};
 /// A batch ends with so many transactions, or bytes of data.
 const BATCH: usize = 512;
 const BATCH_BYTES: usize = 1 << 20;
-/// When a partition without a server is asked for its end again.
-const ASK_AGAIN: Duration = Duration::from_millis(50);
 
 /// The partition, start position and options of a feed that the application requests.
 pub(crate) struct Wanted {
@@ -68,19 +65,14 @@ impl Wanted {
     }
 
     /// The end is where it is when this returns: what is appended afterwards is read.
-    pub(crate) async fn open(
-        self,
-        client: Client,
-        patience: Duration,
-        closing: Listener,
-    ) -> Result<Reader, Fault> {
+    pub(crate) async fn open(self, client: Client, closing: Listener) -> Result<Reader, Fault> {
         let Self { partition, start, options } = self;
         let mut marks = Marks::default();
         for one in partition.map_or(0..client.partitions(), |it| it.0..it.0.saturating_add(1)) {
             let one = PartitionId(one);
             match &start {
                 Beginning::After(after) => marks.set(one, after.mark(one), after.log(one)),
-                Beginning::End => marks.set(one, end_of(&client, one, patience).await?, None),
+                Beginning::End => marks.set(one, client.end_of(one).await?, None),
                 Beginning::Time(time) => {
                     marks.set(one, client.mark_before(one, *time).await?, None)
                 }
@@ -97,23 +89,6 @@ impl Wanted {
         };
         let state = Mutex::new(State { client, source, next: None });
         Ok(Reader { state, closed: Signal::new(), closing })
-    }
-}
-
-/// The last committed transaction of a partition, which may be getting another server.
-pub(crate) async fn end_of(
-    client: &Client,
-    partition: PartitionId,
-    patience: Duration,
-) -> Result<Mark, FetchError> {
-    let began = tokio::time::Instant::now();
-    loop {
-        match client.end_of(partition).await {
-            Err(FetchError::Failed(_)) if began.elapsed() < patience => {
-                tokio::time::sleep(ASK_AGAIN).await;
-            }
-            known => return known,
-        }
     }
 }
 

@@ -191,7 +191,7 @@ impl<R: Recipient> Carrier<R> {
     /// Returns the carrier's lag: the number of committed source transactions that it has not processed.
     ///
     /// # Errors
-    /// When the source partition currently has no server.
+    /// When the source partition's server does not answer in time.
     pub async fn behind(&self) -> Result<u64, FetchError> {
         let end = self.sender.end_of(self.from).await?;
         Ok(end.count().saturating_sub(self.progress.borrow().mark.count()))

@@ -69,7 +69,9 @@ async fn poll_once(shared: &Shared, calls: &WeakCallSender) -> Option<()> {
     for server in behind.filter_map(|view| view.owner).collect::<BTreeSet<_>>() {
         let question = Question::AskNode { node: Some(server), question: NodeQuestion::Status };
         if let Some(Answer::Status(status, _)) = ask(calls, question).await {
-            let ends = status.partitions.iter().map(|served| (served.partition, served.committed));
+            // A server that is still recovering does not know the end.
+            let open = status.partitions.iter().filter(|served| served.open);
+            let ends = open.map(|served| (served.partition, served.committed));
             shared.monitor.ends().extend(ends);
         }
     }

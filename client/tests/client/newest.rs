@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use waltz_client::testing::TestCluster;
+use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
     AppendRequest, AtOnce, CallbackError, Client, ClientCallbacks, ClusterKey, FeedError,
-    FeedOptions, Mark, NoDatabase, OperatorRequest, PartitionId, Partitions, Start, Transaction,
-    TransactionId,
+    FeedOptions, FetchError, Mark, NoDatabase, OperatorRequest, PartitionId, Partitions, Start,
+    Transaction, TransactionId,
 };
 
 const P: PartitionId = PartitionId(0);
@@ -134,4 +134,19 @@ async fn a_client_says_what_it_has_mounted_what_is_pending_and_which_cluster_it_
     client.set_partitions(Partitions::none()).await.expect("there are such partitions");
     client.flush().await.expect("nothing is to be waited for");
     assert!(client.mounted().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recovering_partition_does_not_look_empty() {
+    let latency = Duration::from_millis(20);
+    let config = TestClusterConfig { nodes: 3, replicas: 3, latency, ..Default::default() };
+    let cluster = TestCluster::start_with(config).expect("the config is valid");
+    let client = cluster.client(NoDatabase::newest()).await;
+    fill(&client, P, 3).await;
+    cluster.restart().await;
+    for _ in 0..100 {
+        assert_eq!(client.end_of(P).await, Ok(TransactionId(2).mark()));
+    }
+    let unknown = PartitionId(4);
+    assert_eq!(client.end_of(unknown).await, Err(FetchError::UnknownPartition(unknown)));
 }

@@ -98,7 +98,7 @@ pub(super) async fn epoch_ends(
             let end = match epochs.divergence(epoch) {
                 _ if epoch < 0 => return Ok((-1, -1)),
                 Some(shared) => shared,
-                None => client.confirmed_end(partition).await.map_err(unavailable)?,
+                None => client.end_of(partition).await.map_err(unavailable)?,
             };
             Ok((epoch.min(epochs.current()), end.count() as i64))
         },

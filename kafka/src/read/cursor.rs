@@ -130,14 +130,14 @@ impl Cursor {
 impl ReadAhead {
     async fn run(mut self, client: Client) -> Result<Infallible, Stop> {
         let (partition, end) = (self.feed.feed.partition(), self.end.clone());
-        let confirmed = client.confirmed_end(partition).await;
+        let confirmed = client.end_of(partition).await;
         end.offset
             .store(confirmed.map_err(|error| Stop::Failed(unavailable(error)))?.count(), Relaxed);
         let refresh_end = async {
             loop {
                 client.clock().sleep(END_INTERVAL).await;
                 end.refresh.notified().await;
-                if let Ok(confirmed) = client.confirmed_end(partition).await {
+                if let Ok(confirmed) = client.end_of(partition).await {
                     end.offset.fetch_max(confirmed.count(), Relaxed);
                 }
             }

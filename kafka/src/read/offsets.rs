@@ -47,7 +47,7 @@ pub(crate) async fn find_offset(
     after: Mark,
     time: i64,
 ) -> Result<Option<(Mark, i64)>> {
-    let end = client.confirmed_end(partition).await.map_err(unavailable)?;
+    let end = client.end_of(partition).await.map_err(unavailable)?;
     match time {
         LATEST => Ok(Some((end, NO_TIME))),
         EARLIEST => Ok(Some((earliest(client, partition, after.min(end), end).await?, NO_TIME))),

@@ -14,7 +14,7 @@ use crate::client::call::{
 use crate::client::cluster::Cluster;
 use crate::client::config::{ClientConfig, Partitions};
 use crate::client::flush::Flush;
-use crate::client::io::{Attachment, ClientEffect, ClientInput};
+use crate::client::io::{Attachment, ClientEffect, ClientInput, NodeQuestion};
 use crate::client::links::Links;
 use crate::client::partition::{Partition, PartitionProgress, Past};
 use crate::client::requests::{MarkPurpose, Marked, Requests};
@@ -265,6 +265,11 @@ impl ClientMachine {
                 } else {
                     base.answer(call, Err(Unanswered::UnknownPartition(partition)));
                 }
+            }
+            ClientInput::AskNode { call, question: NodeQuestion::End(partition), .. }
+                if !self.cluster.has_partition(partition) =>
+            {
+                base.answer(call, Err(Unanswered::UnknownPartition(partition)));
             }
             ClientInput::AskNode { call, node, question } => match node {
                 Some(node)
