@@ -18,6 +18,7 @@ use waltz_client::{
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
 use waltz_core::text::secret::Secret;
 
+use super::ends::SharedEnds;
 use super::overview::Newest;
 use super::refusal::Refusal;
 use super::workers::Hosted;
@@ -155,6 +156,7 @@ pub(super) struct Caller {
     /// The largest record that this node takes, in bytes.
     pub(super) record_limit: u32,
     logs: Arc<Logs>,
+    ends: SharedEnds,
     choosing: tokio::sync::Mutex<()>,
 }
 
@@ -178,6 +180,7 @@ impl Caller {
             had_others,
             record_limit,
             logs,
+            ends: SharedEnds::default(),
             choosing: Default::default(),
         }))
     }
@@ -241,10 +244,19 @@ impl Caller {
     /// # Errors
     /// When there is no such partition, or that takes too long.
     pub(super) async fn end_of(&self, partition: PartitionId) -> Result<Mark, FetchError> {
-        let until = Instant::now() + PATIENCE;
+        self.end_within(partition, PATIENCE).await
+    }
+
+    /// Like [`Self::end_of`], but waits for `wait` if that is longer than usual.
+    pub(super) async fn end_within(
+        &self,
+        partition: PartitionId,
+        wait: Duration,
+    ) -> Result<Mark, FetchError> {
+        let until = Instant::now() + wait.max(PATIENCE);
         loop {
             let left = until.saturating_duration_since(Instant::now());
-            match timeout(left, self.client.end_of(partition)).await {
+            match timeout(left, self.ends.read(&self.client, partition)).await {
                 Ok(Err(FetchError::Failed(_) | FetchError::TimedOut(_))) if !left.is_zero() => {
                     sleep(LOOK_EVERY.min(left)).await;
                 }

@@ -22,6 +22,7 @@ mod bounds;
 mod callers;
 mod console;
 mod consumers;
+mod ends;
 mod feed;
 mod filter;
 mod guard;

@@ -9,7 +9,7 @@ use axum::response::Response;
 use futures_util::StreamExt;
 use serde::Serialize;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use waltz_admin::values::log_mark::{LogMark, reach};
 use waltz_client::{
     CreationId, HistoryOptions, Mark, PartitionId, Query as LogQuery, Transaction, TransactionId,
@@ -38,7 +38,7 @@ struct Page<'a> {
     transactions: Vec<Shown<'a>>,
     /// The answer has all that was asked for up to here: what the next one is to follow.
     mark: String,
-    /// The last transaction that is known to be committed.
+    /// The end of the log. It includes every append that was acknowledged before the request.
     newest: String,
     /// The id of the log that they are in.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -159,7 +159,9 @@ pub(super) fn read_wait(text: &str) -> Result<Duration, String> {
     parse_duration(text).map(|wait| wait.min(LONGEST_WAIT))
 }
 
-/// How far a log goes, once that is beyond a mark or the time is over.
+/// Returns the end of the log, after waiting up to `wait` for it to pass `after`.
+///
+/// `head` is this node's feed and may lag, so it only counts once it has passed the end that a quorum confirmed.
 async fn newest(
     caller: &Caller,
     partition: PartitionId,
@@ -167,36 +169,18 @@ async fn newest(
     after: Mark,
     wait: Duration,
 ) -> Result<Mark, Refusal> {
-    let known = *head.borrow();
-    if known > after {
-        return Ok(known);
+    let until = Instant::now() + wait;
+    let end = caller.end_within(partition, wait).await?;
+    if end < after {
+        reach(&caller.client, partition, after.into()).await?;
     }
-    // Others may have been told of more than has come here by now.
-    let told = async {
-        let told = caller.end_of(partition).await?.max(known);
-        if told < after {
-            reach(&caller.client, partition, after.into()).await?;
-        }
-        Ok::<_, Refusal>(told)
-    };
-    if wait.is_zero() {
-        return told.await;
+    if end > after || wait.is_zero() {
+        return Ok(end);
     }
-    let told = async {
-        match told.await {
-            Ok(told) if told > after => Ok(told),
-            Err(refusal) if !refusal.passes => Err(refusal),
-            _ => std::future::pending().await,
-        }
-    };
-    let beyond = async {
-        tokio::select! {
-            told = told => told,
-            // It lives as long as the caller does.
-            Ok(mark) = head.wait_for(|mark| *mark > after) => Ok(*mark),
-        }
-    };
-    timeout(wait, beyond).await.unwrap_or(Ok(known))
+    match timeout_at(until, head.wait_for(|mark| *mark > after)).await {
+        Ok(Ok(mark)) => Ok(*mark),
+        _ => Ok(end),
+    }
 }
 
 /// Answers with one transaction.

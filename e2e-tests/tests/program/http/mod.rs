@@ -7,6 +7,7 @@ mod banks;
 mod bounds;
 mod description;
 mod feeds;
+mod freshness;
 mod histories;
 mod logs;
 mod names;
