@@ -60,6 +60,8 @@ pub mod blocking;
 mod callbacks;
 mod carrier;
 mod channel;
+#[doc(hidden)]
+pub mod classify;
 mod client;
 mod closure;
 mod compat;

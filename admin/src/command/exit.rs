@@ -2,10 +2,9 @@
 
 use std::process::ExitCode;
 
+use waltz_client::classify::{Classify, ErrorKind};
 pub use waltz_client::tools::explain;
-use waltz_client::{
-    AppendError, AppendRefusal, ClientError, ConnectError, OperateError, Refusal, RefusedAppend,
-};
+use waltz_client::{AppendError, ClientError, ConnectError, OperateError};
 
 use crate::command::output::{ReaderGone, complain, complain_in_lines};
 use crate::node::config_problem::Problems;
@@ -49,17 +48,18 @@ impl Exit {
 }
 
 fn is_denied(cause: &(dyn std::error::Error + 'static)) -> bool {
-    let at_hello = cause.downcast_ref::<ConnectError>();
-    let as_operator = cause.downcast_ref::<OperateError>();
-    matches!(at_hello, Some(ConnectError::Refused(Refusal::Access(_))))
-        || matches!(as_operator, Some(OperateError::Denied(_)))
-        || cause.downcast_ref::<ClientError>().and_then(ClientError::access_refusal).is_some()
-        || cause.downcast_ref::<AppendError>().is_some_and(is_denied_append)
+    let kinds = [
+        cause.downcast_ref().map(ConnectError::kind),
+        cause.downcast_ref().map(OperateError::kind),
+        cause.downcast_ref().map(ClientError::kind),
+        cause.downcast_ref().map(AppendError::kind),
+    ];
+    kinds.iter().any(|kind| matches!(kind, Some(ErrorKind::Denied(_))))
 }
 
-/// Whether an append was refused to who sent it, and not for what it is.
+/// Whether an append was refused because of the sender's credentials or role.
 pub fn is_denied_append(error: &AppendError) -> bool {
-    matches!(error, AppendError::Refused(RefusedAppend::Server(AppendRefusal::Access(_))))
+    is_denied(error)
 }
 
 /// Whether a command ended because nobody reads its output any more: no failure.

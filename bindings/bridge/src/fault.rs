@@ -1,16 +1,15 @@
-//! Classifies the Rust client's errors by how an application should react. Each kind maps to an exception class in
-//! Python and Java.
+//! Translates the Rust client's errors into the kinds that Python and Java map to exception classes.
 
 use std::fmt;
 
 use tokio::task::JoinError;
+use waltz_client::classify::{Classify, ErrorKind as Kind};
 use waltz_client::erasure::VaultError;
 use waltz_client::workers::WorkerError;
 use waltz_client::{
-    AppendError, AppendRefusal, ClientError, ClientId, ClusterKey, Conflict, ConnectError,
-    EntityError, FeedError, FetchError, Generation, InDoubt, Mark, OnceError, OperateError,
-    OperatorRefusal, PartitionId, Refusal, RefusedAppend, ReqId, SubmitError, TransactionId,
-    WaitError,
+    AppendError, ClientError, ClientId, ClusterKey, Conflict, ConnectError, EntityError, FeedError,
+    FetchError, Generation, InDoubt, Mark, OnceError, OperateError, PartitionId, ReqId,
+    SubmitError, TransactionId, WaitError,
 };
 
 use crate::value::{Value, list};
@@ -20,34 +19,6 @@ use crate::value::{Value, list};
 pub struct Fault {
     kind: Kind,
     message: String,
-}
-
-#[derive(Debug, Clone)]
-enum Kind {
-    /// An argument or a setting is wrong.
-    Invalid,
-    /// Apply what is in the way, and compute again.
-    Conflict(Conflict),
-    /// Ask what became of it.
-    InDoubt(Option<InDoubt>),
-    /// Nothing was appended: try again later.
-    Unavailable,
-    /// The same, after a deadline.
-    TimedOut,
-    /// Trying again does not help.
-    Refused,
-    Denied,
-    NotFound,
-    /// The log starts after this mark.
-    Trimmed(Mark),
-    /// The application's state is not of this log.
-    OtherLog,
-    /// This transaction blocks an entity.
-    Unreadable(PartitionId, TransactionId),
-    Closed,
-    /// The application's code failed; the language knows how.
-    Application,
-    Failed,
 }
 
 impl Fault {
@@ -99,10 +70,10 @@ impl From<Fault> for Value {
                 list!["conflict", message, id, lock.0, exact]
             }
             Kind::InDoubt(attempt) => list!["in_doubt", message, attempt.map(attempt_text)],
-            Kind::Unavailable => list!["unavailable", message],
+            Kind::Unavailable | Kind::Busy => list!["unavailable", message],
             Kind::TimedOut => list!["timed_out", message],
-            Kind::Refused => list!["refused", message],
-            Kind::Denied => list!["denied", message],
+            Kind::Refused | Kind::Malformed | Kind::TooLarge => list!["refused", message],
+            Kind::Denied(_) => list!["denied", message],
             Kind::NotFound => list!["not_found", message],
             Kind::Trimmed(start) => list!["trimmed", message, start],
             Kind::OtherLog => list!["other_log", message],
@@ -134,165 +105,60 @@ pub(crate) fn parse_attempt(text: &str) -> Result<InDoubt, Fault> {
     Ok(InDoubt { cluster: ClusterKey(cluster), req_id, mark: Mark::before(TransactionId(count)) })
 }
 
-fn of_refusal(refusal: &AppendRefusal) -> Kind {
-    match refusal {
-        AppendRefusal::Limit(_) => Kind::Refused,
-        AppendRefusal::Ahead { .. } => Kind::OtherLog,
-        AppendRefusal::Access(_) => Kind::Denied,
-        _ => Kind::Unavailable,
-    }
-}
-
 impl From<InDoubt> for Fault {
     fn from(attempt: InDoubt) -> Self {
         AppendError::InDoubt(attempt).into()
     }
 }
 
-impl From<AppendError> for Fault {
-    fn from(error: AppendError) -> Self {
-        let kind = match &error {
-            &AppendError::Conflict { id, lock, exact } => {
-                Kind::Conflict(Conflict { id, lock, exact })
-            }
-            AppendError::Refused(RefusedAppend::Server(refusal)) => of_refusal(refusal),
-            AppendError::Refused(RefusedAppend::Record(_)) => Kind::Refused,
-            AppendError::Refused(RefusedAppend::TooManyPending(_)) | AppendError::Failed(_) => {
-                Kind::Unavailable
-            }
-            AppendError::NotMounted(_) => Kind::NotFound,
-            AppendError::TimedOut { .. } => Kind::TimedOut,
-            AppendError::AheadOfLog { .. } => Kind::OtherLog,
-            AppendError::Trimmed { start, .. } => Kind::Trimmed(*start),
-            AppendError::Closed | AppendError::Cancelled => Kind::Closed,
-            AppendError::InDoubt(attempt) => Kind::InDoubt(Some(*attempt)),
-            AppendError::Abandoned => Kind::InDoubt(None),
-        };
-        Self::new(kind, error)
-    }
-}
-
-impl From<OnceError> for Fault {
-    fn from(error: OnceError) -> Self {
-        match error {
-            OnceError::Append(error) => error.into(),
-            OnceError::Search(ref cause) => {
-                Self { message: error.to_string(), ..cause.clone().into() }
+macro_rules! from_classified {
+    ($($error:ty),*) => {$(
+        impl From<$error> for Fault {
+            fn from(error: $error) -> Self {
+                Self::new(error.kind(), error)
             }
         }
-    }
+    )*};
 }
+
+from_classified!(
+    AppendError,
+    ClientError,
+    ConnectError,
+    FeedError,
+    FetchError,
+    OnceError,
+    WaitError
+);
 
 impl From<SubmitError> for Fault {
     fn from(error: SubmitError) -> Self {
-        let kind = match &error {
-            SubmitError::Context(cause) => match cause.downcast_ref::<Self>() {
-                Some(fault) => return fault.clone(),
-                None => Kind::Application,
-            },
-            SubmitError::Conflict(conflict) => Kind::Conflict(*conflict),
-            SubmitError::Lost | SubmitError::TooManyPending(_) => Kind::Unavailable,
-            SubmitError::Refused(refusal) => of_refusal(refusal),
-            SubmitError::Record(_) => Kind::Refused,
-            SubmitError::NotMounted(_) => Kind::NotFound,
-            SubmitError::MountTimeout { .. } | SubmitError::Deadline => Kind::TimedOut,
-            SubmitError::AheadOfLog { .. } => Kind::OtherLog,
-            SubmitError::Trimmed { start, .. } => Kind::Trimmed(*start),
-            SubmitError::Cancelled | SubmitError::Closed => Kind::Closed,
-        };
-        Self::new(kind, error)
-    }
-}
-
-impl From<ConnectError> for Fault {
-    fn from(error: ConnectError) -> Self {
-        let kind = match &error {
-            ConnectError::NoAddress | ConnectError::Tls(_) => Kind::Invalid,
-            ConnectError::Unreachable { .. } => Kind::Unavailable,
-            ConnectError::Refused(Refusal::Access(_)) => Kind::Denied,
-            ConnectError::Refused(_) => Kind::Refused,
-        };
-        Self::new(kind, error)
-    }
-}
-
-impl From<ClientError> for Fault {
-    fn from(error: ClientError) -> Self {
-        let kind = match &error {
-            ClientError::TimedOut(_) => Kind::TimedOut,
-            ClientError::UnknownNode(_) | ClientError::UnknownPartition(_) => Kind::NotFound,
-            ClientError::Trimmed { start, .. } => Kind::Trimmed(*start),
-            ClientError::AheadOfLog { .. } | ClientError::OtherCluster { .. } => Kind::OtherLog,
-            ClientError::Refused(_) => Kind::Refused,
-            ClientError::Closed => Kind::Closed,
-        };
-        Self::new(kind, error)
+        if let SubmitError::Context(cause) = &error
+            && let Some(fault) = cause.downcast_ref::<Self>()
+        {
+            return fault.clone();
+        }
+        Self::new(error.kind(), error)
     }
 }
 
 impl From<OperateError> for Fault {
     fn from(error: OperateError) -> Self {
-        let kind = match &error {
-            OperateError::Refused(OperatorRefusal::UnknownPartition { .. }) => Kind::NotFound,
-            OperateError::Refused(_) | OperateError::TooOld { .. } | OperateError::TooLong(_) => {
-                Kind::Refused
-            }
-            OperateError::Denied(_) => Kind::Denied,
-            OperateError::TimedOut(_) => Kind::TimedOut,
-            OperateError::Closed => Kind::Closed,
-        };
-        Self::new(kind, error)
-    }
-}
-
-impl From<FeedError> for Fault {
-    fn from(error: FeedError) -> Self {
-        let kind = match &error {
-            FeedError::UnknownPartition(_) => Kind::NotFound,
-            FeedError::Trimmed { start, .. } => Kind::Trimmed(*start),
-            FeedError::AheadOfLog { .. } | FeedError::OtherLog { .. } => Kind::OtherLog,
-            FeedError::TimedOut(_) => Kind::TimedOut,
-            FeedError::Failed(_) => Kind::Failed,
-            FeedError::Closed => Kind::Closed,
-        };
-        Self::new(kind, error)
-    }
-}
-
-impl From<FetchError> for Fault {
-    fn from(error: FetchError) -> Self {
-        let kind = match &error {
-            FetchError::NotCommitted { .. } | FetchError::UnknownPartition(_) => Kind::NotFound,
-            FetchError::Trimmed { start, .. } => Kind::Trimmed(*start),
-            FetchError::Failed(_) => Kind::Unavailable,
-            FetchError::TimedOut(_) => Kind::TimedOut,
-            FetchError::Closed => Kind::Closed,
-        };
-        Self::new(kind, error)
-    }
-}
-
-impl From<WaitError> for Fault {
-    fn from(error: WaitError) -> Self {
-        let kind = match &error {
-            WaitError::FeedEnded(end) => return end.clone().into(),
-            WaitError::TimedOut { .. } => Kind::TimedOut,
-            WaitError::NotMounted(_) => Kind::NotFound,
-            WaitError::Closed => Kind::Closed,
-            _ => Kind::Failed,
-        };
-        Self::new(kind, error)
+        match error.kind() {
+            // Applications written for version 0.1.1 catch these temporary refusals as `Refused`.
+            Kind::Unavailable => Self::new(Kind::Refused, error),
+            kind => Self::new(kind, error),
+        }
     }
 }
 
 impl From<EntityError> for Fault {
     fn from(error: EntityError) -> Self {
         let kind = match error.clone() {
-            EntityError::Read(cause) => Self::from(cause).kind,
-            EntityError::Append(cause) => Self::from(cause).kind,
-            EntityError::Hold(_, OperateError::Refused(OperatorRefusal::NoCoordinator))
-            | EntityError::NotFed(_) => Kind::Unavailable,
-            EntityError::Hold(_, cause) => Self::from(cause).kind,
+            EntityError::Read(cause) => cause.kind(),
+            EntityError::Append(cause) => cause.kind(),
+            EntityError::NotFed(_) => Kind::Unavailable,
+            EntityError::Hold(_, cause) => cause.kind(),
             EntityError::Unreadable { partition, id, .. } => Kind::Unreadable(partition, id),
             EntityError::Unwritable(_) | EntityError::Apart(..) | EntityError::Twice(_) => {
                 Kind::Invalid
@@ -313,7 +179,7 @@ impl From<WorkerError> for Fault {
             WorkerError::Read(cause) => cause.into(),
             WorkerError::Fetch(cause) => cause.into(),
             WorkerError::Append(cause) => cause.into(),
-            WorkerError::Hold(cause) => cause.into(),
+            WorkerError::Hold(cause) => Self::new(cause.kind(), cause),
             WorkerError::Cluster(cause) => cause.into(),
             _ => Self::new(Kind::Refused, error),
         }
@@ -326,10 +192,10 @@ impl From<VaultError> for Fault {
         let kind = match error {
             VaultError::Invalid(_) => Kind::Invalid,
             VaultError::Store(_) => Kind::Unavailable,
-            VaultError::Replay(cause) => Self::from(cause).kind,
-            VaultError::Append(cause) => Self::from(cause).kind,
-            VaultError::Hold(cause) => Self::from(cause).kind,
-            VaultError::Consumers(cause) => Self::from(cause).kind,
+            VaultError::Replay(cause) => cause.kind(),
+            VaultError::Append(cause) => cause.kind(),
+            VaultError::Hold(cause) => cause.kind(),
+            VaultError::Consumers(cause) => cause.kind(),
             _ => Kind::Refused,
         };
         Self { kind, message }
@@ -342,5 +208,26 @@ impl From<JoinError> for Fault {
             true => Self::failed(format!("the native library failed: {error}")),
             false => Self::closed(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use waltz_client::{AccessRefusal, OperatorRefusal, Refusal};
+
+    use super::*;
+
+    #[test]
+    fn a_revoked_token_is_reported_as_denied() {
+        let error = ClientError::Refused(Refusal::Access(AccessRefusal::Token).to_string());
+        assert!(matches!(Fault::from(error).kind, Kind::Denied { .. }));
+    }
+
+    #[test]
+    fn a_metadata_outage_is_temporary_except_in_released_calls() {
+        let outage = || OperateError::Refused(OperatorRefusal::NoCoordinator);
+        assert!(matches!(Fault::from(WorkerError::Hold(outage())).kind, Kind::Unavailable));
+        assert!(matches!(Fault::from(VaultError::Hold(outage())).kind, Kind::Unavailable));
+        assert!(matches!(Fault::from(outage()).kind, Kind::Refused));
     }
 }

@@ -8,10 +8,10 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use waltz_admin::command::exit::explain;
 use waltz_admin::values::log_mark::{AmbiguousMark, FeedFailure};
+use waltz_client::classify::{Classify, ErrorKind};
 use waltz_client::{
     AccessRefusal, AppendError, AppendRefusal, ClientError, ConnectError, FeedError, FetchError,
-    Mark, OnceError, OperateError, OperatorRefusal, RecordError, Refusal as Greeting,
-    RefusedAppend,
+    Mark, OnceError, OperateError, Refusal as Greeting, RefusedAppend,
 };
 
 /// Seconds after which to ask again what can't be answered now.
@@ -90,6 +90,28 @@ impl Refusal {
 
     fn unknown(error: impl Display) -> Self {
         Self::new(StatusCode::NOT_FOUND, error)
+    }
+
+    /// Chooses the status by the error's kind. `attempt.rs` handles conflicts and attempts in doubt before this.
+    fn classified(error: &impl Classify) -> Self {
+        match error.kind() {
+            ErrorKind::Invalid | ErrorKind::Malformed => Self::wrong(error),
+            ErrorKind::TooLarge => Self::too_large(error),
+            ErrorKind::Refused | ErrorKind::OtherLog | ErrorKind::Unreadable(..) => {
+                Self::rejected(error)
+            }
+            ErrorKind::Denied(refusal) => refusal.into(),
+            ErrorKind::NotFound => Self::unknown(error),
+            ErrorKind::Trimmed(start) => Self::trimmed(error, start),
+            ErrorKind::Busy => Self::busy(error),
+            ErrorKind::Unavailable
+            | ErrorKind::TimedOut
+            | ErrorKind::Closed
+            | ErrorKind::Conflict(_)
+            | ErrorKind::InDoubt(_)
+            | ErrorKind::Application
+            | ErrorKind::Failed => Self::later(error),
+        }
     }
 }
 
@@ -190,56 +212,36 @@ impl From<ConnectError> for Refusal {
     }
 }
 
-/// But for conflicts and what is in doubt, which only who appends can judge.
 impl From<AppendError> for Refusal {
     fn from(error: AppendError) -> Self {
         match error {
-            AppendError::Refused(RefusedAppend::Server(refusal)) => match refusal {
-                AppendRefusal::Access(refusal) => refusal.into(),
-                AppendRefusal::Busy => Self::busy(refusal),
-                AppendRefusal::Stale | AppendRefusal::Full => Self::later(refusal),
-                AppendRefusal::Limit(_) if refusal.is_over_limit() => Self::too_large(refusal),
-                AppendRefusal::Limit(_) => Self::rejected(refusal),
-                AppendRefusal::Ahead { .. } => Self::rejected(format_args!(
+            AppendError::Refused(RefusedAppend::Server(refusal @ AppendRefusal::Ahead { .. })) => {
+                Self::rejected(format_args!(
                     "{refusal}: the mark is from another cluster, or the log was reset to an earlier state"
-                )),
-            },
-            AppendError::Refused(RefusedAppend::Record(error)) => match error {
-                RecordError::TooLong { .. } | RecordError::Locks { .. } => Self::too_large(error),
-                RecordError::LabelsUnknown => Self::rejected(error),
-                _ => Self::wrong(error),
-            },
+                ))
+            }
+            AppendError::Refused(RefusedAppend::Server(refusal)) => Self::classified(&refusal),
+            AppendError::Refused(RefusedAppend::Record(error)) => Self::classified(&error),
             AppendError::Refused(RefusedAppend::TooManyPending(_)) => {
                 Self::busy("too many appends are in flight; try again")
             }
             AppendError::NotMounted(partition) => FetchError::UnknownPartition(partition).into(),
-            other => Self::later(other),
+            // These concern the mark of the node's own client, not the caller's.
+            AppendError::AheadOfLog { .. } | AppendError::Trimmed { .. } => Self::later(error),
+            other => Self::classified(&other),
         }
     }
 }
 
 impl From<FetchError> for Refusal {
     fn from(error: FetchError) -> Self {
-        match error {
-            FetchError::NotCommitted { .. } | FetchError::UnknownPartition(_) => {
-                Self::unknown(error)
-            }
-            FetchError::Trimmed { start, .. } => Self::trimmed(error, start),
-            FetchError::Failed(_) | FetchError::TimedOut(_) | FetchError::Closed => {
-                Self::later(error)
-            }
-        }
+        Self::classified(&error)
     }
 }
 
 impl From<FeedError> for Refusal {
     fn from(error: FeedError) -> Self {
-        match error {
-            FeedError::UnknownPartition(_) => Self::unknown(error),
-            FeedError::Trimmed { start, .. } => Self::trimmed(error, start),
-            FeedError::AheadOfLog { .. } | FeedError::OtherLog { .. } => Self::rejected(error),
-            FeedError::TimedOut(_) | FeedError::Failed(_) | FeedError::Closed => Self::later(error),
-        }
+        Self::classified(&error)
     }
 }
 
@@ -247,11 +249,7 @@ impl From<OnceError> for Refusal {
     fn from(error: OnceError) -> Self {
         match error {
             OnceError::Append(error) => error.into(),
-            OnceError::Search(ref cause) => {
-                let mut refusal = Self::from(cause.clone());
-                refusal.body.error = error.to_string();
-                refusal
-            }
+            OnceError::Search(_) => Self::classified(&error),
         }
     }
 }
@@ -273,18 +271,10 @@ impl From<AmbiguousMark> for Refusal {
 
 impl From<ClientError> for Refusal {
     fn from(error: ClientError) -> Self {
-        if let Some(refusal) = error.access_refusal() {
-            return refusal.into();
-        }
-        match error {
-            ClientError::UnknownPartition(_) | ClientError::UnknownNode(_) => Self::unknown(error),
-            ClientError::Trimmed { start, .. } => Self::trimmed(error, start),
-            ClientError::AheadOfLog { .. } | ClientError::OtherCluster { .. } => {
-                Self::rejected(error)
-            }
-            ClientError::TimedOut(_) | ClientError::Refused(_) | ClientError::Closed => {
-                Self::later(error)
-            }
+        match error.kind() {
+            // A peer has refused the node's own client, which is no fault of the request.
+            ErrorKind::Refused => Self::later(error),
+            _ => Self::classified(&error),
         }
     }
 }
@@ -300,25 +290,13 @@ impl From<anyhow::Error> for Refusal {
 
 impl From<OperateError> for Refusal {
     fn from(error: OperateError) -> Self {
-        match error {
-            OperateError::Denied(refusal) => refusal.into(),
-            OperateError::Refused(refusal) => match refusal {
-                OperatorRefusal::UnknownPartition { .. }
-                | OperatorRefusal::UnknownLog { .. }
-                | OperatorRefusal::UnknownConsumer { .. } => Self::unknown(refusal),
-                OperatorRefusal::NotOwner
-                | OperatorRefusal::NoCoordinator
-                | OperatorRefusal::Busy => Self::later(refusal),
-                refusal => Self::rejected(refusal),
-            },
-            OperateError::TooOld { .. } | OperateError::TooLong(_) => Self::rejected(error),
-            OperateError::TimedOut(_) | OperateError::Closed => Self::later(error),
-        }
+        Self::classified(&error)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use waltz_client::RecordError;
     use waltz_core::wire::Version;
 
     use super::*;
