@@ -15,7 +15,7 @@ use waltz_core::record::{RecordView, parse};
 use waltz_core::text::lists::number;
 
 use super::DirectoryArgs;
-use super::records::parse_partition;
+use super::names::PartitionArg;
 use super::walk::walk;
 
 #[derive(Debug, Args)]
@@ -24,8 +24,8 @@ pub struct DumpArgs {
     directory: DirectoryArgs,
 
     /// Show only entries of this partition
-    #[arg(long, value_name = "P", value_parser = parse_partition)]
-    partition: Option<PartitionId>,
+    #[arg(long, value_name = "P")]
+    partition: Option<PartitionArg>,
 
     /// Show only entries in this segment
     #[arg(long, value_name = "N")]
@@ -73,13 +73,19 @@ struct ChangeLine {
 }
 
 pub(super) fn run(args: &DumpArgs) -> anyhow::Result<Exit> {
+    let chosen = match &args.partition {
+        None => None,
+        Some(PartitionArg::Id(id)) => Some(*id),
+        // The current names are known only at the journal's end, so they take a scan of their own.
+        Some(named) => Some(named.resolve(&walk(&args.directory.directory, |_, _| Ok(()))?.state)?),
+    };
     let mut output = Output::new();
     let walked = walk(&args.directory.directory, |segment, batch| {
         if args.segment.is_some_and(|wanted| wanted != segment.segment) {
             return Ok(());
         }
         for (index, entry) in batch.entries.iter().enumerate() {
-            if args.partition.is_none() || entry.head.partition() == args.partition {
+            if chosen.is_none() || entry.head.partition() == chosen {
                 print(args, &mut output, line(args, segment.segment, batch, index, entry))?;
             }
         }

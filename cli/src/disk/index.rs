@@ -5,10 +5,9 @@ use serde::Serialize;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::{Output, Table};
 use waltz_client::PartitionId;
-use waltz_core::text::lists::number;
 
 use super::DirectoryArgs;
-use super::records::parse_partition;
+use super::names::{PartitionArg, log_names};
 use super::walk::walk;
 
 #[derive(Debug, Args)]
@@ -17,8 +16,8 @@ pub struct IndexArgs {
     directory: DirectoryArgs,
 
     /// Show only this partition; use 4294967295 for the cluster metadata, which is hidden by default
-    #[arg(long, value_name = "P", value_parser = parse_partition)]
-    partition: Option<PartitionId>,
+    #[arg(long, value_name = "P")]
+    partition: Option<PartitionArg>,
 }
 
 #[derive(Debug, Serialize)]
@@ -33,7 +32,8 @@ struct ExtentLine {
 
 pub(super) fn run(args: &IndexArgs) -> anyhow::Result<Exit> {
     let walked = walk(&args.directory.directory, |_, _| Ok(()))?;
-    let wanted = |one: PartitionId| match args.partition {
+    let chosen = args.partition.as_ref().map(|one| one.resolve(&walked.state)).transpose()?;
+    let wanted = |one: PartitionId| match chosen {
         Some(wanted) => one == wanted,
         None => one != PartitionId::RECORD,
     };
@@ -54,10 +54,11 @@ pub(super) fn run(args: &IndexArgs) -> anyhow::Result<Exit> {
             output.json(&line)?;
         }
     } else {
+        let names = log_names(&walked.state);
         let mut table = Table::new("partition, first, last, segment, offset, bytes");
         for ExtentLine { partition, first, last, segment, offset, bytes } in lines {
             table.row([
-                number(PartitionId(partition)),
+                names.partition(PartitionId(partition)),
                 first.to_string(),
                 last.to_string(),
                 segment.to_string(),

@@ -2,6 +2,7 @@
 
 pub mod dump;
 pub mod index;
+mod names;
 pub mod records;
 pub mod stats;
 pub mod verify;

@@ -4,13 +4,13 @@ use anyhow::Context;
 use clap::Args;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Output;
-use waltz_client::{PartitionId, Transaction};
+use waltz_client::Transaction;
 use waltz_core::record::parse;
-use waltz_core::text::lists::number;
 use waltz_runtime::journal::Reader;
 use waltz_runtime_tokio::ReadOnlyDisk;
 
 use super::DirectoryArgs;
+use super::names::{PartitionArg, log_names};
 use super::walk::{journal_of, walk};
 use crate::row::Row;
 
@@ -19,25 +19,20 @@ pub struct RecordsArgs {
     #[command(flatten)]
     directory: DirectoryArgs,
 
-    /// The partition: its number, or such as `l2/0` for one of a named log
-    #[arg(long, value_name = "P", value_parser = parse_partition)]
-    partition: PartitionId,
-}
-
-/// Reads a partition's number in the whole cluster, or that of its log and its number there.
-pub(super) fn parse_partition(text: &str) -> Result<PartitionId, String> {
-    let number = text.parse().map(PartitionId);
-    number.or_else(|_| text.parse::<PartitionId>().map_err(|error| error.to_string()))
+    /// The partition: `3` in the default log, `orders/3` in a named log, or `l1/3` with the log's number
+    #[arg(long, value_name = "P")]
+    partition: PartitionArg,
 }
 
 pub(super) fn run(args: &RecordsArgs) -> anyhow::Result<Exit> {
     let walked = walk(&args.directory.directory, |_, _| Ok(()))?;
+    let wanted = args.partition.resolve(&walked.state)?;
+    let name = log_names(&walked.state).partition(wanted);
     let mut replicas = walked.replicas();
-    let replica = replicas.find(|(partition, _)| *partition == args.partition);
-    let (partition, replica) = replica.with_context(|| {
+    let replica = replicas.find(|(partition, _)| *partition == wanted);
+    let (_, replica) = replica.with_context(|| {
         format!(
-            "this disk has no replica of partition {}; `waltz disk stats` lists its partitions",
-            number(args.partition)
+            "this disk has no replica of partition {name}; `waltz disk stats` lists its partitions"
         )
     })?;
     let mut reader = Reader::new(ReadOnlyDisk::open(journal_of(&args.directory.directory))?);
@@ -49,9 +44,8 @@ pub(super) fn run(args: &RecordsArgs) -> anyhow::Result<Exit> {
         for body in reader.read(&[place])? {
             for record in parse(&body) {
                 let record = record.with_context(|| {
-                    let partition = number(partition);
                     format!(
-                        "transactions {} to {} of partition {partition} are damaged",
+                        "transactions {} to {} of partition {name} are damaged",
                         ids.first, ids.last
                     )
                 })?;

@@ -10,9 +10,10 @@ use waltz_client::PartitionId;
 use waltz_core::id::SetVersion;
 use waltz_core::journal::EntryHead;
 use waltz_core::storage::Replica;
-use waltz_core::text::lists::number;
+use waltz_core::text::lists::LogNames;
 
 use super::DirectoryArgs;
+use super::names::log_names;
 use super::walk::{Walked, walk};
 
 #[derive(Debug, Args)]
@@ -78,7 +79,7 @@ pub(super) fn run(args: &StatsArgs) -> anyhow::Result<Exit> {
     let mut output = Output::new();
     match args.directory.json {
         true => output.json(&statistics)?,
-        false => tell(&statistics, &mut output)?,
+        false => tell(&statistics, &log_names(&walked.state), &mut output)?,
     }
     output.flush()?;
     walked.outcome()
@@ -139,7 +140,7 @@ fn partition_line(replica: &Replica) -> PartitionLine {
     }
 }
 
-fn tell(statistics: &Statistics, output: &mut Output) -> std::io::Result<()> {
+fn tell(statistics: &Statistics, names: &LogNames, output: &mut Output) -> std::io::Result<()> {
     let Statistics { segments, spares, file_bytes, written_bytes, live_bytes, batches, .. } =
         statistics;
     output.line(format_args!("segments  {segments}, {file_bytes} bytes; {spares} spare"))?;
@@ -155,8 +156,10 @@ fn tell(statistics: &Statistics, output: &mut Output) -> std::io::Result<()> {
     let mut partitions =
         Table::new("partition, trimmed, records, committed, bytes, oldest segment, set, nodes");
     let record = statistics.record.iter().map(|line| ("cluster metadata".to_owned(), line));
-    let lines =
-        statistics.partitions.iter().map(|line| (number(PartitionId(line.partition)), line));
+    let lines = statistics
+        .partitions
+        .iter()
+        .map(|line| (names.partition(PartitionId(line.partition)), line));
     for (name, line) in lines.chain(record) {
         let nodes: Vec<_> = line.nodes.iter().map(u32::to_string).collect();
         partitions.row([

@@ -1,8 +1,10 @@
 //! The state that a node rebuilds by replaying its journal at startup.
 
+use crate::cluster::Logs;
 use crate::coordinator::Coordinator;
 use crate::journal::{Damage, Fold, FoundEntry};
 use crate::limits::Limits;
+use crate::metadata_quorum::noted_recollection;
 use crate::planted::Planted;
 use crate::storage::{Replayed, Storage};
 
@@ -22,6 +24,11 @@ impl Recovered {
     /// The replicas found.
     pub fn storage(&self) -> &Storage {
         &self.storage
+    }
+
+    /// The named logs in the journal's copy of the cluster metadata. Empty if the journal has no such copy.
+    pub fn logs(&self) -> Logs {
+        noted_recollection(&self.coordinator).unwrap_or_default().logs
     }
 }
 

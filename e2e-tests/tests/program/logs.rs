@@ -86,6 +86,37 @@ fn a_partition_has_one_name_wherever_people_read_it() {
     assert!(status.contains("0-3,orders/0-1"), "{status}");
 }
 
+#[test]
+fn disk_commands_print_and_accept_the_names_of_logs() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = Node::start(directory.path(), &[]);
+    // The name of the second log looks like the number of the first.
+    for log in ["orders", "l1"] {
+        assert!(node.run(["admin", "log", "create", log, "--partitions=2"]).status.success());
+        append(&node, log, &format!("in {log}"));
+    }
+    node.stop();
+    let data = directory.path().to_str().unwrap();
+    for command in ["stats", "index"] {
+        let table = stdout(&waltz(["disk", command, data]));
+        assert!(table.contains("orders/1") && table.contains("l2/1"), "{table}");
+        assert!(!table.contains("l1/1"), "{table}");
+    }
+    let run =
+        |command, partition| waltz(["disk", command, data, "--json", "--partition", partition]);
+    assert_eq!(json_lines(&run("records", "orders/1"))[0]["data"], "in orders");
+    assert_eq!(json_lines(&run("records", "l2/1"))[0]["data"], "in l1");
+    for command in ["records", "index", "dump"] {
+        let by_name = json_lines(&run(command, "orders/1"));
+        assert!(!by_name.is_empty(), "{command}");
+        for number in ["l1/1", "16385"] {
+            assert_eq!(json_lines(&run(command, number)), by_name, "{command} {number}");
+        }
+        assert_fails(&run(command, "payments/1"), 1, "knows no log \"payments\"");
+        assert_fails(&run(command, "orders/16385"), 2, "write a partition as");
+    }
+}
+
 /// Makes a token; the line that nodes know it by.
 fn token<const N: usize>(arguments: [&str; N], file: &Path) -> String {
     let made = json_lines(&waltz(arguments)).remove(0);
