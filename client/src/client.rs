@@ -527,8 +527,8 @@ impl Client {
         self.shared.room.pending()
     }
 
-    /// Returns the cluster's key, or `None` until a node has answered. `waltz status` shows the same key, and
-    /// [`ClusterKey::named`] derives it from the cluster's name.
+    /// Returns the hash of the cluster's name, or `None` until a node has answered. `waltz status` shows it, and
+    /// [`ClusterKey::named`] computes it. Clusters with the same name have the same hash.
     pub fn cluster_key(&self) -> Option<ClusterKey> {
         self.shared.cluster.get().copied()
     }

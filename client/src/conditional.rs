@@ -218,7 +218,7 @@ impl<'a> ConditionalAppend<'a> {
         }
     }
 
-    /// Confirms a conflict, and sends the record again if it was a false one.
+    /// Checks a reported conflict against the log, and sends the record again if it was a false positive.
     ///
     /// # Errors
     /// As for [`Client::append_once`].

@@ -73,7 +73,8 @@ pub struct BackwardSearch<'a> {
 }
 
 impl<'a> BackwardSearch<'a> {
-    /// Starts a search for `wanted` transactions up to a committed mark.
+    /// Starts a search for the newest transactions that `passes` accepts, at or before the committed position `upto`.
+    /// It returns at most `wanted` of them.
     pub fn new(
         client: &'a Client,
         partition: PartitionId,

@@ -53,7 +53,7 @@ pub struct Layout(pub u16);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layouts(Vec<u32>);
 
-/// Why layouts can't be used.
+/// An error in defining or using [`Layouts`], the versions of an application's mapping from keys to partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum LayoutError {
     /// There is no layout.

@@ -63,7 +63,7 @@ pub struct Carrier<R> {
     progress: Arc<watch::Sender<CarrierProgress>>,
 }
 
-/// The progress of a [`Carrier`].
+/// How far a [`Carrier`], an outbox relay between partitions, has read and delivered.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct CarrierProgress {

@@ -1,6 +1,6 @@
-//! Checks that atomic groups are whole: in the log, and at the start of every replica.
+//! Checks that the log has all members of an atomic group or none, and that no replica is trimmed in the middle of one.
 //!
-//! It does not rely on the label that the protocol reads. The workload writes each member's position into its header.
+//! It does not rely on the protocol's group label. The workload writes each member's position into its header.
 
 use super::Evidence;
 use crate::workloads::groups::position_in;

@@ -1,4 +1,4 @@
-//! Erases people while the key store fails and is restored from backups, and the log is trimmed.
+//! Erases personal data while the key store fails and is restored from backups, and the log is trimmed.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

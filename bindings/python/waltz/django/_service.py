@@ -20,7 +20,10 @@ _client = PerProcess(lambda: connect(callbacks=_database.get(), **client_argumen
 
 
 def client() -> Client:
-    """Returns this process's client, and connects it on first use. It applies the log, like `waltz_consume`."""
+    """Returns this process's client, and connects it on first use.
+
+    The client also applies committed transactions to the database, as the command `manage.py waltz_consume` does.
+    """
     return _client.get()
 
 

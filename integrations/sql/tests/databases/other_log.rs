@@ -1,4 +1,4 @@
-//! Tests that a database follows one log, and no other.
+//! Tests that a database that has applied one log's transactions refuses those of another log or cluster.
 
 use std::time::Duration;
 
