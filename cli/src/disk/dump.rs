@@ -15,7 +15,7 @@ use waltz_core::record::{RecordView, parse};
 use waltz_core::text::lists::number;
 
 use super::DirectoryArgs;
-use super::names::PartitionArg;
+use super::names::{PartitionArg, warn_if_ambiguous};
 use super::walk::walk;
 
 #[derive(Debug, Args)]
@@ -92,7 +92,11 @@ pub(super) fn run(args: &DumpArgs) -> anyhow::Result<Exit> {
         Ok(())
     });
     output.flush()?;
-    walked?.outcome()
+    let walked = walked?;
+    if let Some(PartitionArg::Id(id)) = args.partition {
+        warn_if_ambiguous(id, &walked.state);
+    }
+    walked.outcome()
 }
 
 fn line<'a>(

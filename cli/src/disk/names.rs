@@ -3,10 +3,11 @@
 use std::str::FromStr;
 
 use anyhow::Context;
+use waltz_admin::command::output::complain;
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::id::{LogId, PartitionId};
 use waltz_core::node::Recovered;
-use waltz_core::text::lists::LogNames;
+use waltz_core::text::lists::{LogNames, number};
 
 /// The value of `--partition`.
 #[derive(Debug, Clone)]
@@ -40,7 +41,10 @@ impl PartitionArg {
     /// When the journal does not know the log's name.
     pub(super) fn resolve(&self, state: &Recovered) -> anyhow::Result<PartitionId> {
         match self {
-            Self::Id(id) => Ok(*id),
+            Self::Id(id) => {
+                warn_if_ambiguous(*id, state);
+                Ok(*id)
+            }
             Self::Named(name, number) if name == DEFAULT_LOG => Ok(PartitionId(*number)),
             Self::Named(name, number) => {
                 let log = state.logs().find(name).map(|(id, _)| id).with_context(|| {
@@ -51,6 +55,20 @@ impl PartitionArg {
                 Ok(PartitionId::of(log, *number))
             }
         }
+    }
+}
+
+/// Warns if the number of a partition's log, such as `l1`, is also the name of another log.
+pub(super) fn warn_if_ambiguous(partition: PartitionId, state: &Recovered) {
+    let text = number(partition);
+    if let Some((name, _)) = text.split_once('/')
+        && let Some((other, _)) = state.logs().find(name)
+        && other != partition.log()
+    {
+        complain(format_args!(
+            "{text} selects a log by its number; for the log named {name:?}, write {}",
+            number(PartitionId::of(other, partition.within_log().0))
+        ));
     }
 }
 

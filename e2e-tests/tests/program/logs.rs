@@ -112,6 +112,8 @@ fn disk_commands_print_and_accept_the_names_of_logs() {
         for number in ["l1/1", "16385"] {
             assert_eq!(json_lines(&run(command, number)), by_name, "{command} {number}");
         }
+        let warning = String::from_utf8(run(command, "l1/1").stderr).unwrap();
+        assert!(warning.contains("for the log named \"l1\", write l2/1"), "{command}: {warning}");
         assert_fails(&run(command, "payments/1"), 1, "knows no log \"payments\"");
         assert_fails(&run(command, "orders/16385"), 2, "write a partition as");
     }
