@@ -1,0 +1,384 @@
+//! The arguments, outcomes and errors of calls to the client's state machine.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+use waltz_protocol::access::AccessRefusal;
+use waltz_protocol::cluster::{Log, MetadataCopy, RetentionHolds};
+use waltz_protocol::id::{
+    ClusterKey, CreationId, LogId, Mark, NodeId, PartitionId, ReqId, TransactionId,
+};
+use waltz_protocol::locks::{HotLock, LockId};
+pub use waltz_protocol::record::Draft;
+use waltz_protocol::record::{RecordError, Records, said_count};
+use waltz_protocol::search::Page;
+use waltz_protocol::wire::{
+    AppendRefusal, ClusterView, ConsumerStatus, FetchRefusal, Lineages, NodeInfo, NodeInspection,
+    NodeStatus, NodeTrend, OperatorRefusal, Refusal, TooLong, Version,
+};
+
+/// Numbers the calls of one client; ascending in the order they were made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct CallId(pub u64);
+
+/// The timeout and retry limit of a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct CallLimits {
+    /// The application gives up after this long.
+    pub timeout: Option<Duration>,
+    /// How many times a context may be executed again: without a number, without end. How many times an
+    /// append may be sent again when it got lost: without a number, never.
+    pub retries: Option<u32>,
+}
+
+impl CallLimits {
+    /// Whether there is no time at all.
+    pub(super) fn is_over(&self) -> bool {
+        self.timeout.is_some_and(|timeout| timeout.is_zero())
+    }
+}
+
+/// Where a partition's feed starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Start {
+    /// After this mark, usually the application's high-water mark.
+    After(Mark),
+    /// After everything that is committed now.
+    Newest,
+}
+
+impl From<Mark> for Start {
+    fn from(mark: Mark) -> Self {
+        Self::After(mark)
+    }
+}
+
+/// Where a partition's feed starts, and in which log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FeedStart {
+    /// The starting position.
+    pub start: Start,
+    /// The log id that the application stored with its mark; any other log is refused. `None` accepts the server's log.
+    pub log: Option<CreationId>,
+}
+
+impl<S: Into<Start>> From<S> for FeedStart {
+    fn from(start: S) -> Self {
+        Self { start: start.into(), log: None }
+    }
+}
+
+/// A fork (timeline switch): the application's log was recovered by force or restored, and continues under a new id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogFork {
+    /// The log's id before the fork.
+    pub former: CreationId,
+    /// The log's id after the fork.
+    pub log: CreationId,
+    /// Both logs are identical up to this mark. Later transactions of the old log may be lost.
+    pub shared: Mark,
+}
+
+/// The result of one execution of a context.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Executed {
+    /// Append this.
+    Append {
+        /// What.
+        draft: Draft,
+        /// The mark of the state that the context has read, if that is older than what was applied before.
+        at: Option<Mark>,
+    },
+    /// The context declined.
+    Ignored,
+    /// The context failed; the driver keeps the error.
+    Failed,
+    /// The context found that the application's database lacks what was applied before.
+    WentBack(String),
+}
+
+/// A lock was changed after the mark a transaction was computed at.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+#[error(
+    "lock {lock} {} transaction {id}",
+    if *.exact { "was changed by" } else { "may have been changed up to" }
+)]
+pub struct Conflict {
+    /// The transaction that the client must apply before it tries again.
+    pub id: TransactionId,
+    /// The lock.
+    pub lock: LockId,
+    /// Whether `id` is known to have changed the lock. If `false`, the mark was older than the server's lock table, and
+    /// the conflict may be a false positive.
+    pub exact: bool,
+}
+
+/// How an append or a context ended; each does so exactly once.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Ending {
+    /// It is in the log.
+    Committed(TransactionId),
+    /// The context declined; nothing was appended.
+    Ignored,
+    /// It is not in the log and never will be.
+    Failed(Failure),
+    /// The application gave up while the answer could not be had. The feed will tell.
+    InDoubt(InDoubt),
+}
+
+/// An append attempt that was sent but given up before its outcome was known. Any client of the same log can resolve it
+/// later with `Client::outcome_of`, as long as the log is not trimmed beyond `mark`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, Error)]
+#[error(
+    "whether {req_id} is in the log of cluster {cluster} after {mark} was not known when it was given up"
+)]
+pub struct InDoubt {
+    /// The cluster that the attempt was sent to. Only that cluster can resolve it.
+    pub cluster: ClusterKey,
+    /// The identity of the attempt.
+    pub req_id: ReqId,
+    /// The attempt is known not to be in the log up to this mark.
+    pub mark: Mark,
+}
+
+impl InDoubt {
+    /// Returns the partition that the attempt was sent to, numbered within its log.
+    pub fn partition(&self) -> PartitionId {
+        self.req_id.partition.within_log()
+    }
+
+    /// Returns the log that the attempt was sent to. Only a client of that log can resolve it.
+    pub fn log(&self) -> LogId {
+        self.req_id.partition.log()
+    }
+}
+
+/// The final outcome of an attempt that was in doubt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Resolution {
+    /// The attempt was committed with this id.
+    Committed(TransactionId),
+    /// The transaction is not in the log and never will be.
+    NotCommitted,
+}
+
+/// Why an append or a context failed. Its transaction is not in the log and never will be.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum Failure {
+    /// A lock stood against it.
+    #[error("{0}")]
+    Conflict(Conflict),
+    /// The server refused it.
+    #[error("the server refused the record: {0}")]
+    Refused(AppendRefusal),
+    /// It can't be encoded within the limits.
+    #[error("{0}")]
+    Record(RecordError),
+    /// It got lost on the way: the server changed, or passed over it.
+    #[error("the append got lost when the server changed")]
+    Lost,
+    /// The partition is not among those mounted.
+    #[error("the partition is not mounted by this client")]
+    NotMounted,
+    /// The partition could not be mounted in time.
+    #[error("the partition could not be mounted in time: {0}")]
+    MountTimeout(String),
+    /// The application's time for it is over.
+    #[error("its deadline passed")]
+    Deadline,
+    /// The application no longer wants it.
+    #[error("it was cancelled")]
+    Cancelled,
+    /// The application's database is from another cluster, or the log was reset to an earlier state.
+    #[error(
+        "this client has applied up to {client} and the log ends at {log}: its database is from another cluster, or the log was reset to an earlier state"
+    )]
+    AheadOfLog {
+        /// What the client has applied.
+        client: Mark,
+        /// Where the log ends.
+        log: Mark,
+    },
+    /// The application's database follows another log.
+    #[error(
+        "its database follows log {client}, but the server has log {log}: it is another cluster's, or the log was recreated"
+    )]
+    OtherLog {
+        /// The log that the database follows.
+        client: CreationId,
+        /// The one that answered.
+        log: CreationId,
+    },
+    /// The application has applied what its log no longer has.
+    #[error(
+        "its database follows log {}, which was recovered by force or restored, and continues as log {} after {}; the database has applied later transactions, which may be lost",
+        .0.former, .0.log, .0.shared
+    )]
+    Forked(LogFork),
+    /// What the application has not applied was trimmed.
+    #[error(
+        "this client has applied up to {client} and the log starts after {start}: the transactions in between were trimmed"
+    )]
+    Trimmed {
+        /// What the client has applied.
+        client: Mark,
+        /// Where the log starts.
+        start: Mark,
+    },
+    /// The client's log was deleted.
+    #[error("log {log} was deleted; a new log with that name is a different log")]
+    LogDeleted {
+        /// Its name.
+        log: String,
+    },
+    /// The client's log got another name, and the client wanted it only under the former one.
+    #[error("log {log} was renamed; a new log with that name is a different log")]
+    LogRenamed {
+        /// Its former name.
+        log: String,
+    },
+    /// The partition's server turns this client away.
+    #[error("its server denies this client access: {0}")]
+    TurnedAway(AccessRefusal),
+    /// The context failed to execute.
+    #[error("the context failed")]
+    Context,
+    /// The client was closed.
+    #[error("the client was closed")]
+    Closed,
+}
+
+/// The result of a request other than an append, such as a fetch or a status request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Answer {
+    /// It is done.
+    Done,
+    /// A whole record.
+    Record(Bytes),
+    /// The cluster.
+    Cluster(ClusterView),
+    /// One node, and the version of the protocol agreed on with it.
+    Status(NodeStatus, Version),
+    /// What one node knows and keeps.
+    Inspection(Box<NodeInspection>),
+    /// How far the consumers of the partitions are that one node serves.
+    Consumers(Vec<ConsumerStatus>),
+    /// The named logs.
+    Logs(Vec<(LogId, Log)>),
+    /// The locks that refused most transactions, in the partitions that one node serves.
+    HotLocks(Vec<(PartitionId, HotLock)>),
+    /// The retention holds.
+    Terms(RetentionHolds),
+    /// The node's on-disk copy of the metadata about logs.
+    Recollection(Box<MetadataCopy>),
+    /// The node's software version, and the voters of the metadata quorum.
+    Standing(Box<NodeInfo>),
+    /// What one node's partitions did in the last hour.
+    Trend(NodeTrend),
+    /// The names that logs have had.
+    Lineages(Lineages),
+    /// Brokers, topics and committed offsets.
+    Kafka(Box<waltz_protocol::cluster::kafka::KafkaView>),
+    /// A partition's confirmed high-water mark.
+    End(Mark),
+    /// What became of an attempt.
+    Resolved(Resolution),
+    /// The first page of a search.
+    Found(SearchPage),
+}
+
+/// The first page of a search, verified.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SearchPage {
+    /// Which log was searched.
+    pub log: CreationId,
+    /// Where the search ends: where it was to, or at the log's end.
+    pub upto: Mark,
+    /// The page.
+    pub page: Page,
+}
+
+impl SearchPage {
+    /// How many records the page has.
+    pub fn matches(&self) -> usize {
+        said_count(&self.page.records)
+    }
+
+    /// The records of the page.
+    pub fn records(&self) -> Records<'_> {
+        Records::of_verified(&self.page.records)
+    }
+}
+
+/// Why a request other than an append failed.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum Unanswered {
+    /// In time, nobody answered.
+    #[error("no answer in time: {0}")]
+    TimedOut(String),
+    /// A node won't talk to this client.
+    #[error("{0}")]
+    Hello(Refusal),
+    /// The server can't answer it.
+    #[error("{0}")]
+    Refused(FetchRefusal),
+    /// A partition can't be mounted at all.
+    #[error("partition {0}: {1}")]
+    Broken(PartitionId, Failure),
+    /// What an operator wants is not granted.
+    #[error("{0}")]
+    NotGranted(OperatorRefusal),
+    /// This client may not ask this.
+    #[error("access denied: {0}")]
+    Denied(AccessRefusal),
+    /// The cluster has no such partition.
+    #[error("the cluster has no partition {0}")]
+    UnknownPartition(PartitionId),
+    /// The cluster has no such node.
+    #[error("the cluster has no {0}")]
+    UnknownNode(NodeId),
+    /// The node that is to answer speaks an older version of the protocol than the question needs.
+    #[error(
+        "the node speaks version {spoken} of the protocol and this request needs version {needed}: upgrade it first"
+    )]
+    TooOld {
+        /// What was agreed on with the node.
+        spoken: Version,
+        /// What it takes.
+        needed: Version,
+    },
+    /// The question is longer than a node takes.
+    #[error("{0}: upgrade the node if it is older than this client, or ask for less at once")]
+    TooLong(TooLong),
+    /// An attempt was sent to another cluster than this client's.
+    #[error(
+        "the attempt was sent to cluster {attempt}; this client is connected to cluster {client}"
+    )]
+    OtherCluster {
+        /// Where it was sent.
+        attempt: ClusterKey,
+        /// Whom the client talks to.
+        client: ClusterKey,
+    },
+    /// The cluster has no log of the name that this client uses.
+    #[error(
+        "the cluster has no log {0}: create it with `waltz admin log create {0}`, or name another one"
+    )]
+    NoLog(String),
+    /// An attempt was sent to another log than this client's.
+    #[error("the attempt was sent to log {attempt} of the cluster; this client uses log {client}")]
+    WrongLog {
+        /// Where it was sent.
+        attempt: LogId,
+        /// Which one the client uses.
+        client: LogId,
+    },
+    /// This client does not know what became of an attempt; the log tells.
+    #[error("this client does not know the outcome of the attempt")]
+    Forgotten,
+    /// The client was closed.
+    #[error("the client was closed")]
+    Closed,
+}

@@ -1,0 +1,485 @@
+//! The client's connections: dialing with backoff, the handshake, and failure detection by pings.
+//!
+//! The client always maintains one *home* connection, on which it receives updates about the cluster. Other connections
+//! lead to the servers of partitions and to nodes with pending requests. There is at most one connection per node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use waltz_protocol::access::AccessRefusal;
+use waltz_protocol::cluster::{ALL_LOGS, ALL_LOGS_OF_COPY, DEFAULT_LOG, WHILE_NAMED};
+use waltz_protocol::id::NodeId;
+use waltz_protocol::net::{Address, ConnectionId};
+use waltz_protocol::report::Level;
+use waltz_protocol::time::Time;
+use waltz_protocol::wire::{
+    ClientRequest, Frame, Hello, Message, Refusal, ServerReply, Version, Welcome, Who,
+};
+
+use super::base::Base;
+use super::cluster::Cluster;
+use super::config::Token;
+use super::io::ClientEffect;
+
+/// A silent peer is asked whether it is there after this long.
+const PING_AFTER: Duration = Duration::from_secs(1);
+/// A silent peer is given up after this long.
+const SILENCE: Duration = Duration::from_secs(3);
+/// How long the first pause before dialling an address again is, at most; it doubles.
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// After so many failures the pause is the longest.
+const MANY_FAILURES: u32 = 8;
+/// While no home is open, another address is dialled beside those that have not answered for this long.
+const BESIDE: Duration = Duration::from_millis(250);
+/// The lower bound of [`dial_interval`].
+const SHORTEST_DIAL_INTERVAL: Duration = Duration::from_millis(10);
+/// It is reported when no node was reached for this long.
+const ALONE: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Links {
+    links: BTreeMap<ConnectionId, Link>,
+    home: Option<ConnectionId>,
+    /// How many connections were dialled.
+    dials: u64,
+    /// Where to go on among the candidates for a home.
+    candidate: usize,
+    pauses: BTreeMap<Address, Pause>,
+    /// Who turns this client away: since when, and why.
+    denials: BTreeMap<NodeId, (Time, AccessRefusal)>,
+    /// What went wrong last, for people.
+    problem: Option<String>,
+    /// Since when no connection is open, and whether that was reported.
+    alone: Option<(Time, bool)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Link {
+    address: Address,
+    expected: Option<NodeId>,
+    state: LinkState,
+    heard: Time,
+    pinged: bool,
+    /// Agreed on once it is open.
+    version: Version,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LinkState {
+    Dialing,
+    Greeting,
+    Open(NodeId),
+}
+
+/// When an address may be dialled again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Pause {
+    failures: u32,
+    until: Time,
+}
+
+/// What a frame means to the rest of the machine.
+#[derive(Debug)]
+pub(super) enum Incoming {
+    Nothing,
+    /// The connection can be used.
+    Up,
+    /// A server says something.
+    Reply(ServerReply, bytes::Bytes),
+    /// The connection is given up.
+    Lost(Option<Refusal>),
+}
+
+impl Links {
+    /// The open connection to a node.
+    pub(super) fn to(&self, node: NodeId) -> Option<ConnectionId> {
+        self.links
+            .iter()
+            .find_map(|(conn, link)| (link.state == LinkState::Open(node)).then_some(*conn))
+    }
+
+    /// Any open connection, home first, but rather one whose node speaks this version.
+    pub(super) fn any(&self, version: Version) -> Option<ConnectionId> {
+        let home = self.home.into_iter();
+        let open = home.chain(self.links.keys().copied()).filter(|conn| self.is_open(*conn));
+        open.clone().find(|conn| self.version(*conn) >= version).or_else(|| open.clone().next())
+    }
+
+    /// The version that was agreed on with a node.
+    pub(super) fn version(&self, conn: ConnectionId) -> Version {
+        self.links.get(&conn).map_or(Version::OLDEST, |link| link.version)
+    }
+
+    fn is_open(&self, conn: ConnectionId) -> bool {
+        self.links.get(&conn).is_some_and(|link| matches!(link.state, LinkState::Open(_)))
+    }
+
+    /// What went wrong last, for people.
+    pub(super) fn problem(&self) -> String {
+        self.problem.clone().unwrap_or_else(|| "no node has answered yet".to_owned())
+    }
+
+    /// Dials what is missing and closes what nobody wants; the answer is what was closed.
+    pub(super) fn keep(
+        &mut self,
+        base: &mut Base,
+        cluster: &Cluster,
+        wanted: &BTreeSet<NodeId>,
+    ) -> Vec<ConnectionId> {
+        self.watch(base);
+        if self.home.is_none_or(|home| !self.links.contains_key(&home)) {
+            self.home = self.any(Version::OLDEST);
+        }
+        if !self.has_home() {
+            self.seek_home(base, cluster);
+        }
+        for node in wanted {
+            let leads_there =
+                |link: &Link| link.expected == Some(*node) || link.state == LinkState::Open(*node);
+            if self.links.values().any(leads_there) {
+                continue;
+            }
+            let Some(address) = cluster.address(*node) else { continue };
+            match self.pause(address, base.now) {
+                None => {
+                    self.dial(base, address.clone(), Some(*node));
+                }
+                Some(until) => base.wake_by(until),
+            }
+        }
+        let has_home = self.has_home();
+        let may_be_home = |link: &Link| !has_home && link.seeks_home();
+        let unwanted: Vec<_> = (self.links.iter())
+            .filter(|(conn, link)| {
+                Some(**conn) != self.home && !may_be_home(link) && !link.is_wanted(wanted)
+            })
+            .map(|(conn, _)| *conn)
+            .collect();
+        for conn in &unwanted {
+            self.close(base, *conn, "no longer needed");
+        }
+        unwanted
+    }
+
+    /// Reports when nobody is reached for long, and when somebody is again.
+    fn watch(&mut self, base: &mut Base) {
+        let is_open = |link: &Link| matches!(link.state, LinkState::Open(_));
+        if self.links.values().any(is_open) {
+            if let Some((_, true)) = self.alone.take() {
+                base.report(Level::Info, None, "a node is reachable again".to_owned());
+            }
+            return;
+        }
+        let (since, reported) = *self.alone.get_or_insert((base.now, false));
+        if reported {
+            return;
+        }
+        if since + ALONE > base.now {
+            return base.wake_by(since + ALONE);
+        }
+        self.alone = Some((since, true));
+        let text = format!("no node is reachable, so calls wait: {}", self.problem());
+        base.report(Level::Warning, None, text);
+    }
+
+    /// Makes another node the home, if there is another: this one's word leads nowhere.
+    pub(super) fn move_home(&mut self, base: &mut Base, cluster: &Cluster) {
+        if self.home.is_some() && !self.has_home() {
+            return;
+        }
+        let connected: BTreeSet<_> = self.links.values().map(|link| link.address.clone()).collect();
+        if candidates(base, cluster).iter().any(|address| !connected.contains(address)) {
+            self.dial_home(base, cluster);
+        }
+    }
+
+    fn has_home(&self) -> bool {
+        self.home.is_some_and(|home| self.is_open(home))
+    }
+
+    /// Dials one candidate after the other, without waiting for those that hang: the first that answers
+    /// becomes the home.
+    fn seek_home(&mut self, base: &mut Base, cluster: &Cluster) {
+        let asked = self.links.values().filter(|link| link.seeks_home()).map(|link| link.heard);
+        match asked.max().map(|asked| asked + dial_interval(base)).filter(|due| *due > base.now) {
+            Some(due) => base.wake_by(due),
+            None => self.dial_home(base, cluster),
+        }
+    }
+
+    fn dial_home(&mut self, base: &mut Base, cluster: &Cluster) {
+        let candidates = candidates(base, cluster);
+        let mut soonest: Option<Time> = None;
+        for offset in 0..candidates.len() {
+            let index = (self.candidate + offset) % candidates.len();
+            let address = &candidates[index];
+            if self.links.values().any(|link| link.address == *address) {
+                continue;
+            }
+            match self.pause(address, base.now) {
+                None => {
+                    self.candidate = index + 1;
+                    let conn = self.dial(base, address.clone(), None);
+                    self.home = Some(conn);
+                    // A dial to a machine that is switched off produces no input, so only the timer starts the next.
+                    if candidates.len() > 1 {
+                        base.wake_by(base.now + dial_interval(base));
+                    }
+                    return;
+                }
+                Some(until) => soonest = Some(soonest.map_or(until, |soonest| soonest.min(until))),
+            }
+        }
+        if let Some(soonest) = soonest {
+            base.wake_by(soonest);
+        }
+    }
+
+    fn dial(
+        &mut self,
+        base: &mut Base,
+        address: Address,
+        expected: Option<NodeId>,
+    ) -> ConnectionId {
+        self.dials += 1;
+        let conn = ConnectionId::dialed(self.dials);
+        base.push(ClientEffect::Connect { conn, address: address.clone() });
+        let state = LinkState::Dialing;
+        let (heard, version) = (base.now, Version::OLDEST);
+        self.links.insert(conn, Link { address, expected, state, heard, pinged: false, version });
+        base.wake_by(base.now + SILENCE);
+        conn
+    }
+
+    pub(super) fn on_opened(&mut self, base: &mut Base, conn: ConnectionId) {
+        let Some(link) = self.links.get_mut(&conn) else { return };
+        link.state = LinkState::Greeting;
+        link.heard = base.now;
+        let hello = Hello {
+            oldest: Version::OLDEST,
+            newest: Version::NEWEST,
+            cluster: base.cluster,
+            who: Who::Client(base.id),
+        };
+        base.send(conn, &Message::Hello(hello));
+        base.wake_by(base.now + PING_AFTER);
+    }
+
+    /// A connection ended by itself. Whether it was known.
+    pub(super) fn on_closed(&mut self, base: &mut Base, conn: ConnectionId, why: String) -> bool {
+        let Some(link) = self.links.remove(&conn) else { return false };
+        self.pause_after(base, &link, why);
+        true
+    }
+
+    pub(super) fn on_received(
+        &mut self,
+        base: &mut Base,
+        conn: ConnectionId,
+        frame: Frame,
+    ) -> Incoming {
+        let Some(link) = self.links.get_mut(&conn) else { return Incoming::Nothing };
+        link.heard = base.now;
+        link.pinged = false;
+        let opened = Message::decode(&frame.head).and_then(|message| message.open(frame.payload));
+        let (message, payload) = match opened {
+            Ok(opened) => opened,
+            Err(error) => return self.fail(base, conn, error.to_string()),
+        };
+        match (link.state, message) {
+            (LinkState::Greeting, Message::Welcome(welcome)) => {
+                self.on_welcome(base, conn, &welcome)
+            }
+            (LinkState::Greeting, Message::Refused(refusal)) => {
+                self.on_refused(base, conn, refusal);
+                self.fail(base, conn, refusal.to_string());
+                // It tries again, also elsewhere, and says so when it has done that for too long.
+                Incoming::Lost((!refusal.passes()).then_some(refusal))
+            }
+            (LinkState::Open(node), Message::Server(reply)) => {
+                if let ServerReply::Cluster(_) = reply {
+                    // Only who has a role is told that.
+                    self.denials.remove(&node);
+                }
+                Incoming::Reply(reply, payload)
+            }
+            (LinkState::Open(_), Message::Pong) => Incoming::Nothing,
+            (LinkState::Open(_), Message::Ping) => {
+                base.send(conn, &Message::Pong);
+                Incoming::Nothing
+            }
+            (LinkState::Open(_), Message::Refused(refusal)) => {
+                self.on_refused(base, conn, refusal);
+                self.fail(base, conn, refusal.to_string());
+                Incoming::Lost(Some(refusal))
+            }
+            _ => self.fail(base, conn, "received an unexpected message".to_owned()),
+        }
+    }
+
+    /// A node that gives this client no role is asked again, but not at once.
+    fn on_refused(&mut self, base: &Base, conn: ConnectionId, refusal: Refusal) {
+        let (Refusal::Access(refusal), Some(link)) = (refusal, self.links.get(&conn)) else {
+            return;
+        };
+        let node = match link.state {
+            LinkState::Open(node) => Some(node),
+            LinkState::Dialing | LinkState::Greeting => link.expected,
+        };
+        if let Some(node) = node {
+            self.denials.entry(node).or_insert((base.now, refusal)).1 = refusal;
+        }
+        let pause = Pause { failures: MANY_FAILURES, until: base.now };
+        self.pauses.insert(link.address.clone(), pause);
+    }
+
+    /// Since when a node turns this client away, and why, if it does.
+    pub(super) fn denial(&self, node: NodeId) -> Option<(Time, AccessRefusal)> {
+        self.denials.get(&node).copied()
+    }
+
+    fn on_welcome(&mut self, base: &mut Base, conn: ConnectionId, welcome: &Welcome) -> Incoming {
+        if base.cluster.is_some_and(|cluster| cluster != welcome.cluster) {
+            let refusal = Refusal::Cluster(welcome.cluster);
+            self.fail(base, conn, refusal.to_string());
+            return Incoming::Lost(Some(refusal));
+        }
+        if !welcome.version.is_spoken() {
+            let text = format!("the node wants to speak version {}", welcome.version);
+            return self.fail(base, conn, text);
+        }
+        let is_sought = !self.has_home() && self.links.get(&conn).is_some_and(Link::seeks_home);
+        if let Some(open) = self.to(welcome.node) {
+            if is_sought {
+                self.home = Some(open);
+            }
+            self.close(base, conn, "this node is connected already");
+            return Incoming::Nothing;
+        }
+        let Some(link) = self.links.get_mut(&conn) else { return Incoming::Nothing };
+        if link.expected.is_some_and(|expected| expected != welcome.node) {
+            let text = format!("{} answers at {}", welcome.node, link.address);
+            return self.fail(base, conn, text);
+        }
+        link.state = LinkState::Open(welcome.node);
+        link.version = welcome.version;
+        if is_sought {
+            self.home = Some(conn);
+        }
+        self.pauses.remove(&link.address);
+        base.cluster = Some(welcome.cluster);
+        if let Some(Token(token)) = base.config.token.clone() {
+            base.ask(conn, ClientRequest::Authenticate { token });
+        }
+        if let Some(mut name) = base.config.log.clone() {
+            if name == ALL_LOGS_OF_COPY && welcome.version < Version::HOLDS {
+                ALL_LOGS.clone_into(&mut name);
+            }
+            if welcome.version >= Version::LOGS {
+                // Servers of older versions continue to serve a log after it is renamed.
+                let insists = base.config.log_while_named && welcome.version >= Version::IDENTITIES;
+                let name = if insists { format!("{WHILE_NAMED}{name}") } else { name };
+                base.ask(conn, ClientRequest::UseLog { name, id: base.log });
+            } else if name != ALL_LOGS && name != DEFAULT_LOG {
+                let text = format!("{} runs a version without named logs", welcome.node);
+                return self.fail(base, conn, text);
+            }
+        }
+        base.ask(conn, ClientRequest::Describe);
+        Incoming::Up
+    }
+
+    /// Asks silent peers whether they are there; the connections given up.
+    pub(super) fn on_timer(&mut self, base: &mut Base) -> Vec<ConnectionId> {
+        let mut silent = Vec::new();
+        for (conn, link) in &mut self.links {
+            let quiet = base.now.since(link.heard);
+            if quiet >= SILENCE {
+                silent.push(*conn);
+                continue;
+            }
+            if matches!(link.state, LinkState::Open(_)) && quiet >= PING_AFTER && !link.pinged {
+                link.pinged = true;
+                base.push(ClientEffect::Send { conn: *conn, frame: Message::Ping.frame() });
+            }
+            let next = if quiet < PING_AFTER { PING_AFTER } else { SILENCE };
+            base.wake_by(link.heard + next);
+        }
+        for conn in &silent {
+            self.fail(base, *conn, "no sign of life".to_owned());
+        }
+        silent
+    }
+
+    /// Gives a connection up: the peer is silent, or misbehaves.
+    pub(super) fn fail(&mut self, base: &mut Base, conn: ConnectionId, why: String) -> Incoming {
+        let Some(link) = self.links.remove(&conn) else { return Incoming::Nothing };
+        base.push(ClientEffect::Close { conn, reason: why.clone() });
+        self.pause_after(base, &link, why);
+        Incoming::Lost(None)
+    }
+
+    pub(super) fn close_all(&mut self, base: &mut Base) {
+        while let Some((conn, _)) = self.links.first_key_value() {
+            self.close(base, *conn, "the client was closed");
+        }
+    }
+
+    fn close(&mut self, base: &mut Base, conn: ConnectionId, why: &str) {
+        self.links.remove(&conn);
+        base.push(ClientEffect::Close { conn, reason: why.to_owned() });
+    }
+
+    /// Whether the last connection to an address broke, or could not be made.
+    pub(super) fn fails(&self, address: &Address) -> bool {
+        self.pauses.contains_key(address)
+    }
+
+    /// How long an address is not to be dialled, if it is not.
+    fn pause(&self, address: &Address, now: Time) -> Option<Time> {
+        self.pauses.get(address).map(|pause| pause.until).filter(|until| *until > now)
+    }
+
+    fn pause_after(&mut self, base: &mut Base, link: &Link, why: String) {
+        let failures = self.pauses.get(&link.address).map_or(0, |pause| pause.failures);
+        let until = base.now + base.pause_after(failures, FIRST_PAUSE, LONGEST_PAUSE);
+        let pause = Pause { failures: failures + 1, until };
+        self.pauses.insert(link.address.clone(), pause);
+        self.problem = Some(format!("{}: {why}", link.address));
+        base.wake_by(until);
+    }
+}
+
+impl Link {
+    /// Whether it may become the home: nobody has answered yet, and it does not matter who does.
+    fn seeks_home(&self) -> bool {
+        self.expected.is_none() && !matches!(self.state, LinkState::Open(_))
+    }
+
+    fn is_wanted(&self, wanted: &BTreeSet<NodeId>) -> bool {
+        match (self.state, self.expected) {
+            (LinkState::Open(node), _) | (_, Some(node)) => wanted.contains(&node),
+            // Another home was found before it said who it is.
+            (_, None) => false,
+        }
+    }
+}
+
+/// How long a dial may stay unanswered before the next candidate is dialled as well, as in Happy Eyeballs
+/// (RFC 8305). All configured addresses are dialled within the first half of the connect timeout.
+fn dial_interval(base: &Base) -> Duration {
+    let addresses = u32::try_from(base.config.bootstrap.len()).unwrap_or(u32::MAX).max(1);
+    (base.config.connect_timeout / 2 / addresses).clamp(SHORTEST_DIAL_INTERVAL, BESIDE)
+}
+
+/// Where a home may be: the addresses configured, then those the cluster tells.
+fn candidates(base: &Base, cluster: &Cluster) -> Vec<Address> {
+    let mut candidates = base.config.bootstrap.clone();
+    for address in cluster.addresses() {
+        if !candidates.contains(address) {
+            candidates.push(address.clone());
+        }
+    }
+    candidates
+}

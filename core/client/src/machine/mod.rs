@@ -1,0 +1,621 @@
+//! `ClientMachine`, the top level of the client's state machine. It dispatches inputs, and updates connections, mounts
+//! and pending requests when the cluster changes.
+
+mod log;
+mod replies;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use waltz_protocol::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId, TransactionId};
+use waltz_protocol::report::Level;
+use waltz_protocol::time::Time;
+use waltz_protocol::wire::{ClusterView, OperatorRequest, Version};
+
+use crate::base::Base;
+use crate::call::{Answer, CallId, CallLimits, Draft, Ending, Failure, InDoubt, Unanswered};
+use crate::cluster::Cluster;
+use crate::config::{ClientConfig, Partitions};
+use crate::flush::Flush;
+use crate::io::{Attachment, ClientEffect, ClientInput, NodeQuestion};
+use crate::links::Links;
+use crate::partition::{Partition, PartitionProgress, Past};
+use crate::requests::{MarkPurpose, Marked, Requests};
+
+/// While a partition is not ready, another node is asked about the cluster this often.
+const SCOUT_EVERY: Duration = Duration::from_secs(1);
+
+/// Who gives partitions up whose server turns the client away does so after this long: nodes read changed
+/// rules at different moments.
+const TURNED_AWAY: Duration = Duration::from_secs(3);
+
+/// The client's protocol state machine. It does no I/O.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClientMachine {
+    base: Base,
+    chosen: Partitions,
+    cluster: Cluster,
+    links: Links,
+    partitions: BTreeMap<PartitionId, Partition>,
+    attachments: u64,
+    /// Of partitions that are not attached now.
+    pasts: BTreeMap<PartitionId, Past>,
+    /// Of partitions that were never attached.
+    no_past: Past,
+    requests: Requests,
+    flushes: Vec<Flush>,
+    describes: Vec<Describe>,
+    /// Questions about attempts that came before there were partitions.
+    early: Vec<Early>,
+    /// Partitions with something to do at the end of this turn.
+    touched: BTreeSet<PartitionId>,
+    /// Whether connections, mounts and questions are to be looked at.
+    stirred: bool,
+    scouted: Time,
+    /// Since when nodes say that there is no log of the name that it uses.
+    missed_since: Option<Time>,
+    /// Its log is gone, or it was turned away.
+    spent: bool,
+    closed: bool,
+}
+
+/// Someone waits to be told about the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Describe {
+    call: CallId,
+    formed: bool,
+    deadline: Time,
+}
+
+/// Someone waits to be told about an attempt in a cluster that is not known yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Early {
+    call: CallId,
+    in_doubt: InDoubt,
+    deadline: Time,
+}
+
+impl ClientMachine {
+    /// A client that has not dialled yet; `seed` is for its jitter.
+    pub fn new(id: ClientId, config: ClientConfig, seed: u64) -> Self {
+        Self {
+            chosen: config.partitions.clone(),
+            base: Base::new(id, config, seed),
+            cluster: Cluster::default(),
+            links: Links::default(),
+            partitions: BTreeMap::new(),
+            attachments: 0,
+            pasts: BTreeMap::new(),
+            no_past: Past::default(),
+            requests: Requests::default(),
+            flushes: Vec::new(),
+            describes: Vec::new(),
+            early: Vec::new(),
+            touched: BTreeSet::new(),
+            stirred: true,
+            scouted: Time::ZERO,
+            missed_since: None,
+            spent: false,
+            closed: false,
+        }
+    }
+
+    /// Says whether the application ignores all transactions. Servers then need not send them.
+    #[must_use]
+    pub fn append_only(mut self, is_append_only: bool) -> Self {
+        self.base.is_append_only = is_append_only;
+        self
+    }
+
+    /// The cluster that it talks to, once a node has answered or if one was configured.
+    pub fn cluster_key(&self) -> Option<ClusterKey> {
+        self.base.cluster
+    }
+
+    /// Whether it was closed.
+    pub fn is_closed(&self) -> bool {
+        self.closed
+    }
+
+    /// The last connection error, if no connection to a node is open.
+    pub fn connection_problem(&self) -> Option<String> {
+        self.links.any(Version::OLDEST).is_none().then(|| self.links.problem())
+    }
+
+    /// The partitions that it has mounted or is trying to mount, ascending.
+    pub fn attached_partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
+        self.partitions.keys().copied()
+    }
+
+    /// The state of one of [`Self::attached_partitions`].
+    pub fn progress(&self, partition: PartitionId) -> Option<PartitionProgress> {
+        Some(self.partitions.get(&partition)?.progress(&self.base))
+    }
+
+    /// The transaction of a call that is committed and waits for the application to finish an earlier batch.
+    pub fn queued_commit(&self, partition: PartitionId, call: CallId) -> Option<TransactionId> {
+        self.partitions.get(&partition)?.queued_commit(call)
+    }
+
+    /// A client that asks what became of an earlier one's attempts. It goes by the other's id, and
+    /// its mounts end the other's: once one is ready, everything that the other has sent before is
+    /// decided. It must not append, and has to be asked before it is given anything else: what has
+    /// come by before nobody remembers.
+    pub fn succeeding(id: ClientId, config: ClientConfig, seed: u64) -> Self {
+        Self { no_past: Past::succeeding(), ..Self::new(id, config, seed) }
+    }
+
+    /// Takes one input in and appends what is to be done to `effects`. Appends, applications, and
+    /// what follows from the cluster wait for [`ClientInput::EndOfTurn`]: the last goes over all
+    /// partitions.
+    #[inline(always)]
+    pub fn step(&mut self, now: Time, input: ClientInput, effects: &mut Vec<ClientEffect>) {
+        self.base.now = now;
+        std::mem::swap(&mut self.base.effects, effects);
+        match input {
+            input if self.closed => self.on_late(input),
+            // Most inputs are appends. Taken apart in the caller's own code, they are copied less often.
+            ClientInput::Append { call, partition, draft, at, patience } => {
+                self.append(call, partition, draft, at, patience);
+            }
+            input => self.on_input(input),
+        }
+        std::mem::swap(&mut self.base.effects, effects);
+    }
+
+    /// Asserts what has to hold after every step. Goes over the whole state, so it is for tests and
+    /// simulations.
+    ///
+    /// # Panics
+    /// When something does not hold.
+    pub fn assert_sound(&self) {
+        self.partitions.values().for_each(Partition::assert_sound);
+    }
+
+    fn on_input(&mut self, input: ClientInput) {
+        match input {
+            ClientInput::Opened { conn } => self.links.on_opened(&mut self.base, conn),
+            ClientInput::Received { conn, frame } => self.on_received(conn, frame),
+            ClientInput::Closed { conn, reason } => {
+                if self.links.on_closed(&mut self.base, conn, reason) {
+                    self.lost(conn);
+                }
+            }
+            ClientInput::Timer => self.on_timer(),
+            ClientInput::EndOfTurn => self.on_end_of_turn(),
+            ClientInput::Began { attachment, start } => {
+                if let Some(partition) = attached(&mut self.partitions, attachment) {
+                    partition.began(&mut self.base, start);
+                    if partition.wants_newest() {
+                        let (id, purpose) = (attachment.partition, MarkPurpose::Begin(attachment));
+                        self.requests.mark(&mut self.base, id, purpose);
+                    }
+                    self.stirred = true;
+                }
+            }
+            ClientInput::Followed { attachment, result } => {
+                if let Some(partition) = attached(&mut self.partitions, attachment) {
+                    if partition.on_followed(&mut self.base, result) {
+                        self.ask_again(attachment.partition);
+                    }
+                    self.touched.insert(attachment.partition);
+                    self.stirred = true;
+                }
+            }
+            ClientInput::Applied { attachment, mark, failure } => {
+                if let Some(partition) = attached(&mut self.partitions, attachment) {
+                    if partition.on_applied(&mut self.base, mark, failure) {
+                        self.ask_again(attachment.partition);
+                    }
+                    self.touched.insert(attachment.partition);
+                }
+            }
+            ClientInput::NeedRecords if !self.base.is_append_only => {}
+            ClientInput::NeedRecords => {
+                self.base.is_append_only = false;
+                self.partitions
+                    .values()
+                    .for_each(|partition| partition.stop_skipping(&mut self.base));
+            }
+            ClientInput::Close => self.close(),
+            call => self.on_call(call),
+        }
+    }
+
+    fn on_call(&mut self, input: ClientInput) {
+        let base = &mut self.base;
+        let reads_archive = matches!(input, ClientInput::SearchArchive { .. });
+        match input {
+            ClientInput::Executed { call, partition: id, result } => {
+                if let Some(partition) = self.partitions.get_mut(&id) {
+                    if partition.executed(base, call, result) {
+                        self.ask_again(id);
+                    }
+                    self.touched.insert(id);
+                }
+            }
+            ClientInput::Submit { call, partition: id, patience } => {
+                match self.partitions.get_mut(&id) {
+                    Some(partition) => partition.submit(base, call, patience),
+                    None => base.end(call, Ending::Failed(Failure::NotMounted)),
+                }
+                self.touched.insert(id);
+            }
+            ClientInput::Cancel { call, partition: id } => {
+                if let Some(partition) = self.partitions.get_mut(&id) {
+                    partition.cancel(base, call);
+                    self.touched.insert(id);
+                }
+            }
+            ClientInput::Resolve { call, in_doubt } => self.resolve(call, &in_doubt),
+            ClientInput::Fetch { call, partition, id } => {
+                if self.cluster.has_partition(partition) {
+                    self.requests.fetch(base, call, partition, id);
+                    self.stirred = true;
+                } else {
+                    base.answer(call, Err(Unanswered::UnknownPartition(partition)));
+                }
+            }
+            ClientInput::Search { call, partition, search }
+            | ClientInput::SearchArchive { call, partition, search } => {
+                if self.cluster.has_partition(partition) {
+                    self.requests.search(base, call, partition, search, reads_archive);
+                    self.stirred = true;
+                } else {
+                    base.answer(call, Err(Unanswered::UnknownPartition(partition)));
+                }
+            }
+            ClientInput::AskNode { call, question: NodeQuestion::End(partition), .. }
+                if !self.cluster.has_partition(partition) =>
+            {
+                base.answer(call, Err(Unanswered::UnknownPartition(partition)));
+            }
+            ClientInput::AskNode { call, node, question } => match node {
+                Some(node)
+                    if self.cluster.is_known()
+                        && !self.cluster.has_node(node)
+                        && self.links.to(node).is_none() =>
+                {
+                    base.answer(call, Err(Unanswered::UnknownNode(node)));
+                }
+                node => {
+                    self.requests.ask_node(base, call, node, question);
+                    self.stirred = true;
+                }
+            },
+            ClientInput::Operate { call, mut request } => match request.partition() {
+                Some(partition) if !self.cluster.has_partition(partition) => {
+                    base.answer(call, Err(Unanswered::UnknownPartition(partition)));
+                }
+                _ => {
+                    if let OperatorRequest::SetConsumer { partition, log: log @ None, .. } =
+                        &mut request
+                    {
+                        // What this client has applied is of the log that it follows.
+                        *log = self.partitions.get(partition).and_then(Partition::named_log);
+                    }
+                    self.requests.operate(base, call, request);
+                    self.stirred = true;
+                }
+            },
+            ClientInput::Describe { call, formed } => {
+                let deadline = base.now + base.config.connect_timeout;
+                base.wake_by(deadline);
+                self.describes.push(Describe { call, formed, deadline });
+                self.describe();
+            }
+            ClientInput::Flush { call } => {
+                self.flushes.push(Flush::new(call, base.now, self.partitions.keys().copied()));
+            }
+            ClientInput::Choose { call, partitions } => {
+                if let Some(unknown) = self.cluster.unknown_among(&partitions) {
+                    return base.answer(call, Err(Unanswered::UnknownPartition(unknown)));
+                }
+                self.chosen = partitions;
+                self.attach();
+                self.base.answer(call, Ok(Answer::Done));
+                self.stirred = true;
+            }
+            ClientInput::Append { .. }
+            | ClientInput::Opened { .. }
+            | ClientInput::Received { .. }
+            | ClientInput::Closed { .. }
+            | ClientInput::Timer
+            | ClientInput::EndOfTurn
+            | ClientInput::Began { .. }
+            | ClientInput::Followed { .. }
+            | ClientInput::Applied { .. }
+            | ClientInput::NeedRecords
+            | ClientInput::Close => unreachable!("taken in before the other calls"),
+        }
+    }
+
+    fn append(
+        &mut self,
+        call: CallId,
+        id: PartitionId,
+        draft: Draft,
+        at: Option<Mark>,
+        patience: CallLimits,
+    ) {
+        match self.partitions.get_mut(&id) {
+            Some(partition) => partition.append(&mut self.base, call, draft, at, patience),
+            None => self.base.end(call, Ending::Failed(Failure::NotMounted)),
+        }
+        self.touched.insert(id);
+    }
+
+    /// Tells what became of an attempt, if this client can: one of its own id.
+    fn resolve(&mut self, call: CallId, in_doubt: &InDoubt) {
+        let (base, id, attempt) = (&mut self.base, in_doubt.partition(), in_doubt.cluster);
+        if let Some(client) = base.cluster.filter(|client| *client != attempt) {
+            return base.answer(call, Err(Unanswered::OtherCluster { attempt, client }));
+        }
+        let used = base.log.or(base.config.log.is_none().then_some(LogId::DEFAULT));
+        if let Some(client) = used.filter(|client| *client != in_doubt.log()) {
+            let attempt = in_doubt.log();
+            return base.answer(call, Err(Unanswered::WrongLog { attempt, client }));
+        }
+        let own = in_doubt.req_id.client == base.id;
+        match self.partitions.get_mut(&id) {
+            Some(partition) if own => partition.resolve(base, call, in_doubt),
+            None if own && self.cluster.count() == 0 => {
+                let deadline = base.now + base.config.connect_timeout;
+                base.wake_by(deadline);
+                self.early.push(Early { call, in_doubt: *in_doubt, deadline });
+            }
+            None if self.cluster.count() > 0 && !self.cluster.has_partition(id) => {
+                base.answer(call, Err(Unanswered::UnknownPartition(id)));
+            }
+            _ => base.answer(call, Err(Unanswered::Forgotten)),
+        }
+    }
+
+    // The cluster.
+
+    fn on_cluster(&mut self, view: ClusterView) {
+        let before = self.cluster.count();
+        self.cluster.merge(view);
+        if before == 0
+            && let Some(unknown) = self.cluster.unknown_among(&self.chosen)
+        {
+            let text = "it is configured but does not exist; it will be mounted once it is added";
+            self.base.report(Level::Warning, Some(unknown), text.to_owned());
+        }
+        if self.cluster.count() != before {
+            let partitions = self.cluster.count();
+            self.base.push(ClientEffect::Formed { partitions });
+        }
+        self.attach();
+        self.describe();
+        for Early { call, in_doubt, .. } in std::mem::take(&mut self.early) {
+            self.resolve(call, &in_doubt);
+        }
+        self.stirred = true;
+    }
+
+    /// Attaches what is chosen and there, detaches what is no longer chosen.
+    fn attach(&mut self) {
+        let unwanted: Vec<_> =
+            self.partitions.keys().copied().filter(|id| !self.chosen.contains(*id)).collect();
+        for id in unwanted {
+            if let Some(partition) = self.partitions.remove(&id) {
+                let past = partition.detach(&mut self.base, &Failure::NotMounted);
+                self.pasts.insert(id, past);
+            }
+        }
+        for id in self.cluster.partitions() {
+            if self.chosen.contains(id) && !self.partitions.contains_key(&id) {
+                self.attachments += 1;
+                let attachment = Attachment { partition: id, number: self.attachments };
+                let past = self.pasts.remove(&id).unwrap_or(self.no_past);
+                self.partitions.insert(id, Partition::new(&mut self.base, attachment, past));
+            }
+        }
+    }
+
+    /// Asks the application anew where its database stands.
+    fn ask_again(&mut self, partition: PartitionId) {
+        self.attachments += 1;
+        let attachment = Attachment { partition, number: self.attachments };
+        if let Some(partition) = self.partitions.get_mut(&partition) {
+            partition.begin_again(&mut self.base, attachment);
+        }
+    }
+
+    /// Answers those who wait to be told about the cluster.
+    fn describe(&mut self) {
+        let (known, formed) = (self.cluster.is_known(), self.cluster.count() > 0);
+        let (told, waiting) = std::mem::take(&mut self.describes)
+            .into_iter()
+            .partition(|describe| known && (formed || !describe.formed));
+        self.describes = waiting;
+        for Describe { call, .. } in told {
+            self.base.answer(call, Ok(Answer::Cluster(self.cluster.view())));
+        }
+    }
+
+    /// Connections, mounts and questions follow the cluster, if anything has stirred.
+    fn keep_in_step(&mut self) {
+        if !std::mem::take(&mut self.stirred) {
+            return;
+        }
+        let wanted: Vec<_> = (self.partitions.keys())
+            .filter_map(|id| self.cluster.owner(*id).map(|(node, _)| node))
+            .chain(self.requests.wanted(&self.cluster))
+            .collect();
+        let wanted = wanted.into_iter().chain(self.informants()).collect();
+        for conn in self.links.keep(&mut self.base, &self.cluster, &wanted) {
+            // What was asked of a former owner, and not answered, is asked of the new one.
+            self.requests.lost(conn);
+        }
+        let mut unready = None;
+        for (id, partition) in &mut self.partitions {
+            let owner = self.cluster.owner(*id);
+            let conn = owner.and_then(|(node, _)| self.links.to(node));
+            let conn = conn.map(|conn| (conn, self.links.version(conn)));
+            partition.follow(&mut self.base, owner, conn);
+            if let Some((since, refusal)) = owner.and_then(|(node, _)| self.links.denial(node)) {
+                partition.turned_away(&mut self.base, since + TURNED_AWAY, refusal);
+            }
+            unready = unready.into_iter().chain(partition.unready_since()).min();
+        }
+        self.requests.send(&mut self.base, &self.cluster, &self.links);
+        if let Some(since) = unready {
+            self.scout(since);
+        } else if self.cluster.is_known() && !self.cluster.has_nodes() {
+            self.scout(self.scouted);
+        }
+    }
+
+    /// Returns the nodes that may know of a new server where the one that is known is lost, or
+    /// quiet: a partition's replicas are where its next server is sought first.
+    fn informants(&mut self) -> Vec<NodeId> {
+        let (base, links, cluster) = (&mut self.base, &self.links, &self.cluster);
+        let is_lost = |id| {
+            let server = cluster.owner(id).and_then(|(node, _)| cluster.address(node));
+            server.is_some_and(|address| links.fails(address))
+        };
+        let doubted =
+            self.partitions.iter().filter(|(id, one)| is_lost(**id) || one.is_quiet(base));
+        doubted.flat_map(|(id, _)| cluster.replicas(*id)).collect()
+    }
+
+    /// A partition is not ready for long, or our source knows no cluster: perhaps another node knows more.
+    fn scout(&mut self, unready_since: Time) {
+        let due = self.scouted.max(unready_since) + SCOUT_EVERY;
+        if due > self.base.now {
+            return self.base.wake_by(due);
+        }
+        self.scouted = self.base.now;
+        self.links.move_home(&mut self.base, &self.cluster);
+        self.base.wake_by(self.base.now + SCOUT_EVERY);
+    }
+
+    // Time.
+
+    fn on_timer(&mut self) {
+        self.base.rang();
+        for conn in self.links.on_timer(&mut self.base) {
+            self.lost(conn);
+        }
+        for (id, partition) in &mut self.partitions {
+            partition.on_timer(&mut self.base);
+            self.touched.insert(*id);
+        }
+        let problem = self.links.problem();
+        for marked in self.requests.on_timer(&mut self.base, &problem) {
+            self.on_marked(Some(marked));
+        }
+        let now = self.base.now;
+        let (due, waiting): (Vec<_>, Vec<_>) = std::mem::take(&mut self.describes)
+            .into_iter()
+            .partition(|describe| describe.deadline <= now);
+        self.describes = waiting;
+        for Describe { call, .. } in due {
+            let why =
+                if self.cluster.is_known() { self.cluster.emptiness() } else { problem.clone() };
+            self.base.answer(call, Err(Unanswered::TimedOut(why)));
+        }
+        for describe in &self.describes {
+            self.base.wake_by(describe.deadline);
+        }
+        for early in self.early.extract_if(.., |early| early.deadline <= now) {
+            self.base.answer(early.call, Err(Unanswered::TimedOut(problem.clone())));
+        }
+        for early in &self.early {
+            self.base.wake_by(early.deadline);
+        }
+        self.stirred = true;
+    }
+
+    fn on_end_of_turn(&mut self) {
+        self.keep_in_step();
+        let base = &mut self.base;
+        while let Some(id) = self.touched.pop_first() {
+            if let Some(partition) = self.partitions.get_mut(&id) {
+                partition.end_of_turn(base);
+            }
+        }
+        let (partitions, requests) = (&self.partitions, &mut self.requests);
+        let flushing = self.flushes.len();
+        self.flushes.retain_mut(|flush| !flush.advance(base, partitions, requests));
+        self.stirred |= flushing > 0;
+        self.keep_in_step();
+    }
+
+    /// A confirmed mark came, or can't be had.
+    fn on_marked(&mut self, marked: Option<Marked>) {
+        let Some(Marked { partition, purpose, mark }) = marked else { return };
+        match (purpose, mark) {
+            (MarkPurpose::Begin(attachment), mark) => {
+                let Some(begun) = attached(&mut self.partitions, attachment) else { return };
+                match mark {
+                    Ok(mark) => begun.newest(&mut self.base, mark),
+                    Err(_) => self.requests.mark(&mut self.base, partition, purpose),
+                }
+                self.stirred = true;
+            }
+            (MarkPurpose::Flush(call), mark) => {
+                let Some(index) = self.flushes.iter().position(|flush| flush.call() == call) else {
+                    return;
+                };
+                match mark {
+                    Ok(mark) => self.flushes[index].marked(partition, mark),
+                    Err(why) => self.flushes.remove(index).fail(&mut self.base, why),
+                }
+            }
+        }
+    }
+
+    // The end.
+
+    fn close(&mut self) {
+        self.closed = true;
+        while let Some((_, partition)) = self.partitions.pop_first() {
+            partition.detach(&mut self.base, &Failure::Closed);
+        }
+        self.requests.close(&mut self.base);
+        for flush in self.flushes.drain(..) {
+            flush.fail(&mut self.base, Unanswered::Closed);
+        }
+        for describe in self.describes.drain(..) {
+            self.base.answer(describe.call, Err(Unanswered::Closed));
+        }
+        for early in self.early.drain(..) {
+            self.base.answer(early.call, Err(Unanswered::Closed));
+        }
+        self.links.close_all(&mut self.base);
+        self.base.push(ClientEffect::Stop);
+    }
+
+    /// A closed client only turns calls away.
+    fn on_late(&mut self, input: ClientInput) {
+        match input {
+            ClientInput::Submit { call, .. } | ClientInput::Append { call, .. } => {
+                self.base.end(call, Ending::Failed(Failure::Closed));
+            }
+            ClientInput::Flush { call }
+            | ClientInput::Resolve { call, .. }
+            | ClientInput::Fetch { call, .. }
+            | ClientInput::Search { call, .. }
+            | ClientInput::SearchArchive { call, .. }
+            | ClientInput::Describe { call, .. }
+            | ClientInput::AskNode { call, .. }
+            | ClientInput::Operate { call, .. }
+            | ClientInput::Choose { call, .. } => {
+                self.base.answer(call, Err(Unanswered::Closed));
+            }
+            _ => {}
+        }
+    }
+}
+
+fn attached(
+    partitions: &mut BTreeMap<PartitionId, Partition>,
+    attachment: Attachment,
+) -> Option<&mut Partition> {
+    partitions
+        .get_mut(&attachment.partition)
+        .filter(|partition| partition.attachment() == attachment)
+}

@@ -1,0 +1,134 @@
+//! Tracks the id of the log that the application's database follows, so that a mark is never used with a different log.
+//!
+//! ```text
+//!   Unknown ──▶ Told ──▶ Known
+//!      a server names   the application
+//!      its log          has stored its id
+//! ```
+//!
+//! The application supplies the log id of its mark, and a server with a different log refuses the mount. An application
+//! without a log id is given the server's. Nothing is applied or appended until it has stored that id, so the id is
+//! always stored before any new mark.
+//!
+//! A log that was recovered by force continues under a new id (`Moving`). If the application has applied nothing beyond
+//! the fork, it stores the new id and continues.
+
+use waltz_protocol::id::{CreationId, MountId, SessionId};
+use waltz_protocol::net::ConnectionId;
+use waltz_protocol::report::Level;
+use waltz_protocol::wire::ClientRequest;
+
+use super::{Partition, Violation};
+use crate::base::Base;
+use crate::call::LogFork;
+use crate::io::ClientEffect;
+
+/// The log, as far as it is known.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Followed {
+    /// Nobody has named it.
+    Unknown,
+    /// A server has named it, and the application is being told.
+    Told(CreationId),
+    /// The application follows it.
+    Known(CreationId),
+    /// It follows a log that has forked, and is being told what that goes on as.
+    Moving(LogFork),
+}
+
+impl Partition {
+    /// The application was asked where its database stands, and named this log or none.
+    pub(super) fn name_log(&mut self, log: Option<CreationId>) {
+        self.followed = match (log, self.followed) {
+            (Some(log), _) => Followed::Known(log),
+            // What it was told before is of the same database.
+            (None, Followed::Known(log) | Followed::Moving(LogFork { former: log, .. })) => {
+                Followed::Known(log)
+            }
+            (None, Followed::Unknown | Followed::Told(_)) => Followed::Unknown,
+        };
+    }
+
+    /// What a mount says of it.
+    pub(crate) fn named_log(&self) -> Option<CreationId> {
+        match self.followed {
+            Followed::Known(log) | Followed::Moving(LogFork { former: log, .. }) => Some(log),
+            Followed::Unknown | Followed::Told(_) => None,
+        }
+    }
+
+    /// Whether the application has yet to take in which log it follows.
+    pub(super) fn is_being_told(&self) -> bool {
+        matches!(self.followed, Followed::Told(_) | Followed::Moving(_))
+    }
+
+    /// Whether it follows a log that goes on as another one, and has yet to take that in.
+    pub(super) fn is_moving(&self) -> bool {
+        matches!(self.followed, Followed::Moving(_))
+    }
+
+    /// Has the application go on with what its log was recovered as: it has applied nothing beyond the fork.
+    pub(super) fn follow_fork(&mut self, base: &mut Base, fork: LogFork) {
+        self.followed = Followed::Moving(fork);
+        "the application has not yet stored the id of the forked log".clone_into(&mut self.problem);
+        base.push(ClientEffect::FollowFork { attachment: self.attachment, fork });
+    }
+
+    /// The mount is made, and its server says of which log.
+    pub(crate) fn on_mounted_log(
+        &mut self,
+        base: &mut Base,
+        conn: ConnectionId,
+        id: MountId,
+        session: SessionId,
+        log: CreationId,
+    ) -> Result<(), Violation> {
+        if self.mounted(base, conn, id).is_none() {
+            return Ok(());
+        }
+        match self.followed {
+            Followed::Unknown => {
+                self.followed = Followed::Told(log);
+                "the application has not yet stored which log it follows"
+                    .clone_into(&mut self.problem);
+                base.push(ClientEffect::Follow { attachment: self.attachment, log });
+            }
+            Followed::Told(known)
+            | Followed::Known(known)
+            | Followed::Moving(LogFork { former: known, .. })
+                if known != log =>
+            {
+                let text = format!("log {log} was mounted, and log {known} is followed");
+                return Err(Violation(text));
+            }
+            Followed::Told(_) | Followed::Known(_) | Followed::Moving(_) => {}
+        }
+        self.on_mounted(base, conn, id, session)
+    }
+
+    /// The application has taken in which log it follows, or could not. Whether it is to be asked again
+    /// where its database stands: perhaps somebody else has stored another log there.
+    pub(crate) fn on_followed(&mut self, base: &mut Base, result: Result<(), String>) -> bool {
+        let (log, otherwise) = match self.followed {
+            Followed::Told(log) => (log, Followed::Unknown),
+            Followed::Moving(fork) => (fork.log, Followed::Known(fork.former)),
+            Followed::Unknown | Followed::Known(_) => return false,
+        };
+        let Err(error) = result else {
+            self.followed = Followed::Known(log);
+            return false;
+        };
+        if let Followed::Moving(fork) = std::mem::replace(&mut self.followed, otherwise) {
+            self.fork = Some(fork);
+        }
+        if let Some(mount) = self.mount {
+            let (partition, mount, conn) = (self.id(), mount.id, mount.conn);
+            base.ask(conn, ClientRequest::Unmount { partition, mount });
+        }
+        let text = format!("the application can't store that it follows log {log}: {error}");
+        base.report(Level::Warning, Some(self.id()), text.clone());
+        self.unmount(base, text);
+        self.retry_at = base.now + self.next_pause(base);
+        true
+    }
+}

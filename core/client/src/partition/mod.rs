@@ -1,0 +1,406 @@
+//! The client's state for one partition: its mount, its feed, and its pending appends.
+//!
+//! `feed` and `window` (the appends) are independent of each other. The rules that connect them are here, in `origin`
+//! (where the feed starts) and in `mount`:
+//!
+//! - An outstanding ReqId in the feed acknowledges that append, and proves that the mount's earlier outstanding appends
+//!   are lost. Any other ReqId with this client's id is treated as another client's.
+//! - A receipt counts like the ReqIds that it stands for.
+//! - `Ready` of a newer mount proves that all outstanding appends are lost.
+//! - Appends are only sent through a ready mount, and carry its id and session.
+//! - The client ignores a session lower than one that it has seen.
+//! - Nothing is applied or appended before the application knows which log it follows (`followed`).
+
+mod feed;
+mod followed;
+mod mount;
+mod origin;
+mod progress;
+mod window;
+
+use std::time::Duration;
+
+use feed::Feed;
+use followed::Followed;
+use mount::Mount;
+use origin::Origin;
+pub use progress::{Obstacle, PartitionProgress};
+use waltz_protocol::id::{Mark, MountId, PartitionId, SessionId, TransactionId};
+use waltz_protocol::limits::Limits;
+use waltz_protocol::net::ConnectionId;
+use waltz_protocol::record::Run;
+use waltz_protocol::report::Level;
+use waltz_protocol::time::Time;
+use waltz_protocol::wire::{AppendRefusal, ClientRequest, Receipt, Skip};
+use window::{Gate, Window};
+
+use super::base::Base;
+use super::call::{
+    CallId, CallLimits, Conflict, Draft, Ending, Executed, Failure, InDoubt, LogFork, Unanswered,
+};
+use super::io::{Attachment, ClientEffect, NotApplied};
+
+/// After this long without a word a server may be gone, and another one serve.
+const QUIET: Duration = Duration::from_millis(150);
+
+/// What a peer did that the protocol does not allow; its connection is closed.
+#[derive(Debug)]
+pub(super) struct Violation(pub(super) String);
+
+/// What never starts over in a client's life, however often it attaches to a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct Past {
+    /// Numbers the mounts.
+    mounts: u64,
+    /// Numbers the records sent.
+    next_sequence: u64,
+    /// The highest session seen.
+    session: Option<SessionId>,
+}
+
+impl Past {
+    /// Mounts are numbered above those of an earlier client of the same id.
+    pub(super) fn succeeding() -> Self {
+        Self { mounts: 1 << 63, ..Self::default() }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Partition {
+    attachment: Attachment,
+    origin: Origin,
+    followed: Followed,
+    feed: Feed,
+    window: Window,
+    mount: Option<Mount>,
+    /// Numbers the mounts.
+    mounts: u64,
+    /// The highest session seen.
+    session: Option<SessionId>,
+    /// Not to be mounted again before this.
+    retry_at: Time,
+    refusals: u32,
+    /// Since when no mount is ready.
+    unready_since: Time,
+    /// Why it is not mounted, for people.
+    problem: String,
+    /// What a server said was trimmed, and the feed had not brought: the application may know more
+    /// than its feed, as where instances share a database.
+    trimmed: Option<Mark>,
+    /// Where a server said that the log forked, while the application is asked how much it has applied.
+    fork: Option<LogFork>,
+    /// When it was last reported that others mount under this client's id.
+    warned: Option<Time>,
+    /// It can't be mounted at all.
+    broken: Option<Failure>,
+}
+
+impl Partition {
+    pub(super) fn new(base: &mut Base, attachment: Attachment, past: Past) -> Self {
+        base.push(ClientEffect::Begin { attachment });
+        Self {
+            attachment,
+            origin: Origin::Asked,
+            followed: Followed::Unknown,
+            feed: Feed::new(attachment, Mark::NONE),
+            window: Window::new(attachment.partition, past.next_sequence),
+            mount: None,
+            mounts: past.mounts,
+            session: past.session,
+            retry_at: base.now,
+            refusals: 0,
+            unready_since: base.now,
+            problem: "the application has not reported its high-water mark".to_owned(),
+            trimmed: None,
+            fork: None,
+            warned: None,
+            broken: None,
+        }
+    }
+
+    fn id(&self) -> PartitionId {
+        self.attachment.partition
+    }
+
+    pub(super) fn attachment(&self) -> Attachment {
+        self.attachment
+    }
+
+    /// Whether the application has applied this much, and is fed.
+    pub(super) fn has_applied(&self, mark: Mark) -> bool {
+        let fed = self.origin == Origin::Known && self.mount.is_some_and(|mount| mount.ready);
+        fed && !self.is_being_told() && mark <= self.feed.applied
+    }
+
+    /// What keeps the application from applying more: since when, and what it is, for people.
+    pub(super) fn obstacle(&self) -> Option<(Time, String)> {
+        if let Some(since) = self.unready_since() {
+            return Some((since, self.problem.clone()));
+        }
+        self.feed.failing()
+    }
+
+    /// When the application has applied something last; now, if it is at work.
+    pub(super) fn got_on_at(&self, now: Time) -> Time {
+        self.feed.got_on_at(now)
+    }
+
+    /// Why it can't be mounted at all, if that is so.
+    pub(super) fn broken(&self) -> Option<&Failure> {
+        self.broken.as_ref()
+    }
+
+    pub(super) fn has_older(&self, before: CallId) -> bool {
+        self.window.has_older(before)
+    }
+
+    /// Whether its server owes it a mount, or the fate of what was sent, for so long that another one may
+    /// have taken over.
+    pub(super) fn is_quiet(&self, base: &mut Base) -> bool {
+        let since = self.unready_since().or_else(|| self.window.stuck_since());
+        let Some(due) = since.map(|since| since + QUIET) else { return false };
+        if due > base.now {
+            base.wake_by(due);
+        }
+        due <= base.now
+    }
+
+    /// Since when no mount is ready, if one is wanted.
+    pub(super) fn unready_since(&self) -> Option<Time> {
+        let ready = self.mount.is_some_and(|mount| mount.ready) && !self.is_being_told();
+        (!ready && self.broken.is_none()).then_some(self.unready_since)
+    }
+
+    // Calls.
+
+    pub(super) fn submit(&mut self, base: &mut Base, call: CallId, patience: CallLimits) {
+        if let Some(failure) = self.broken.clone() {
+            return base.end(call, Ending::Failed(failure));
+        }
+        self.window.submit(base, call, patience);
+        self.pump(base);
+    }
+
+    pub(super) fn append(
+        &mut self,
+        base: &mut Base,
+        call: CallId,
+        draft: Draft,
+        at: Option<Mark>,
+        patience: CallLimits,
+    ) {
+        if let Some(failure) = &self.broken {
+            return base.end(call, Ending::Failed(failure.clone()));
+        }
+        let gate = self.gate();
+        self.window.append(base, gate.as_ref(), call, draft, at, patience);
+        if gate.is_none() || self.window.waits() {
+            self.pump(base);
+        }
+    }
+
+    /// Whether the application is to be asked again where its database stands.
+    pub(super) fn executed(&mut self, base: &mut Base, call: CallId, result: Executed) -> bool {
+        let gate = self.gate();
+        let went_back = self.window.executed(base, gate.as_ref(), call, result);
+        if let Some(why) = &went_back {
+            self.went_back(base, why);
+        }
+        self.pump(base);
+        went_back.is_some()
+    }
+
+    pub(super) fn cancel(&mut self, base: &mut Base, call: CallId) {
+        self.window.give_up(base, call, Failure::Cancelled);
+        self.pump(base);
+    }
+
+    /// Tells what became of an attempt, now or once that is decided.
+    pub(super) fn resolve(&mut self, base: &mut Base, call: CallId, in_doubt: &InDoubt) {
+        if let Some(failure) = self.broken.clone() {
+            return base.answer(call, Err(Unanswered::Broken(self.id(), failure)));
+        }
+        let ready = self.mount.is_some_and(|mount| mount.ready);
+        self.window.resolve(base, call, in_doubt, ready);
+    }
+
+    /// What appends go through, if they may. An application that leaves a transaction to a newer version
+    /// of it does not know what it would decide on.
+    fn gate(&self) -> Option<Gate> {
+        self.mount.filter(|_| !self.is_being_told() && !self.feed.is_left_to_newer())?.gate()
+    }
+
+    fn pump(&mut self, base: &mut Base) {
+        let gate = self.gate();
+        self.window.pump(base, gate.as_ref(), self.feed.applied);
+    }
+
+    /// It can't be mounted any more, whatever happens.
+    pub(super) fn end_for_good(&mut self, base: &mut Base, failure: &Failure) {
+        if self.broken.is_none() {
+            self.fail(base, failure.clone());
+        }
+    }
+
+    fn fail(&mut self, base: &mut Base, failure: Failure) {
+        base.report(Level::Error, Some(self.id()), failure.to_string());
+        self.window.end_all(base, &failure);
+        let attachment = self.attachment;
+        base.push(ClientEffect::Broken { attachment, failure: failure.clone() });
+        self.broken = Some(failure);
+    }
+
+    // What the server says about transactions.
+
+    pub(super) fn on_feed(
+        &mut self,
+        base: &mut Base,
+        conn: ConnectionId,
+        id: MountId,
+        first: TransactionId,
+        count: u32,
+        payload: bytes::Bytes,
+    ) -> Result<(), Violation> {
+        let Some(mount) = self.mounted(base, conn, id) else { return Ok(()) };
+        let ready = mount.ready;
+        let Some(session) = mount.session else {
+            return Err(Violation("a feed before its mount was made".to_owned()));
+        };
+        let run = Run::verify(session, first, count, payload)
+            .map_err(|error| Violation(format!("a feed can't be read: {error}")))?;
+        let Some(new) = self.feed.receive(base, &run).map_err(Violation)? else { return Ok(()) };
+        for record in new.records() {
+            let req_id = record.req_id();
+            if req_id.partition != self.attachment.partition {
+                return Err(Violation("a feed brings another partition's record".to_owned()));
+            }
+            if req_id.client == base.id
+                && let Some(call) = self.window.committed(base, req_id.sequence, record.id())
+            {
+                self.feed.own(record.id(), call);
+            }
+        }
+        self.window.seen(base, new.last(), ready);
+        Ok(())
+    }
+
+    /// The server has passed over records, and reports those of this mount among them.
+    pub(super) fn on_skipped(
+        &mut self,
+        base: &mut Base,
+        conn: ConnectionId,
+        id: MountId,
+        (after, upto): (Mark, Mark),
+        own: &[Receipt],
+    ) -> Result<(), Violation> {
+        let Some(&mut Mount { skip, ready, session, .. }) = self.mounted(base, conn, id) else {
+            return Ok(());
+        };
+        if session.is_none() || skip == Skip::Nothing || !ready && skip != Skip::OthersAndBacklog {
+            return Err(Violation("the feed skips records that are needed".to_owned()));
+        }
+        let bounds =
+            own.iter().flat_map(|one| [one.first.0, one.first.0.saturating_add(one.count.into())]);
+        let is_ordered =
+            [after.count()].into_iter().chain(bounds).chain([upto.count()]).is_sorted();
+        // Each record takes some bytes of a frame.
+        let is_bounded = own.iter().all(|one| one.count <= Limits::WIDEST.frame_payload);
+        if after != self.feed.received || after == upto || !is_ordered || !is_bounded {
+            return Err(Violation(format!("invalid receipts from {after} to {upto}")));
+        }
+        self.feed.skip(upto);
+        for Receipt { sequence, first, count } in own {
+            for (offset, id) in
+                (0..u64::from(*count)).zip((first.0..upto.count()).map(TransactionId))
+            {
+                if let Some(call) = self.window.committed(base, sequence.wrapping_add(offset), id) {
+                    self.feed.own(id, call);
+                }
+            }
+        }
+        self.window.skipped(base, upto, ready);
+        Ok(())
+    }
+
+    pub(super) fn on_conflict(&mut self, base: &mut Base, sequence: u64, conflict: Conflict) {
+        self.window.conflict(base, sequence, conflict, self.feed.applied);
+    }
+
+    /// Appends of these sequences were refused.
+    pub(super) fn on_refused(
+        &mut self,
+        base: &mut Base,
+        conn: ConnectionId,
+        id: MountId,
+        (first, last): (u64, u64),
+        reason: &AppendRefusal,
+    ) {
+        self.window.refused(base, first, last, reason);
+        // The server does not know this mount: a newer one will do.
+        if *reason == AppendRefusal::Stale && self.mounted(base, conn, id).is_some() {
+            self.unmount(base, reason.to_string());
+            self.retry_at = base.now + self.next_pause(base);
+        }
+    }
+
+    // Time, and the end of a turn.
+
+    /// Whether the application is to be asked again where its database stands.
+    pub(super) fn on_applied(
+        &mut self,
+        base: &mut Base,
+        mark: Mark,
+        failure: Option<NotApplied>,
+    ) -> bool {
+        if let Some(NotApplied::WentBack(why)) = &failure {
+            self.went_back(base, why);
+            return true;
+        }
+        self.feed.on_applied(base, mark, failure);
+        self.window.applied(base, mark);
+        false
+    }
+
+    pub(super) fn on_timer(&mut self, base: &mut Base) {
+        self.ask_when_due(base);
+        self.nudge(base);
+        let stops = self.unready_since().is_some() || self.feed.is_left_to_newer();
+        let obstacle = stops.then(|| self.obstacle()).flatten();
+        let unready = obstacle.as_ref().map(|(since, why)| (*since, why.as_str()));
+        self.window.on_timer(base, unready);
+    }
+
+    /// Sends what this turn brought together, and lets the application work.
+    pub(super) fn end_of_turn(&mut self, base: &mut Base) {
+        self.pump(base);
+        if let Some(gate) = self.gate() {
+            self.window.send(base, &gate);
+        }
+        if let Some(mount) = self.mount {
+            self.feed.grant(base, mount.conn, mount.id);
+        }
+        // While the application is asked where it stands, what came before may be old.
+        if self.origin == Origin::Known && !self.is_being_told() {
+            self.feed.pump(base);
+        }
+    }
+
+    /// Asserts what has to hold after every step. Goes over all calls and all that was received.
+    pub(crate) fn assert_sound(&self) {
+        self.feed.assert_sound();
+        self.window.assert_sound();
+    }
+
+    /// Ends every call; the partition is no longer wanted.
+    pub(super) fn detach(mut self, base: &mut Base, failure: &Failure) -> Past {
+        if let Some(mount) = self.mount.take() {
+            let (partition, id) = (self.id(), mount.id);
+            base.ask(mount.conn, ClientRequest::Unmount { partition, mount: id });
+        }
+        self.window.end_all(base, failure);
+        self.feed.end(base);
+        base.push(ClientEffect::Detach { attachment: self.attachment });
+        let next_sequence = self.window.next_sequence();
+        Past { mounts: self.mounts, next_sequence, session: self.session }
+    }
+}

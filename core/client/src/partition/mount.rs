@@ -1,0 +1,307 @@
+//! The life cycle of a mount, the client's attachment to a partition's server (leader). A mount is ready once its feed
+//! has caught up with the committed transactions. The client mounts again after a refusal, a lost connection, a silent
+//! server, or a change of server.
+
+use std::time::Duration;
+
+use waltz_protocol::access::AccessRefusal;
+use waltz_protocol::id::{Generation, Mark, MountId, NodeId, SessionId};
+use waltz_protocol::net::ConnectionId;
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::report::Level;
+use waltz_protocol::time::Time;
+use waltz_protocol::wire::{ClientRequest, MountRefusal, Skip, Version};
+
+use super::origin::Origin;
+use super::window::Gate;
+use super::{Partition, Violation};
+use crate::base::Base;
+use crate::call::{Failure, LogFork};
+
+/// The first pause before mounting again after a refusal; it doubles.
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// How often it is reported at most that others mount under the same id.
+const WARN_EVERY: Duration = Duration::from_secs(10);
+
+/// One attachment to the server of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Mount {
+    pub(super) conn: ConnectionId,
+    version: Version,
+    node: NodeId,
+    pub(super) id: MountId,
+    generation: Generation,
+    /// The one that it was made in, once its server has said so.
+    pub(super) session: Option<SessionId>,
+    pub(super) ready: bool,
+    /// What its server was allowed to skip at first.
+    pub(super) skip: Skip,
+    /// When the server last said anything about it before it was ready.
+    heard: Time,
+}
+
+impl Mount {
+    /// What appends go through, once it is ready.
+    pub(super) fn gate(&self) -> Option<Gate> {
+        let session = self.session.filter(|_| self.ready)?;
+        let Self { conn, version, id: mount, generation, .. } = *self;
+        Some(Gate { conn, mount, session, generation, version })
+    }
+}
+
+fn unanswered_by(server: NodeId) -> String {
+    format!("its server, {server}, does not answer")
+}
+
+impl Partition {
+    /// Mounts, or goes with a changed assignment. `owner`: who serves it; `conn`: its open connection,
+    /// and the version of the protocol agreed on there.
+    pub(crate) fn follow(
+        &mut self,
+        base: &mut Base,
+        owner: Option<(NodeId, Generation)>,
+        conn: Option<(ConnectionId, Version)>,
+    ) {
+        if let Some(mount) = self.mount
+            && owner.is_some_and(|owner| owner != (mount.node, mount.generation))
+        {
+            let (partition, id) = (self.id(), mount.id);
+            base.ask(mount.conn, ClientRequest::Unmount { partition, mount: id });
+            self.unmount(base, "the partition's assignment changed".to_owned());
+            self.retry_at = base.now;
+        }
+        if self.mount.is_some() || self.broken.is_some() {
+            return;
+        }
+        match self.origin {
+            Origin::Asked | Origin::AskAt(_) => return,
+            // Its server would refuse the former log once more.
+            _ if self.is_moving() => return,
+            Origin::Newest => {}
+            Origin::Known if self.retry_at > base.now => return base.wake_by(self.retry_at),
+            Origin::Known => {}
+        }
+        match (owner, conn) {
+            (Some((node, _)), Some((_, version)))
+                if base.config.needs_labels && version < Version::LABELS =>
+            {
+                self.problem = format!("its server, {node}, lacks label support: upgrade it");
+            }
+            (Some((node, generation)), Some(conn)) if self.origin == Origin::Known => {
+                self.mount_at(base, node, generation, conn);
+            }
+            // It was asked for the newest mark.
+            (Some((node, _)), Some(_)) => self.problem = unanswered_by(node),
+            (Some((node, _)), None) => self.problem = format!("its server, {node}, is unreachable"),
+            (None, _) => "no server is assigned to it".clone_into(&mut self.problem),
+        }
+    }
+
+    /// The partition's server gives this client no role. `until`: when that counts as its last word, for who
+    /// does not wait for another one.
+    pub(crate) fn turned_away(&mut self, base: &mut Base, until: Time, refusal: AccessRefusal) {
+        if self.mount.is_some_and(|mount| mount.ready) || self.broken.is_some() {
+            return;
+        }
+        let failure = Failure::TurnedAway(refusal);
+        self.problem = failure.to_string();
+        match base.config.ends_when_turned_away {
+            true if until <= base.now => self.end_for_good(base, &failure),
+            true => base.wake_by(until),
+            false => {}
+        }
+    }
+
+    fn mount_at(
+        &mut self,
+        base: &mut Base,
+        node: NodeId,
+        generation: Generation,
+        (conn, version): (ConnectionId, Version),
+    ) {
+        self.mounts += 1;
+        let (partition, mount) = (self.id(), MountId(self.mounts));
+        let (after, mode) = (self.feed.received, base.config.feed);
+        let skip = if !base.is_append_only || version < Version::HOLDS {
+            Skip::Nothing
+        } else if self.window.is_settled() || base.config.planted.has(PlantedBug::SkipUndecided) {
+            Skip::OthersAndBacklog
+        } else {
+            Skip::Others
+        };
+        let (granted, log) = (self.feed.mounted(base), self.named_log());
+        // The credit follows the request to skip, so that no backlog is sent before that arrives.
+        let credit = if skip == Skip::Nothing { granted } else { 0 };
+        let request = match version >= Version::HISTORY {
+            true => {
+                ClientRequest::MountLog { partition, generation, mount, after, mode, credit, log }
+            }
+            // A server of an older version can't tell logs apart.
+            false => ClientRequest::Mount { partition, generation, mount, after, mode, credit },
+        };
+        base.ask(conn, request);
+        if skip != Skip::Nothing {
+            base.ask(conn, ClientRequest::Skip { partition, mount, skip });
+            base.ask(conn, ClientRequest::Credit { partition, mount, bytes: granted });
+        }
+        self.problem = unanswered_by(node);
+        base.wake_by(base.now + base.config.nudge_interval);
+        let (id, heard) = (mount, base.now);
+        let mount =
+            Mount { conn, version, node, id, generation, session: None, ready: false, skip, heard };
+        self.mount = Some(mount);
+    }
+
+    /// Asks the server for all records from now on.
+    pub(crate) fn stop_skipping(&self, base: &mut Base) {
+        if let Some(mount) = self.mount.filter(|mount| mount.skip != Skip::Nothing) {
+            base.ask(
+                mount.conn,
+                ClientRequest::Skip { partition: self.id(), mount: mount.id, skip: Skip::Nothing },
+            );
+        }
+    }
+
+    /// The mount is no more, and a newer one will do.
+    pub(super) fn unmount(&mut self, base: &mut Base, why: String) {
+        if self.mount.take().is_some_and(|mount| mount.ready) {
+            self.unready_since = base.now;
+        }
+        self.problem = why;
+        self.window.closed(base);
+        self.pump(base);
+    }
+
+    /// A connection is gone.
+    pub(crate) fn lost(&mut self, base: &mut Base, conn: ConnectionId) {
+        if self.mount.is_some_and(|mount| mount.conn == conn) {
+            self.unmount(base, "the connection to its server was lost".to_owned());
+        }
+    }
+
+    /// How long to wait after one more refusal.
+    pub(super) fn next_pause(&mut self, base: &mut Base) -> Duration {
+        let pause = base.pause_after(self.refusals, FIRST_PAUSE, LONGEST_PAUSE);
+        self.refusals += 1;
+        pause
+    }
+
+    /// The current mount, if it is this one.
+    pub(super) fn mounted(
+        &mut self,
+        base: &Base,
+        conn: ConnectionId,
+        id: MountId,
+    ) -> Option<&mut Mount> {
+        let mount = self.mount.as_mut().filter(|mount| mount.conn == conn && mount.id == id)?;
+        mount.heard = base.now;
+        Some(mount)
+    }
+
+    pub(crate) fn on_mounted(
+        &mut self,
+        base: &Base,
+        conn: ConnectionId,
+        id: MountId,
+        session: SessionId,
+    ) -> Result<(), Violation> {
+        let highest = self.session;
+        let Some(mount) = self.mounted(base, conn, id) else { return Ok(()) };
+        if highest.is_some_and(|highest| session < highest) {
+            return Err(Violation(format!("session {session} is over: a later one was seen")));
+        }
+        if mount.session.is_some_and(|before| before != session) {
+            return Err(Violation("one mount was given two sessions".to_owned()));
+        }
+        mount.session = Some(session);
+        self.session = Some(session);
+        Ok(())
+    }
+
+    pub(crate) fn on_ready(
+        &mut self,
+        base: &mut Base,
+        conn: ConnectionId,
+        id: MountId,
+        session: SessionId,
+        mark: Mark,
+    ) -> Result<(), Violation> {
+        let received = self.feed.received;
+        let Some(mount) = self.mounted(base, conn, id) else { return Ok(()) };
+        if mount.session != Some(session) {
+            return Err(Violation("ready in another session than mounted".to_owned()));
+        }
+        if mark > received {
+            return Err(Violation(format!("ready at {mark}, and fed only up to {received}")));
+        }
+        if mount.ready {
+            return Ok(());
+        }
+        mount.ready = true;
+        self.refusals = 0;
+        self.window.settle(base);
+        Ok(())
+    }
+
+    /// Whether the application is to be asked again where its database stands.
+    pub(crate) fn on_unmounted(
+        &mut self,
+        base: &mut Base,
+        conn: ConnectionId,
+        id: MountId,
+        reason: &MountRefusal,
+    ) -> bool {
+        let Some(mount) = self.mounted(base, conn, id) else { return false };
+        if *reason == MountRefusal::Replaced && mount.session.is_some() {
+            self.warn_of_others(base);
+        }
+        self.unmount(base, reason.to_string());
+        match *reason {
+            MountRefusal::AheadOfLog { client, log } => {
+                self.fail(base, Failure::AheadOfLog { client, log });
+            }
+            MountRefusal::OtherLog { client, log } => {
+                self.fail(base, Failure::OtherLog { client, log });
+            }
+            MountRefusal::Forked { client, log, shared } => {
+                let fork = LogFork { former: client, log, shared };
+                if self.feed.received > shared {
+                    self.fork = Some(fork);
+                    return true;
+                }
+                self.follow_fork(base, fork);
+                self.retry_at = base.now;
+            }
+            // First the application gets what has come: then it knows more, and the server is asked again.
+            MountRefusal::Trimmed { start } if self.feed.applied == self.feed.received => {
+                self.trimmed = Some(start);
+            }
+            _ => self.retry_at = base.now + self.next_pause(base),
+        }
+        self.trimmed.is_some()
+    }
+
+    /// Says that others mount under this client's id, which is harmless and slow, now and then.
+    fn warn_of_others(&mut self, base: &mut Base) {
+        if self.warned.is_some_and(|warned| base.now < warned + WARN_EVERY) {
+            return;
+        }
+        self.warned = Some(base.now);
+        let text = "its mount was replaced: a client is resolving this client's attempts in doubt, \
+                    or another client has the same id";
+        base.report(Level::Warning, Some(self.id()), text.to_owned());
+    }
+
+    /// Mounts again when nothing is heard: what got lost is found by that, and by nothing else.
+    pub(super) fn nudge(&mut self, base: &mut Base) {
+        let Some(mount) = &self.mount else { return };
+        let quiet_since = if mount.ready { self.window.stuck_since() } else { Some(mount.heard) };
+        let Some(due) = quiet_since.map(|since| since + base.config.nudge_interval) else { return };
+        if due > base.now {
+            return base.wake_by(due);
+        }
+        self.unmount(base, "its server has gone quiet".to_owned());
+        self.retry_at = base.now;
+    }
+}

@@ -1,0 +1,133 @@
+//! Determines where a partition's feed starts: after the application's high-water mark, or at the end of the log as the
+//! server reports it.
+
+use waltz_protocol::id::Mark;
+use waltz_protocol::report::Level;
+use waltz_protocol::time::Time;
+use waltz_protocol::wire::ClientRequest;
+
+use super::Partition;
+use super::feed::Feed;
+use crate::base::Base;
+use crate::call::{Failure, FeedStart, Start};
+use crate::io::{Attachment, ClientEffect};
+
+/// Whether it is known where the feed starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// The application is asked.
+    Asked,
+    /// It is to be asked again.
+    AskAt(Time),
+    /// A server is to be asked for the newest mark.
+    Newest,
+    /// It starts after what the application has applied.
+    Known,
+}
+
+impl Partition {
+    /// The application said where its database stands, or why it can't.
+    pub(crate) fn began(&mut self, base: &mut Base, start: Result<FeedStart, String>) {
+        if self.origin != Origin::Asked {
+            return;
+        }
+        let start = start.map(|FeedStart { start, log }| {
+            self.name_log(log);
+            start
+        });
+        if let Ok(start) = &start
+            && let Some(failure) = self.failure_of(*start)
+        {
+            return self.fail(base, failure);
+        }
+        match start {
+            Ok(Start::After(mark)) => {
+                self.start(base, mark);
+                // If the application names another log by now, somebody else has moved its database.
+                let fork = self.fork.take().filter(|fork| self.named_log() == Some(fork.former));
+                fork.into_iter().for_each(|fork| self.follow_fork(base, fork));
+            }
+            Ok(Start::Newest) => self.origin = Origin::Newest,
+            Err(error) => {
+                let pause = self.next_pause(base);
+                self.origin = Origin::AskAt(base.now + pause);
+                base.wake_by(base.now + pause);
+                self.problem = format!("the application can't read its high-water mark: {error}");
+                base.report(Level::Warning, Some(self.id()), self.problem.clone());
+            }
+        }
+    }
+
+    /// Why an application that stands here can't go on after what a server has said, if that is so.
+    fn failure_of(&self, start: Start) -> Option<Failure> {
+        let knows = match start {
+            Start::After(mark) => mark,
+            Start::Newest => self.feed.received,
+        };
+        if let Some(start) = self.trimmed.filter(|trimmed| knows < *trimmed) {
+            return Some(Failure::Trimmed { client: knows, start });
+        }
+        let fork = self.fork.filter(|fork| self.named_log() == Some(fork.former));
+        fork.filter(|fork| knows > fork.shared).map(Failure::Forked)
+    }
+
+    /// Asks the application again, if it could not tell and has had its pause.
+    pub(super) fn ask_when_due(&mut self, base: &mut Base) {
+        if let Origin::AskAt(time) = self.origin {
+            if time <= base.now {
+                self.origin = Origin::Asked;
+                base.push(ClientEffect::Begin { attachment: self.attachment });
+            } else {
+                base.wake_by(time);
+            }
+        }
+    }
+
+    /// Whether a server is to be asked for the newest mark.
+    pub(crate) fn wants_newest(&self) -> bool {
+        self.origin == Origin::Newest
+    }
+
+    /// The answer to that.
+    pub(crate) fn newest(&mut self, base: &mut Base, mark: Mark) {
+        if self.origin == Origin::Newest {
+            self.start(base, mark);
+        }
+    }
+
+    /// The application's database lacks what was applied, as after a failover to an older copy of it.
+    /// Nothing more is decided on what was read there, and the feed will start where it is now.
+    pub(super) fn went_back(&mut self, base: &mut Base, why: &str) {
+        let text = format!("the application's database went back, so the feed is rewound: {why}");
+        base.report(Level::Warning, Some(self.id()), text.clone());
+        if let Some(mount) = self.mount {
+            let (partition, mount, conn) = (self.id(), mount.id, mount.conn);
+            base.ask(conn, ClientRequest::Unmount { partition, mount });
+        }
+        self.window.went_back();
+        self.unmount(base, text);
+        self.retry_at = base.now + self.next_pause(base);
+    }
+
+    /// Asks the application again where its database stands.
+    pub(crate) fn begin_again(&mut self, base: &mut Base, attachment: Attachment) {
+        if self.trimmed.is_some() || self.fork.is_some() {
+            // Nobody can tell whether what is outstanding is among what the log lacks.
+            self.window.doubt(base);
+        }
+        self.feed.end(base);
+        base.push(ClientEffect::Detach { attachment: self.attachment });
+        base.push(ClientEffect::Begin { attachment });
+        self.attachment = attachment;
+        self.origin = Origin::Asked;
+    }
+
+    fn start(&mut self, base: &mut Base, mark: Mark) {
+        self.origin = Origin::Known;
+        self.trimmed = None;
+        self.feed = Feed::new(self.attachment, mark);
+        self.window.start(base, mark);
+        "no server has been reached yet".clone_into(&mut self.problem);
+        base.push(ClientEffect::Attached { attachment: self.attachment, mark });
+    }
+}

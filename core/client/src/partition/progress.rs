@@ -1,0 +1,54 @@
+//! Reports how far a partition's feed has come and what holds it up, for health checks.
+
+use waltz_protocol::id::{Mark, TransactionId};
+
+use super::Partition;
+use super::origin::Origin;
+use crate::base::Base;
+use crate::call::{CallId, Failure};
+
+/// The state of one partition that a client is to mount.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionProgress {
+    /// The newest transaction that the feed has delivered. `None` until it is known where the feed starts.
+    pub received: Option<Mark>,
+    /// `None` while the partition is mounted and the application applies its transactions.
+    pub obstacle: Option<Obstacle>,
+}
+
+/// Why a partition's transactions are not being applied as they are committed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Obstacle {
+    /// No mount is ready, for this reason.
+    Mounting(String),
+    /// The application does not get past a transaction, for this reason.
+    Stalled(String),
+    /// The feed has ended for good.
+    Ended(Failure),
+}
+
+impl Partition {
+    pub(crate) fn progress(&self, base: &Base) -> PartitionProgress {
+        let received = (self.origin == Origin::Known).then_some(self.feed.received);
+        let obstacle = if let Some(failure) = &self.broken {
+            Some(Obstacle::Ended(failure.clone()))
+        } else if let Some(reason) = received.and_then(|_| self.feed.stall(base)) {
+            Some(Obstacle::Stalled(reason))
+        } else {
+            self.unready_since().map(|_| Obstacle::Mounting(self.mounting_problem()))
+        };
+        PartitionProgress { received, obstacle }
+    }
+
+    pub(crate) fn queued_commit(&self, call: CallId) -> Option<TransactionId> {
+        self.feed.queued_commit(call)
+    }
+
+    fn mounting_problem(&self) -> String {
+        let is_fed = self.mount.is_some_and(|mount| mount.session.is_some());
+        match is_fed && !self.is_being_told() {
+            true => "the client is catching up with the log".to_owned(),
+            false => self.problem.clone(),
+        }
+    }
+}

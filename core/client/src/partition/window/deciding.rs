@@ -1,0 +1,233 @@
+//! Resolves appends in flight as committed, lost, refused or conflicting, based on the feed and the server's replies.
+//! Contexts are executed again if that can help. Plain appends fail, unless they were lost and have retries left.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use waltz_protocol::id::{Mark, TransactionId};
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::wire::AppendRefusal;
+
+use super::{Attempt, Kind, Outstanding, Waiting, Window};
+use crate::base::Base;
+use crate::call::{CallId, Conflict, Failure, Resolution};
+use crate::io::ClientEffect;
+
+/// How long a context waits after the server was busy, or after it read stale state.
+const BUSY_PAUSE: Duration = Duration::from_millis(10);
+
+impl Window {
+    /// A ReqId of the own id came by. Everything sent before it, of the same mount, is not in the
+    /// log. The call, unless it was given up before.
+    pub(in crate::partition) fn committed(
+        &mut self,
+        base: &mut Base,
+        sequence: u64,
+        id: TransactionId,
+    ) -> Option<CallId> {
+        let index = match self.outstanding.front() {
+            Some(first) if first.sequence == sequence => Ok(0),
+            _ => self.outstanding.binary_search_by_key(&sequence, |one| one.sequence),
+        };
+        let Ok(index) = index else {
+            // Another client of this id sent it, or it has ended in doubt.
+            self.doubts.passed(base, sequence, id);
+            return None;
+        };
+        let lost = if index > 0 { self.decide_all(base, 0..index) } else { Vec::new() };
+        let found = self.outstanding.pop_front();
+        let found = found.and_then(|one| self.decide(base, one, Resolution::Committed(id)));
+        if let Some(attempt) = &found {
+            self.forget_deadline(attempt);
+            // An empty map would hash the call all the same.
+            if !self.sent.is_empty() {
+                self.sent.remove(&attempt.call);
+            }
+            self.turns.committed(id, attempt.call);
+        }
+        self.doubts.passed(base, sequence, id);
+        self.progress = base.now;
+        if !lost.is_empty() {
+            self.retry_all(base, lost);
+        }
+        found.map(|attempt| attempt.call)
+    }
+
+    /// A newer mount is ready: what is outstanding from before it is not in the log.
+    pub(in crate::partition) fn settle(&mut self, base: &mut Base) {
+        let lost = self.decide_all(base, 0..self.outstanding.len());
+        self.doubts.settled(base);
+        self.retry_all(base, lost);
+        let blocked = std::mem::take(&mut self.blocked);
+        self.wait_again(base, blocked.into_values());
+        if !base.config.planted.has(PlantedBug::DuplicateRequest) {
+            self.draw_sequences(base);
+        }
+    }
+
+    pub(in crate::partition) fn conflict(
+        &mut self,
+        base: &mut Base,
+        sequence: u64,
+        conflict: Conflict,
+        applied: Mark,
+    ) {
+        let Some(one) = self.take_outstanding(sequence) else { return };
+        self.progress = base.now;
+        let Some(attempt) = self.decide(base, one, Resolution::NotCommitted) else { return };
+        if attempt.kind == Kind::Append {
+            self.fail(base, &attempt, Failure::Conflict(conflict));
+            return;
+        }
+        base.push(ClientEffect::LockFailed { call: attempt.call, conflict });
+        let Some(attempt) = self.one_more(base, attempt, || Failure::Conflict(conflict)) else {
+            return;
+        };
+        if !applied.includes(conflict.id) {
+            self.blocked.insert((conflict.id, attempt.call), attempt);
+        } else if attempt.is_behind {
+            // Nobody tells when what it reads has come further.
+            self.pause(base, attempt);
+        } else {
+            self.wait_again(base, [attempt]);
+        }
+    }
+
+    pub(in crate::partition) fn refused(
+        &mut self,
+        base: &mut Base,
+        first: u64,
+        last: u64,
+        reason: &AppendRefusal,
+    ) {
+        let mut lost = Vec::new();
+        let start = self.outstanding.partition_point(|one| one.sequence < first);
+        let end = self.outstanding.partition_point(|one| one.sequence <= last).max(start);
+        let refused = self.decide_all(base, start..end);
+        self.progress = base.now;
+        for attempt in refused {
+            match (reason, attempt.kind) {
+                (AppendRefusal::Stale, _) => lost.push(attempt),
+                (AppendRefusal::Busy, Kind::Context) => {
+                    let busy = || Failure::Refused(AppendRefusal::Busy);
+                    if let Some(attempt) = self.one_more(base, attempt, busy) {
+                        self.pause(base, attempt);
+                    }
+                }
+                (
+                    AppendRefusal::Busy
+                    | AppendRefusal::Limit(_)
+                    | AppendRefusal::Ahead { .. }
+                    | AppendRefusal::Access(_)
+                    | AppendRefusal::Full,
+                    _,
+                ) => {
+                    self.fail(base, &attempt, Failure::Refused(reason.clone()));
+                }
+            }
+        }
+        self.retry_all(base, lost);
+    }
+
+    fn pause(&mut self, base: &mut Base, attempt: Attempt) {
+        let until = base.now + base.random.between(BUSY_PAUSE / 2, BUSY_PAUSE);
+        self.paused.push_back((until, attempt));
+        base.wake_by(until);
+    }
+
+    /// What waited for a transaction to be applied goes on.
+    pub(in crate::partition) fn applied(&mut self, base: &mut Base, applied: Mark) {
+        self.turns.applied(applied);
+        let mut released = Vec::new();
+        while let Some(first) = self.blocked.first_entry() {
+            if !applied.includes(first.key().0) {
+                break;
+            }
+            released.push(first.remove());
+        }
+        self.wait_again(base, released);
+    }
+
+    /// What got lost goes again, in its order: appends as they are, contexts once they were executed.
+    fn retry_all(&mut self, base: &mut Base, lost: Vec<Attempt>) {
+        let mut again = Vec::with_capacity(lost.len());
+        for mut attempt in lost {
+            let sent = self.sent.remove(&attempt.call);
+            if attempt.kind == Kind::Append {
+                attempt.retries.get_or_insert(0);
+            }
+            let Some(attempt) = self.one_more(base, attempt, || Failure::Lost) else { continue };
+            base.push(ClientEffect::Lost { call: attempt.call });
+            again.push(match sent {
+                Some((draft, at)) => Waiting::Send(attempt, draft, Some(at)),
+                None => Waiting::Execute(attempt),
+            });
+        }
+        self.go_first(base, again);
+    }
+
+    /// The attempt with one retry less; it ends when none is left.
+    fn one_more(
+        &mut self,
+        base: &mut Base,
+        mut attempt: Attempt,
+        failure: impl FnOnce() -> Failure,
+    ) -> Option<Attempt> {
+        match &mut attempt.retries {
+            Some(0) => {
+                self.fail(base, &attempt, failure());
+                return None;
+            }
+            Some(retries) => *retries -= 1,
+            None => {}
+        }
+        Some(attempt)
+    }
+
+    /// Contexts that were executed before go first, in their order.
+    pub(super) fn wait_again(
+        &mut self,
+        base: &Base,
+        attempts: impl IntoIterator<Item = Attempt, IntoIter: DoubleEndedIterator>,
+    ) {
+        self.go_first(base, attempts.into_iter().map(Waiting::Execute));
+    }
+
+    fn go_first(
+        &mut self,
+        base: &Base,
+        again: impl IntoIterator<Item = Waiting, IntoIter: DoubleEndedIterator>,
+    ) {
+        for mut waiting in again.into_iter().rev() {
+            let (Waiting::Execute(attempt) | Waiting::Send(attempt, ..)) = &mut waiting;
+            attempt.since = base.now;
+            self.waiting.push_front(waiting);
+        }
+    }
+
+    /// What was outstanding is decided; what is still wanted of it.
+    fn decide(
+        &mut self,
+        base: &mut Base,
+        one: Outstanding,
+        resolution: Resolution,
+    ) -> Option<Attempt> {
+        if one.given_up {
+            self.doubts.decide(base, one.sequence, resolution);
+            return None;
+        }
+        Some(one.attempt)
+    }
+
+    /// These outstanding ones are not in the log and never will be; what is still wanted of them.
+    fn decide_all(&mut self, base: &mut Base, range: Range<usize>) -> Vec<Attempt> {
+        let decided: Vec<_> = self.outstanding.drain(range).collect();
+        let attempts = decided.into_iter();
+        attempts.filter_map(|one| self.decide(base, one, Resolution::NotCommitted)).collect()
+    }
+
+    fn take_outstanding(&mut self, sequence: u64) -> Option<Outstanding> {
+        let index = self.outstanding.binary_search_by_key(&sequence, |one| one.sequence).ok()?;
+        self.outstanding.remove(index)
+    }
+}

@@ -1,0 +1,28 @@
+//! Cluster management: which nodes and logs exist, where replicas are stored, and which node serves each partition.
+//! This cluster metadata is stored in the coordinator, a key-value store with leases and watches.
+//!
+//! - `metadata/`: the schema of the keys, each node's cached copy ([`Directory`]), and changes to one key ([`Edit`]).
+//! - `agent/`: the [`Agent`] of each node, which registers the node, renews its lease, updates the cache, chooses
+//!   the epochs (like Raft terms) in which it leads partitions, and retries edits until they are written.
+//! - `controller.rs`: creates partitions and assigns them to servers. It runs in one agent: that of the node that hosts
+//!   the coordinator or, with etcd or ZooKeeper, that of the node that holds the leased controller key.
+//! - `placement/`: the policies that choose servers ([`assign`]), disks for replicas, and the voters that
+//!   replicate the metadata.
+//! - `admin/`: admin requests, their validation, and their translation into edits.
+//! - `retention/`: the consumers and retention holds that block trimming.
+//! - `kafka/`: the addresses of Kafka listeners, and the offsets of consumer groups.
+//!
+//! Every write is a compare-and-set, so two concurrent controllers, or a delayed request from before a restart, do no
+//! harm. While the coordinator is unavailable, nodes continue with their stale cache. The safety of replication does
+//! not depend on the metadata: its replica sets are hints, and the authoritative set is in the partition's log.
+
+#![allow(missing_docs, reason = "only this workspace reads it")]
+
+pub mod admin;
+pub mod agent;
+pub mod controller;
+pub mod coordinator;
+pub mod metadata;
+pub mod placement;
+#[cfg(test)]
+mod tests;

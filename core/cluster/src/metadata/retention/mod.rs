@@ -1,0 +1,5 @@
+//! The parts of the cluster metadata that hold back trimming: registered consumers and retention holds.
+
+pub(crate) mod consumers;
+pub(crate) mod entities;
+pub(crate) mod system_consumers;

@@ -1,0 +1,61 @@
+//! Chooses the servers of all partitions from the cluster metadata. The controller and failovers share these rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use waltz_protocol::id::{NodeId, PartitionId};
+
+use super::assign::assign_near;
+use crate::metadata::Directory;
+
+/// Assigns partitions to these servers.
+pub(crate) fn target(
+    directory: &Directory,
+    servers: &BTreeSet<NodeId>,
+) -> BTreeMap<PartitionId, NodeId> {
+    let partitions = directory.facts.partitions.keys().copied();
+    let current = partitions
+        .clone()
+        .filter_map(|partition| Some((partition, directory.assignment(partition)?.0)))
+        .collect();
+    let replicas = |partition| {
+        let meta = directory.partition(partition);
+        meta.map(|meta| meta.replicas.nodes().collect()).unwrap_or_default()
+    };
+    let preferences = preferences(directory);
+    assign_near(servers, &preferences, directory.loads(), &current, partitions, &replicas)
+}
+
+/// The live servers that are not drained; if all are, all of them. One that this node has seen go is
+/// not live, whatever its lease says.
+pub(crate) fn assignable(directory: &Directory) -> BTreeSet<NodeId> {
+    let live = directory.nodes().filter(|(_, record)| record.server).map(|(node, _)| node);
+    let live = live.filter(|node| !directory.lost.contains_key(node));
+    let (drained, others): (BTreeSet<_>, BTreeSet<_>) =
+        live.partition(|node| directory.operations(*node).is_some_and(|of| of.server_drained));
+    if others.is_empty() { drained } else { others }
+}
+
+/// Returns the partitions that each live node would rather serve: by itself, as operators want,
+/// and, of the partitions that none of these prefers, those that are wanted in its region.
+fn preferences(directory: &Directory) -> BTreeMap<NodeId, BTreeSet<PartitionId>> {
+    let wanted = |node| directory.operations(node).into_iter().flat_map(|of| &of.preferred);
+    let mut preferences: BTreeMap<NodeId, BTreeSet<PartitionId>> = assignable(directory)
+        .into_iter()
+        .filter_map(|node| Some((node, directory.node(node)?)))
+        .map(|(node, record)| {
+            (node, record.preferred.iter().chain(wanted(node)).copied().collect())
+        })
+        .collect();
+    let preferred: BTreeSet<_> = preferences.values().flatten().copied().collect();
+    let others = directory.facts.partitions.keys().copied().filter(|one| !preferred.contains(one));
+    let regions = others.filter_map(|partition| Some((partition, directory.region(partition)?)));
+    for (partition, region) in regions {
+        for (node, partitions) in &mut preferences {
+            let locality = directory.locality(*node);
+            if locality.is_some_and(|locality| locality.region.as_deref() == Some(region)) {
+                partitions.insert(partition);
+            }
+        }
+    }
+    preferences
+}

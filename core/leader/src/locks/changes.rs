@@ -1,0 +1,79 @@
+//! Stores the lock changes within the lock table's window, indexed both by lock and in log order.
+
+use std::collections::VecDeque;
+
+use serde::{Deserialize, Serialize};
+use waltz_protocol::id::Mark;
+use waltz_protocol::locks::LockId;
+
+use super::table::Newest;
+
+/// One change of a lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct Change {
+    lock: LockId,
+    at: Mark,
+    /// The lock's change before this one, if that was in the window then.
+    former: Mark,
+}
+
+/// Every change of a window.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(super) struct Changes {
+    all: VecDeque<Change>,
+    newest: Newest,
+}
+
+impl Changes {
+    /// How many there are.
+    pub(super) fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    /// The record of the oldest one.
+    pub(super) fn oldest(&self) -> Mark {
+        self.all.front().map_or(Mark::NONE, |change| change.at)
+    }
+
+    /// The record that changed a lock last.
+    pub(super) fn newest(&self, lock: LockId) -> Mark {
+        self.newest.find(lock)
+    }
+
+    /// If the record at a mark changed a lock: the one that did so before it.
+    pub(super) fn before(&self, lock: LockId, at: Mark) -> Option<Mark> {
+        let first = self.all.partition_point(|change| change.at < at);
+        let mut of_record = self.all.range(first..).take_while(|change| change.at == at);
+        of_record.find(|change| change.lock == lock).map(|change| change.former)
+    }
+
+    /// The newest record changes a lock.
+    pub(super) fn push(&mut self, lock: LockId, at: Mark) {
+        let former = self.newest.set(lock, at);
+        self.all.push_back(Change { lock, at, former });
+    }
+
+    /// It is asked for each record, and mostly has nothing to forget.
+    #[inline]
+    pub(super) fn forget_up_to(&mut self, floor: Mark) {
+        if self.all.front().is_some_and(|oldest| oldest.at <= floor) {
+            self.forget_oldest(floor);
+        }
+    }
+
+    #[inline(never)]
+    fn forget_oldest(&mut self, floor: Mark) {
+        while let Some(change) = self.all.pop_front_if(|change| change.at <= floor) {
+            self.newest.remove_if(change.lock, change.at);
+        }
+    }
+
+    /// Asserts that they are those of a window. Goes over all of them.
+    pub(super) fn assert_sound(&self, floor: Mark, last: Mark) {
+        let marks = || self.all.iter().map(|change| change.at);
+        assert!(marks().is_sorted(), "changes are in the log's order");
+        assert!(marks().all(|at| floor < at && at <= last), "changes are those of the window");
+        let newest = self.all.iter().map(|change| (change.lock, change.at)).collect();
+        self.newest.assert_sound(&newest);
+    }
+}

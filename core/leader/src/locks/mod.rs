@@ -1,0 +1,227 @@
+//! The lock table, for optimistic concurrency control. It tracks the changed locks and event names of a partition's
+//! recent records, and detects whether a new record conflicts with any record after the mark that it was computed at.
+//!
+//! ```text
+//!              floor                          last
+//!   … unknown ───│── every change is known ────│
+//!                 ▲ computed at or after here: the answer is exact
+//!    ▲ computed before: refused (possibly a false positive), unless it checks nothing
+//! ```
+//!
+//! The window is the longest suffix of the log within the limits on records and lock changes. It depends only on the
+//! log, so a table that is rebuilt after a failover gives the same results and adds no false-positive conflicts.
+//!
+//! Nothing blocks and nothing is rolled back. If a tracked record fails to commit, its session is over and the whole
+//! table is discarded.
+
+mod changes;
+#[cfg(test)]
+mod condition_tests;
+mod hot;
+mod table;
+#[cfg(any(test, feature = "planted-bugs"))]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+
+use changes::Changes;
+pub use hot::HotLocks;
+use serde::{Deserialize, Serialize};
+use waltz_protocol::id::{Mark, TransactionId};
+use waltz_protocol::locks::LockId;
+use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::query::{Condition, HashedAlternative};
+use waltz_protocol::record::RecordView;
+
+/// How many lookups the conditions of one append may take, for each record of the window. No condition of up to this
+/// many parts needs more. One that does gets an inexact conflict, so that it can't stall the node.
+const LOOKUPS_PER_RECORD: u64 = 128;
+
+/// Limits the suffix of a partition's log that the lock table covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LockWindow {
+    /// The most records; one with an event takes as much memory as a change.
+    pub records: u64,
+    /// The most lock changes; bounds the memory, at up to 96 bytes each.
+    pub locks: usize,
+}
+
+impl Default for LockWindow {
+    fn default() -> Self {
+        Self { records: 32_768, locks: 65_536 }
+    }
+}
+
+/// The conflict for which a record is refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LockConflict {
+    /// The newest record that stands in the way: with it applied, none of the present ones does.
+    pub id: TransactionId,
+    /// The lock. Where a condition names none: the hash of the event, or 0.
+    pub lock: LockId,
+    /// Whether `id` changed `lock` for certain. If not, the record was computed below the window, and the conflict may
+    /// be a false positive.
+    pub exact: bool,
+}
+
+/// The lock changes of the newest records of one partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LockTable {
+    window: LockWindow,
+    floor: Mark,
+    last: Mark,
+    /// Every change of a lock above the floor.
+    changes: Changes,
+    /// Every event above the floor, as if it were a lock.
+    events: Changes,
+    planted: Planted,
+}
+
+impl LockTable {
+    /// A table that knows nothing of the records up to `floor`.
+    pub fn new(window: LockWindow, floor: Mark) -> Self {
+        let (changes, events) = Default::default();
+        Self { window, floor, last: floor, changes, events, planted: Planted::NONE }
+    }
+
+    /// Breaks a rule.
+    #[must_use]
+    pub fn with_planted(self, planted: Planted) -> Self {
+        Self { planted, ..self }
+    }
+
+    /// The first record to [note](Self::note) to rebuild the table of a log that ends at `last`;
+    /// the new table's floor is the mark before it, or the log's start if that is later.
+    pub fn rebuild_from(last: Mark, window: LockWindow) -> TransactionId {
+        TransactionId(last.count().saturating_sub(window.records))
+    }
+
+    /// Up to here nothing is known.
+    pub fn floor(&self) -> Mark {
+        self.floor
+    }
+
+    /// How many lock changes it knows.
+    pub fn changes(&self) -> usize {
+        self.changes.count()
+    }
+
+    /// Whether the record may follow all that was noted.
+    ///
+    /// # Errors
+    /// The newest conflict of its write and read locks, and of its condition.
+    #[inline]
+    pub fn check(&self, record: &RecordView<'_>) -> Result<(), LockConflict> {
+        self.check_all(std::slice::from_ref(record))
+    }
+
+    /// Like [`Self::check`], for the records of one group. They don't conflict with each other.
+    #[inline]
+    pub(crate) fn check_all(&self, records: &[RecordView<'_>]) -> Result<(), LockConflict> {
+        let mut lookups = self.window.records.saturating_mul(LOOKUPS_PER_RECORD);
+        let dependent =
+            records.iter().filter(|record| record.lock_count() > 0 || record.is_labelled());
+        let conflicts = dependent.filter_map(|record| self.check_one(record, &mut lookups).err());
+        conflicts.max_by_key(|conflict| conflict.id).map_or(Ok(()), Err)
+    }
+
+    fn check_one(&self, record: &RecordView<'_>, lookups: &mut u64) -> Result<(), LockConflict> {
+        let computed_at = record.computed_at();
+        let condition = record.labels().condition().and_then(Condition::parse).unwrap_or_default();
+        let checked = record.locks().filter(|(kind, _)| kind.checks());
+        let locks = checked.map(|(_, lock)| (lock, self.changes.newest(lock)));
+        let matches = condition.0.iter().map(|one| self.newest_match(one, computed_at, lookups));
+        let newest =
+            locks.chain(matches).reduce(|one, next| if next.1 > one.1 { next } else { one });
+        let Some((lock, at)) = newest else { return Ok(()) };
+        if let Some(id) = self.last.id().filter(|_| *lookups == 0 && self.last > computed_at) {
+            return Err(LockConflict { id, lock, exact: false });
+        }
+        let is_unknown = |id: &TransactionId| {
+            !computed_at.includes(*id) && !self.planted.has(PlantedBug::IgnoreLockFloor)
+        };
+        match (at.id().filter(|_| at > computed_at), self.floor.id().filter(is_unknown)) {
+            (Some(id), _) => Err(LockConflict { id, lock, exact: true }),
+            (None, Some(id)) => Err(LockConflict { id, lock, exact: false }),
+            (None, None) => Ok(()),
+        }
+    }
+
+    /// The newest record after a mark that matches an alternative, if the table knows one; and a lock to name it by.
+    fn newest_match(
+        &self,
+        alternative: &HashedAlternative,
+        after: Mark,
+        lookups: &mut u64,
+    ) -> (LockId, Mark) {
+        let HashedAlternative { events, locks } = alternative;
+        let newest_event = events.iter().map(|event| (*event, self.events.newest(*event)));
+        let newest_event = newest_event.max_by_key(|(_, at)| *at);
+        let Some(lock) = locks.iter().copied().min_by_key(|lock| self.changes.newest(*lock)) else {
+            return newest_event.unwrap_or((LockId(0), self.last));
+        };
+        if newest_event.is_some_and(|(_, at)| at <= after) {
+            return (lock, Mark::NONE);
+        }
+        let mut at = self.changes.newest(lock);
+        while at > after
+            && *lookups > 0
+            && let Some(former) = self.changes.before(lock, at)
+        {
+            *lookups = lookups.saturating_sub((locks.len() + events.len()) as u64);
+            let is_changed = |lock: &LockId| self.changes.before(*lock, at).is_some();
+            let is_its = |event: &LockId| self.events.before(*event, at).is_some();
+            if locks.iter().all(is_changed) && (events.is_empty() || events.iter().any(is_its)) {
+                return (lock, at);
+            }
+            at = if self.planted.has(PlantedBug::ConditionSeesNewest) { after } else { former };
+        }
+        (lock, Mark::NONE)
+    }
+
+    /// Notes that the record, with its write and append locks and its event, follows as `id`.
+    ///
+    /// # Panics
+    /// When `id` does not ascend.
+    pub fn note(&mut self, id: TransactionId, record: &RecordView<'_>) {
+        assert!(!self.last.includes(id), "record {id} was noted after {}", self.last);
+        self.last = id.mark();
+        if record.lock_count() > 0 {
+            for (_, lock) in record.locks().filter(|(kind, _)| kind.changes()) {
+                self.changes.push(lock, self.last);
+            }
+        }
+        if let Some(event) = record.labels().event_id() {
+            self.events.push(event, self.last);
+        }
+        self.forget_up_to(Mark::before(Self::rebuild_from(self.last, self.window)));
+        while self.changes.count() > self.window.locks {
+            self.forget_up_to(self.changes.oldest());
+        }
+    }
+
+    /// The log's start has moved: from here on nothing is known of what was trimmed, so that the
+    /// next session's table, which can't read it, gives the same answers.
+    pub fn trim(&mut self, start: Mark) {
+        self.forget_up_to(start.min(self.last));
+    }
+
+    /// Asserts what has to hold after every step. Goes over all changes.
+    ///
+    /// # Panics
+    /// When something does not.
+    pub fn assert_sound(&self) {
+        let Self { window, floor, last, changes, events, .. } = self;
+        assert!(floor <= last, "what is forgotten was noted: {floor} and {last}");
+        assert!(last.count() - floor.count() <= window.records, "the window has too many records");
+        assert!(changes.count() <= window.locks, "the window has too many changes");
+        changes.assert_sound(*floor, *last);
+        events.assert_sound(*floor, *last);
+    }
+
+    fn forget_up_to(&mut self, floor: Mark) {
+        self.floor = self.floor.max(floor);
+        self.changes.forget_up_to(floor);
+        self.events.forget_up_to(floor);
+    }
+}

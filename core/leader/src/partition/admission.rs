@@ -1,0 +1,258 @@
+//! Admission of appends by a partition's server: validates each record or atomic group, checks its locks, and assigns
+//! its ids or refuses it.
+
+use waltz_io::outputs::OutboundMessage;
+use waltz_protocol::id::{Generation, SessionId};
+use waltz_protocol::limits::Limits;
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::query::Condition;
+use waltz_protocol::record::{
+    GroupPosition, RecordView, TIME_BYTES, parse, without_digests_and_groups,
+};
+use waltz_protocol::time::{Time, WallTime};
+use waltz_protocol::wire::{AppendRefusal, ServerReply, Version};
+
+use super::batching::MANY_CLIENTS;
+use super::mounts::{MountName, MountsOutputs};
+use super::server::{PartitionOutput, PartitionOutputs};
+use super::serving::Serving;
+use crate::sequencer::SequencerOutputs;
+
+/// Who appends, and under what names.
+pub(super) struct Append {
+    pub(super) name: MountName,
+    pub(super) session: SessionId,
+    pub(super) count: u32,
+    pub(super) at: Time,
+    /// What the clocks show.
+    pub(super) shown: Option<WallTime>,
+}
+
+impl Serving {
+    /// Numbers the records of one frame, or says of each why not.
+    pub(super) fn append(
+        &mut self,
+        append: &Append,
+        payload: &[u8],
+        generation: Generation,
+        limits: &Limits,
+        outputs: &mut PartitionOutputs,
+    ) {
+        let before = self.sequencer.sequenced();
+        self.number(append, payload, generation, limits, outputs);
+        let last = self.sequencer.sequenced();
+        if last > before {
+            self.mounts.numbered(append.name.client, last);
+            if self.mounts.mounted() >= MANY_CLIENTS {
+                self.batching.appended(append.name.client);
+            }
+        }
+    }
+
+    fn number(
+        &mut self,
+        append: &Append,
+        payload: &[u8],
+        generation: Generation,
+        limits: &Limits,
+        outputs: &mut PartitionOutputs,
+    ) {
+        let Append { name, session, count, .. } = *append;
+        let MountName { conn, client, mount } = name;
+        let admitted = self.mounts.admits(name, session);
+        let violation = |reason: String| PartitionOutput::Violation { conn, reason };
+        // The frame bounds what is parsed; the limits are then applied to each record, so that one
+        // too large is refused by its name and the others are not harmed.
+        let knows_history = self.times.are_kept() || self.sequencer.speaks(Version::HISTORY);
+        let time = if knows_history { self.times.next(append.shown) } else { None };
+        let is_full = self.sequencer.is_full();
+        let knows_labels = self.sequencer.speaks(Version::LABELS);
+        let (mut held, mut group) = (0, Vec::new());
+        for record in parse(payload) {
+            let record = match record {
+                Ok(record) => record,
+                Err(error) => return outputs.push(violation(error.to_string())),
+            };
+            held += 1;
+            let req_id = record.req_id();
+            if req_id.client != client || req_id.partition != self.partition.within_log() {
+                return outputs
+                    .push(violation(format!("{req_id} has the wrong client or partition")));
+            }
+            if admitted && !self.mounts.is_new(client, req_id.sequence) {
+                return outputs.push(violation(format!("{req_id} is out of sequence")));
+            }
+            let position = record.position();
+            let length = group.first().map_or(position, RecordView::position).length;
+            if position != (GroupPosition { index: group.len() as u32, length }) {
+                return outputs.push(violation(format!("{req_id} is out of place in its group")));
+            }
+            let members = if position == GroupPosition::ALONE {
+                std::slice::from_ref(&record)
+            } else {
+                group.push(record);
+                &group
+            };
+            if !position.is_last() {
+                continue;
+            }
+            let refusal_of = |record: &RecordView<'_>| {
+                if !admitted || record.req_id().generation != generation {
+                    Some(AppendRefusal::Stale)
+                } else if let Some(reason) = self.copying.refusal() {
+                    Some(AppendRefusal::Limit(reason.to_owned()))
+                } else if !knows_labels && record.has_text_labels() {
+                    let reason = "a replica's node does not support labels; upgrade it first";
+                    Some(AppendRefusal::Limit(reason.to_owned()))
+                } else if !knows_history
+                    && record.plain_bytes() - record.digest_bytes()
+                        > Limits::default().record as usize
+                {
+                    // Some replica may not take it before its node is upgraded.
+                    Some(AppendRefusal::Busy)
+                } else {
+                    self.refusal(record, is_full, limits)
+                }
+            };
+            match members
+                .iter()
+                .find_map(refusal_of)
+                .or_else(|| self.group_refusal(members, limits))
+            {
+                Some(reason) => {
+                    self.count_refusal(&reason);
+                    let partition = self.partition;
+                    let (first, last) = (members[0].req_id().sequence, req_id.sequence);
+                    let reply =
+                        ServerReply::AppendRefused { partition, mount, first, last, reason };
+                    outputs.send(OutboundMessage::reply(conn, reply));
+                }
+                // Its only label has the lock digests, which must not stop appends during a rolling upgrade.
+                None if !knows_labels && record.is_labelled() => {
+                    let (bytes, _) = without_digests_and_groups(record.to_plain());
+                    let (record, _) = RecordView::parse(&bytes).expect("it was just encoded");
+                    self.sequence(append, &[record], time, outputs);
+                }
+                None => self.sequence(append, members, time, outputs),
+            }
+            group.clear();
+        }
+        if held != count {
+            outputs.push(violation(format!("a frame of {count} records holds {held}")));
+        } else if !group.is_empty() {
+            outputs.push(violation("a frame ends inside a group".to_owned()));
+        }
+    }
+
+    /// Why records that are acceptable one by one are refused as a group.
+    fn group_refusal(&self, members: &[RecordView<'_>], limits: &Limits) -> Option<AppendRefusal> {
+        if members.len() == 1 {
+            return None;
+        }
+        let bytes: usize = members.iter().map(|record| record.plain_bytes() + TIME_BYTES).sum();
+        let reason = if bytes > limits.group() as usize {
+            format!("{bytes} bytes in an atomic group; the server takes {}", limits.group())
+        } else if !self.sequencer.speaks(Version::HOLDS) {
+            "a replica's node does not support atomic groups; upgrade it first".to_owned()
+        } else {
+            return None;
+        };
+        Some(AppendRefusal::Limit(reason))
+    }
+
+    /// Why a record of an admitted mount is not numbered, whatever its locks say. Locks are checked
+    /// for changes after the mark it names, so a mark beyond what is committed would pass them all.
+    fn refusal(
+        &self,
+        record: &RecordView<'_>,
+        is_full: bool,
+        limits: &Limits,
+    ) -> Option<AppendRefusal> {
+        let (computed_at, log) = (record.computed_at(), self.sequencer.committed());
+        if let Some(error) = over_limit(record, limits) {
+            Some(AppendRefusal::Limit(error))
+        } else if computed_at > log {
+            Some(AppendRefusal::Ahead { computed_at, log })
+        } else if is_full {
+            Some(AppendRefusal::Full)
+        } else if !self.sequencer.has_room() {
+            Some(AppendRefusal::Busy)
+        } else {
+            None
+        }
+    }
+
+    fn count_refusal(&mut self, reason: &AppendRefusal) {
+        let refused = &mut self.counts.refused;
+        match reason {
+            AppendRefusal::Stale => refused.stale += 1,
+            AppendRefusal::Limit(_) => refused.limit += 1,
+            AppendRefusal::Ahead { .. } => refused.ahead += 1,
+            AppendRefusal::Busy => refused.busy += 1,
+            AppendRefusal::Full => refused.full += 1,
+            // Who may not append is refused before it comes to a partition.
+            AppendRefusal::Access(_) => {}
+        }
+    }
+
+    /// Assigns ids to all of `members`, or reports their conflict under the sequence of the last one.
+    fn sequence(
+        &mut self,
+        append: &Append,
+        members: &[RecordView<'_>],
+        time: Option<WallTime>,
+        outputs: &mut PartitionOutputs,
+    ) {
+        let last = members.len() - 1;
+        let unchecked = if self.planted.has(PlantedBug::CheckLastOfGroup) { last } else { 0 };
+        match self.locks.check_all(&members[unchecked..]) {
+            Ok(()) => {
+                let mut sent = SequencerOutputs::new();
+                for record in members {
+                    let id = self.sequencer.append(record, time, &mut sent);
+                    self.counts.appended += 1;
+                    self.copying.last = Some(record.req_id());
+                    self.admissions.admitted(id, append.at);
+                    if !self.planted.has(PlantedBug::IgnoreInFlightLocks) {
+                        self.locks.note(id, record);
+                    }
+                    self.boundaries.note(id, record);
+                }
+                assert!(sent.news.is_empty(), "an append has nothing to say but to replicas");
+                // A full run leaves at once.
+                if !sent.letters.is_empty() {
+                    outputs.pass_on(sent);
+                }
+            }
+            Err(conflict) => {
+                let (sequence, mut said) = (members[last].req_id().sequence, MountsOutputs::new());
+                match conflict.exact {
+                    true => self.counts.conflicts += 1,
+                    false => self.counts.cautious_conflicts += 1,
+                }
+                self.counts.hot_locks.note(&conflict);
+                self.mounts.conflict(append.name, sequence, conflict, &mut said);
+                let news = outputs.pass_on(said);
+                assert!(news.is_empty(), "a conflict has nothing to say but to its client");
+            }
+        }
+    }
+}
+
+fn over_limit(record: &RecordView<'_>, limits: &Limits) -> Option<String> {
+    let (bytes, locks) = (record.plain_bytes(), record.lock_count());
+    // With its time it must fit a frame. Lock digests don't count towards the limit of a record.
+    let frame = limits.frame_payload.saturating_sub(TIME_BYTES as u32) as usize;
+    let most = frame.min(limits.record as usize);
+    if bytes > most {
+        let bytes = if bytes > frame { bytes } else { bytes - record.digest_bytes() };
+        if bytes > most {
+            return Some(format!("{bytes} bytes; the server takes {most}"));
+        }
+    }
+    if record.labels().condition().is_some_and(|text| Condition::parse(text).is_none()) {
+        return Some(AppendRefusal::LONG_CONDITION.to_owned());
+    }
+    (locks > limits.locks as usize)
+        .then(|| format!("{locks} locks; the server takes {}", limits.locks))
+}

@@ -1,0 +1,175 @@
+//! The server side of a restore: appends records copied from another log, preserving their ids, timestamps and ReqIds.
+//!
+//! Invariant: copied records are accepted only after the same record that precedes them in the original. Two logs with
+//! the same ReqId at the same id agree on all earlier records, so a copy never mixes two histories.
+
+use std::collections::VecDeque;
+
+use serde::{Deserialize, Serialize};
+use waltz_io::outputs::OutboundMessage;
+use waltz_protocol::id::{Mark, ReqId, TransactionId};
+use waltz_protocol::net::ConnectionId;
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::record::RecordView;
+use waltz_protocol::wire::{OperatorRefusal, ServerReply, Version};
+
+use super::instructions::Instructions;
+use super::server::PartitionOutputs;
+use super::serving::Serving;
+use crate::sequencer::SequencerOutputs;
+
+/// What clients are told who append to a copy.
+const READ_ONLY: &str =
+    "the cluster is a copy of an archive, and takes no appends until `waltz restore` has ended";
+const SEALED: &str = "the cluster is sealed, because another cluster replaces it: append there, or run \
+    `waltz admin cluster seal --undo`";
+
+/// How many batches of a copy may be in flight.
+const MOST_WAITING: usize = 16;
+
+/// A partition's part in a copy.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(super) struct Copying {
+    /// Whether the log is being copied from an archive.
+    is_on: bool,
+    /// A sealed partition takes no records. It answers an empty batch, which tells a takeover where the log ends.
+    is_sealed: bool,
+    /// The attempt of the log's last record, unless that was trimmed before the session.
+    pub(super) last: Option<ReqId>,
+    /// Requests that are answered once the log is committed up to their mark, ordered by mark.
+    waiting: VecDeque<(ConnectionId, u64, Mark)>,
+}
+
+impl Copying {
+    pub(super) fn new(instructions: &Instructions, last: Option<ReqId>) -> Self {
+        let mut copying = Self { last, ..Self::default() };
+        copying.obey(instructions);
+        copying
+    }
+
+    pub(super) fn obey(&mut self, instructions: &Instructions) {
+        (self.is_on, self.is_sealed) = (instructions.is_copy, instructions.is_sealed);
+    }
+
+    /// Why appends are refused, if they are.
+    pub(super) fn refusal(&self) -> Option<&'static str> {
+        self.is_on.then_some(READ_ONLY).or(self.is_sealed.then_some(SEALED))
+    }
+
+    /// Answers who waits for no more than this.
+    pub(super) fn committed(&mut self, committed: Mark, outputs: &mut PartitionOutputs) {
+        while let Some((conn, call, _)) = self.waiting.pop_front_if(|(.., end)| *end <= committed) {
+            answer((conn, call), Ok(()), outputs);
+        }
+    }
+
+    /// The session is over: who waits asks the next one.
+    pub(super) fn end(self, outputs: &mut PartitionOutputs) {
+        for (conn, call, _) in self.waiting {
+            answer((conn, call), Err(OperatorRefusal::NotOwner), outputs);
+        }
+    }
+}
+
+impl Serving {
+    /// Takes all of these records or none. They follow `previous`, which is the original's record at `after`.
+    pub(super) fn copy(
+        &mut self,
+        (conn, call): (ConnectionId, u64),
+        (after, previous): (Mark, Option<ReqId>),
+        records: &[u8],
+        next: &mut SequencerOutputs,
+        outputs: &mut PartitionOutputs,
+    ) {
+        let records = self.check_place(after, previous).and_then(|()| self.sound(after, records));
+        let records = match records {
+            Ok(records) => records,
+            Err(refusal) => return answer((conn, call), Err(refusal), outputs),
+        };
+        for record in &records {
+            let id = self.sequencer.append(record, record.time(), next);
+            assert_eq!(id, record.id(), "a copied record keeps its id");
+            self.times.note(record.time());
+            self.locks.note(id, record);
+            self.boundaries.note(id, record);
+            self.copying.last = Some(record.req_id());
+        }
+        self.counts.appended += records.len() as u64;
+        self.copying.waiting.push_back((conn, call, self.sequencer.sequenced()));
+        self.copying.committed(self.sequencer.committed(), outputs);
+    }
+
+    fn check_place(&self, after: Mark, previous: Option<ReqId>) -> Result<(), OperatorRefusal> {
+        let (end, last) = (self.sequencer.sequenced(), self.copying.last);
+        let is_blind = self.planted.has(PlantedBug::CopyAfterAnything);
+        let refused = |reason: &str| Err(OperatorRefusal::Refused { reason: reason.to_owned() });
+        // Only the very next batch can follow uncommitted ones. Any other is judged once they are committed.
+        let follows = (after, previous) == (end, last)
+            && self.copying.waiting.len() < MOST_WAITING
+            && self.sequencer.has_room();
+        if self.copying.refusal().is_none() || !(self.copying.waiting.is_empty() || follows) {
+            // This server may not have heard of the copy yet. The client asks again.
+            Err(OperatorRefusal::NotOwner)
+        } else if after != end {
+            Err(OperatorRefusal::CopyElsewhere { end })
+        } else if last.is_some() && last != previous && !is_blind {
+            Err(OperatorRefusal::CopyDiffers { end })
+        } else if !self.sequencer.speaks(Version::QUERIES) {
+            refused("a replica's node runs an older version; upgrade it first")
+        } else if self.sequencer.is_full() {
+            refused("too few of the partition's disks have room")
+        } else {
+            Ok(())
+        }
+    }
+
+    /// The records, if they are this partition's next ones.
+    fn sound<'a>(
+        &self,
+        after: Mark,
+        bytes: &'a [u8],
+    ) -> Result<Vec<RecordView<'a>>, OperatorRefusal> {
+        let refused = |reason| OperatorRefusal::Refused { reason };
+        if self.copying.is_sealed && !bytes.is_empty() {
+            return Err(refused(SEALED.to_owned()));
+        }
+        let (mut records, mut rest, mut next) = (Vec::new(), bytes, after.next());
+        while !rest.is_empty() {
+            let (record, left) = RecordView::parse(rest)
+                .map_err(|error| refused(format!("copied record {next}: {error}")))?;
+            if (record.id(), record.req_id().partition) != (next, self.partition.within_log()) {
+                return Err(refused(format!("another record is in the place of {next}")));
+            }
+            if record.group().is_some() && !self.sequencer.speaks(Version::HOLDS) {
+                return Err(refused(
+                    "a replica's node does not support atomic groups; upgrade it first".to_owned(),
+                ));
+            }
+            if (record.position().index > 0)
+                != records.last().is_some_and(RecordView::group_continues)
+            {
+                return Err(refused(split_group(next)));
+            }
+            records.push(record);
+            (rest, next) = (left, next.next());
+        }
+        if records.last().is_some_and(RecordView::group_continues) {
+            return Err(refused(split_group(next)));
+        }
+        Ok(records)
+    }
+}
+
+fn split_group(id: TransactionId) -> String {
+    format!(
+        "the copied records split an atomic group before transaction {id}; restore with the cluster's version of `waltz`"
+    )
+}
+
+fn answer(
+    (conn, call): (ConnectionId, u64),
+    result: Result<(), OperatorRefusal>,
+    outputs: &mut PartitionOutputs,
+) {
+    outputs.send(OutboundMessage::reply(conn, ServerReply::Operated { call, result }));
+}

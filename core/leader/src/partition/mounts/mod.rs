@@ -1,0 +1,595 @@
+//! Manages the mounts of one partition during one session. A mount is a client's attachment to the partition: it
+//! carries the client's feed of committed records and, once it is ready, lets the client append.
+//!
+//! ```text
+//!   mount ──▶ Mounted ──▶ Feed … Feed ──▶ Ready ──▶ Feed …
+//!     │                    ▲               ▲
+//!     └─▶ a quorum round ──│───────────────┤  confirmed since, what this client had numbered
+//!                          │               │  before is decided, and all of it was fed
+//!     credit ──────────────┘
+//! ```
+//!
+//! Invariants: a client has at most one mount, its newest; a feed has no duplicates, no gaps except those of `receipts.rs`,
+//! and never passes the committed mark;
+//! a client whose mark belongs to another log gets no feed; feeds use credit-based flow control, so a
+//! slow client costs only its position; at most one quorum round (leadership check) is in flight; [`MountsConfig`]
+//! bounds everything that is in flight or buffered.
+//!
+//! Of a client's closed mounts, only the last assigned transaction id is remembered (`unsettled.rs`), until it is
+//! committed. That is enough: an append must name a ready mount, so appends of a closed mount are refused, and a late
+//! mount request only feeds a connection that the client has abandoned.
+//!
+//! This module does not depend on the sequencer or the lock table. Its owner sequences and replicates records,
+//! reports commits and completed quorum rounds, and performs the reads.
+
+mod archived;
+#[cfg(test)]
+mod archived_tests;
+mod calls;
+mod conflicts;
+mod feeding;
+mod invariants;
+mod mount;
+mod pacing;
+#[cfg(test)]
+mod pacing_tests;
+mod reads;
+mod receipts;
+mod recent;
+mod rounds;
+#[cfg(test)]
+mod tests;
+#[cfg(test)]
+mod trimming;
+mod unsettled;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use conflicts::Conflicts;
+use mount::{Mount, MountStatus, Source};
+use pacing::Pacing;
+use reads::MountReads;
+use recent::Recent;
+use rounds::Rounds;
+use serde::{Deserialize, Serialize};
+use unsettled::Unsettled;
+use waltz_io::outputs::{OutboundMessage, Outputs};
+use waltz_protocol::id::{
+    ClientId, CreationId, Generation, Mark, MountId, PartitionId, SessionId, TransactionId,
+};
+use waltz_protocol::log::lineage::Lineage;
+use waltz_protocol::net::ConnectionId;
+use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::wire::{FeedMode, MountRefusal, ServerReply, Skip};
+
+use crate::measure::MountMeasurements;
+
+/// Bounds of one partition's mounts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MountsConfig {
+    /// Most clients mounted at once.
+    pub mounts: usize,
+    /// Most conflicts of one mount held until what caused them is committed.
+    pub held_conflicts: usize,
+    /// Most calls for the current mark that wait for a round, and most for a record that wait for
+    /// their turn to be read.
+    pub calls: usize,
+    /// Most reads of the storage at a time.
+    pub reads: usize,
+    /// Most reads of the archive at a time; 0: there is none, and what was trimmed is gone.
+    pub archive_reads: usize,
+    /// Most bytes of one read.
+    pub read_bytes: u32,
+    /// Bytes of the newest committed records kept in memory.
+    pub tail_bytes: usize,
+    /// Bytes of the newest of them kept without data, while a feed carries headers only.
+    pub header_tail_bytes: usize,
+}
+
+impl Default for MountsConfig {
+    fn default() -> Self {
+        Self {
+            mounts: 16_384,
+            held_conflicts: 4096,
+            calls: 4096,
+            reads: 16,
+            archive_reads: 0,
+            read_bytes: 1 << 20,
+            tail_bytes: 4 << 20,
+            header_tail_bytes: 1 << 20,
+        }
+    }
+}
+
+/// Identifies a mount, together with its client and connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MountName {
+    pub conn: ConnectionId,
+    /// The client at its other end.
+    pub client: ClientId,
+    /// The client's number of the mount.
+    pub mount: MountId,
+}
+
+/// A client's request to mount a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MountRequest {
+    pub name: MountName,
+    /// The assignment the client knows.
+    pub generation: Generation,
+    /// What it has applied.
+    pub after: Mark,
+    /// What the feed shall carry.
+    pub mode: FeedMode,
+    /// Bytes of payload it may be fed at first.
+    pub credit: u32,
+    /// Which log it says the mark is of.
+    pub log: NamedLog,
+}
+
+/// The log identity that a client sends with its mark.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NamedLog {
+    /// The client's version predates log identities, so none is sent to it.
+    Never,
+    /// It does not know yet, and is told.
+    Unknown,
+    /// This one.
+    Known(CreationId),
+}
+
+/// An event from the mounts for their owner. Messages to clients are separate.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MountsOutput {
+    /// Read committed records; answered by [`Mounts::records`] or [`Mounts::read_failed`].
+    Read {
+        /// Numbers the read.
+        request: u64,
+        /// The first record.
+        first: TransactionId,
+        /// The last one.
+        to: Mark,
+        /// Roughly how many bytes at most; at least one record is wanted.
+        max_bytes: u32,
+    },
+    /// Read trimmed records from the archive; answered by [`Mounts::records`],
+    /// [`Mounts::read_failed`] or [`Mounts::not_archived`].
+    ReadArchive {
+        /// Numbers the read.
+        request: u64,
+        /// The first record.
+        first: TransactionId,
+        /// The last one.
+        to: Mark,
+        /// How many bytes at most; at least one record is wanted.
+        max_bytes: u32,
+    },
+    /// Begin a quorum round; [`Mounts::confirmed`] follows unless the session ends.
+    Confirm {
+        /// Numbers the round.
+        round: u64,
+    },
+}
+
+/// Where the mounts' outputs go.
+pub type MountsOutputs = Outputs<MountsOutput>;
+
+/// All mounts of one partition in one open session.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mounts {
+    config: Arc<MountsConfig>,
+    partition: PartitionId,
+    lineage: Lineage,
+    generation: Generation,
+    session: SessionId,
+    /// Everything up to here was trimmed.
+    start: Mark,
+    committed: Mark,
+    mounts: BTreeMap<ClientId, Mount>,
+    connections: BTreeSet<(ConnectionId, ClientId)>,
+    /// Those that have been fed everything committed.
+    at_head: BTreeSet<ClientId>,
+    /// Those whose read of the storage has failed.
+    stuck: BTreeSet<ClientId>,
+    /// Those whose read of the archive has failed.
+    unarchived: BTreeSet<ClientId>,
+    recent: Recent,
+    reads: MountReads,
+    rounds: Rounds,
+    conflicts: Conflicts,
+    unsettled: Unsettled,
+    pacing: Pacing,
+    /// Whether any client has asked for receipts.
+    has_receipts: bool,
+    /// Reads of feeds that memory answered.
+    tail_hits: u64,
+    /// Those that went to the storage.
+    tail_misses: u64,
+    planted: Planted,
+}
+
+impl Mounts {
+    /// No mounts yet, in a session that has just opened with everything up to `committed`.
+    pub fn new(
+        config: Arc<MountsConfig>,
+        (partition, log): (PartitionId, CreationId),
+        generation: Generation,
+        session: SessionId,
+        committed: Mark,
+    ) -> Self {
+        Self {
+            recent: Recent::new(config.tail_bytes, config.header_tail_bytes),
+            reads: MountReads::new(config.reads, config.archive_reads),
+            config,
+            partition,
+            lineage: Lineage::unforked(log),
+            generation,
+            session,
+            start: Mark::NONE,
+            committed,
+            mounts: BTreeMap::new(),
+            connections: BTreeSet::new(),
+            at_head: BTreeSet::new(),
+            stuck: BTreeSet::new(),
+            unarchived: BTreeSet::new(),
+            rounds: Rounds::default(),
+            conflicts: Conflicts::default(),
+            unsettled: Unsettled::default(),
+            pacing: Pacing::default(),
+            has_receipts: false,
+            tail_hits: 0,
+            tail_misses: 0,
+            planted: Planted::NONE,
+        }
+    }
+
+    /// Of a log that starts after this mark.
+    #[must_use]
+    pub fn with_start(self, start: Mark) -> Self {
+        Self { start, ..self }
+    }
+
+    /// Of a log that had these names before.
+    #[must_use]
+    pub fn with_lineage(self, lineage: Lineage) -> Self {
+        Self { lineage, ..self }
+    }
+
+    /// More is known of the names that the log had before.
+    pub fn learn(&mut self, lineage: Lineage) {
+        assert_eq!(lineage.log(), self.lineage.log(), "a session is of one log");
+        self.lineage = lineage;
+    }
+
+    /// The names that the log has had.
+    pub fn lineage(&self) -> &Lineage {
+        &self.lineage
+    }
+
+    /// Breaks a rule.
+    #[must_use]
+    pub fn with_planted(self, planted: Planted) -> Self {
+        Self { planted, ..self }
+    }
+
+    /// How many clients are mounted.
+    pub fn mounted(&self) -> usize {
+        self.mounts.len()
+    }
+
+    /// How many clients are mounted and how far they are.
+    pub fn measure(&self) -> MountMeasurements {
+        let furthest =
+            self.mounts.values().filter(|mount| !mount.is_deferred).map(Mount::fed).min();
+        let behind = |fed: Mark| self.committed.count().saturating_sub(fed.count());
+        MountMeasurements {
+            mounted: self.mounts.len() as u64,
+            at_head: (self.at_head.len()
+                + self.mounts.values().filter(|mount| mount.is_deferred).count())
+                as u64,
+            largest_lag: furthest.map_or(0, behind),
+            tail_hits: self.tail_hits,
+            tail_misses: self.tail_misses,
+        }
+    }
+
+    /// Bytes of the newest committed records that are in memory, where the session keeps so many of them, too.
+    pub fn recent_bytes(&self, kept: usize) -> usize {
+        self.recent.bytes(kept)
+    }
+
+    /// Forgets them; feeds and fetches read from the storage what they want of them.
+    pub fn forget_recent(&mut self) {
+        self.recent.clear();
+    }
+
+    /// A client mounts.
+    pub fn mount(&mut self, request: MountRequest, out: &mut MountsOutputs) {
+        let MountRequest { name, after, mode, credit, log, .. } = request;
+        if let Err(reason) = self.make_room(&request, out) {
+            out.send(self.unmounted(name.conn, name.mount, reason));
+            return;
+        }
+        let round = self.rounds.add_mount(name.client);
+        let numbered = self.unsettled.take(name.client);
+        let standing = match self.planted.has(PlantedBug::ReadyWithoutRound) {
+            true => MountStatus::Confirmed { target: numbered.max(self.committed) },
+            false => MountStatus::Unconfirmed { round, after },
+        };
+        let mount = Mount {
+            id: name.mount,
+            conn: name.conn,
+            mode,
+            credit: credit.into(),
+            next: after.next(),
+            source: Source::Any,
+            standing,
+            held: 0,
+            sequence: None,
+            numbered,
+            skip: Skip::Nothing,
+            gets_receipts: false,
+            is_deferred: false,
+            is_queued: false,
+        };
+        self.mounts.insert(name.client, mount);
+        self.connections.insert((name.conn, name.client));
+        self.recent.add_feed(mode);
+        let (partition, mount, session) = (self.partition, name.mount, self.session);
+        let mounted = match log {
+            NamedLog::Never => ServerReply::Mounted { partition, mount, session },
+            NamedLog::Unknown | NamedLog::Known(_) => {
+                ServerReply::MountedLog { partition, mount, session, log: self.lineage.log() }
+            }
+        };
+        out.send(OutboundMessage::reply(name.conn, mounted));
+        self.feed(name.client, out);
+        self.begin_round(out);
+    }
+
+    /// Ends an older mount of the client, or says why the new one can't be.
+    fn make_room(
+        &mut self,
+        &MountRequest { name, generation, after, log, .. }: &MountRequest,
+        out: &mut MountsOutputs,
+    ) -> Result<(), MountRefusal> {
+        if generation != self.generation {
+            return Err(MountRefusal::Generation { current: self.generation });
+        }
+        match self.mounts.get(&name.client).map(|mount| (mount.id, mount.conn)) {
+            Some((newest, conn)) if newest >= name.mount => {
+                // The same mount asked for twice is told that it ended, so it has to.
+                if newest == name.mount && conn == name.conn {
+                    self.remove(name.client);
+                }
+                return Err(MountRefusal::Replaced);
+            }
+            Some((older, conn)) => {
+                self.remove(name.client);
+                out.send(self.unmounted(conn, older, MountRefusal::Replaced));
+            }
+            None => {}
+        }
+        // Marks of different logs can't be compared. The client must first learn the new identity, and then decides
+        // whether its mark from an ancestor is valid in this log.
+        let own = self.lineage.log();
+        if let NamedLog::Known(client) = log
+            && client != own
+        {
+            return Err(match self.lineage.forked_after(client) {
+                Some(shared) => MountRefusal::Forked { client, log: own, shared },
+                None => MountRefusal::OtherLog { client, log: own },
+            });
+        }
+        if after < self.start && !self.has_archive() {
+            return Err(MountRefusal::Trimmed { start: self.start });
+        }
+        if self.mounts.len() >= self.config.mounts {
+            return Err(MountRefusal::Busy);
+        }
+        Ok(())
+    }
+
+    /// More feed is welcome. Credit for a mount that has ended is void.
+    pub fn credit(&mut self, name: MountName, bytes: u32, out: &mut MountsOutputs) {
+        if let Some(mount) = self.mount_named(name) {
+            mount.credit = mount.credit.saturating_add(bytes.into());
+            self.feed(name.client, out);
+        }
+    }
+
+    /// A client ends a mount.
+    pub fn unmount(&mut self, name: MountName, out: &mut MountsOutputs) {
+        if self.mount_named(name).is_some() {
+            self.remove(name.client);
+        }
+        out.send(self.unmounted(name.conn, name.mount, MountRefusal::Asked));
+    }
+
+    /// A connection has ended, and with it its mounts and calls.
+    pub fn closed(&mut self, conn: ConnectionId) {
+        for client in self.clients_of(conn) {
+            self.remove(client);
+        }
+        self.rounds.remove_connection(conn);
+        self.reads.remove_connection(conn);
+    }
+
+    /// Whether an append may be numbered: only the client's newest mount over its own connection
+    /// may append, in this session, after it was told that it is ready.
+    pub fn admits(&self, name: MountName, session: SessionId) -> bool {
+        session == self.session
+            && self.mounts.get(&name.client).is_some_and(|mount| {
+                let is_newest = (mount.id, mount.conn) == (name.mount, name.conn);
+                (is_newest || self.planted.has(PlantedBug::AcceptStaleMount))
+                    && mount.standing == MountStatus::Ready
+            })
+    }
+
+    /// Whether an attempt of an admitted mount is a new one: within a mount sequences ascend, so
+    /// that no ReqId is numbered twice whatever a client sends.
+    pub fn is_new(&mut self, client: ClientId, sequence: u64) -> bool {
+        self.mounts.get_mut(&client).is_some_and(|mount| {
+            let new = mount.sequence.is_none_or(|last| last < sequence);
+            mount.sequence = mount.sequence.max(Some(sequence));
+            new
+        })
+    }
+
+    /// Records of an admitted mount's client were numbered, this one last.
+    ///
+    /// # Panics
+    /// When the client is not mounted.
+    pub fn numbered(&mut self, client: ClientId, last: Mark) {
+        self.mounts.get_mut(&client).expect("it was admitted").numbered = last;
+    }
+
+    /// A quorum round begun for [`MountsOutput::Confirm`] has succeeded; `mark` is the session's
+    /// high-water mark then.
+    ///
+    /// # Panics
+    /// When `mark` is beyond what was said to be [committed](Self::committed).
+    pub fn confirmed(&mut self, round: u64, mark: Mark, out: &mut MountsOutputs) {
+        assert!(mark <= self.committed, "{mark} is confirmed before it is committed");
+        let Some((clients, calls)) = self.rounds.succeeded(round) else {
+            return;
+        };
+        for call in calls {
+            self.clients_of(call.conn).into_iter().for_each(|client| self.expedite(client));
+            out.send(OutboundMessage::reply(
+                call.conn,
+                ServerReply::Current { call: call.call, mark },
+            ));
+        }
+        for client in clients {
+            self.confirm_mount(client, mark, out);
+        }
+        self.begin_round(out);
+    }
+
+    fn confirm_mount(&mut self, client: ClientId, mark: Mark, out: &mut MountsOutputs) {
+        let Some(mount) = self.mounts.get_mut(&client) else {
+            return;
+        };
+        let MountStatus::Unconfirmed { after, .. } = mount.standing else {
+            return;
+        };
+        if after > mark {
+            let (conn, id) = (mount.conn, mount.id);
+            self.remove(client);
+            let reason = MountRefusal::AheadOfLog { client: after, log: mark };
+            out.send(self.unmounted(conn, id, reason));
+            return;
+        }
+        let target = match self.planted.has(PlantedBug::ReadyWithoutDrain) {
+            true => mark,
+            false => mount.numbered.max(mark),
+        };
+        mount.standing = MountStatus::Confirmed { target };
+        self.feed(client, out);
+    }
+
+    /// The log's start has moved: mounts that were not fed what was trimmed end, unless there is an
+    /// archive.
+    pub fn trimmed(&mut self, start: Mark, out: &mut MountsOutputs) {
+        if start <= self.start {
+            return;
+        }
+        // A client must not count as behind only because it was deferred.
+        let deferred =
+            self.mounts.iter().filter(|(_, mount)| mount.is_deferred && mount.fed() < start);
+        for client in deferred.map(|(client, _)| *client).collect::<Vec<_>>() {
+            self.feed(client, out);
+        }
+        self.start = start;
+        if self.has_archive() {
+            self.look_in_archive();
+            return self.begin_reads(out);
+        }
+        let behind = self.mounts.iter().filter(|(_, mount)| mount.fed() < start);
+        let behind: Vec<_> =
+            behind.map(|(client, mount)| (*client, mount.conn, mount.id)).collect();
+        for (client, conn, id) in behind {
+            self.remove(client);
+            out.send(self.unmounted(conn, id, MountRefusal::Trimmed { start }));
+        }
+        self.begin_reads(out);
+    }
+
+    /// Whether this record is the next to be committed.
+    pub fn is_next(&self, id: TransactionId) -> bool {
+        self.committed.next() == id
+    }
+
+    /// The owner wants a quorum round that begins from now on; the answer is its number.
+    pub fn want_round(&mut self, out: &mut MountsOutputs) -> u64 {
+        let round = self.rounds.want();
+        self.begin_round(out);
+        round
+    }
+
+    /// Whether a quorum round is in flight.
+    pub fn awaits_round(&self) -> bool {
+        self.rounds.is_under_way()
+    }
+
+    /// The session is over: everyone is told, every call is answered. Held conflicts are not told;
+    /// the client's next mount decides them.
+    pub fn end(self, reason: MountRefusal, out: &mut MountsOutputs) {
+        for mount in self.mounts.values() {
+            out.send(self.unmounted(mount.conn, mount.id, reason.clone()));
+        }
+        self.end_calls(out);
+    }
+
+    fn clients_of(&self, conn: ConnectionId) -> Vec<ClientId> {
+        let range = (conn, ClientId(0))..=(conn, ClientId(u64::MAX));
+        self.connections.range(range).map(|(_, client)| *client).collect()
+    }
+
+    /// The mount of this name, if it is the one that counts.
+    fn mount_named(&mut self, name: MountName) -> Option<&mut Mount> {
+        let mount = self.mounts.get_mut(&name.client)?;
+        ((mount.id, mount.conn) == (name.mount, name.conn)).then_some(mount)
+    }
+
+    /// Takes a client's mount out of everything.
+    fn remove(&mut self, client: ClientId) {
+        let Some(mount) = self.mounts.remove(&client) else {
+            return;
+        };
+        if mount.numbered > self.committed {
+            self.unsettled.leave(client, mount.numbered);
+        }
+        self.connections.remove(&(mount.conn, client));
+        self.at_head.remove(&client);
+        self.stuck.remove(&client);
+        self.unarchived.remove(&client);
+        self.recent.remove_feed(mount.mode);
+        if let MountStatus::Unconfirmed { round, .. } = mount.standing {
+            self.rounds.remove_mount(round, client);
+        }
+        if mount.source == Source::Waiting {
+            self.reads.cancel_feed(client);
+        }
+    }
+
+    fn begin_round(&mut self, out: &mut MountsOutputs) {
+        if let Some(round) = self.rounds.begin() {
+            out.push(MountsOutput::Confirm { round });
+        }
+    }
+
+    fn unmounted(
+        &self,
+        conn: ConnectionId,
+        mount: MountId,
+        reason: MountRefusal,
+    ) -> OutboundMessage {
+        OutboundMessage::reply(
+            conn,
+            ServerReply::Unmounted { partition: self.partition, mount, reason },
+        )
+    }
+}

@@ -1,0 +1,202 @@
+//! The `Serving` state of a partition's server, which passes commits and read results from the replication session to
+//! the clients' feeds and the other components.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use waltz_io::outputs::OutboundMessage;
+use waltz_io::{ArchiveRead, ArchiveTicket};
+use waltz_protocol::id::PartitionId;
+use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::record::Run;
+use waltz_protocol::time::Time;
+use waltz_protocol::wire::{ReplicaRequest, ToReplica};
+
+use super::archive::Archive;
+use super::batching::Batching;
+use super::boundaries::Boundaries;
+use super::copying::Copying;
+use super::counting::Admissions;
+use super::instructions::Instructions;
+use super::mounts::{Mounts, MountsOutput, MountsOutputs};
+use super::retention::Retention;
+use super::searches::Searches;
+use super::server::PartitionOutputs;
+use super::times::Times;
+use super::waiting::Waiting;
+use crate::locks::LockTable;
+use crate::measure::PartitionCounts;
+use crate::sequencer::{Sequencer, SequencerOutput, SequencerOutputs};
+
+/// The number under which records are read for [`Retention`]; mounts count theirs from 1.
+pub(super) const RETENTION_READ: u64 = 0;
+/// The number under which they are read for [`Waiting`].
+pub(super) const WAITING_READ: u64 = u64::MAX;
+/// The number under which they are read for [`Boundaries`].
+pub(super) const BOUNDARY_READ: u64 = u64::MAX - 1;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Serving {
+    pub(super) partition: PartitionId,
+    pub(super) sequencer: Box<Sequencer>,
+    pub(super) locks: LockTable,
+    pub(super) mounts: Mounts,
+    pub(super) searches: Searches,
+    pub(super) archive: Archive,
+    pub(super) retention: Retention,
+    pub(super) waiting: Waiting,
+    pub(super) boundaries: Boundaries,
+    pub(super) batching: Batching,
+    pub(super) times: Times,
+    pub(super) copying: Copying,
+    pub(super) admissions: Admissions,
+    /// The partition's, while it is served.
+    pub(super) counts: Box<PartitionCounts>,
+    /// When feeds whose reads failed are read for once more.
+    pub(super) retry_at: Option<Time>,
+    /// Since when a quorum has not answered what it is waited for.
+    pub(super) unanswered_since: Option<Time>,
+    pub(super) planted: Planted,
+}
+
+impl Serving {
+    pub(super) fn deadline(&self, patience: Duration) -> Option<Time> {
+        let unanswered = self.quorum_deadline(patience);
+        let waits = [
+            self.sequencer.deadline(),
+            self.retry_at,
+            self.archive.retry_at,
+            self.mounts.deadline(),
+            self.batching.deadline(),
+            self.retention.deadline(),
+            self.waiting.deadline(),
+            self.boundaries.deadline(),
+            unanswered,
+        ];
+        waits.into_iter().flatten().min()
+    }
+
+    /// Takes in the marks that block trimming, and the marks whose lag is measured.
+    pub(super) fn expect_consumers(&mut self, instructions: &Instructions) {
+        self.retention.consumed(instructions.kept_for.first().copied());
+        self.waiting.expect(&instructions.measured, self.sequencer.start());
+    }
+
+    pub(super) fn on_said(
+        &mut self,
+        now: Time,
+        output: SequencerOutput,
+        next: &mut SequencerOutputs,
+        outputs: &mut PartitionOutputs,
+    ) {
+        let mut said = MountsOutputs::new();
+        match output {
+            SequencerOutput::Committed(run) => {
+                self.on_committed(now, &run, &mut said);
+                self.copying.committed(run.last(), outputs);
+            }
+            SequencerOutput::Confirmed { round, committed } => {
+                self.unanswered_since = None;
+                self.mounts.confirmed(round, committed, &mut said);
+                self.on_round(round, next, outputs);
+            }
+            SequencerOutput::Searched { asked, result } => {
+                self.on_searched(asked, result, next, outputs);
+            }
+            SequencerOutput::Records { asked: RETENTION_READ, run, .. } => {
+                let record = run.records().next().map(|record| (record.id(), record.time()));
+                self.retention.on_age(now, record);
+            }
+            SequencerOutput::ReadFailed { asked: RETENTION_READ, .. } => {
+                self.retention.on_age(now, None);
+            }
+            SequencerOutput::Records { asked: WAITING_READ, run, .. } => {
+                self.waiting.on_read(now, Some(&run));
+            }
+            SequencerOutput::ReadFailed { asked: WAITING_READ, .. } => {
+                self.waiting.on_read(now, None);
+            }
+            SequencerOutput::Records { asked: BOUNDARY_READ, run, .. } => {
+                self.boundaries.on_read(Ok(run.records().next().and_then(|record| record.group())));
+            }
+            SequencerOutput::ReadFailed { asked: BOUNDARY_READ, reason } => {
+                self.boundaries.on_read(Err(reason))
+            }
+            SequencerOutput::Weighed { surplus } => self.retention.on_size(surplus),
+            SequencerOutput::Records { asked, run, done } => {
+                self.mounts.records(asked, &run, done, &mut said);
+            }
+            SequencerOutput::ReadFailed { asked, reason } => {
+                self.mounts.read_failed(asked, &reason, &mut said);
+            }
+            SequencerOutput::Opened { .. }
+            | SequencerOutput::Reach { .. }
+            | SequencerOutput::SetCommitted(_)
+            | SequencerOutput::Forked(_)
+            | SequencerOutput::Notice(_)
+            | SequencerOutput::Over { .. } => unreachable!("handled for every state"),
+        }
+        self.on_mounts(said, next, outputs);
+    }
+
+    fn on_committed(&mut self, now: Time, run: &Run, said: &mut MountsOutputs) {
+        if !self.planted.has(PlantedBug::GiveUpBusy) {
+            self.unanswered_since = None;
+        }
+        self.admissions.committed(run, now, &mut self.counts);
+        self.retention.committed(now, run.last(), run.bytes.len());
+        self.waiting.committed(run);
+        if self.planted.has(PlantedBug::IgnoreInFlightLocks) {
+            for record in run.records() {
+                self.locks.note(record.id(), &record);
+            }
+        }
+        if !self.planted.has(PlantedBug::FeedUncommitted) || self.mounts.is_next(run.first) {
+            self.mounts.committed(run, said);
+        }
+    }
+
+    /// The bug [`PlantedBug::FeedUncommitted`]: what goes to replicas goes to clients as well.
+    pub(super) fn feed_early(
+        &mut self,
+        request: &ToReplica,
+        payload: &Bytes,
+        outputs: &mut PartitionOutputs,
+    ) {
+        let ReplicaRequest::Append { first, .. } = request.request else { return };
+        if self.mounts.is_next(first) {
+            let (session, bytes) = (request.session, payload.clone());
+            let (mut said, mut next) = (MountsOutputs::new(), SequencerOutputs::new());
+            self.mounts.committed(&Run::of_verified(session, first, bytes), &mut said);
+            self.on_mounts(said, &mut next, outputs);
+        }
+    }
+
+    pub(super) fn on_mounts(
+        &mut self,
+        said: MountsOutputs,
+        next: &mut SequencerOutputs,
+        outputs: &mut PartitionOutputs,
+    ) {
+        for output in outputs.pass_on(said) {
+            match output {
+                MountsOutput::Read { request, first, to, max_bytes } => {
+                    self.sequencer.read(request, first, to, max_bytes, next);
+                }
+                MountsOutput::ReadArchive { request, first, to, max_bytes } => {
+                    let name = self.mounts.lineage().first_with(first);
+                    let read = self.archive.begin(request, name, first, to, max_bytes);
+                    outputs.send(self.archive_letter(request, read));
+                }
+                MountsOutput::Confirm { round } => self.sequencer.confirm(round, next),
+            }
+        }
+    }
+
+    /// Asks the archive for what a read wants.
+    pub(super) fn archive_letter(&self, request: u64, read: ArchiveRead) -> OutboundMessage {
+        let (partition, session) = (self.partition, self.sequencer.session());
+        OutboundMessage::ReadArchive { ticket: ArchiveTicket { partition, session, request }, read }
+    }
+}

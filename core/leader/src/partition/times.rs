@@ -1,0 +1,43 @@
+//! Assigns each record a timestamp when it gets its id. Timestamps never decrease within the retained log, even if the
+//! servers' clocks do.
+//!
+//! A log starts to use timestamps once all replicas that have responded support them. Every later record has one.
+
+use serde::{Deserialize, Serialize};
+use waltz_protocol::time::WallTime;
+
+/// The newest time in a log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(super) struct Times(Option<WallTime>);
+
+impl Times {
+    /// A record of the log has this time, or none.
+    pub(super) fn note(&mut self, time: Option<WallTime>) {
+        self.0 = self.0.max(time);
+    }
+
+    /// Whether the log has any: then its next records get one, too.
+    pub(super) fn are_kept(self) -> bool {
+        self.0.is_some()
+    }
+
+    /// The next record's, while the clocks show this.
+    pub(super) fn next(&mut self, shown: Option<WallTime>) -> Option<WallTime> {
+        self.note(shown);
+        self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_never_goes_back() {
+        let mut times = Times::default();
+        assert_eq!((times.next(None), times.are_kept()), (None, false));
+        let shown = [5, 7, 6, 7, 9].map(|time| times.next(Some(WallTime(time))));
+        assert_eq!(shown, [5, 7, 7, 7, 9].map(|time| Some(WallTime(time))));
+        assert_eq!(times.next(None), Some(WallTime(9)), "a log that has times goes on with them");
+    }
+}

@@ -1,0 +1,99 @@
+//! Shared code for driving a replication session, used by both partition servers and the metadata quorum.
+
+use bytes::Bytes;
+use waltz_io::Context;
+use waltz_io::outputs::Outputs;
+use waltz_protocol::id::NodeId;
+use waltz_protocol::wire::{FromReplica, Version};
+
+use super::{Sequencer, SequencerOutput, SequencerOutputs};
+
+/// A machine that has sessions over a log, one at a time. It says what their outputs mean to it.
+pub trait Driver {
+    /// What it wants of its node.
+    type Event;
+
+    /// Its session, if it has one.
+    fn sequencer_mut(&mut self) -> Option<&mut Sequencer>;
+
+    /// Carries out one output. What the session says to that goes into `next`.
+    fn on_said(
+        &mut self,
+        cx: &mut Context<'_>,
+        output: SequencerOutput,
+        next: &mut SequencerOutputs,
+        out: &mut Outputs<Self::Event>,
+    );
+
+    /// Forwards the session's outbound messages, and returns its events.
+    fn pass_on(
+        &mut self,
+        said: SequencerOutputs,
+        out: &mut Outputs<Self::Event>,
+    ) -> Vec<SequencerOutput> {
+        out.pass_on(said)
+    }
+
+    /// Carries out what the session said, and whatever that makes it say.
+    fn settle(
+        &mut self,
+        cx: &mut Context<'_>,
+        said: SequencerOutputs,
+        out: &mut Outputs<Self::Event>,
+    ) {
+        let mut said = self.pass_on(said, out);
+        while !said.is_empty() {
+            let mut next = SequencerOutputs::new();
+            for output in said {
+                self.on_said(cx, output, &mut next, out);
+            }
+            said = self.pass_on(next, out);
+        }
+    }
+
+    /// Has the session act, if there is one.
+    fn with_sequencer(
+        &mut self,
+        cx: &mut Context<'_>,
+        out: &mut Outputs<Self::Event>,
+        act: impl FnOnce(&mut Sequencer, &mut SequencerOutputs),
+    ) {
+        if let Some(sequencer) = self.sequencer_mut() {
+            let mut said = SequencerOutputs::new();
+            act(sequencer, &mut said);
+            self.settle(cx, said, out);
+        }
+    }
+
+    /// A replica's node can be reached in this version of the protocol, or no more.
+    fn on_link(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: NodeId,
+        version: Option<Version>,
+        out: &mut Outputs<Self::Event>,
+    ) {
+        let now = cx.now;
+        self.with_sequencer(cx, out, |sequencer, said| match version {
+            Some(version) => sequencer.on_reachable(node, version, said),
+            None => sequencer.on_unreachable(now, node, said),
+        });
+    }
+
+    /// A replica answered. Answers to earlier sessions are dropped.
+    fn on_answer(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: NodeId,
+        message: FromReplica,
+        payload: Bytes,
+        out: &mut Outputs<Self::Event>,
+    ) {
+        let now = cx.now;
+        self.with_sequencer(cx, out, |sequencer, said| {
+            if sequencer.session() == message.session {
+                sequencer.on_answer(now, node, message.answer, payload, said);
+            }
+        });
+    }
+}

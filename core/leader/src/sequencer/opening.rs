@@ -1,0 +1,231 @@
+//! The first phase of a view change: a new session collects the replicas' promises and log summaries, and chooses the
+//! log to continue.
+//!
+//! The rule in [`choose`](super::choose) is evaluated after each response until it picks a log. Every replica that has
+//! responded is then asked to adopt that log.
+
+use std::collections::btree_map::Entry;
+
+use waltz_protocol::codec::hash::stable_hash;
+use waltz_protocol::id::{Mark, Member, NodeId, ReplicaSet, SetVersion, TransactionId};
+use waltz_protocol::log::lineage::ForkPoint;
+use waltz_protocol::log::{LogSummary, SetChange};
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::time::Time;
+use waltz_protocol::wire::Version;
+
+use super::choose::{
+    Choice, Suspects, Vote, Votes, choose, choose_by_force, choose_within_room, known_up_to,
+};
+use super::{Phase, Progress, Sequencer, SequencerOutput, SequencerOutputs, Stage};
+
+impl Sequencer {
+    /// A replica has promised.
+    pub(super) fn on_opened(
+        &mut self,
+        now: Time,
+        node: NodeId,
+        vote: Vote,
+        outputs: &mut SequencerOutputs,
+    ) {
+        if self.progress(node).stage != Stage::Opening {
+            return;
+        }
+        if !vote.log.is_sound() {
+            self.rest(now, node);
+            return;
+        }
+        // From this version on, a replica that was given up also starts over if it has only trimmed more.
+        let is_upgraded = self.progress(node).speaks >= Version::HOLDS;
+        let starts_over = |log: &&LogSummary| is_upgraded && vote.is_given_up(log);
+        let trimmed = self
+            .log()
+            .filter(|log| !starts_over(log))
+            .map_or(Mark::NONE, |log| vote.trimmed_of(log));
+        let agreed = self.log().and_then(|log| log.common(&vote.log));
+        let progress = self.progress(node);
+        progress.promised = true;
+        progress.stage = Stage::Answered;
+        progress.storage = Some(vote.storage);
+        progress.agreed = agreed.map_or(Mark::NONE, |at| at.last);
+        match &mut self.phase {
+            Phase::Opening { votes } => {
+                votes.insert(node, vote);
+                self.decide(now, outputs);
+            }
+            _ => {
+                self.start_after(trimmed, outputs);
+                self.adopt(node, outputs);
+            }
+        }
+    }
+
+    /// A newer replica set is recorded than the one that this session asks. Its members are asked as well: of
+    /// those that were known, none may be left.
+    pub fn on_newer_set(&mut self, set: &SetChange, outputs: &mut SequencerOutputs) {
+        if matches!(self.phase, Phase::Opening { .. }) && self.survivors.is_none() {
+            for node in set.replicas.nodes() {
+                self.deal_with(node, outputs);
+            }
+        }
+    }
+
+    /// Has the log begin after a mark if it is empty, as if all up to there was trimmed. False: this session has
+    /// chosen an empty log already, so only the next one can.
+    pub fn begin_after(&mut self, start: Mark) -> bool {
+        self.begin = start;
+        start == Mark::NONE || self.log().is_none_or(|log| log.last > Mark::NONE)
+    }
+
+    /// Makes the choice if it stands.
+    pub(super) fn decide(&mut self, now: Time, outputs: &mut SequencerOutputs) {
+        if let Phase::Opening { votes } = &mut self.phase {
+            // A replica that has only begun there knows of no record. Others may have joined an empty log since.
+            let has_only_begun =
+                |log: &LogSummary| (log.start, log.last) == (self.begin, self.begin);
+            for vote in votes.values_mut().filter(|vote| has_only_begun(&vote.log)) {
+                vote.low_water = Mark::NONE;
+            }
+        }
+        let Phase::Opening { votes } = &self.phase else {
+            return;
+        };
+        if let Some(survivors) = &self.survivors {
+            // They become the replica set by a change, which each of them has to take.
+            if survivors.iter().all(|node| votes.contains_key(node)) {
+                self.recover_by_force(outputs);
+            }
+            return;
+        }
+        let full = self.replicas.iter().filter(|(_, progress)| progress.is_full);
+        let (full, planted) = (full.map(|(node, _)| *node).collect(), self.config.planted);
+        match choose_within_room(votes, &self.suspects(), &self.hint.replicas, &full, planted) {
+            Choice::Undecided { ask } => {
+                for node in ask.nodes() {
+                    self.deal_with(node, outputs);
+                }
+            }
+            Choice::Waiting { id } => {
+                let until = now + self.config.rest;
+                if self.waits_until.replace(until).is_none() {
+                    outputs.push(SequencerOutput::Notice(format!(
+                        "record {id} may be committed and no reachable replica can read it: waiting \
+                         for one that can"
+                    )));
+                }
+            }
+            Choice::Log { source, log } => self.choose(source, log, outputs),
+            Choice::Contradiction { witness, greatest } => {
+                let reason = format!(
+                    "{witness} knows records to be committed that the log of {greatest} lacks; \
+                     nothing is cut: compare the two disks before continuing"
+                );
+                self.end(None, reason, outputs);
+            }
+        }
+    }
+
+    /// Whoever has answered may be able to read more by now.
+    pub(super) fn ask_again(&mut self, now: Time, outputs: &mut SequencerOutputs) {
+        self.waits_until = Some(now + self.config.rest);
+        let Phase::Opening { votes } = &self.phase else {
+            return;
+        };
+        let nodes: Vec<_> = votes.keys().copied().collect();
+        for node in nodes {
+            self.withdraw_vote(node);
+            self.begin_with(node, outputs);
+        }
+    }
+
+    /// The choice that an operator has made: all survivors have answered.
+    fn recover_by_force(&mut self, outputs: &mut SequencerOutputs) {
+        let Phase::Opening { votes } = &self.phase else {
+            return;
+        };
+        let Some((source, mut log)) = choose_by_force(votes, &self.suspects()) else {
+            return;
+        };
+        let member = |(node, vote): (&NodeId, &Vote)| Member { node: *node, storage: vote.storage };
+        let replicas = ReplicaSet(votes.iter().map(member).collect());
+        let usual = choose(votes, &self.suspects(), &self.hint.replicas, self.config.planted);
+        let is_newest = log.set().version >= self.hint.version;
+        let is_whole = is_newest && usual == Choice::Log { source, log: log.clone() };
+        let fork = self.fork_after(votes, &log).filter(|_| !is_whole);
+        let lost = match fork {
+            _ if is_whole => "nothing is lost".to_owned(),
+            None => "what only others held is lost".to_owned(),
+            Some((_, ForkPoint { at, .. })) => {
+                format!("what only others held is lost, and the log forks after {at}")
+            }
+        };
+        outputs.push(SequencerOutput::Notice(format!(
+            "recovered by force: the log of {source}, up to {}, goes on with {} replicas; {lost}",
+            log.last,
+            replicas.0.len()
+        )));
+        let next = log.set().version.next();
+        log.change(SetChange {
+            version: fork.map_or(next, |(version, _)| version),
+            session: Some(self.session),
+            at: log.last,
+            replicas,
+        });
+        self.fork = fork.map(|(_, point)| point);
+        self.choose(source, log, outputs);
+    }
+
+    /// The fork of a log that is chosen by force, and the first set after it. `None`: a survivor runs a version without
+    /// forks, or the fork numbers are exhausted.
+    fn fork_after(&self, votes: &Votes, log: &LogSummary) -> Option<(SetVersion, ForkPoint)> {
+        // Greater than all that is known to have been, even if no survivor has it.
+        let (before, newest) = (log.set().version, log.set().version.max(self.hint.version));
+        let random = stable_hash(self.session.nonce.to_le_bytes()) as u32;
+        let forks =
+            self.speaks(Version::IDENTITIES) && !self.config.planted.has(PlantedBug::KeepLogName);
+        let forked = newest.forked(random).filter(|_| forks)?;
+        let at = known_up_to(votes, log);
+        Some((forked, ForkPoint { from: before.fork(), to: forked.fork(), at }))
+    }
+
+    /// The choice is made, once. Whoever has answered is asked to adopt it.
+    fn choose(&mut self, source: NodeId, mut log: LogSummary, outputs: &mut SequencerOutputs) {
+        if log.last == Mark::NONE && self.begin > Mark::NONE {
+            log.extend(self.session, TransactionId::FIRST, self.begin);
+            log.trim(self.begin);
+        }
+        let phase = Phase::Chosen { log: log.clone(), source };
+        let Phase::Opening { votes } = std::mem::replace(&mut self.phase, phase) else {
+            unreachable!("the choice is made once");
+        };
+        for (node, vote) in votes {
+            let agreed = log.common(&vote.log).map_or(Mark::NONE, |at| at.last);
+            let progress = self.progress(node);
+            progress.agreed = agreed;
+            progress.damaged = vote.damaged;
+            self.adopt(node, outputs);
+        }
+        let members: Vec<_> = log.set().replicas.nodes().collect();
+        for node in members {
+            self.deal_with(node, outputs);
+        }
+    }
+
+    /// The replicas that only give records, and up to where.
+    fn suspects(&self) -> Suspects {
+        let last = |progress: &Progress| match progress.stage {
+            Stage::Suspect(last) => Some(last),
+            _ => None,
+        };
+        let all = self.replicas.iter();
+        all.filter_map(|(node, progress)| Some((*node, last(progress)?))).collect()
+    }
+
+    /// Takes a node in, and asks to be told when it can be reached.
+    pub(super) fn deal_with(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
+        if let Entry::Vacant(entry) = self.replicas.entry(node) {
+            entry.insert(Box::new(Progress::new()));
+            outputs.push(SequencerOutput::Reach { node });
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Tracks a session's in-flight reads from replicas, which supply client feeds and replicas that are catching up.
+//!
+//! A read goes to one joined replica or, before any has joined, to the replica whose log was chosen. If that replica
+//! disconnects or fails the read, another one is tried.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use waltz_protocol::id::{Mark, NodeId, TransactionId};
+use waltz_protocol::search::Search;
+
+/// For whom a read is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) enum ReadPurpose {
+    /// A replica is being caught up.
+    CatchUp(NodeId),
+    /// A replica can't read them.
+    Repair(NodeId),
+    /// The partition's server asked, under this number.
+    Asked(u64),
+    /// It asked for a search, under this number.
+    Search(u64),
+}
+
+/// One read.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Read {
+    /// For whom.
+    pub(super) purpose: ReadPurpose,
+    /// The next record that should come.
+    pub(super) next: TransactionId,
+    /// The last record wanted.
+    pub(super) to: Mark,
+    /// Bytes still wanted, roughly.
+    pub(super) max_bytes: u32,
+    /// Who was asked; none while nobody can be.
+    pub(super) source: Option<NodeId>,
+    /// Who could not.
+    pub(super) failed: BTreeSet<NodeId>,
+    /// What a search is to find.
+    pub(super) search: Option<Box<Search>>,
+}
+
+/// All reads of a session, by number.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+pub(super) struct ReplicaReads {
+    under_way: BTreeMap<u64, Read>,
+    last: u64,
+}
+
+impl ReplicaReads {
+    /// Starts a read; it has no source yet.
+    pub(super) fn begin(
+        &mut self,
+        purpose: ReadPurpose,
+        next: TransactionId,
+        to: Mark,
+        max_bytes: u32,
+    ) -> u64 {
+        self.last += 1;
+        let (source, failed, search) = Default::default();
+        let read = Read { purpose, next, to, max_bytes, source, failed, search };
+        self.under_way.insert(self.last, read);
+        self.last
+    }
+
+    /// Starts a search; it has no source yet.
+    pub(super) fn begin_search(&mut self, asked: u64, search: Search) -> u64 {
+        let request = self.begin(ReadPurpose::Search(asked), search.after.next(), search.upto, 0);
+        self.find(request).expect("it has begun").search = Some(Box::new(search));
+        request
+    }
+
+    /// The read of this number, if it is in flight and `node` was asked.
+    pub(super) fn asked_of(&mut self, request: u64, node: NodeId) -> Option<&mut Read> {
+        self.under_way.get_mut(&request).filter(|read| read.source == Some(node))
+    }
+
+    /// The read of this number, if it is in flight.
+    pub(super) fn find(&mut self, request: u64) -> Option<&mut Read> {
+        self.under_way.get_mut(&request)
+    }
+
+    /// Ends a read.
+    pub(super) fn end(&mut self, request: u64) -> Option<Read> {
+        self.under_way.remove(&request)
+    }
+
+    /// Whether something is being read to repair a replica.
+    pub(super) fn repairs(&self, node: NodeId) -> bool {
+        self.under_way.values().any(|read| read.purpose == ReadPurpose::Repair(node))
+    }
+
+    /// Ends what was read for a replica.
+    pub(super) fn end_for(&mut self, node: NodeId) {
+        let is_for = |read: &Read| matches!(read.purpose, ReadPurpose::CatchUp(other) | ReadPurpose::Repair(other) if other == node);
+        self.under_way.retain(|_, read| !is_for(read));
+    }
+
+    /// Takes every read away from a lost source. Who failed before may be asked again: it may be
+    /// the only one left.
+    pub(super) fn abandon(&mut self, source: NodeId) {
+        for read in self.under_way.values_mut().filter(|read| read.source == Some(source)) {
+            read.source = None;
+            read.failed.clear();
+        }
+    }
+
+    /// The reads that nobody was asked for.
+    pub(super) fn waiting(&self) -> Vec<u64> {
+        let waiting = self.under_way.iter().filter(|(_, read)| read.source.is_none());
+        waiting.map(|(request, _)| *request).collect()
+    }
+}

@@ -1,0 +1,69 @@
+//! Routes each search to a joined replica that stores the whole range, preferring the local replica and trying another
+//! on failure. The other replicas also maintain a search index, so that a failover does not have to wait for one.
+
+use bytes::Bytes;
+use waltz_protocol::id::NodeId;
+use waltz_protocol::search::{Page, Search};
+use waltz_protocol::time::Time;
+use waltz_protocol::wire::{FetchRefusal, ReplicaRequest, Version};
+
+use super::{ReadPurpose, Sequencer, SequencerOutput, SequencerOutputs, Stage};
+
+impl Sequencer {
+    /// Has the first page of a search found in committed records that are not trimmed; `Searched` follows.
+    pub fn search(&mut self, asked: u64, search: Search, outputs: &mut SequencerOutputs) {
+        assert!(search.upto <= self.committed(), "only committed records are shown");
+        let mut has_older = false;
+        for node in self.joined() {
+            let progress = self.progress(node);
+            if progress.speaks < Version::QUERIES {
+                has_older = true;
+            } else if !std::mem::replace(&mut progress.keeps_index, true) {
+                self.ask(node, ReplicaRequest::Index, Bytes::new(), outputs);
+            }
+        }
+        let request = self.reads.begin_search(asked, search);
+        if self.assign_read(request, outputs) {
+            return;
+        }
+        self.reads.end(request);
+        let is_able = |node: &NodeId| self.replicas[node].speaks >= Version::QUERIES;
+        let refusal = match has_older && !self.joined().iter().any(is_able) {
+            true => FetchRefusal::Failed("no replica's node can search yet; upgrade them".into()),
+            // One of them will have it in a moment.
+            false => FetchRefusal::NotOwner,
+        };
+        outputs.push(SequencerOutput::Searched { asked, result: Err(refusal) });
+    }
+
+    /// Whether a replica's node can answer a search.
+    pub(super) fn can_search(&self, node: NodeId, search: &Search) -> bool {
+        let progress = &self.replicas[&node];
+        progress.stage == Stage::Joined
+            && progress.speaks >= Version::QUERIES
+            && progress.last >= search.upto
+    }
+
+    /// A replica has found a page.
+    pub(super) fn on_found(
+        &mut self,
+        now: Time,
+        (node, request): (NodeId, u64),
+        page: Page,
+        outputs: &mut SequencerOutputs,
+    ) {
+        let Some(read) = self.reads.asked_of(request, node) else { return };
+        let (ReadPurpose::Search(asked), Some(search)) = (read.purpose, &read.search) else {
+            return;
+        };
+        // This node's own replica has just compared these very bytes.
+        let is_own = node == self.session.server;
+        match if is_own { Ok(()) } else { search.verify(self.partition, &page) } {
+            Ok(()) => {
+                self.reads.end(request);
+                outputs.push(SequencerOutput::Searched { asked, result: Ok(page) });
+            }
+            Err(reason) => self.on_records(now, node, request, Err(reason), true, outputs),
+        }
+    }
+}

@@ -1,0 +1,272 @@
+//! Handles clients' requests: passes them to the partition that they name, or answers them here.
+
+use std::cmp::Reverse;
+
+use bytes::Bytes;
+use waltz_io::Context;
+use waltz_io::outputs::OutboundMessage;
+use waltz_leader::partition::refuse::{refuse, refuse_appends};
+use waltz_leader::partition::server::{PartitionOutputs, PartitionServer};
+use waltz_protocol::access::Role;
+use waltz_protocol::cluster::kafka::KafkaQuestion;
+use waltz_protocol::cluster::{CopyStep, Scope};
+use waltz_protocol::id::{ClientId, Member, PartitionId};
+use waltz_protocol::locks::HotLock;
+use waltz_protocol::net::ConnectionId;
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::record::{HEADER_BYTES, said_count};
+use waltz_protocol::time::WallTime;
+use waltz_protocol::wire::{
+    AppendRefusal, ClientRequest, ConsumerStatus, FetchRefusal, Lineages, Message, MountRefusal,
+    NodeStatus, OperatorRequest, PartitionStatus, ServerReply,
+};
+
+use super::Body;
+
+/// How many hot locks a node tells of.
+const MOST_HOT_LOCKS: usize = 1000;
+
+impl Body {
+    pub(super) fn on_client(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnectionId,
+        client: ClientId,
+        request: ClientRequest,
+        payload: &Bytes,
+    ) {
+        // In a bundle, records may take next to nothing, and each may have to be refused by itself.
+        let most = self.config.limits.frame_payload as usize / HEADER_BYTES;
+        if matches!(request, ClientRequest::Append { .. }) && said_count(payload) > most {
+            let reason = format!("a frame has more than {most} records");
+            self.with_links(|links, events| links.refuse(cx, conn, &reason, events));
+            return;
+        }
+        let Some(request) = self.admit(cx, conn, client, request, payload) else { return };
+        let partition = match &request {
+            // `Links` handles this request.
+            ClientRequest::Authenticate { .. } => return,
+            ClientRequest::Describe => {
+                self.watchers.insert(conn);
+                let view = self.agent.directory().view(self.links.scope(conn));
+                self.links.send(cx, conn, &Message::Server(ServerReply::Cluster(view)));
+                return;
+            }
+            ClientRequest::UseLog { name, id } => return self.use_log(cx, conn, name, *id),
+            ClientRequest::Logs { call } => {
+                let (call, directory) = (*call, self.agent.directory());
+                let reply = match directory.cluster() {
+                    Some(_) => {
+                        let logs = directory.logs().iter().map(|(id, log)| (id, log.clone()));
+                        ServerReply::Logs { call, logs: logs.collect() }
+                    }
+                    // This node has not heard yet; another one may have.
+                    None => ServerReply::FetchRefused { call, reason: FetchRefusal::NotOwner },
+                };
+                self.links.send(cx, conn, &Message::Server(reply));
+                return;
+            }
+            ClientRequest::Recollect { call } => {
+                let recollection = self.council.recollection().cloned().unwrap_or_default();
+                let reply = ServerReply::Recollection { call: *call, recollection };
+                self.links.send(cx, conn, &Message::Server(reply));
+                return;
+            }
+            ClientRequest::Standing { call } => {
+                let reply = ServerReply::Standing { call: *call, standing: self.standing() };
+                self.links.send(cx, conn, &Message::Server(reply));
+                return;
+            }
+            ClientRequest::Trend { call } => {
+                let (call, trend) = (*call, self.trend(self.links.scope(conn)));
+                self.links.send(cx, conn, &Message::Server(ServerReply::Trend { call, trend }));
+                return;
+            }
+            ClientRequest::Terms { call } => {
+                let (call, directory) = (*call, self.agent.directory());
+                let reply = match directory.cluster() {
+                    Some(_) => ServerReply::Terms { call, terms: directory.terms().clone() },
+                    // This node has not heard yet; another one may have.
+                    None => ServerReply::FetchRefused { call, reason: FetchRefusal::NotOwner },
+                };
+                self.links.send(cx, conn, &Message::Server(reply));
+                return;
+            }
+            ClientRequest::Lineages { call, partition } => {
+                let reply = self.lineages(*call, *partition);
+                self.links.send(cx, conn, &Message::Server(reply));
+                return;
+            }
+            &ClientRequest::Kafka { call, question } => {
+                let reply = self.kafka_view(cx, conn, call, question);
+                self.links.send(cx, conn, &Message::Server(reply));
+                return;
+            }
+            ClientRequest::Status { call } => {
+                let status = self.status(self.links.scope(conn));
+                let reply = ServerReply::Status { call: *call, status };
+                self.links.send(cx, conn, &Message::Server(reply));
+                return;
+            }
+            ClientRequest::Inspect { call } => {
+                let (call, inspection) = (*call, self.inspection());
+                let reply = ServerReply::Inspected { call, inspection };
+                self.links.send(cx, conn, &Message::Server(reply));
+                return;
+            }
+            ClientRequest::Consumers { call } => {
+                let (call, consumers) = (*call, self.consumers(cx.time));
+                let reply = ServerReply::Consumers { call, consumers };
+                self.links.send(cx, conn, &Message::Server(reply));
+                return;
+            }
+            ClientRequest::HotLocks { call } => {
+                let (call, locks) = (*call, self.hot_locks(self.links.scope(conn)));
+                let reply = ServerReply::HotLocks { call, locks };
+                self.links.send(cx, conn, &Message::Server(reply));
+                return;
+            }
+            &ClientRequest::Operate {
+                call,
+                request: OperatorRequest::Trim { partition, start },
+            } => {
+                if let Err(refusal) = self.check_trim(partition, start) {
+                    return self.tell_operator(cx, (conn, call), Err(refusal));
+                }
+                partition
+            }
+            ClientRequest::Operate {
+                request: OperatorRequest::Copy { step: CopyStep::Records { partition, .. } },
+                ..
+            } => *partition,
+            &ClientRequest::Operate {
+                call,
+                request: OperatorRequest::Upgrade { node, to, restart },
+            } => {
+                return self.on_upgrade(cx, (conn, call), (node, to), restart);
+            }
+            ClientRequest::Operate { call, request } => {
+                let (call, request) = (*call, request.clone());
+                return match self.check_hold(&request).and_then(|()| self.check_consumer(&request))
+                {
+                    Ok(()) => self.on_operator(cx, conn, call, request),
+                    Err(refusal) => self.tell_operator(cx, (conn, call), Err(refusal)),
+                };
+            }
+            ClientRequest::Mount { partition, .. }
+            | ClientRequest::MountLog { partition, .. }
+            | ClientRequest::Credit { partition, .. }
+            | ClientRequest::Skip { partition, .. }
+            | ClientRequest::Unmount { partition, .. }
+            | ClientRequest::Append { partition, .. }
+            | ClientRequest::Fetch { partition, .. }
+            | ClientRequest::Search { partition, .. }
+            | ClientRequest::SearchArchive { partition, .. }
+            | ClientRequest::Current { partition, .. } => *partition,
+        };
+        let is_served = self.partitions.contains_key(&partition);
+        if let ClientRequest::Append { mount, .. } = request
+            && is_served
+            && !self.log_rates.admits(cx.now, partition.log(), payload)
+        {
+            let (mut outputs, busy) = (PartitionOutputs::new(), AppendRefusal::Busy);
+            refuse_appends(client, (partition, mount), payload, &busy, |reply| {
+                outputs.send(OutboundMessage::reply(conn, reply));
+            });
+            return self.post(cx, outputs.letters);
+        }
+        if is_served {
+            self.with_partition(cx, partition, |server, cx, out| {
+                server.on_request(cx, conn, client, request, payload, out);
+            });
+            return;
+        }
+        let mut outputs = PartitionOutputs::new();
+        refuse(conn, client, request, payload, &MountRefusal::NotOwner, &mut outputs);
+        self.post(cx, outputs.letters);
+    }
+
+    fn status(&self, scope: Scope) -> NodeStatus {
+        NodeStatus {
+            node: self.config.node,
+            cluster: self.agent.directory().view(scope),
+            partitions: self.partitions.values().map(|server| self.partition(server)).collect(),
+            coordinator: self.agent.is_synced(),
+        }
+    }
+
+    fn kafka_view(
+        &self,
+        cx: &Context<'_>,
+        conn: ConnectionId,
+        call: u64,
+        question: KafkaQuestion,
+    ) -> ServerReply {
+        let directory = self.agent.directory();
+        if directory.cluster().is_none() {
+            return ServerReply::FetchRefused { call, reason: FetchRefusal::NotOwner };
+        }
+        let mut view =
+            directory.kafka_view(question, |log| self.has_role_in(conn, log, Role::Reader));
+        (view.brokers, view.is_current) =
+            (self.agent.kafka_brokers(), self.agent.is_current(cx.now));
+        ServerReply::Kafka { call, view }
+    }
+
+    fn lineages(&self, call: u64, only: Option<PartitionId>) -> ServerReply {
+        let directory = self.agent.directory();
+        if directory.cluster().is_none() {
+            // This node has not heard yet; another one may have.
+            return ServerReply::FetchRefused { call, reason: FetchRefusal::NotOwner };
+        }
+        let all = directory.partitions().map(|(partition, _)| partition);
+        let asked = only.into_iter().chain(all.take_while(|_| only.is_none()));
+        let partitions = asked.filter_map(|one| Some((one, directory.lineage(one)?))).collect();
+        ServerReply::Lineages {
+            call,
+            lineages: Lineages { source: directory.source(), partitions },
+        }
+    }
+
+    /// How far the registered consumers of all partitions are that are served here.
+    fn consumers(&self, time: Option<WallTime>) -> Vec<ConsumerStatus> {
+        let directory = self.agent.directory();
+        let served = self.partitions.iter().flat_map(|(&partition, server)| {
+            let listed = directory.listed_consumers(partition, self.config.archives);
+            listed.into_iter().map(move |one| ConsumerStatus {
+                partition,
+                name: one.name.to_string(),
+                applied: one.applied,
+                other_log: one.other_log,
+                lag: server.lag(one.consumed, time),
+            })
+        });
+        served.collect()
+    }
+
+    /// The locks that refused most transactions, of the partitions that are served here and seen by who asks.
+    fn hot_locks(&self, scope: Scope) -> Vec<(PartitionId, HotLock)> {
+        let served = self.partitions.iter().filter(|(partition, _)| scope.has(**partition));
+        let mut locks: Vec<_> = served
+            .flat_map(|(partition, server)| server.hot_locks().map(move |hot| (*partition, *hot)))
+            .collect();
+        locks.sort_by_key(|(_, hot)| Reverse(hot.conflicts));
+        locks.truncate(MOST_HOT_LOCKS);
+        locks
+    }
+
+    /// A partition as its server sees it, and what is registered of its disks and consumers.
+    fn partition(&self, server: &PartitionServer) -> PartitionStatus {
+        let (directory, mut status) = (self.agent.directory(), server.status());
+        for replica in &mut status.replicas {
+            let wiped =
+                |member: &Member| member.node == replica.node && directory.is_replaced(*member);
+            replica.wiped = status.members.0.iter().any(wiped);
+        }
+        let archives =
+            self.config.archives && !self.config.planted.has(PlantedBug::ArchiveIgnoresFork);
+        let listed = directory.listed_consumers(status.partition, archives);
+        status.consumers = listed.iter().map(|one| (one.name.to_string(), one.applied)).collect();
+        status
+    }
+}

@@ -1,0 +1,62 @@
+//! Probes another process that has registered with this node's id, and stops this process if it is the duplicate.
+
+use bytes::Bytes;
+use waltz_io::{Context, Effect};
+use waltz_protocol::net::{Address, ConnectionId};
+use waltz_protocol::report::Level;
+use waltz_protocol::wire::Version;
+
+use super::Body;
+use super::links::Peer;
+
+impl Body {
+    /// Asks the process that has registered with this node's number whether it is there.
+    pub(super) fn look_for_namesake(&mut self, cx: &mut Context<'_>) {
+        if let Some(address) = self.agent.namesake().cloned() {
+            self.want(cx, Peer::Namesake, &address);
+        }
+    }
+
+    /// Somebody answers with this node's number: it is to say where it listens, which an older version can't.
+    pub(super) fn on_namesake_reached(&mut self, cx: &mut Context<'_>, version: Version) {
+        let introduction = self.introduction();
+        match introduction.since() <= version {
+            true => self.links.send_to(cx, Peer::Namesake, &introduction, Bytes::new()),
+            false => self.on_namesake_gone(),
+        }
+    }
+
+    /// Somebody dials who goes by this node's number: it is told where this one listens.
+    pub(super) fn answer_namesake(&mut self, cx: &mut Context<'_>, conn: ConnectionId) {
+        let introduction = self.introduction();
+        self.links.send(cx, conn, &introduction);
+    }
+
+    /// Whoever answers with this node's number says where it listens.
+    pub(super) fn on_namesake(&mut self, cx: &mut Context<'_>, peer: Peer, address: &Address) {
+        let (node, own) = (self.config.node, &self.config.address);
+        if address == own {
+            // This very process, by another address. It may have been known by that before.
+            if peer == Peer::Namesake {
+                self.on_namesake_gone();
+            }
+            return;
+        }
+        let text = format!(
+            "{node} is already running at {address}, and this process, at {own}, has the same \
+             id: give each node its own id (--node)"
+        );
+        if self.agent.was_registered() {
+            // It takes the number back when the other one is gone.
+            return cx.report(Level::Error, None, text);
+        }
+        self.stopped = true;
+        cx.effects.push(Effect::Stop { reason: text });
+    }
+
+    /// Nobody answers with this node's number where somebody did.
+    pub(super) fn on_namesake_gone(&mut self) {
+        self.agent.on_namesake_gone();
+        self.is_directory_stale = true;
+    }
+}

@@ -1,0 +1,110 @@
+//! Protects the retention holds that reach beyond one log from the requests of a single log's writers, and the
+//! histories of entities from trims.
+
+use waltz_protocol::access::{Rights, Role};
+use waltz_protocol::cluster::is_system_consumer;
+use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::wire::{OperatorRefusal, OperatorRequest, Version};
+
+use super::Body;
+
+impl Body {
+    /// Lets an operator who has turned archiving off remove the hold by the name that listings show. While this node
+    /// archives, the legacy name never means the hold.
+    pub(super) fn resolve_hold_alias(&self, request: &mut OperatorRequest) {
+        match request {
+            OperatorRequest::RemoveConsumer { partition, consumer }
+                if consumer == ARCHIVE_CONSUMER
+                    && !self.config.archives
+                    && self.agent.directory().is_legacy_name_an_alias(partition.log()) =>
+            {
+                ARCHIVE_HOLD.clone_into(consumer);
+            }
+            OperatorRequest::AdvanceConsumer { consumer, .. }
+            | OperatorRequest::SetConsumer { consumer, .. }
+                if consumer == ARCHIVE_CONSUMER
+                    && self.config.planted.has(PlantedBug::ConsumerMovesHold) =>
+            {
+                ARCHIVE_HOLD.clone_into(consumer);
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether a request changes a hold that a writer with these rights must leave alone: a system consumer, also
+    /// under its legacy name, or an archive of all logs if the writer is limited to some of them.
+    pub(super) fn changes_shared_hold(&self, request: &OperatorRequest, rights: Rights) -> bool {
+        let Some(consumer) = request.consumer() else { return false };
+        let terms = self.agent.directory().terms();
+        let is_legacy_hold = consumer == ARCHIVE_CONSUMER
+            && (terms.archive_hold() == consumer && self.config.archives
+                || terms.is_moving_archive_hold());
+        is_system_consumer(consumer) && !request.registers_entity_hold()
+            || is_legacy_hold
+            || terms.new_logs().contains_key(consumer) && !rights.may(Role::Writer)
+    }
+
+    /// Returns the mark up to which a partition may be trimmed, if it stores entities.
+    pub(super) fn entity_trim_limit(&self, partition: PartitionId) -> Option<Mark> {
+        let reads_archive = self.config.partition.mounts.archive_reads > 0;
+        let limit = self.agent.directory().entity_trim_limit(partition, reads_archive);
+        limit.filter(|_| !self.config.planted.has(PlantedBug::TrimEntities))
+    }
+
+    /// Refuses a trim of a partition that this node serves, if entities could not be loaded afterwards.
+    pub(super) fn check_trim(
+        &self,
+        partition: PartitionId,
+        start: Mark,
+    ) -> Result<(), OperatorRefusal> {
+        let is_served = self.partitions.contains_key(&partition);
+        match self.entity_trim_limit(partition) {
+            Some(limit) if is_served && start > limit => {
+                let reason = format!(
+                    "the partition stores entities, which can't be loaded without their whole history, and \
+                     no archive that the nodes read is known to have transaction {}: let the nodes archive \
+                     the log, or give the entities up with `waltz admin partition trim --force`",
+                    limit.count()
+                );
+                Err(OperatorRefusal::Refused { reason })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses to migrate the hold while a server may still write it under its legacy name, and explains why the
+    /// legacy name does not remove it.
+    pub(super) fn check_hold(&self, request: &OperatorRequest) -> Result<(), OperatorRefusal> {
+        let directory = self.agent.directory();
+        let reason = match request {
+            OperatorRequest::RemoveConsumer { partition, consumer }
+                if consumer == ARCHIVE_CONSUMER
+                    && directory.is_legacy_name_an_alias(partition.log()) =>
+            {
+                format!(
+                    "{consumer:?} is the retention hold of the archive that the nodes write: turn \
+                     archiving off on all nodes first, or exclude this log from the archive"
+                )
+            }
+            OperatorRequest::ChangeTerms { .. }
+                if request.since() == Version::HOLDS
+                    && directory.terms().archive_hold() != ARCHIVE_HOLD =>
+            {
+                let others = directory.nodes().filter(|(node, _)| !self.is_here(*node));
+                let mut servers = others.filter(|(_, record)| record.server);
+                let is_old = |node| self.links.version_of(node) < Some(Version::HOLDS);
+                let Some((node, _)) = servers.find(|(node, _)| is_old(*node)) else {
+                    return Ok(());
+                };
+                format!(
+                    "{node} is not known to speak version {} of the protocol: upgrade it first",
+                    Version::HOLDS
+                )
+            }
+            _ => return Ok(()),
+        };
+        Err(OperatorRefusal::Refused { reason })
+    }
+}

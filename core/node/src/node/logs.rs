@@ -1,0 +1,161 @@
+//! A node's handling of named logs: binds client connections to a log, notifies clients of changes, passes deletions
+//! and quotas to the storage, and updates the on-disk copy of the metadata.
+
+use std::collections::BTreeMap;
+
+use waltz_io::Context;
+use waltz_protocol::cluster::{ALL_LOGS_OF_COPY, LogRefusal, Scope, WHILE_NAMED};
+use waltz_protocol::id::LogId;
+use waltz_protocol::net::ConnectionId;
+use waltz_protocol::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply, Version};
+
+use super::Body;
+use super::directory::hint;
+
+impl Body {
+    /// A client uses another log from now on.
+    pub(super) fn use_log(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnectionId,
+        name: &str,
+        id: Option<LogId>,
+    ) {
+        let insisted = name.strip_prefix(WHILE_NAMED);
+        let directory = self.agent.directory();
+        let scope = directory.scope(insisted.unwrap_or(name), id).and_then(|scope| {
+            // Either this node or another one has not heard of the new name yet.
+            let is_it = insisted.is_none_or(|name| directory.log_name(scope) == Some(name));
+            is_it.then_some(scope).ok_or(LogRefusal::Unknown)
+        });
+        if scope == Err(LogRefusal::Unknown) && !self.agent.is_synced() {
+            let reason = "this node does not know the cluster's logs yet; another one may";
+            return self.with_links(|links, events| links.close(cx, conn, reason, events));
+        }
+        self.operators.set_restore(conn, name == ALL_LOGS_OF_COPY);
+        self.links.insist(conn, insisted.filter(|_| scope.is_ok()));
+        self.links.set_scope(conn, scope.unwrap_or(Scope::Nothing));
+        let result = scope.map(|scope| match scope {
+            Scope::Log(log) => log,
+            Scope::All | Scope::Nothing => LogId::DEFAULT,
+        });
+        self.links.send(cx, conn, &Message::Server(ServerReply::Log { result }));
+    }
+
+    /// Tells clients how the cluster is, if what they see of it has changed, and those whose log was
+    /// deleted, or renamed where they insist on the name, that it was.
+    pub(super) fn tell_clients(&mut self, cx: &mut Context<'_>) {
+        self.leave_renamed(cx);
+        let mut clients: BTreeMap<Scope, Vec<ConnectionId>> = BTreeMap::new();
+        for conn in &self.watchers {
+            clients.entry(self.links.scope(*conn)).or_default().push(*conn);
+        }
+        self.told.retain(|scope, _| clients.contains_key(scope));
+        for (scope, clients) in clients {
+            let directory = self.agent.directory();
+            if let Scope::Log(log) = scope
+                && directory.logs().is_deleted(log)
+            {
+                let result = Err(LogRefusal::Deleted);
+                for conn in clients {
+                    self.links.set_scope(conn, Scope::Nothing);
+                    self.links.send(cx, conn, &Message::Server(ServerReply::Log { result }));
+                }
+                continue;
+            }
+            let view = directory.view(scope);
+            if self.told.get(&scope) != Some(&view) {
+                let message = Message::Server(ServerReply::Cluster(view.clone()));
+                for conn in clients {
+                    self.links.send(cx, conn, &message);
+                }
+                self.told.insert(scope, view);
+            }
+        }
+    }
+
+    /// Notes on the disk which logs there are, should the metadata be lost.
+    pub(super) fn remember_logs(&mut self, cx: &mut Context<'_>) {
+        let known = self.council.recollection();
+        if known.is_some_and(|known| self.agent.repeat_lost_renames(known)) {
+            return;
+        }
+        if let Some(recollection) = self.agent.recollection(known) {
+            self.council.remember(cx, recollection);
+        }
+    }
+
+    /// From here on nothing of a client comes to a log that it wants under its former name only: another log
+    /// may get that name.
+    fn leave_renamed(&mut self, cx: &mut Context<'_>) {
+        let is_left = |conn: &ConnectionId| {
+            let (directory, scope) = (self.agent.directory(), self.links.scope(*conn));
+            let is_there = matches!(scope, Scope::Log(log) if !directory.logs().is_deleted(log));
+            is_there && self.links.wants_other_name(*conn, directory.log_name(scope))
+        };
+        let left: Vec<_> = self.watchers.iter().copied().filter(is_left).collect();
+        for conn in left {
+            let result = Err(LogRefusal::Renamed);
+            self.links.set_scope(conn, Scope::Nothing);
+            self.links.send(cx, conn, &Message::Server(ServerReply::Log { result }));
+        }
+    }
+
+    /// Gives up what this node's disk has of deleted logs, and goes by the quotas of the others.
+    pub(super) fn tell_storage_of_logs(&mut self, cx: &mut Context<'_>) {
+        let logs = self.agent.directory().logs();
+        if logs.has_deleted() || logs.partitions() > 0 {
+            // Others take the partitions of named logs for those of the log `default`.
+            self.links.require(Version::LOGS);
+        }
+        if logs.has_deleted() {
+            self.storage.discard(cx, |partition| logs.is_deleted(partition.log()));
+        }
+        let quotas = logs.iter().filter_map(|(id, log)| Some((id, log.settings.quota_bytes?)));
+        // A copy has to take whatever its original has committed. Quotas apply once it takes appends.
+        let is_copy = self.agent.directory().source().is_some();
+        let quotas = quotas.filter(|_| !is_copy);
+        let mut replies = Vec::new();
+        self.storage.set_quotas(cx, quotas.collect(), &mut replies);
+        self.answer(cx, replies);
+        self.compare_sets(cx);
+    }
+
+    /// Tells the storage which partitions the metadata has on other disks.
+    fn compare_sets(&mut self, cx: &Context<'_>) {
+        let Some(member) = self.storage.identity() else { return };
+        if self.config.newest < Version::QUERIES {
+            // An older version, to which the node may go back, takes no replica anew that it has.
+            return;
+        }
+        let directory = self.agent.directory();
+        self.storage.compare_sets(cx.now, |partition| {
+            let meta = directory.partition(partition)?;
+            let target = directory.target(partition).map(|target| &target.members);
+            let is_here =
+                target.into_iter().chain([&meta.replicas]).any(|set| set.contains(member));
+            (!is_here).then(|| (meta.creation, hint(meta)))
+        });
+    }
+
+    /// Whether every node can tell the partitions of named logs from others, and a copy from a cluster that takes
+    /// appends.
+    pub(super) fn check_version(&self, request: &OperatorRequest) -> Result<(), OperatorRefusal> {
+        let needed = request.since();
+        let oldest = self.links.oldest_node().into_iter().chain([self.config.newest]).min();
+        match oldest.filter(|oldest| needed == Version::LOGS && *oldest < needed) {
+            Some(spoken) => Err(OperatorRefusal::NodeTooOld { needed, spoken }),
+            None if matches!(
+                request,
+                OperatorRequest::Copy { .. } | OperatorRequest::Seal { .. }
+            ) && oldest < Some(needed) =>
+            {
+                let reason = format!(
+                    "some node does not speak version {needed} of the protocol: upgrade it first"
+                );
+                Err(OperatorRefusal::Refused { reason })
+            }
+            None => Ok(()),
+        }
+    }
+}

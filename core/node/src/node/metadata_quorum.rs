@@ -1,0 +1,267 @@
+//! Connects the metadata quorum's state machine to the rest of the node: routes its messages, dials voters, and
+//! connects the agent to the current coordinator.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use waltz_io::{Context, Effect};
+use waltz_protocol::cluster::Voters;
+use waltz_protocol::id::NodeId;
+use waltz_protocol::net::{Address, ConnectionId};
+use waltz_protocol::report::Level;
+use waltz_protocol::wire::{FromCoordinator, Message, OperatorRefusal, OperatorRequest, Version};
+
+use super::links::Peer;
+use super::tasks::Task;
+use super::{Body, CoordinatorAt};
+use crate::metadata_quorum::{
+    MetadataQuorum, MetadataQuorumOutput, MetadataQuorumOutputs, kept_outside, needless, seats_in,
+};
+
+impl Body {
+    /// Whether the nodes keep the cluster metadata themselves.
+    pub(super) fn has_council(&self) -> bool {
+        !matches!(self.config.coordinator, CoordinatorAt::Outside { .. })
+    }
+
+    pub(super) fn with_council(
+        &mut self,
+        cx: &mut Context<'_>,
+        act: impl FnOnce(&mut MetadataQuorum, &mut Context<'_>, &mut MetadataQuorumOutputs),
+    ) {
+        let mut outputs = MetadataQuorumOutputs::new();
+        act(&mut self.council, cx, &mut outputs);
+        self.post(cx, outputs.letters);
+        for output in outputs.news {
+            self.on_council(cx, output);
+        }
+    }
+
+    fn on_council(&mut self, cx: &mut Context<'_>, output: MetadataQuorumOutput) {
+        match output {
+            MetadataQuorumOutput::Reply(to, message) => {
+                self.answer_coordinator(cx, vec![(to, message)])
+            }
+            MetadataQuorumOutput::Reach { node } => self.reach_member(cx, node),
+            MetadataQuorumOutput::Ask(address) => {
+                self.agent.on_disconnected();
+                self.want(cx, Peer::Coordinator, &address);
+                // Who has answered before on this connection is asked once more.
+                if self.links.version(Peer::Coordinator).is_some() {
+                    self.on_coordinator_up(cx);
+                }
+            }
+            MetadataQuorumOutput::Rearrange => self.is_directory_stale = true,
+            MetadataQuorumOutput::Complain(text) => self.links.complain(cx, Level::Error, text),
+            MetadataQuorumOutput::Stop(reason) => {
+                self.stopped = true;
+                cx.effects.push(Effect::Stop { reason });
+            }
+            MetadataQuorumOutput::Hosts(hosts) => {
+                self.agent.host(cx.now, hosts);
+                self.agent.on_disconnected();
+                if hosts {
+                    self.with_links(|links, events| {
+                        links.keep(cx, |peer| peer != Peer::Coordinator, events);
+                    });
+                    self.on_coordinator_up(cx);
+                }
+            }
+        }
+    }
+
+    /// Chooses the best voters among the known nodes.
+    pub(super) fn arrange_council(&mut self, cx: &mut Context<'_>) {
+        let (may_move, removed) = (self.may_move_record(), self.removed_keepers());
+        let directory = self.agent.directory().clone();
+        self.with_council(cx, |council, cx, out| {
+            if let Some(seats) = directory.council() {
+                council.on_recorded_seats(cx, seats);
+            }
+            council.arrange(cx, &directory, may_move, removed, out);
+        });
+    }
+
+    /// The metadata is spread over other nodes once all of those can ask for the coordinator wherever it is. Until
+    /// there is a cluster, only this node may know how many partitions it is to have.
+    pub(super) fn may_move_record(&self) -> bool {
+        let newest = self.config.newest;
+        let oldest = self.links.oldest_agreed().map_or(newest, |oldest| oldest.min(newest));
+        oldest >= Version::COUNCIL && self.agent.directory().cluster().is_some()
+    }
+
+    /// The voters that an operator has removed for good. Metadata that is not read yet tells of none.
+    pub(super) fn removed_keepers(&self) -> BTreeSet<NodeId> {
+        let directory = self.agent.directory();
+        let (seats, known) =
+            (directory.council().filter(|_| self.agent.is_synced()), directory.known_nodes());
+        let keepers =
+            seats.into_iter().flat_map(|seats| &seats.members).map(|seat| seat.member.node);
+        keepers.filter(|node| !known.contains(node)).collect()
+    }
+
+    /// What came from whoever was asked for the coordinator.
+    pub(super) fn on_coordinator_said(&mut self, cx: &mut Context<'_>, message: FromCoordinator) {
+        let address = match message {
+            FromCoordinator::NotHere => None,
+            FromCoordinator::Elsewhere { address } => address,
+            // Whoever said that another one coordinates may do so itself a moment later. It is asked anew:
+            // what it says to former questions comes too late.
+            _ if !self.agent.is_connected() => return,
+            FromCoordinator::Snapshot { ref entries, .. }
+                if let Some(seats) = seats_in(entries)
+                    && self.council.is_strange(&seats) =>
+            {
+                let Some(address) = self.council.asked().cloned() else { return };
+                return self.on_strange_answer(cx, Peer::Coordinator, &address, &seats);
+            }
+            // The snapshot will show which cluster this coordinator belongs to.
+            FromCoordinator::Alive { .. } if !self.agent.is_synced() => {
+                self.council.on_answering(cx.now);
+                return self.tasks.push_back(Task::FromCoordinator(message));
+            }
+            message => {
+                self.council.on_found(cx);
+                return self.tasks.push_back(Task::FromCoordinator(message));
+            }
+        };
+        self.agent.on_disconnected();
+        self.with_council(cx, |council, cx, out| council.on_elsewhere(cx, address, out));
+    }
+
+    /// Says to a node whose connection has come up where this one listens, and who the voters are: its disk may be an
+    /// empty one that knows nothing of the cluster.
+    pub(super) fn introduce(&mut self, cx: &mut Context<'_>, peer: Peer) {
+        if self.has_council() {
+            self.links.send_to(cx, peer, &self.introduction(), Bytes::new());
+        }
+    }
+
+    /// While nobody coordinates, tells a node that has dialled this one where voters have moved. If all voters have
+    /// moved, this may be the only node that they can find.
+    pub(super) fn relay_addresses(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnectionId,
+        dialler: NodeId,
+    ) {
+        if self.agent.is_synced() {
+            return;
+        }
+        for (node, address) in self.council.moved_members().filter(|(node, _)| *node != dialler) {
+            self.links.send(
+                cx,
+                conn,
+                &Message::Council { node, address: address.clone(), seats: None },
+            );
+        }
+    }
+
+    /// A node of another cluster has dialled this one: both are to know whom they met.
+    pub(super) fn answer_stranger(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnectionId,
+        address: &Address,
+        seats: &Voters,
+    ) {
+        let introduction = self.introduction();
+        self.links.send(cx, conn, &introduction);
+        self.with_council(cx, |council, _, out| {
+            council.on_stranger((address, seats), false, out);
+        });
+    }
+
+    /// Whom this node has dialled belongs to another cluster: nothing more is asked there.
+    pub(super) fn on_strange_answer(
+        &mut self,
+        cx: &mut Context<'_>,
+        peer: Peer,
+        address: &Address,
+        seats: &Voters,
+    ) {
+        let asked = self.council.asked().filter(|_| peer == Peer::Coordinator);
+        let is_wanted =
+            matches!(peer, Peer::Seed(_)) || asked.is_some_and(|one| self.council.is_seed(one));
+        self.with_council(cx, |council, _, out| {
+            council.on_stranger((address, seats), is_wanted, out);
+        });
+        if peer == Peer::Coordinator && !self.council.is_hosting() && !self.stopped {
+            self.agent.on_disconnected();
+            self.with_council(cx, |council, cx, out| council.on_elsewhere(cx, None, out));
+        }
+    }
+
+    /// Where this node listens, and who the voters are, if it knows.
+    pub(super) fn introduction(&self) -> Message {
+        let (node, address) = (self.config.node, self.config.address.clone());
+        Message::Council { node, address, seats: self.council.seats().cloned() }
+    }
+
+    /// Handles an operator's statement that nodes are permanently lost. If they include a majority of the voters, so
+    /// that there is no coordinator, recovers the metadata from the survivors.
+    pub(super) fn recover_record(
+        &mut self,
+        cx: &mut Context<'_>,
+        request: &OperatorRequest,
+    ) -> Result<(), OperatorRefusal> {
+        // Shards fail together, and only the first shard is a voter.
+        let first_shard = |node| self.agent.directory().processes().of(node);
+        let (survivors, lost) = match request {
+            OperatorRequest::RecoverCluster { survivors } => (survivors, None),
+            OperatorRequest::Recover { partition, survivors, .. } => {
+                let Some(meta) = self.agent.directory().partition(*partition) else {
+                    return Ok(());
+                };
+                (survivors, Some(meta.replicas.nodes().map(first_shard).collect()))
+            }
+            _ => return Ok(()),
+        };
+        let is_led = match self.council.is_hosting() {
+            true => self.council.has_quorum(),
+            false => self.agent.is_synced(),
+        };
+        if !self.has_council() || is_led {
+            let refusal = if self.has_council() { needless() } else { kept_outside() };
+            return if lost.is_some() { Ok(()) } else { Err(refusal) };
+        }
+        let survivors: Vec<_> = survivors.iter().copied().map(first_shard).collect();
+        let mut result = Ok(());
+        self.with_council(cx, |council, cx, out| {
+            result = council.recover(cx, &survivors, lost.as_ref(), out);
+        });
+        result
+    }
+
+    /// Another node says where it listens, and who the voters are.
+    pub(super) fn on_introduced(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: NodeId,
+        address: Address,
+        seats: Option<&Voters>,
+    ) {
+        if self.has_council() {
+            self.suggest(cx, node, &address);
+            self.with_council(cx, |council, cx, out| {
+                council.on_address(node, address, out);
+                if let Some(seats) = seats {
+                    council.on_told_seats(cx, seats, out);
+                }
+            });
+        }
+    }
+
+    fn reach_member(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        if let Some(version) = self.reachable(node) {
+            self.with_council(cx, |council, cx, out| {
+                council.on_reachable(cx, node, Some(version), out)
+            });
+            return;
+        }
+        let address = self.agent.directory().address(node).or(self.council.address(node));
+        if let Some(address) = address.cloned() {
+            self.want_node(cx, node, &address);
+        }
+    }
+}

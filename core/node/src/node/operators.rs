@@ -1,0 +1,185 @@
+//! Executes admin requests: translates each into metadata edits, submits them step by step through this node's agent,
+//! and replies with the result. The node need not serve the affected partition.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use waltz_cluster::admin::{edits_of, edits_of_restore};
+use waltz_cluster::metadata::{Edit, EditId};
+use waltz_io::Context;
+use waltz_protocol::cluster::CopyStep;
+use waltz_protocol::net::ConnectionId;
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply, Version};
+
+use super::Body;
+
+/// How long the coordinator may take to record what an operator wants, or the next part of it.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The same while no coordinator is at hand: one is elected sooner, if one can be.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How many parts of one request are on their way at once.
+const AT_ONCE: usize = 64;
+
+/// Who asked for something, and under which number.
+type Asked = (ConnectionId, u64);
+
+/// What operators asked for and has not ended.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(super) struct Operators {
+    wishes: BTreeMap<Asked, PendingRequest>,
+    /// Whose part an edit is.
+    edits: BTreeMap<EditId, Asked>,
+    /// The connections of restores, whose requests are refused after a takeover.
+    restores: BTreeSet<ConnectionId>,
+}
+
+impl Operators {
+    /// Notes whether the client on this connection is a restore.
+    pub(super) fn set_restore(&mut self, conn: ConnectionId, is_restore: bool) {
+        match is_restore {
+            true => self.restores.insert(conn),
+            false => self.restores.remove(&conn),
+        };
+    }
+}
+
+/// One request: steps, the parts of each of which are recorded in any order.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct PendingRequest {
+    /// Not asked for yet, in order: what is left of this step, and the steps after it.
+    left: VecDeque<VecDeque<Edit>>,
+    /// On their way, all of one step.
+    waiting: BTreeSet<EditId>,
+}
+
+impl PendingRequest {
+    fn new(steps: Vec<Vec<Edit>>) -> Self {
+        Self { left: steps.into_iter().map(VecDeque::from).collect(), waiting: BTreeSet::new() }
+    }
+
+    /// The next part that may go.
+    fn next(&mut self) -> Option<Edit> {
+        if self.waiting.is_empty() {
+            while self.left.pop_front_if(|step| step.is_empty()).is_some() {}
+        }
+        let step = self.left.front_mut().filter(|_| self.waiting.len() < AT_ONCE)?;
+        step.pop_front()
+    }
+
+    fn is_done(&self) -> bool {
+        self.waiting.is_empty() && self.left.iter().all(VecDeque::is_empty)
+    }
+}
+
+impl Body {
+    /// Records what an operator wants, or says why not.
+    pub(super) fn on_operator(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnectionId,
+        call: u64,
+        request: OperatorRequest,
+    ) {
+        // Before this version a restore does not say what it is. Its first step tells, on that connection only.
+        if let OperatorRequest::Copy { step } = &request
+            && self.links.agreed(conn).is_some_and(|agreed| agreed < Version::HOLDS)
+        {
+            self.operators.set_restore(conn, !matches!(step, CopyStep::End { .. }));
+        }
+        let is_fenced = !self.config.planted.has(PlantedBug::FollowAfterTakeover);
+        let edits_of = match self.operators.restores.contains(&conn) && is_fenced {
+            true => edits_of_restore,
+            false => edits_of,
+        };
+        let allowed = self.check_version(&request);
+        let recovered = allowed.and_then(|()| self.recover_record(cx, &request));
+        match recovered.and_then(|()| edits_of(self.agent.directory(), request)) {
+            Ok(steps) => {
+                self.operators.wishes.insert((conn, call), PendingRequest::new(steps));
+                self.go_on(cx, (conn, call));
+            }
+            Err(refusal) => self.tell_operator(cx, (conn, call), Err(refusal)),
+        }
+    }
+
+    /// Whether a consumer can be where it is said to be, which only the partition's server knows.
+    pub(super) fn check_consumer(&self, request: &OperatorRequest) -> Result<(), OperatorRefusal> {
+        let OperatorRequest::SetConsumer { partition, mark, .. } = request else { return Ok(()) };
+        let server = self.partitions.get(partition).ok_or(OperatorRefusal::NotOwner)?;
+        match server.served_up_to().ok_or(OperatorRefusal::NotOwner)? {
+            committed if committed < *mark => Err(OperatorRefusal::ConsumerBeyondLog { committed }),
+            _ => Ok(()),
+        }
+    }
+
+    /// An edit has ended: whoever waits for it goes on, or is told.
+    pub(super) fn on_edited(
+        &mut self,
+        cx: &mut Context<'_>,
+        edit: EditId,
+        result: Result<(), OperatorRefusal>,
+    ) {
+        let Some(asked) = self.operators.edits.remove(&edit) else { return };
+        let Some(wish) = self.operators.wishes.get_mut(&asked) else { return };
+        wish.waiting.remove(&edit);
+        match result {
+            Ok(()) => self.go_on(cx, asked),
+            Err(refusal) => self.end_wish(cx, asked, Err(refusal)),
+        }
+    }
+
+    /// Who asked is gone: what is on its way ends by itself, and nobody is told.
+    pub(super) fn forget_operator(&mut self, conn: ConnectionId) {
+        self.operators.set_restore(conn, false);
+        self.operators.wishes.retain(|(asker, _), _| *asker != conn);
+        self.operators.edits.retain(|_, (asker, _)| *asker != conn);
+    }
+
+    /// Asks for the next parts, if any are left.
+    fn go_on(&mut self, cx: &mut Context<'_>, asked: Asked) {
+        while let Some(wish) = self.operators.wishes.get_mut(&asked) {
+            if wish.is_done() {
+                return self.end_wish(cx, asked, Ok(()));
+            }
+            let Some(edit) = wish.next() else { return };
+            let patience = match self.agent.is_synced() {
+                true => RECORD_TIMEOUT,
+                false => ELECTION_TIMEOUT,
+            };
+            match self.agent.edit(edit, Some(cx.now + patience)) {
+                Ok(edit) => {
+                    self.operators.edits.insert(edit, asked);
+                    if let Some(wish) = self.operators.wishes.get_mut(&asked) {
+                        wish.waiting.insert(edit);
+                    }
+                }
+                Err(refusal) => return self.end_wish(cx, asked, Err(refusal)),
+            }
+        }
+    }
+
+    fn end_wish(
+        &mut self,
+        cx: &mut Context<'_>,
+        asked: Asked,
+        result: Result<(), OperatorRefusal>,
+    ) {
+        self.operators.wishes.remove(&asked);
+        self.operators.edits.retain(|_, asker| *asker != asked);
+        self.tell_operator(cx, asked, result);
+    }
+
+    pub(super) fn tell_operator(
+        &mut self,
+        cx: &mut Context<'_>,
+        (conn, call): Asked,
+        result: Result<(), OperatorRefusal>,
+    ) {
+        let reply = ServerReply::Operated { call, result };
+        self.links.send(cx, conn, &Message::Server(reply));
+    }
+}

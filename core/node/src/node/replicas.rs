@@ -1,0 +1,55 @@
+//! Routes requests from partition servers to this node's replicas, and the replies back. Requests that need a vote wait
+//! until the disk has been checked for a rollback.
+
+use bytes::Bytes;
+use waltz_io::{Caller, Context};
+use waltz_protocol::id::PartitionId;
+use waltz_protocol::wire::{Message, ToReplica};
+use waltz_replica::storage::StorageReply;
+
+use super::Body;
+use super::tasks::Task;
+
+impl Body {
+    /// Passes a request to a local replica, or queues it until the disk has been checked for a rollback. Reads and
+    /// requests to the replica of the metadata log never wait.
+    pub(super) fn ask_replica(
+        &mut self,
+        cx: &mut Context<'_>,
+        caller: Caller,
+        request: ToReplica,
+        payload: Bytes,
+    ) {
+        if self.agent.directory().logs().is_deleted(request.partition.log()) {
+            // Whoever asks will hear of it, too. Until then nothing more comes on this disk.
+            return;
+        }
+        let is_read = request.request.only_reads();
+        let is_free = is_read || request.partition == PartitionId::RECORD;
+        if !is_free && !self.agent.is_disk_known() {
+            // Whoever asks again has given up what it asked before.
+            self.waiting.insert((caller, request.partition), (request, payload));
+            return;
+        }
+        let mut replies = Vec::new();
+        self.storage.on_request(cx, caller, request, payload, &mut replies);
+        self.answer(cx, replies);
+        if self.storage.take_kept() {
+            self.agent.on_kept();
+        }
+    }
+
+    /// Delivers what the replicas kept here answer.
+    pub(super) fn answer(&mut self, cx: &mut Context<'_>, replies: Vec<StorageReply>) {
+        for StorageReply { to, message, payload } in replies {
+            match to {
+                Caller::Local => {
+                    self.tasks.push_back(Task::FromReplica(self.config.node, message, payload));
+                }
+                Caller::Peer(conn) => {
+                    self.links.send_with(cx, conn, &Message::FromReplica(message), payload);
+                }
+            }
+        }
+    }
+}

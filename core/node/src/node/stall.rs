@@ -1,0 +1,74 @@
+//! Logs which partitions are stalled because no majority of their replicas is reachable, in one line for all of them.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use waltz_io::Context;
+use waltz_protocol::id::{NodeId, PartitionId};
+use waltz_protocol::report::Level;
+use waltz_protocol::text::lists::listed;
+
+use super::Body;
+use super::timers::Alarm;
+
+/// A connection that breaks and comes up again takes less.
+const LONG: Duration = Duration::from_secs(2);
+
+/// What was said last.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(super) struct StallReport {
+    partitions: BTreeSet<PartitionId>,
+    /// The nodes that they need.
+    missing: BTreeSet<NodeId>,
+}
+
+impl Body {
+    /// Nodes were lost or found, or other partitions are served: it is looked in a while what that means.
+    pub(super) fn watch_majorities(&mut self, cx: &Context<'_>) {
+        self.timers.set_unless_set(Alarm::Majorities, cx.now + LONG);
+    }
+
+    /// Says which partitions stand still, if others do than before.
+    pub(super) fn tell_standstill(&mut self, cx: &mut Context<'_>) {
+        let now = self.standstill();
+        if now == self.standstill {
+            return;
+        }
+        let former = std::mem::replace(&mut self.standstill, now);
+        let names = &self.names;
+        let StallReport { partitions: still, missing } = &self.standstill;
+        let (level, text) = match still.is_empty() {
+            false => (
+                Level::Error,
+                format!(
+                    "no majority of replicas: {} can't take appends without {}; this ends when enough of \
+                     these nodes are back",
+                    names.partitions(still),
+                    listed(missing)
+                ),
+            ),
+            true => {
+                let again = names.partitions(&former.partitions);
+                (Level::Info, format!("a majority of replicas is reached again for {again}"))
+            }
+        };
+        cx.report(level, None, text);
+    }
+
+    fn standstill(&self) -> StallReport {
+        let mut standstill = StallReport::default();
+        let served = self.partitions.keys();
+        for (partition, meta) in
+            served.filter_map(|one| Some((*one, self.agent.directory().partition(*one)?)))
+        {
+            let nodes = meta.replicas.nodes();
+            let missing: Vec<_> = nodes.filter(|node| self.reachable(*node).is_none()).collect();
+            if meta.replicas.0.len() - missing.len() < meta.replicas.quorum() {
+                standstill.partitions.insert(partition);
+                standstill.missing.extend(missing);
+            }
+        }
+        standstill
+    }
+}

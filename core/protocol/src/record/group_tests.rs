@@ -1,0 +1,42 @@
+//! Tests how atomic groups, lock digests and tags are stored, and that runs are cut between groups.
+
+use super::testing::groups;
+use super::*;
+
+/// Logs keep these bytes. The golden file was computed from the description of the format, not by this code.
+#[test]
+fn the_labels_match_the_golden_file() {
+    let run = groups(Encoding::Plain, &[2]);
+    let record = run.records().next().unwrap();
+    let labels: Vec<_> =
+        record.body[24..record.data_offset()].iter().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(labels.concat(), include_str!("golden/group.txt").replace(char::is_whitespace, ""));
+    assert_eq!(record.group(), Some(IdRange { first: TransactionId(0), last: TransactionId(1) }));
+    assert!(record.labels().tags().eq(["order=17"]));
+    assert_eq!(record.labels().iter().count(), 0);
+}
+
+#[test]
+fn a_size_limit_never_splits_a_group() {
+    for encoding in [Encoding::Plain, Encoding::Bundled] {
+        let run = groups(encoding, &[3, 2, 20]);
+        let mut ends: Vec<_> =
+            (0..run.plain_bytes()).step_by(50).map(|bytes| run.prefix(bytes).count).collect();
+        ends.dedup();
+        assert_eq!(ends, [3, 5, 25]);
+        let cut = run.slice(TransactionId(1), TransactionId(7).mark()).unwrap();
+        assert_eq!(cut.last_boundary(), TransactionId(4).mark());
+    }
+}
+
+#[test]
+fn older_clients_get_neither_digests_nor_groups() {
+    let run = groups(Encoding::Bundled, &[2]);
+    let (bytes, removed) = without_digests_and_groups(run.bytes.clone());
+    let older = Run::verify(run.session, run.first, 2, bytes).unwrap();
+    assert_eq!(older.plain_bytes() + removed, run.plain_bytes());
+    for (older, record) in older.records().zip(run.records()) {
+        assert_eq!((older.group(), older.digest_bytes(), older.data()), (None, 0, record.data()));
+        assert!(older.locks().eq(record.locks()));
+    }
+}

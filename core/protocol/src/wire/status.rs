@@ -1,0 +1,115 @@
+//! The status of nodes, partitions, replicas and consumers, as nodes report it to clients and admin tools.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{
+    ArchiveId, CreationId, Mark, NodeId, PartitionId, ReplicaSet, SessionId, SetVersion, StorageId,
+};
+use crate::log::lineage::Lineage;
+use crate::wire::{ClusterView, TrendStep};
+
+/// The status of one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeStatus {
+    /// The node.
+    pub node: NodeId,
+    /// The cluster as it knows it.
+    pub cluster: ClusterView,
+    /// The partitions it serves.
+    pub partitions: Vec<PartitionStatus>,
+    /// Whether it reaches the coordinator now.
+    pub coordinator: bool,
+}
+
+/// One partition, as its server sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionStatus {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The session, if one was begun.
+    pub session: Option<SessionId>,
+    /// Whether appends are accepted.
+    pub open: bool,
+    /// The high-water mark.
+    pub committed: Mark,
+    /// Everything up to here was trimmed.
+    pub start: Mark,
+    /// The version of the newest replica set, committed or not.
+    pub version: SetVersion,
+    /// The members of that replica set.
+    pub members: ReplicaSet,
+    /// The replica set that the partition should move to, if one was requested.
+    pub target: Option<ReplicaSet>,
+    /// The members of the replica set, and the replicas that are being added.
+    pub replicas: Vec<ReplicaStatus>,
+    /// The registered consumers and what each has applied, ascending by name.
+    pub consumers: Vec<(String, Mark)>,
+}
+
+/// One replica, as the partition's server sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaStatus {
+    /// The node.
+    pub node: NodeId,
+    /// The disk that answered, if one did.
+    pub storage: Option<StorageId>,
+    /// Whether it counts for a majority: the newest replica set names it with this disk.
+    pub counts: bool,
+    /// In a word: unreachable, opening, copying, joined and so on.
+    pub state: String,
+    /// Its last durable id, as far as the server knows.
+    pub last: Mark,
+    /// Up to here it knows its log to be committed, as far as the server knows.
+    pub low_water: Mark,
+    /// The number of records known to be unreadable.
+    pub damaged: u64,
+    /// Whether its node has registered with another disk than the newest replica set names.
+    pub wiped: bool,
+}
+
+/// A registered consumer, as the partition's server sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConsumerStatus {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The consumer's name.
+    pub name: String,
+    /// The mark up to which the consumer has applied the log.
+    pub applied: Mark,
+    /// The log that the consumer's mark refers to, if that is not the partition's log. If the partition's log was
+    /// recovered from it, the mark counts for their common prefix. Otherwise the consumer has applied nothing.
+    pub other_log: Option<CreationId>,
+    /// How far it is behind.
+    pub lag: ConsumerLag,
+}
+
+/// How far a consumer is behind a partition's log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConsumerLag {
+    /// How many committed transactions it has not applied.
+    pub transactions: u64,
+    /// The age of the oldest retained transaction that the consumer has not applied, or zero if there is none. `None`
+    /// if unknown, as for transactions without timestamps.
+    pub age: Option<Duration>,
+}
+
+/// A node's recent activity and console address, for the browser console.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct NodeTrend {
+    /// The activity of the node's partitions in the last hour, oldest first. Empty for a client that is bound to one
+    /// log.
+    pub steps: Vec<TrendStep>,
+    /// The host and port of the node's console, if it has one.
+    pub console: Option<String>,
+}
+
+/// The current and earlier identities of the partitions' logs, as one node knows them.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Lineages {
+    /// The archive that the cluster is being copied from. Meanwhile it takes no appends.
+    pub source: Option<ArchiveId>,
+    /// The partitions that were asked for, ascending.
+    pub partitions: Vec<(PartitionId, Lineage)>,
+}

@@ -1,0 +1,82 @@
+//! Collects the metrics of a storage node.
+
+use serde::{Deserialize, Serialize};
+use waltz_protocol::id::{Mark, PartitionId};
+
+use super::Storage;
+use super::decide::Hosted;
+use super::departures::has_departed;
+
+/// A replica that a node keeps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredReplica {
+    /// Of which partition.
+    pub partition: PartitionId,
+    /// The last id of its log.
+    pub last: Mark,
+    /// Up to here it knows its log to be committed.
+    pub low_water: Mark,
+    /// Records that it can't read.
+    pub damaged: u64,
+    /// Bytes of durable records that it keeps.
+    pub bytes: u64,
+    /// It has as many as it may have.
+    pub is_over_quota: bool,
+}
+
+/// The metrics of a node's storage role.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct StorageMeasurements {
+    /// The number of the last checkpoint that was begun.
+    pub checkpoints: u64,
+    /// Rounds of the scrub that were finished by this life of the node.
+    pub scrub_rounds: u64,
+    /// Bytes that the scrub has read.
+    pub scrub_bytes: u64,
+    /// Bytes of records that were written again, so that old segments could be given up.
+    pub moved_bytes: u64,
+    /// The memory that the indexes of locks and events take.
+    pub index_bytes: u64,
+    /// The memory that histories take which were read lately.
+    pub history_bytes: u64,
+    /// The disk has no space for records.
+    pub is_full: bool,
+}
+
+impl Storage {
+    /// What is done for all replicas.
+    pub fn measure(&self) -> StorageMeasurements {
+        let (scrub_rounds, scrub_bytes) = self.scrub.progress();
+        StorageMeasurements {
+            checkpoints: self.checkpoints.begun(),
+            scrub_rounds,
+            scrub_bytes,
+            moved_bytes: self.moves.bytes(),
+            index_bytes: self.index_bytes(),
+            history_bytes: self.searches.history_bytes(),
+            is_full: self.is_full,
+        }
+    }
+
+    /// Every replica of a partition, ascending.
+    pub fn measure_replicas(&self) -> Vec<StoredReplica> {
+        let partitions = self.hosted.iter().filter(|(one, _)| **one != PartitionId::RECORD);
+        let has_left = |hosted: &Hosted| {
+            self.identity().is_some_and(|member| has_departed(&hosted.replica, member))
+        };
+        let partitions = partitions.filter(|(_, hosted)| !has_left(hosted));
+        partitions.map(|(_, hosted)| measured(hosted)).collect()
+    }
+}
+
+fn measured(hosted: &Hosted) -> StoredReplica {
+    let replica = &hosted.replica;
+    StoredReplica {
+        partition: replica.partition(),
+        last: replica.last(),
+        low_water: replica.low_water(),
+        damaged: replica.damaged_records(),
+        bytes: replica.stored_bytes(),
+        is_over_quota: hosted.is_over_quota(),
+    }
+}

@@ -1,0 +1,206 @@
+//! The search index of one replica: its stored tables, and the newer part in memory, which grows as records become
+//! durable.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use waltz_io::Ticket;
+use waltz_io::index::{TableEntry, TableName, cover};
+use waltz_io::journal::{EntryHead, Place};
+use waltz_protocol::codec::hash::stable_hash;
+use waltz_protocol::id::{Mark, TransactionId};
+use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::record::Records;
+
+use super::layouts::Layouts;
+use super::postings::Postings;
+use crate::storage::Replica;
+use crate::storage::index::StoredRun;
+
+/// A verified body on its way to the disk.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct AwaitedBody {
+    ticket: Ticket,
+    first: TransactionId,
+    count: u32,
+    /// Up to here its records are new ones of the log.
+    new_upto: Mark,
+    body: Bytes,
+}
+
+/// The index of one replica's durable records.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+pub(in crate::storage) struct SearchIndex {
+    pub(super) postings: Postings,
+    pub(super) layouts: Layouts,
+    awaited: VecDeque<AwaitedBody>,
+    /// How often ids were given up for other records. What was read before is void then.
+    pub(super) cuts: u64,
+    /// The valid tables, as a [`cover`].
+    pub(super) tables: Vec<TableName>,
+    /// The tables reach from the log's start up to here without a gap.
+    pub(super) stored: Mark,
+    /// The bytes of the records that were indexed since the last table was begun.
+    pub(super) unstored_bytes: u64,
+}
+
+impl SearchIndex {
+    /// Of a log that starts after this mark. It knows nothing yet.
+    pub(super) fn new(start: Mark) -> Self {
+        let mut index = Self { stored: start, ..Self::default() };
+        index.trim(start);
+        index
+    }
+
+    /// What it takes in memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.postings.bytes() + self.layouts.bytes()
+    }
+
+    /// The replica has given an entry to the journal.
+    pub(super) fn follow(
+        &mut self,
+        head: &EntryHead,
+        ticket: Ticket,
+        body: Bytes,
+        planted: Planted,
+    ) {
+        match *head {
+            EntryHead::Records { first, count, .. } => {
+                let new_upto = Mark::before(TransactionId(first.0 + u64::from(count)));
+                self.awaited.push_back(AwaitedBody { ticket, first, count, new_upto, body });
+            }
+            EntryHead::Repair { first, count, .. } => {
+                let new_upto = Mark::NONE;
+                self.awaited.push_back(AwaitedBody { ticket, first, count, new_upto, body });
+            }
+            EntryHead::Cut { keep, .. } if !planted.has(PlantedBug::IndexSurvivesCut) => {
+                self.cuts += 1;
+                self.postings.cut(keep.last);
+                self.awaited.iter_mut().for_each(|one| one.new_upto = one.new_upto.min(keep.last));
+            }
+            EntryHead::Reset { ref base, .. } if !planted.has(PlantedBug::IndexSurvivesReset) => {
+                *self = Self {
+                    cuts: self.cuts + 1,
+                    tables: std::mem::take(&mut self.tables),
+                    ..Self::new(base.start)
+                };
+            }
+            EntryHead::Trim { start, .. } => self.trim(start),
+            _ => {}
+        }
+    }
+
+    /// A body is durable.
+    pub(super) fn placed(&mut self, ticket: Ticket, place: Place) {
+        if let Some(awaited) = self.awaited.pop_front_if(|awaited| awaited.ticket == ticket) {
+            let AwaitedBody { first, count, new_upto, body, .. } = awaited;
+            self.add(StoredRun { first, count, place }, new_upto, &body);
+        }
+    }
+
+    /// Takes in a verified body whose records are the log's up to a mark, as far as they come next.
+    pub(super) fn add(&mut self, run: StoredRun, upto: Mark, body: &[u8]) {
+        let is_kept = run.first.0 + u64::from(run.count) > self.postings.floor().count();
+        if is_kept && run.first <= self.postings.covered().next() {
+            self.layouts.add(run, body);
+        }
+        self.post(run.first, upto, body);
+    }
+
+    /// The same of verified records that are only a part of their body.
+    pub(super) fn post(&mut self, first: TransactionId, upto: Mark, records: &[u8]) {
+        let next = self.postings.covered().next();
+        if first <= next && upto.includes(next) {
+            self.unstored_bytes += records.len() as u64;
+            let records = Records::of_verified(records).skip((next.0 - first.0) as usize);
+            self.postings.add(records.take((upto.count() - next.0) as usize));
+        }
+    }
+
+    /// Gives up its oldest knowledge until it takes no more than so many bytes.
+    pub(super) fn shrink(&mut self, bytes: usize, planted: Planted) {
+        while self.bytes() > bytes && self.postings.shed() {
+            self.layouts.trim(self.postings.floor());
+        }
+        if self.bytes() > bytes {
+            self.layouts = Layouts::default();
+        }
+        if planted.has(PlantedBug::TrustShedIndex) {
+            self.postings.forget_floor();
+        }
+    }
+
+    /// Adds tables, and checks all tables against the log. Returns those that are invalid or superseded.
+    pub(super) fn update_tables(
+        &mut self,
+        replica: &Replica,
+        added: &[TableName],
+        planted: Planted,
+    ) -> Vec<TableName> {
+        let start = replica.summary().start;
+        let is_valid = |table: &TableName| {
+            let is_own =
+                |origin| origin == table.origin || planted.has(PlantedBug::TableOutlivesLog);
+            table.upto > start && origin(replica, table.upto).is_some_and(is_own)
+        };
+        let mut all = [&self.tables, added].concat();
+        self.tables = cover(all.iter().copied().filter(is_valid));
+        let before = std::mem::replace(&mut self.stored, start);
+        for table in &self.tables {
+            if table.after <= self.stored {
+                self.stored = table.upto;
+            }
+        }
+        if self.stored < before && planted.has(PlantedBug::KeepIndexGap) {
+            self.postings.forget_floor();
+        } else if self.stored < before {
+            self.restart();
+        } else if self.stored > before.max(start) {
+            self.postings.release(self.stored);
+            self.layouts.trim(self.stored);
+        }
+        all.retain(|table| !self.tables.contains(table));
+        all
+    }
+
+    /// Whether postings were evicted from memory that no table has.
+    pub(super) fn has_evicted(&self) -> bool {
+        self.postings.floor() > self.stored
+    }
+
+    /// Discards the part in memory, so that indexing starts again where the tables end.
+    pub(super) fn restart(&mut self) {
+        (self.postings, self.layouts, self.unstored_bytes) = Default::default();
+        self.postings.trim(self.stored);
+    }
+
+    /// The table that the part in memory would make, unless that is empty.
+    pub(super) fn next_table(&self, replica: &Replica) -> Option<TableName> {
+        let (after, upto) = (self.stored, self.postings.covered());
+        let origin = origin(replica, upto).filter(|_| after < upto)?;
+        Some(TableName { partition: replica.partition(), after, upto, origin })
+    }
+
+    /// Returns the entries of [`Self::next_table`]. They stay in memory until the table is added.
+    pub(super) fn begin_table(&mut self) -> Vec<TableEntry> {
+        assert!(!self.has_evicted(), "a table has all postings of its range");
+        self.unstored_bytes = 0;
+        let mut entries = self.postings.entries(self.stored);
+        entries.extend(self.layouts.entries());
+        entries
+    }
+
+    fn trim(&mut self, start: Mark) {
+        self.postings.trim(start);
+        self.layouts.trim(start);
+    }
+}
+
+/// Identifies a replica's log up to a mark, by its creation and the session that wrote the record there.
+fn origin(replica: &Replica, upto: Mark) -> Option<u64> {
+    let session = replica.summary().session_at(upto.id()?)?;
+    let numbers = [replica.creation().0, session.epoch.0, session.server.0.into(), session.nonce];
+    Some(stable_hash(numbers.into_iter().flat_map(u64::to_le_bytes)))
+}

@@ -1,0 +1,340 @@
+//! The in-memory part of the inverted index from locks and event names (terms) to a replica's records.
+//!
+//! A *posting* is eight bytes: 40 bits of a term's hash, and a record's id within its part. A *part* has the sorted
+//! postings of consecutive records. Each run begins a part, and neighbours of similar size are merged, up to a size at
+//! which a merge blocks the node for a millisecond.
+//!
+//! ```text
+//!          floor                         covered
+//!   ─ unknown ─│── part ──│─ part ─│─ part ─│─ unknown ─
+//! ```
+//!
+//! The index only yields *candidates*, which are then read and matched against the query. Every record outside the
+//! indexed range is a candidate. So a spurious posting or an evicted part costs time but never changes a result.
+
+use std::collections::VecDeque;
+
+use serde::{Deserialize, Serialize};
+use waltz_io::index::TableEntry;
+use waltz_protocol::id::{Mark, TransactionId};
+use waltz_protocol::query::{Condition, HashedAlternative};
+use waltz_protocol::record::RecordView;
+use waltz_protocol::search::{Order, Search};
+
+use crate::index::{GRAIN, KEY_BITS, Term, Terms};
+
+/// The most postings that are merged.
+const PART_POSTINGS: usize = 1 << 18;
+/// The width of an id within its part.
+const ID_BITS: u32 = u64::BITS - KEY_BITS;
+/// The most ids of a part.
+const PART_IDS: u64 = 1 << ID_BITS;
+/// How often one page looks into a part, roughly and at most.
+const LOOKS: usize = 1 << 14;
+
+/// The postings of the ids from `first` on and before `end`, ascending.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct Part {
+    first: u64,
+    end: u64,
+    postings: Vec<u64>,
+}
+
+impl Part {
+    fn id(&self, posting: u64) -> u64 {
+        self.first + posting % PART_IDS
+    }
+
+    /// The id of a key's nearest posting at or beyond an id, which is not beyond the part.
+    fn nearest(&self, key: u64, from: u64, order: Order) -> Option<u64> {
+        let wanted = key | (from.clamp(self.first, self.end - 1) - self.first);
+        let index = match order {
+            Order::OldestFirst => self.count_while(key, |one| one < wanted),
+            Order::NewestFirst => self.count_while(key, |one| one <= wanted).checked_sub(1)?,
+        };
+        let posting = *self.postings.get(index)?;
+        ((posting ^ key) >> ID_BITS == 0).then(|| self.id(posting))
+    }
+
+    /// How many postings come before a point near a key. Keys are spread evenly, so the search begins where this
+    /// one should be, and widens from there: it touches a few lines of memory, and not twenty.
+    fn count_while(&self, key: u64, is_before: impl Fn(u64) -> bool) -> usize {
+        let postings = &self.postings[..];
+        let guess = (((key >> 32) * postings.len() as u64) >> 32) as usize;
+        let (mut low, mut high, mut step) = (guess, guess, 8);
+        while low > 0 && !is_before(postings[low - 1]) {
+            (high, low, step) = (low, low.saturating_sub(step), step * 4);
+        }
+        while postings.get(high).is_some_and(|one| is_before(*one)) {
+            (low, high, step) = (high, postings.len().min(high + step), step * 4);
+        }
+        low + postings[low..high].partition_point(|one| is_before(*one))
+    }
+
+    /// Whether it is worth merging the next one into this.
+    fn takes(&self, next: &Self) -> bool {
+        let (own, other) = (self.postings.len(), next.postings.len());
+        own < 2 * other && own + other <= PART_POSTINGS && next.end - self.first <= PART_IDS
+    }
+
+    fn merge(&mut self, next: &Self) {
+        let (shift, mut own) = (next.first - self.first, self.postings.len());
+        self.postings.reserve_exact(next.postings.len());
+        self.postings.resize(own + next.postings.len(), 0);
+        // From the end, into the new space. Which side comes next can't be guessed, so nothing branches on it.
+        let (postings, mut other) = (&mut self.postings[..], next.postings.len());
+        while own > 0 && other > 0 {
+            let (ours, theirs) = (postings[own - 1], next.postings[other - 1] + shift);
+            postings[own + other - 1] = ours.max(theirs);
+            own -= usize::from(ours > theirs);
+            other -= usize::from(ours <= theirs);
+        }
+        for (room, posting) in postings.iter_mut().zip(&next.postings[..other]) {
+            *room = posting + shift;
+        }
+        self.end = next.end;
+    }
+
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.postings.capacity() * size_of::<u64>()
+    }
+}
+
+/// The postings of one replica.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+pub(super) struct Postings {
+    floor: Mark,
+    covered: Mark,
+    parts: VecDeque<Part>,
+    terms: Terms,
+}
+
+impl Postings {
+    /// Records up to here are unknown.
+    pub(super) fn floor(&self) -> Mark {
+        self.floor
+    }
+
+    /// So are those after this.
+    pub(super) fn covered(&self) -> Mark {
+        self.covered
+    }
+
+    /// What they take in memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.parts.iter().map(Part::bytes).sum()
+    }
+
+    /// Takes in the next records, all of one run, as far as they fit into a part.
+    pub(super) fn add<'a>(&mut self, records: impl Iterator<Item = RecordView<'a>>) {
+        let (first, mut postings) = (self.covered.count(), Vec::new());
+        for record in records.take(PART_IDS as usize) {
+            let id = record.id();
+            assert_eq!(id, self.covered.next(), "the index has no gap");
+            self.covered = id.mark();
+            self.terms.of(&record, |key| postings.push(key << ID_BITS | (id.0 - first)));
+        }
+        if postings.is_empty() {
+            return;
+        }
+        postings.sort_unstable();
+        postings.shrink_to_fit();
+        let mut part = Part { first, end: self.covered.count(), postings };
+        while let Some(mut former) = self.parts.pop_back_if(|former| former.takes(&part)) {
+            former.merge(&part);
+            part = former;
+        }
+        self.parts.push_back(part);
+    }
+
+    /// Other records will have the ids after a mark.
+    pub(super) fn cut(&mut self, keep: Mark) {
+        (self.floor, self.covered) = (self.floor.min(keep), self.covered.min(keep));
+        self.terms = Terms::default();
+        self.parts.retain(|part| part.first < keep.count());
+        if let Some(part) = self.parts.back_mut().filter(|part| part.end > keep.count()) {
+            let end = keep.count() - part.first;
+            part.postings.retain(|posting| posting % PART_IDS < end);
+            part.end = keep.count();
+        }
+    }
+
+    /// Nobody asks for the records up to a mark any more.
+    pub(super) fn trim(&mut self, start: Mark) {
+        let is_gone = |part: &mut Part| part.end.next_multiple_of(GRAIN) <= start.count();
+        while self.parts.pop_front_if(is_gone).is_some() {}
+        if self.covered < start {
+            *self = Self { floor: start, covered: start, ..Self::default() };
+        }
+    }
+
+    /// The postings that a table of the records after a mark needs. Some of events precede the mark.
+    pub(super) fn entries(&self, after: Mark) -> Vec<TableEntry> {
+        let first = after.count() - after.count() % GRAIN;
+        let mut entries = Vec::with_capacity(self.bytes() / size_of::<u64>());
+        for part in &self.parts {
+            entries.extend(
+                part.postings
+                    .iter()
+                    .map(|one| (one >> ID_BITS, part.id(*one)))
+                    .filter(|(_, id)| *id >= first),
+            );
+        }
+        entries
+    }
+
+    /// Frees the postings up to a mark, which are in tables now.
+    pub(super) fn release(&mut self, stored: Mark) {
+        self.trim(stored);
+        self.floor = self.floor.max(stored);
+        let kept = stored.count() - stored.count() % GRAIN;
+        for Part { first, postings, .. } in
+            self.parts.iter_mut().take_while(|part| part.first < kept)
+        {
+            postings.retain(|posting| *first + posting % PART_IDS >= kept);
+            postings.shrink_to_fit();
+        }
+    }
+
+    /// Gives up the oldest part. Whether there was one.
+    pub(super) fn shed(&mut self) -> bool {
+        let Some(part) = self.parts.pop_front() else { return false };
+        // Its last postings of events stood for the whole grain.
+        self.floor = Mark::before(TransactionId(part.end.next_multiple_of(GRAIN)));
+        true
+    }
+
+    /// The bug [`TrustShedIndex`](waltz_protocol::planted::PlantedBug::TrustShedIndex).
+    pub(super) fn forget_floor(&mut self) {
+        self.floor = Mark::NONE;
+    }
+
+    /// Asserts what has to hold after every step. Goes over all postings.
+    pub(super) fn assert_sound(&self) {
+        let ends = self.parts.iter().flat_map(|part| [part.first, part.end]);
+        assert!(ends.chain([self.covered.count()]).is_sorted(), "parts follow each other");
+        for part in &self.parts {
+            assert!(part.postings.is_sorted(), "postings ascend");
+            assert!(part.postings.iter().all(|one| part.id(*one) < part.end), "and are the part's");
+        }
+    }
+}
+
+/// The candidates for one page of a search.
+pub(super) struct Candidates<'a> {
+    seeker: Seeker<'a>,
+    /// Each alternative that may match again, and its next candidate once that is known.
+    alternatives: Vec<(HashedAlternative, Option<u64>)>,
+    /// How many more the page wants from the index.
+    wanted: u64,
+}
+
+impl<'a> Candidates<'a> {
+    pub(super) fn new(postings: &'a Postings, search: &'a Search) -> Self {
+        let Condition(alternatives) = Condition::from(&search.query);
+        let alternatives = alternatives.into_iter().map(|one| (one, None)).collect();
+        let has_events = search.query.alternatives().iter().any(|one| !one.events.is_empty());
+        let wanted = search.limit.saturating_add(if has_events { GRAIN } else { 0 });
+        Self { seeker: Seeker { postings, search, looks: 0 }, alternatives, wanted }
+    }
+
+    /// Whether the page is likely to have all its matches, or has taken its share of the node's time.
+    pub(super) fn are_enough(&self) -> bool {
+        self.wanted == 0 || self.seeker.looks >= LOOKS
+    }
+
+    /// How often it has looked into a part of the index.
+    pub(super) fn lookups(&self) -> u64 {
+        self.seeker.looks as u64
+    }
+
+    /// The nearest id at or beyond this one that may match. It may be beyond what is searched.
+    pub(super) fn next(&mut self, from: TransactionId) -> Option<TransactionId> {
+        let seeker = &mut self.seeker;
+        let Postings { floor, covered, .. } = *seeker.postings;
+        if floor.includes(from) || !covered.includes(from) {
+            return Some(from);
+        }
+        let order = seeker.search.order;
+        self.wanted = self.wanted.saturating_sub(1);
+        self.alternatives.retain_mut(|(alternative, next)| {
+            if next.is_none_or(|next| nearer(order, next, from.0) != from.0) {
+                *next = seeker.alternative(alternative, from.0);
+            }
+            next.is_some()
+        });
+        let unknown = match order {
+            Order::OldestFirst => Some(covered.next()),
+            Order::NewestFirst => floor.id(),
+        };
+        let known = self.alternatives.iter().filter_map(|(_, next)| *next);
+        let all = known.chain(unknown.map(|id| id.0));
+        all.reduce(|one, other| nearer(order, one, other)).map(TransactionId)
+    }
+}
+
+/// The id that a search comes to first.
+fn nearer(order: Order, one: u64, other: u64) -> u64 {
+    match order {
+        Order::OldestFirst => one.min(other),
+        Order::NewestFirst => one.max(other),
+    }
+}
+
+/// Looks terms up for a search.
+struct Seeker<'a> {
+    postings: &'a Postings,
+    search: &'a Search,
+    looks: usize,
+}
+
+impl Seeker<'_> {
+    /// The nearest id that may have all locks and one of the events: each of them moves on to its next id, until
+    /// none has to. Every id on the way will do as a candidate when the time is over.
+    fn alternative(&mut self, alternative: &HashedAlternative, mut from: u64) -> Option<u64> {
+        let HashedAlternative { events, locks } = alternative;
+        let wanted = locks.len() + usize::from(!events.is_empty());
+        let (mut agreed, mut turn) = (0, 0);
+        while agreed < wanted && self.looks < LOOKS {
+            let next = match locks.get(turn) {
+                Some(lock) => {
+                    let read = self.search.with_readers.then_some(Term::Read(*lock));
+                    self.any([Term::Changed(*lock)].into_iter().chain(read), from)?
+                }
+                None => self.any(events.iter().copied().map(Term::Event), from)?,
+            };
+            agreed = if next == from { agreed + 1 } else { 1 };
+            (from, turn) = (next, (turn + 1) % wanted);
+        }
+        Some(from)
+    }
+
+    fn any(&mut self, terms: impl Iterator<Item = Term>, from: u64) -> Option<u64> {
+        let order = self.search.order;
+        let nexts = terms.filter_map(|term| self.term(term, from));
+        nexts.reduce(|one, other| nearer(order, one, other))
+    }
+
+    /// The nearest id that may have a term, in the parts that the search reaches.
+    fn term(&mut self, term: Term, from: u64) -> Option<u64> {
+        let (parts, key, grain) = (&self.postings.parts, term.key() << ID_BITS, term.grain());
+        let Search { after, upto, order, .. } = *self.search;
+        let mut look = |part: &Part, from| {
+            self.looks += 1;
+            part.nearest(key, from, order)
+        };
+        match order {
+            Order::OldestFirst => {
+                let begin = from - from % grain;
+                let later = parts.range(parts.partition_point(|part| part.end <= begin)..);
+                let mut reached = later.take_while(|part| part.first < upto.count());
+                reached.find_map(|part| look(part, begin)).map(|id| id.max(from))
+            }
+            Order::NewestFirst => {
+                let earlier = parts.range(..parts.partition_point(|part| part.first <= from));
+                let mut reached = earlier.rev().take_while(|part| part.end + grain > after.count());
+                reached.find_map(|part| look(part, from)).map(|id| from.min(id | (grain - 1)))
+            }
+        }
+    }
+}

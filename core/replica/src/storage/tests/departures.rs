@@ -1,0 +1,149 @@
+//! Tests the removal of replicas whose log was deleted or that were moved to another disk.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use waltz_protocol::id::{CreationId, Mark, PartitionId, ReplicaSet, SetVersion, TransactionId};
+use waltz_protocol::log::SetChange;
+use waltz_protocol::wire::{ReplicaAnswer, ReplicaRequest};
+
+use crate::storage::testing::{CREATION, PARTITION, Rig, append, member, open, run};
+use crate::storage::{CheckpointConfig, SpaceConfig};
+
+/// A node whose log has three runs.
+fn rig() -> Rig {
+    let mut rig = Rig::new();
+    rig.segment_entries = 4;
+    rig.config.checkpoints =
+        CheckpointConfig { every_bytes: u64::MAX, ..CheckpointConfig::default() };
+    rig.config.space = SpaceConfig { segment_bytes: 1000, ..SpaceConfig::default() };
+    rig.restart();
+    rig.begin(1, &[3, 1, 2], Mark::at(TransactionId(5)));
+    rig
+}
+
+fn settle(rig: &mut Rig) {
+    while rig.durable < rig.journal.len() || !rig.reads.is_empty() {
+        rig.sync_all();
+        rig.finish_reads();
+    }
+}
+
+/// The set on these nodes.
+fn set(version: u64, nodes: &[u32]) -> SetChange {
+    let replicas = ReplicaSet(nodes.iter().copied().map(member).collect());
+    SetChange::initial(SetVersion(version), replicas)
+}
+
+fn open_in(set: &SetChange, learns: bool) -> ReplicaRequest {
+    let learner = learns.then(|| member(1));
+    ReplicaRequest::Open { version: set.version, replicas: set.replicas.clone(), learner }
+}
+
+#[test]
+fn a_deleted_logs_replica_goes_with_all_its_records() {
+    let mut rig = rig();
+    rig.discard(|partition| partition == PartitionId(1));
+    assert!(rig.replica().is_some(), "another one was deleted");
+    rig.discard(|partition| partition == PARTITION);
+    assert!(rig.replica().is_none());
+    let mut crashed = rig.clone();
+    settle(&mut rig);
+    assert!(rig.storage.checkpoints.begun() == 2 && rig.released > 1, "its space is given back");
+    rig.restart();
+    assert!(rig.replica().is_none(), "no checkpoint tells of it");
+
+    // Before there is one, it comes back empty, and goes again.
+    crashed.sync_all();
+    crashed.restart();
+    assert_eq!(crashed.replica().map(|replica| replica.places().count()), Some(0));
+    crashed.discard(|partition| partition == PARTITION);
+    assert!(crashed.replica().is_none());
+}
+
+#[test]
+fn what_is_under_way_when_a_log_is_deleted_ends() {
+    let mut rig = rig();
+    let (first, to) = (TransactionId(0), Mark::at(TransactionId(5)));
+    rig.ask(1, ReplicaRequest::Read { request: 1, first, to, max_bytes: 1000 }, Bytes::new());
+    rig.ask(1, append(6, 1, to), run(1, 6, 1));
+    rig.discard(|_| true);
+    assert!(rig.replica().is_some());
+    rig.sync_all();
+    assert!(rig.replica().is_some(), "it is still being read");
+    settle(&mut rig);
+    assert!(rig.replica().is_none());
+}
+
+#[test]
+fn a_replica_that_went_elsewhere_is_emptied_once_nobody_asks_for_it() {
+    let mut rig = rig();
+    let elsewhere = set(3, &[2, 3, 4]);
+    rig.compare_sets(|_| Some((CREATION, set(3, &[2, 3, 4]))));
+    rig.now = rig.now + Duration::from_secs(9);
+    rig.ask(1, ReplicaRequest::Commit { committed: Mark::NONE }, Bytes::new());
+    rig.now = rig.now + Duration::from_secs(9);
+    rig.empty_departed(true);
+    assert_eq!(rig.replica().unwrap().places().count(), 3, "a session has asked for it");
+    rig.now = rig.now + Duration::from_secs(9);
+    rig.empty_departed(false);
+    rig.empty_departed(true);
+    assert_eq!(
+        rig.replica().unwrap().places().count(),
+        3,
+        "the record may say something else by now"
+    );
+    rig.now = rig.now + Duration::from_secs(10);
+    rig.empty_departed(true);
+    settle(&mut rig);
+    for _ in 0..2 {
+        let replica = rig.replica().unwrap();
+        assert_eq!((replica.places().count(), replica.stored_bytes()), (0, 0));
+        assert_eq!(replica.summary().set(), &elsewhere, "what a restored record goes by");
+        assert_eq!(rig.storage.measure_replicas(), []);
+        rig.restart();
+    }
+    // Whoever still believes in the older set gets no vote; who adds it anew begins with nothing.
+    let answer = |rig: &mut Rig, request| {
+        let mut replies = rig.ask(2, request, Bytes::new());
+        replies.extend(rig.sync_all());
+        replies.remove(0).message.answer
+    };
+    assert_eq!(answer(&mut rig, open()), ReplicaAnswer::Unknown);
+    assert_eq!(answer(&mut rig, open_in(&elsewhere, false)), ReplicaAnswer::Unknown);
+    let opened = answer(&mut rig, open_in(&elsewhere, true));
+    let ReplicaAnswer::Opened { normal: None, log, .. } = opened else { panic!("{opened:?}") };
+    assert_eq!(log.last, Mark::NONE);
+    let state = rig.replica().cloned();
+    rig.restart();
+    assert_eq!(rig.replica(), state.as_ref(), "it can be replayed");
+}
+
+#[test]
+fn replicas_that_may_be_needed_keep_their_records() {
+    let forked = SetVersion(3).forked(0).expect("it can fork");
+    let cases = [
+        ("it is named, or wanted", None),
+        ("it knows of a newer set", Some((CREATION, set(0, &[2])))),
+        (
+            "it was given up by force",
+            Some((CREATION, SetChange { version: forked, ..set(3, &[2]) })),
+        ),
+        ("it is of another log", Some((CreationId(1), set(3, &[2])))),
+    ];
+    for (why, recorded) in cases {
+        let mut rig = rig();
+        rig.ask(1, ReplicaRequest::Change(changed(&rig)), Bytes::new());
+        rig.compare_sets(|_| recorded.clone());
+        rig.now = rig.now + Duration::from_secs(100);
+        rig.empty_departed(true);
+        assert_eq!(rig.replica().unwrap().places().count(), 3, "{why}");
+    }
+}
+
+/// The next set, by the session that is joined.
+fn changed(rig: &Rig) -> SetChange {
+    let own = rig.replica().unwrap().summary();
+    let session = Some(crate::storage::testing::session(1));
+    SetChange { session, at: own.last, ..set(own.set().version.next().0, &[1, 2]) }
+}

@@ -1,6 +1,0 @@
-//! Tests sessions against real replicas: scenarios as transcripts, and corruption in every record. Random runs and
-//! explorations of the same cluster are in [`crate::explorer`].
-
-mod corruption;
-mod scenarios;
-mod script;
