@@ -7,7 +7,7 @@
 //!
 //! # Partial frames
 //!
-//! Each connection may buffer [`ALLOWANCE_BYTES`]. A longer frame must acquire permits for its full length from a
+//! Each connection may buffer `ALLOWANCE_BYTES`. A longer frame must acquire permits for its full length from a
 //! shared pool ([`FramePermits`]) before more of it is read. The permits are released when the frame reaches the event
 //! loop's inbox, or the connection closes. So memory is bounded by one allowance per connection plus the pool. A frame
 //! longer than the whole pool takes all permits.
@@ -17,6 +17,7 @@
 //! (`LinkConfig::give_up_after`), which frees the permits. Permits are granted in FIFO order. Frames within the
 //! allowance, and nodes of the cluster, never wait.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,9 +26,8 @@ use tokio::time::sleep;
 use waltz_core::access::rate::Rates;
 
 use super::meters::SharedMeter;
+use super::race::{Winner, race};
 
-/// How many bytes a connection may buffer without permits.
-pub(super) const ALLOWANCE_BYTES: usize = 32 << 10;
 /// How long a connection waits at most for what others of its client have sent.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
@@ -129,8 +129,8 @@ async fn unless_lifted<T>(
     lifted: &mut watch::Receiver<bool>,
     waited: impl Future<Output = T>,
 ) -> Option<T> {
-    tokio::select! {
-        _ = lifted.wait_for(|is_lifted| *is_lifted) => None,
-        outcome = waited => Some(outcome),
+    match race(pin!(lifted.wait_for(|is_lifted| *is_lifted)), pin!(waited)).await {
+        Winner::First(_) => None,
+        Winner::Second(outcome) => Some(outcome),
     }
 }

@@ -147,7 +147,7 @@ impl Drop for Offer {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "node"))]
 mod tests {
     use tokio::time::Instant;
 

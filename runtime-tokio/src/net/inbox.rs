@@ -21,6 +21,7 @@ use super::stream::WriteHalf;
 #[derive(Debug)]
 pub(super) enum Arrival {
     /// Another process connected.
+    #[cfg_attr(not(feature = "node"), expect(dead_code, reason = "only a node listens"))]
     Accepted {
         conn: ConnectionId,
         from: SocketAddr,

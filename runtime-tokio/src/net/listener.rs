@@ -1,6 +1,6 @@
 //! The task that accepts connections.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use waltz_core::io::ConnectionId;
 
-use super::NetConfig;
 use super::admission::{Admission, Place};
 use super::bounds::{Bounds, FramePermits};
 use super::dispatcher::Entrance;
@@ -18,15 +17,53 @@ use super::inbox::{Arrival, Inbox};
 use super::meters::Meters;
 use super::reader::{Reader, receive};
 use super::stream::Stream;
+use super::{NetConfig, TcpNet};
 use crate::tls::Tls;
 
 /// How long to leave the listener alone when the system has no file descriptor or memory for
 /// another connection. The next attempt would fail at once, and so on.
 const PAUSE: Duration = Duration::from_millis(100);
 
+impl TcpNet {
+    /// Connections of a process that others dial too. The listener is a plain one, so that a port
+    /// in use is found out before any thread or runtime is started.
+    ///
+    /// # Errors
+    /// When the listener can't be used without blocking, or registered with the runtime.
+    ///
+    /// # Panics
+    /// Outside of a tokio runtime with I/O enabled.
+    pub fn listening(
+        listener: std::net::TcpListener,
+        config: impl Into<NetConfig>,
+    ) -> io::Result<Self> {
+        listener.set_nonblocking(true)?;
+        let listener = TcpListener::from_std(listener)?;
+        Ok(Self::accepting(Source::Listener(listener), config.into()))
+    }
+
+    /// Connections of one shard of a process. They come in at its entrance.
+    ///
+    /// # Panics
+    /// Outside of a tokio runtime with I/O enabled.
+    pub fn entered(entrance: Entrance, config: impl Into<NetConfig>) -> Self {
+        Self::accepting(Source::Entrance(entrance), config.into())
+    }
+
+    fn accepting(source: Source, config: NetConfig) -> Self {
+        let half = config.incoming_bytes_in_all / 2;
+        let mut net = Self::new(config.incoming_bytes_in_all - half, config);
+        let (inbox, config, room) = (net.inbox.clone(), net.config.clone(), net.room.clone());
+        let meters = Arc::new(Meters::new(config.client_rates));
+        let accepting = Accepting { inbox, config, room, meters };
+        net.accepting = Some(tokio::spawn(accept(source, accepting)));
+        net
+    }
+}
+
 /// Where connections come from.
 #[derive(Debug)]
-pub(super) enum Source {
+enum Source {
     /// This node alone is there.
     Listener(TcpListener),
     /// It is one of a process' shards.
@@ -70,7 +107,7 @@ pub(super) async fn next_of(listener: &TcpListener) -> (TcpStream, SocketAddr) {
 }
 
 /// Accepts connections for ever, numbered from 0.
-pub(super) async fn accept(mut source: Source, accepting: Accepting) {
+async fn accept(mut source: Source, accepting: Accepting) {
     let config = &accepting.config;
     let admission = Admission::new(config.connections, config.connections_per_address);
     let handshakes = Arc::new(Semaphore::new(config.handshakes));
@@ -90,11 +127,11 @@ pub(super) async fn accept(mut source: Source, accepting: Accepting) {
 
 /// What all accepted connections have to do with.
 #[derive(Debug, Clone)]
-pub(super) struct Accepting {
-    pub(super) inbox: Arc<Inbox>,
-    pub(super) config: Arc<NetConfig>,
-    pub(super) room: Arc<FramePermits>,
-    pub(super) meters: Arc<Meters>,
+struct Accepting {
+    inbox: Arc<Inbox>,
+    config: Arc<NetConfig>,
+    room: Arc<FramePermits>,
+    meters: Arc<Meters>,
 }
 
 /// A connection that may go on, and what it takes up of what there may be.

@@ -11,46 +11,51 @@
 //!   socket ◀──────────── flush ◀── outgoing ◀── send ◀──┘
 //! ```
 
+#[cfg(feature = "node")]
 mod admission;
+#[cfg(feature = "node")]
 mod bounds;
-#[cfg(test)]
+#[cfg(not(feature = "node"))]
+#[path = "unbounded.rs"]
+mod bounds;
+#[cfg(all(test, feature = "node"))]
 mod bounds_tests;
 mod connection;
+#[cfg(feature = "node")]
 mod dispatcher;
-#[cfg(test)]
+#[cfg(all(test, feature = "node"))]
 mod dispatcher_tests;
 mod in_process;
-#[cfg(test)]
+#[cfg(all(test, feature = "node"))]
 mod in_process_tests;
 mod inbox;
-#[cfg(all(test, feature = "tls"))]
+#[cfg(all(test, feature = "node", feature = "tls"))]
 mod limit_tests;
+#[cfg(feature = "node")]
 mod listener;
+#[cfg(feature = "node")]
 mod meters;
 mod names;
 mod outgoing;
+mod race;
 mod reader;
 mod stream;
-#[cfg(test)]
+#[cfg(all(test, feature = "node"))]
 mod tests;
-#[cfg(all(test, feature = "tls"))]
+#[cfg(all(test, feature = "node", feature = "tls"))]
 mod tls_tests;
 
 use std::collections::HashMap;
-use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bounds::FramePermits;
 use connection::Connection;
+#[cfg(feature = "node")]
 pub use dispatcher::{Dispatcher, Entrance};
 pub(crate) use in_process::LocalDelivery;
 use inbox::{Arrival, Inbox};
-use listener::{Accepting, Source};
-use meters::Meters;
 pub use names::Names;
-use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use waltz_core::access::rate::Rates;
@@ -142,7 +147,8 @@ pub struct TcpNet {
     arrivals: Vec<Arrival>,
     accepting: Option<JoinHandle<()>>,
     /// What accepted connections share for long frames.
-    room: Arc<FramePermits>,
+    #[cfg(feature = "node")]
+    room: Arc<bounds::FramePermits>,
     /// Applies to the connections that it dials.
     local_delivery: LocalDelivery,
 }
@@ -151,14 +157,16 @@ impl TcpNet {
     /// Connections of a process that only dials.
     pub fn dialing(config: impl Into<NetConfig>) -> Self {
         let config = config.into();
-        Self::new(config.incoming_bytes_in_all, 0, config)
+        Self::new(config.incoming_bytes_in_all, config)
     }
 
-    /// So many bytes may wait in whole frames, and so many in what is none yet.
-    fn new(whole_bytes: usize, unfinished_bytes: usize, config: NetConfig) -> Self {
+    /// Up to `whole_bytes` of complete frames may wait for the event loop. The rest of
+    /// [`NetConfig::incoming_bytes_in_all`] is for the partial frames of accepted connections.
+    fn new(whole_bytes: usize, config: NetConfig) -> Self {
         Self {
             inbox: Arc::new(Inbox::new(config.incoming_bytes, whole_bytes)),
-            room: Arc::new(FramePermits::new(unfinished_bytes)),
+            #[cfg(feature = "node")]
+            room: Arc::new(bounds::FramePermits::new(config.incoming_bytes_in_all - whole_bytes)),
             config: Arc::new(config),
             connections: HashMap::new(),
             queued: Vec::new(),
@@ -173,41 +181,6 @@ impl TcpNet {
     pub(crate) fn with_local_delivery(mut self, delivery: LocalDelivery) -> Self {
         self.local_delivery = delivery;
         self
-    }
-
-    /// Connections of a process that others dial too. The listener is a plain one, so that a port
-    /// in use is found out before any thread or runtime is started.
-    ///
-    /// # Errors
-    /// When the listener can't be used without blocking, or registered with the runtime.
-    ///
-    /// # Panics
-    /// Outside of a tokio runtime with I/O enabled.
-    pub fn listening(
-        listener: std::net::TcpListener,
-        config: impl Into<NetConfig>,
-    ) -> io::Result<Self> {
-        listener.set_nonblocking(true)?;
-        let listener = TcpListener::from_std(listener)?;
-        Ok(Self::accepting(Source::Listener(listener), config.into()))
-    }
-
-    /// Connections of one shard of a process. They come in at its entrance.
-    ///
-    /// # Panics
-    /// Outside of a tokio runtime with I/O enabled.
-    pub fn entered(entrance: Entrance, config: impl Into<NetConfig>) -> Self {
-        Self::accepting(Source::Entrance(entrance), config.into())
-    }
-
-    fn accepting(source: Source, config: NetConfig) -> Self {
-        let half = config.incoming_bytes_in_all / 2;
-        let mut net = Self::new(config.incoming_bytes_in_all - half, half, config);
-        let (inbox, config, room) = (net.inbox.clone(), net.config.clone(), net.room.clone());
-        let meters = Arc::new(Meters::new(config.client_rates));
-        let accepting = Accepting { inbox, config, room, meters };
-        net.accepting = Some(tokio::spawn(listener::accept(source, accepting)));
-        net
     }
 
     fn end_overflowing(&mut self, conn: ConnectionId, bytes: usize) {

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::mem::size_of;
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
@@ -13,16 +14,19 @@ use waltz_core::limits::Limits;
 use waltz_core::wire::{Frame, FrameError, announced_frame_bytes, preface, split_frame};
 
 use super::NetConfig;
-use super::bounds::{ALLOWANCE_BYTES, Bounds};
+use super::bounds::Bounds;
 use super::in_process::{Ends, LocalDelivery, Offer};
 use super::inbox::{Arrival, Inbox, Untaken};
 use super::names::connect_to_first;
+use super::race::{Winner, race};
 use super::stream::{ReadHalf, Stream};
 
 /// The room for a read grows and shrinks between these with what the connection brings, so that
 /// an idle one costs little and a busy one few system calls.
 const SMALLEST_READ_BYTES: usize = 8 << 10;
 const LARGEST_READ_BYTES: usize = 256 << 10;
+/// How many bytes an accepted connection may buffer without permits; see `bounds.rs`.
+const ALLOWANCE_BYTES: usize = 32 << 10;
 
 const OTHER_SPEAKS_TLS: &str =
     "the peer speaks TLS and this end does not; configure its CA certificates";
@@ -36,10 +40,8 @@ pub(super) async fn dial(
     config: Arc<NetConfig>,
     delivery: LocalDelivery,
 ) {
-    let outcome = tokio::select! {
-        biased;
-        _ = &mut stop => return,
-        outcome = connect(&address, &config) => outcome,
+    let Winner::Second(outcome) = race(&mut stop, pin!(connect(&address, &config))).await else {
+        return;
     };
     let failure = match outcome {
         Ok(stream) => {
@@ -107,12 +109,9 @@ async fn secure(
 
 /// Reads until the connection ends or the loop has dropped its end of `stop`.
 pub(super) async fn receive(mut reader: Reader<'_>, mut stop: oneshot::Receiver<()>) {
-    tokio::select! {
-        biased;
-        _ = &mut stop => {}
-        reason = reader.receive_frames() => {
-            return reader.inbox.leave(Arrival::Closed { conn: reader.conn, reason });
-        }
+    let ended = race(&mut stop, pin!(reader.receive_frames())).await;
+    if let Winner::Second(reason) = ended {
+        return reader.inbox.leave(Arrival::Closed { conn: reader.conn, reason });
     }
     // Closing a socket that holds unread bytes resets the connection, and a reset may overtake
     // the last frames sent on it.
@@ -153,6 +152,7 @@ impl<'a> Reader<'a> {
     }
 
     /// One that is bound until that is lifted.
+    #[cfg(feature = "node")]
     pub(super) fn bound(
         conn: ConnectionId,
         read: ReadHalf,
@@ -164,6 +164,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The same, where this much was read already.
+    #[cfg(feature = "node")]
     pub(super) fn having(mut self, begun: &[u8]) -> Self {
         self.buffer.extend_from_slice(begun);
         self
@@ -207,15 +208,11 @@ impl<'a> Reader<'a> {
         loop {
             let mut buffer = (&mut self.buffer).limit(room);
             let Some(offer) = &self.offer else { return self.read.read_buf(&mut buffer).await };
-            let read = tokio::select! {
-                biased;
-                read = self.read.read_buf(&mut buffer) => Some(read),
-                () = offer.due() => None,
-            };
+            let read = race(pin!(self.read.read_buf(&mut buffer)), pin!(offer.due())).await;
             // At the socket's end these are the last ones.
             let frames = offer.frames();
             self.leave(frames).await;
-            if let Some(read) = read {
+            if let Winner::First(read) = read {
                 return read;
             }
         }

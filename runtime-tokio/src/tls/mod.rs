@@ -8,6 +8,8 @@
 #[cfg(not(feature = "tls"))]
 mod absent;
 #[cfg(feature = "tls")]
+mod certificate;
+#[cfg(feature = "tls")]
 mod error;
 #[cfg(feature = "tls")]
 mod identity;

@@ -1,10 +1,10 @@
 //! The validity period of this endpoint's certificate.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use rustls::pki_types::CertificateDer;
-use x509_parser::certificate::X509Certificate;
-use x509_parser::prelude::FromDer;
+
+use super::certificate::Certificate;
 
 /// The validity period of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,14 +27,10 @@ pub(super) enum Left {
 impl Validity {
     /// That of a chain, which is as good as its shortest part.
     pub(super) fn of_chain(chain: &[CertificateDer<'_>]) -> Option<Self> {
-        let parsed = chain.iter().map(|one| X509Certificate::from_der(one).ok());
-        let times = parsed.map(|one| one.map(|(_, one)| one.validity().clone()));
+        let times = chain.iter().map(|der| Certificate::parse(der)?.validity());
         let times = times.collect::<Option<Vec<_>>>()?;
-        let time = |seconds: i64| UNIX_EPOCH + Duration::from_secs(seconds.max(0).unsigned_abs());
-        Some(Self {
-            from: time(times.first()?.not_before.timestamp()),
-            until: time(times.iter().map(|time| time.not_after.timestamp()).min()?),
-        })
+        let until = times.iter().map(|validity| validity.until).min()?;
+        Some(Self { from: times.first()?.from, until })
     }
 
     pub(super) fn left(&self, now: SystemTime) -> Left {
@@ -49,6 +45,8 @@ impl Validity {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::tls::testing::{Authority, load};
 
