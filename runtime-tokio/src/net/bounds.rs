@@ -17,7 +17,6 @@
 //! (`LinkConfig::give_up_after`), which frees the permits. Permits are granted in FIFO order. Frames within the
 //! allowance, and nodes of the cluster, never wait.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +25,6 @@ use tokio::time::sleep;
 use waltz_core::access::rate::Rates;
 
 use super::meters::SharedMeter;
-use super::race::{Winner, race};
 
 /// How long a connection waits at most for what others of its client have sent.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
@@ -129,8 +127,8 @@ async fn unless_lifted<T>(
     lifted: &mut watch::Receiver<bool>,
     waited: impl Future<Output = T>,
 ) -> Option<T> {
-    match race(pin!(lifted.wait_for(|is_lifted| *is_lifted)), pin!(waited)).await {
-        Winner::First(_) => None,
-        Winner::Second(outcome) => Some(outcome),
+    tokio::select! {
+        _ = lifted.wait_for(|is_lifted| *is_lifted) => None,
+        outcome = waited => Some(outcome),
     }
 }

@@ -37,7 +37,6 @@ mod listener;
 mod meters;
 mod names;
 mod outgoing;
-mod race;
 mod reader;
 mod stream;
 #[cfg(all(test, feature = "node"))]

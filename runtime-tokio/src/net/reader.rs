@@ -2,7 +2,6 @@
 
 use std::io;
 use std::mem::size_of;
-use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
@@ -18,7 +17,6 @@ use super::bounds::Bounds;
 use super::in_process::{Ends, LocalDelivery, Offer};
 use super::inbox::{Arrival, Inbox, Untaken};
 use super::names::connect_to_first;
-use super::race::{Winner, race};
 use super::stream::{ReadHalf, Stream};
 
 /// The room for a read grows and shrinks between these with what the connection brings, so that
@@ -40,8 +38,10 @@ pub(super) async fn dial(
     config: Arc<NetConfig>,
     delivery: LocalDelivery,
 ) {
-    let Winner::Second(outcome) = race(&mut stop, pin!(connect(&address, &config))).await else {
-        return;
+    let outcome = tokio::select! {
+        biased;
+        _ = &mut stop => return,
+        outcome = connect(&address, &config) => outcome,
     };
     let failure = match outcome {
         Ok(stream) => {
@@ -109,9 +109,12 @@ async fn secure(
 
 /// Reads until the connection ends or the loop has dropped its end of `stop`.
 pub(super) async fn receive(mut reader: Reader<'_>, mut stop: oneshot::Receiver<()>) {
-    let ended = race(&mut stop, pin!(reader.receive_frames())).await;
-    if let Winner::Second(reason) = ended {
-        return reader.inbox.leave(Arrival::Closed { conn: reader.conn, reason });
+    tokio::select! {
+        biased;
+        _ = &mut stop => {}
+        reason = reader.receive_frames() => {
+            return reader.inbox.leave(Arrival::Closed { conn: reader.conn, reason });
+        }
     }
     // Closing a socket that holds unread bytes resets the connection, and a reset may overtake
     // the last frames sent on it.
@@ -208,11 +211,15 @@ impl<'a> Reader<'a> {
         loop {
             let mut buffer = (&mut self.buffer).limit(room);
             let Some(offer) = &self.offer else { return self.read.read_buf(&mut buffer).await };
-            let read = race(pin!(self.read.read_buf(&mut buffer)), pin!(offer.due())).await;
+            let read = tokio::select! {
+                biased;
+                read = self.read.read_buf(&mut buffer) => Some(read),
+                () = offer.due() => None,
+            };
             // At the socket's end these are the last ones.
             let frames = offer.frames();
             self.leave(frames).await;
-            if let Winner::First(read) = read {
+            if let Some(read) = read {
                 return read;
             }
         }
