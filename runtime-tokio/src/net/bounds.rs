@@ -7,7 +7,7 @@
 //!
 //! # Partial frames
 //!
-//! Each connection may buffer [`ALLOWANCE_BYTES`]. A longer frame must acquire permits for its full length from a
+//! Each connection may buffer `ALLOWANCE_BYTES`. A longer frame must acquire permits for its full length from a
 //! shared pool ([`FramePermits`]) before more of it is read. The permits are released when the frame reaches the event
 //! loop's inbox, or the connection closes. So memory is bounded by one allowance per connection plus the pool. A frame
 //! longer than the whole pool takes all permits.
@@ -26,8 +26,6 @@ use waltz_core::access::rate::Rates;
 
 use super::meters::SharedMeter;
 
-/// How many bytes a connection may buffer without permits.
-pub(super) const ALLOWANCE_BYTES: usize = 32 << 10;
 /// How long a connection waits at most for what others of its client have sent.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 

@@ -13,7 +13,7 @@ use waltz_core::limits::Limits;
 use waltz_core::wire::{Frame, FrameError, announced_frame_bytes, preface, split_frame};
 
 use super::NetConfig;
-use super::bounds::{ALLOWANCE_BYTES, Bounds};
+use super::bounds::Bounds;
 use super::in_process::{Ends, LocalDelivery, Offer};
 use super::inbox::{Arrival, Inbox, Untaken};
 use super::names::connect_to_first;
@@ -23,6 +23,8 @@ use super::stream::{ReadHalf, Stream};
 /// an idle one costs little and a busy one few system calls.
 const SMALLEST_READ_BYTES: usize = 8 << 10;
 const LARGEST_READ_BYTES: usize = 256 << 10;
+/// How many bytes an accepted connection may buffer without permits; see `bounds.rs`.
+const ALLOWANCE_BYTES: usize = 32 << 10;
 
 const OTHER_SPEAKS_TLS: &str =
     "the peer speaks TLS and this end does not; configure its CA certificates";
@@ -153,6 +155,7 @@ impl<'a> Reader<'a> {
     }
 
     /// One that is bound until that is lifted.
+    #[cfg(feature = "node")]
     pub(super) fn bound(
         conn: ConnectionId,
         read: ReadHalf,
@@ -164,6 +167,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The same, where this much was read already.
+    #[cfg(feature = "node")]
     pub(super) fn having(mut self, begun: &[u8]) -> Self {
         self.buffer.extend_from_slice(begun);
         self
