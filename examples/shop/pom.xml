@@ -11,11 +11,11 @@
 
   <groupId>waltz.examples</groupId>
   <artifactId>shop</artifactId>
-  <version>0.1.1</version>
+  <version>0.1.3</version>
   <description>An order service on Waltz, Spring Boot and JPA</description>
 
   <dependencies>
-    <dependency><groupId>waltz</groupId><artifactId>waltz-spring-boot-starter</artifactId><version>0.1.1</version></dependency>
+    <dependency><groupId>waltz</groupId><artifactId>waltz-spring-boot-starter</artifactId><version>0.1.3</version></dependency>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-actuator</artifactId></dependency>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-data-jpa</artifactId></dependency>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-flyway</artifactId></dependency>

@@ -16,7 +16,7 @@ pub const STOPS_TO_UPGRADE: &str =
     "restarting with the newest protocol version, as an admin has asked";
 
 impl Recovered {
-    /// The protocol version of the release before 0.2.0 that wrote this journal, whose last segment has this format.
+    /// The protocol version of the release before 0.1.2 that wrote this journal, whose last segment has this format.
     ///
     /// Versions 10 and 13 share a format. Only 13 keeps an on-disk copy of the named logs, so a journal without named
     /// logs fits both. It counts as 13, because applications may rely on the searches and conditions of that version.

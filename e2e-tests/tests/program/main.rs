@@ -69,3 +69,4 @@ mod shards;
 mod small_disk;
 mod support;
 mod upgrade;
+mod versions;

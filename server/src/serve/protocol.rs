@@ -1,7 +1,7 @@
 //! Keeps a node at the protocol version that its data directory was used with, until the upgrade is finished.
 //!
 //! The file `protocol-version` in the data directory has the version that the node speaks unless a setting names one.
-//! Releases before 0.2.0 neither write nor read it; their version is inferred from the journal.
+//! Releases before 0.1.2 neither write nor read it; their version is inferred from the journal.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};

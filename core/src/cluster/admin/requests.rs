@@ -182,7 +182,7 @@ pub enum OperatorRequest {
         sealed: bool,
     },
     /// Restarts a node that still speaks the protocol version of an older release. A node that speaks `to` already
-    /// answers [`Unchanged`](crate::cluster::OperatorRefusal::Unchanged). Releases before 0.2.0 close the connection.
+    /// answers [`Unchanged`](crate::cluster::OperatorRefusal::Unchanged). Releases before 0.1.2 close the connection.
     Upgrade {
         /// The node, which answers this itself.
         node: NodeId,
