@@ -53,6 +53,7 @@ mod quota;
 mod recording;
 mod recover;
 mod released_paths;
+mod released_types;
 mod replicas;
 mod rereading;
 mod restore;
