@@ -6,8 +6,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use thiserror::Error;
-use waltz_core::client::{Obstacle, Unanswered};
-use waltz_core::id::{PartitionId, TransactionId};
+use waltz_core_client::{Obstacle, Unanswered};
+use waltz_protocol::id::{PartitionId, TransactionId};
 
 use crate::client::Client;
 use crate::error::FeedError;

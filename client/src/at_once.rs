@@ -1,8 +1,8 @@
 //! `AtOnce`, a wrapper around callbacks that limits how many partitions apply transactions concurrently.
 
 use tokio::sync::Semaphore;
-use waltz_core::client::{FeedStart, LogFork, Start};
-use waltz_core::id::{CreationId, Mark, PartitionId};
+use waltz_core_client::{FeedStart, LogFork, Start};
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
 
 use crate::callbacks::ClientCallbacks;
 use crate::error::{CallbackError, FeedError};

@@ -30,9 +30,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use thiserror::Error;
 use tokio::runtime::{Builder, Runtime};
-use waltz_core::client::{ClientConfig, InDoubt, Partitions, Resolution, Start};
-use waltz_core::id::{ClientId, Mark, PartitionId, TransactionId};
-use waltz_core::wire::ClusterView;
+use waltz_core_client::{ClientConfig, InDoubt, Partitions, Resolution, Start};
+use waltz_protocol::id::{ClientId, Mark, PartitionId, TransactionId};
+use waltz_protocol::wire::ClusterView;
 
 use crate::applied::WaitError;
 use crate::callbacks::ClientCallbacks;

@@ -2,8 +2,8 @@
 
 use std::future::Future;
 
-use waltz_core::client::{FeedStart, LogFork, Start};
-use waltz_core::id::{CreationId, Mark, PartitionId};
+use waltz_core_client::{FeedStart, LogFork, Start};
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
 
 use crate::error::{CallbackError, FeedError};
 use crate::transaction::Transaction;

@@ -7,15 +7,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use waltz_core::client::{
+use waltz_core_client::{
     Answer, ClientConfig, ClientMachine, InDoubt, NodeQuestion, Partitions, Resolution, Start,
     Unanswered,
 };
-use waltz_core::cluster::{Log, MetadataCopy, RetentionHolds};
-use waltz_core::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId, TransactionId};
-use waltz_core::locks::HotLock;
-use waltz_core::planted::Planted;
-use waltz_core::wire::{
+use waltz_protocol::cluster::{Log, MetadataCopy, RetentionHolds};
+use waltz_protocol::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId, TransactionId};
+use waltz_protocol::locks::HotLock;
+use waltz_protocol::planted::Planted;
+use waltz_protocol::wire::{
     ClusterView, ConsumerStatus, Lineages, NodeInfo, NodeInspection, NodeStatus, NodeTrend,
     OperatorRequest, Version,
 };

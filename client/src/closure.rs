@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
-use waltz_core::id::{PartitionId, TransactionId};
+use waltz_protocol::id::{PartitionId, TransactionId};
 
 use crate::client::Client;
 use crate::context::{SubmitOptions, TransactionBuilder, TransactionContext};

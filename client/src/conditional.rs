@@ -22,12 +22,12 @@ use std::pin::pin;
 use std::task::Poll;
 
 use thiserror::Error;
-use waltz_core::client::Conflict;
-use waltz_core::id::{Mark, PartitionId, TransactionId};
-use waltz_core::locks::PartitionLocalLock;
-use waltz_core::planted::PlantedBug;
-use waltz_core::query::Query;
-use waltz_core::time::Time;
+use waltz_core_client::Conflict;
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::locks::PartitionLocalLock;
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::query::Query;
+use waltz_protocol::time::Time;
 
 use self::lookup::{Found, Lookup};
 use crate::client::Client;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use waltz_core::id::{CreationId, Mark, PartitionId};
-use waltz_core::wire::{OperatorRefusal, OperatorRequest};
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
+use waltz_protocol::wire::{OperatorRefusal, OperatorRequest};
 
 use crate::client::Client;
 use crate::error::{ClientError, OperateError};

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thiserror::Error;
-use waltz_core::client::{CallLimits, Conflict, Draft, InDoubt};
-use waltz_core::id::{Mark, PartitionId};
-use waltz_core::locks::{LockId, LockKind, Tag};
-use waltz_core::query::Query;
-use waltz_core::record::ReservedLabel;
+use waltz_core_client::{CallLimits, Conflict, Draft, InDoubt};
+use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::locks::{LockId, LockKind, Tag};
+use waltz_protocol::query::Query;
+use waltz_protocol::record::ReservedLabel;
 
 use crate::error::{CallbackError, SubmitError};
 use crate::serializer::Serializer;

@@ -1,13 +1,15 @@
 //! The public outcome and error types, and their conversion from the state machine's failures.
 
 use thiserror::Error;
-use waltz_core::access::{AccessRefusal, Role};
-use waltz_core::client::{Conflict, Failure, InDoubt, LogFork, Unanswered};
-use waltz_core::id::{ClusterKey, CreationId, Mark, NodeId, PartitionId, TransactionId};
-use waltz_core::io::Address;
-use waltz_core::locks::LockId;
-use waltz_core::record::RecordError;
-use waltz_core::wire::{AppendRefusal, FetchRefusal, OperatorRefusal, Refusal, TooLong, Version};
+use waltz_core_client::{Conflict, Failure, InDoubt, LogFork, Unanswered};
+use waltz_protocol::access::{AccessRefusal, Role};
+use waltz_protocol::id::{ClusterKey, CreationId, Mark, NodeId, PartitionId, TransactionId};
+use waltz_protocol::locks::LockId;
+use waltz_protocol::net::Address;
+use waltz_protocol::record::RecordError;
+use waltz_protocol::wire::{
+    AppendRefusal, FetchRefusal, OperatorRefusal, Refusal, TooLong, Version,
+};
 
 /// An error of application code.
 pub type CallbackError = Box<dyn std::error::Error + Send + Sync + 'static>;

@@ -5,8 +5,8 @@ mod monitor;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use waltz_core::client::Obstacle;
-use waltz_core::id::{Mark, PartitionId};
+use waltz_core_client::Obstacle;
+use waltz_protocol::id::{Mark, PartitionId};
 
 use crate::client::Client;
 

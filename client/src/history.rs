@@ -2,9 +2,10 @@
 
 mod archived;
 
-use waltz_core::id::{CreationId, Mark, PartitionId};
-use waltz_core::planted::PlantedBug;
-use waltz_core::query::{Order, Query, Search};
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::query::Query;
+use waltz_protocol::search::{Order, Search};
 
 use crate::client::Client;
 use crate::error::FeedError;

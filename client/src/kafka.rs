@@ -1,7 +1,7 @@
 //! The request that only the Kafka listener makes.
 
-use waltz_core::client::{Answer, NodeQuestion};
-use waltz_core::cluster::kafka::{KafkaQuestion, KafkaView};
+use waltz_core_client::{Answer, NodeQuestion};
+use waltz_protocol::cluster::kafka::{KafkaQuestion, KafkaView};
 
 use crate::channel::call::{Question, ask};
 use crate::client::Client;

@@ -31,7 +31,7 @@
 //! [`Client::append_unless`] appends only if the query has no newer match, and `Entities` combines reading and
 //! appending into event-sourced aggregates.
 //!
-//! The protocol is implemented in `waltz_core::client`. This crate runs it, and the application's code, on an async
+//! The protocol is implemented in `waltz_core_client`. This crate runs it, and the application's code, on an async
 //! runtime.
 //!
 //! # Features
@@ -160,31 +160,30 @@ pub use stall::{DatabaseWentBack, NotYetKnown};
 pub use submission::{Append, Submission};
 pub use trace::TraceContext;
 pub use transaction::Transaction;
-pub use waltz_core::access::{AccessRefusal, Role};
-pub use waltz_core::client::{
+pub use waltz_core_client::{
     ClientConfig, Conflict, FeedStart, InDoubt, LogFork, Partitions, Resolution, Start, Token,
 };
-pub use waltz_core::cluster::{
+pub use waltz_protocol::access::{AccessRefusal, Role};
+pub use waltz_protocol::cluster::{
     ArchiveHold, Cluster, CopyStep, HoldsChange, Locality, Log, LogChange, LogHolds, LogSettings,
     Operations, PartitionMeta, PlacementStorage, RetentionHolds,
 };
-pub use waltz_core::diagnostics::measure::TrendStep;
-pub use waltz_core::id::{
+pub use waltz_protocol::id::{
     ArchiveId, ClientId, ClusterKey, CreationId, Epoch, Generation, LogId, Mark, Member, NodeId,
     PartitionId, ReplicaSet, ReqId, SessionId, SetVersion, StorageId, TransactionId,
 };
-pub use waltz_core::io::Address;
-pub use waltz_core::io::tls::{CertificateFiles, TlsFiles};
-pub use waltz_core::limits::Limits;
-pub use waltz_core::locks::{HotLock, LockId, LockKind, NotALock, PartitionLocalLock, Tag};
-pub use waltz_core::log::lineage::Lineage;
-pub use waltz_core::planted::Planted;
-pub use waltz_core::query::{Alternative, Query, QueryError};
-pub use waltz_core::record::{RecordError, ReservedLabel};
-pub use waltz_core::wire::{
+pub use waltz_protocol::limits::Limits;
+pub use waltz_protocol::locks::{HotLock, LockId, LockKind, NotALock, PartitionLocalLock, Tag};
+pub use waltz_protocol::log::lineage::Lineage;
+pub use waltz_protocol::net::Address;
+pub use waltz_protocol::net::tls::{CertificateFiles, TlsFiles};
+pub use waltz_protocol::planted::Planted;
+pub use waltz_protocol::query::{Alternative, Query, QueryError};
+pub use waltz_protocol::record::{RecordError, ReservedLabel};
+pub use waltz_protocol::wire::{
     AppendRefusal, ClusterView, ConsumerLag, ConsumerStatus, FeedMode, KnownPartition, Lineages,
     NodeInfo, NodeInspection, NodeRegistration, NodeStatus, NodeTrend, NodeView, OperatorRefusal,
     OperatorRequest, PartitionStatus, PartitionView, Refusal, ReplicaInspection, ReplicaStatus,
-    TooLong, Version,
+    TooLong, TrendStep, Version,
 };
 pub use waltz_runtime::Runtime;

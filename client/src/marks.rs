@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use waltz_core::id::{CreationId, Mark, PartitionId};
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
 
 /// A reader's position in each partition of a log, from which it can resume. The default is the start of the log.
 ///
@@ -60,7 +60,7 @@ impl Marks {
 mod log_id {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
-    use waltz_core::id::CreationId;
+    use waltz_protocol::id::CreationId;
 
     pub(super) fn serialize<S: Serializer>(
         log: &Option<CreationId>,
@@ -82,7 +82,7 @@ mod log_id {
 
 #[cfg(test)]
 mod tests {
-    use waltz_core::id::TransactionId;
+    use waltz_protocol::id::TransactionId;
 
     use super::*;
 

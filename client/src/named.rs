@@ -1,7 +1,7 @@
 //! `NamedLog`, which reads another log of the cluster than the one that the client is configured for.
 
-use waltz_core::client::Start;
-use waltz_core::id::PartitionId;
+use waltz_core_client::Start;
+use waltz_protocol::id::PartitionId;
 
 use crate::client::Client;
 use crate::feed::{Feed, FeedAll, FeedOptions};

@@ -4,9 +4,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use waltz_core::client::Start;
-use waltz_core::id::{Mark, PartitionId, TransactionId};
-use waltz_core::query::Query;
+use waltz_core_client::Start;
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::query::Query;
 
 use crate::client::Client;
 use crate::error::{FeedError, FetchError};

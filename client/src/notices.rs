@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::{Mutex, PoisonError};
 
-use waltz_core::text::escape::Escaped;
+use waltz_protocol::text::escape::Escaped;
 
 /// Most notices of a process.
 const MOST: usize = 100;

@@ -8,8 +8,8 @@
 //! a column or in the key itself. Existing keys keep their layout, and new keys spread over all partitions.
 
 use thiserror::Error;
-use waltz_core::codec::hash::stable_hash;
-use waltz_core::id::PartitionId;
+use waltz_protocol::codec::hash::stable_hash;
+use waltz_protocol::id::PartitionId;
 
 /// Returns the partition of a key, given the number of partitions. The hash is the same in all languages and versions.
 ///

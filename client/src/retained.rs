@@ -1,7 +1,7 @@
 //! Searches the part of a partition that has not been trimmed.
 
-use waltz_core::id::{Mark, PartitionId};
-use waltz_core::query::Query;
+use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::query::Query;
 
 use crate::client::Client;
 use crate::error::FeedError;

@@ -1,9 +1,9 @@
 //! Requests one page of a search from a partition's server. Histories and feeds with a query are built from these pages.
 
-use waltz_core::client::{Answer, SearchPage, Unanswered};
-use waltz_core::id::{CreationId, Mark, PartitionId};
-use waltz_core::query::{Order, Page, Search};
-use waltz_core::wire::FetchRefusal;
+use waltz_core_client::{Answer, SearchPage, Unanswered};
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
+use waltz_protocol::search::{Order, Page, Search};
+use waltz_protocol::wire::FetchRefusal;
 
 use crate::channel::call::{Question, ask};
 use crate::channel::queue::CallSender;

@@ -4,13 +4,13 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use thiserror::Error;
-use waltz_core::client::{ClientConfig, Partitions};
-use waltz_core::id::{ClusterKey, PartitionId};
-use waltz_core::io::Address;
-use waltz_core::io::tls::TlsFiles;
-use waltz_core::text;
-use waltz_core::text::duration::parse_duration;
-use waltz_core::text::secret::redact;
+use waltz_core_client::{ClientConfig, Partitions};
+use waltz_protocol::id::{ClusterKey, PartitionId};
+use waltz_protocol::net::Address;
+use waltz_protocol::net::tls::TlsFiles;
+use waltz_protocol::text;
+use waltz_protocol::text::duration::parse_duration;
+use waltz_protocol::text::secret::redact;
 
 /// What all variables begin with.
 const PREFIX: &str = "WALTZ_CLIENT_";

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use tokio::sync::{Notify, watch};
-use waltz_core::client::ClientMachine;
-use waltz_core::id::{ClusterKey, LogId, Mark, PartitionId, TransactionId};
+use waltz_core_client::ClientMachine;
+use waltz_protocol::id::{ClusterKey, LogId, Mark, PartitionId, TransactionId};
 
 use crate::channel::permits::{CallPermits, Taken};
 use crate::error::ClientEnd;

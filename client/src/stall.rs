@@ -6,8 +6,8 @@ use std::error::Error;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use thiserror::Error;
-use waltz_core::client::NotApplied;
-use waltz_core::id::PartitionId;
+use waltz_core_client::NotApplied;
+use waltz_protocol::id::PartitionId;
 
 use crate::error::CallbackError;
 

@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::task::coop;
-use waltz_core::id::TransactionId;
+use waltz_protocol::id::TransactionId;
 
 use crate::channel::waiter::{Awaited, End};
 use crate::error::{AppendError, Outcome};

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use tokio::sync::Notify;
-use waltz_core::id::{Mark, PartitionId};
-use waltz_core::record::Run;
+use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::record::Run;
 
 const BUFFER_BYTES: usize = 8 << 20;
 

@@ -10,8 +10,8 @@ use metrics::{
     gauge, histogram,
 };
 use tracing::Span;
-use waltz_core::client::{CallId, Ending, Failure};
-use waltz_core::id::PartitionId;
+use waltz_core_client::{CallId, Ending, Failure};
+use waltz_protocol::id::PartitionId;
 
 use crate::notices;
 

@@ -2,9 +2,9 @@
 
 use std::time::SystemTime;
 
-use waltz_core::client::{Answer, NodeQuestion, Unanswered};
-use waltz_core::id::{Mark, PartitionId};
-use waltz_core::log::time_search::TimeSearch;
+use waltz_core_client::{Answer, NodeQuestion, Unanswered};
+use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::log::time_search::TimeSearch;
 
 use crate::channel::call::{Question, ask};
 use crate::client::Client;

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::{Bytes, BytesMut};
-use waltz_core::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
-use waltz_core::limits::Limits;
-use waltz_core::locks::{LockId, LockKind, PartitionLocalLock};
-use waltz_core::query::Query;
-use waltz_core::record::{
+use waltz_protocol::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
+use waltz_protocol::limits::Limits;
+use waltz_protocol::locks::{LockId, LockKind, PartitionLocalLock};
+use waltz_protocol::query::Query;
+use waltz_protocol::record::{
     Labels, NewRecord, RecordError, RecordHead, RecordView, Run, append_with_id,
 };
-use waltz_core::time::WallTime;
+use waltz_protocol::time::WallTime;
 
 use crate::context::AppendRequest;
 use crate::error::{DataError, FetchError};

@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
-use waltz_core::id::{ClientId, CreationId, Mark, PartitionId};
-use waltz_core::locks::LockId;
-use waltz_core::record::Run;
+use waltz_protocol::id::{ClientId, CreationId, Mark, PartitionId};
+use waltz_protocol::locks::LockId;
+use waltz_protocol::record::Run;
 
 use crate::channel::call::Call;
 use crate::client::Client;

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::pin::Pin;
 
 use tokio::runtime::Handle;
-use waltz_core::io::tls::TlsFiles;
+use waltz_protocol::net::tls::TlsFiles;
 use waltz_runtime::Runtime;
 
 use crate::net::{LocalDelivery, NetConfig, TcpNet};

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, Sleep, sleep_until};
-use waltz_core::time::{Time, WallTime};
+use waltz_protocol::time::{Time, WallTime};
 use waltz_runtime::Timer;
 
 /// All clocks of a process count from here, unless they are given another origin.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use waltz_core::time::{Time, WallTime};
+use waltz_protocol::time::{Time, WallTime};
 
 use crate::{Runtime, Timer};
 

@@ -12,11 +12,11 @@ use std::task::{Context, Poll};
 pub use node_ports::{
     AccessPort, ArchiveEvent, ArchivePort, CoordinatorPort, JournalEvent, JournalPort, Observer,
 };
-use waltz_core::access::Identity;
-use waltz_core::io::tls::TlsFiles;
-use waltz_core::io::{Address, ConnectionId};
-use waltz_core::time::{Time, WallTime};
-use waltz_core::wire::Frame;
+use waltz_protocol::access::Identity;
+use waltz_protocol::net::tls::TlsFiles;
+use waltz_protocol::net::{Address, ConnectionId};
+use waltz_protocol::time::{Time, WallTime};
+use waltz_protocol::wire::Frame;
 
 /// Something that happened on the network.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub enum NetEvent {
     Received {
         /// The connection.
         conn: ConnectionId,
-        /// The frame, split by [`waltz_core::wire::split_frame`].
+        /// The frame, split by [`waltz_protocol::wire::split_frame`].
         frame: Frame,
     },
     /// The connection ended, could not be made, or sent what is no frame. Its last event.

@@ -9,7 +9,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use waltz_core::id::PartitionId;
+use waltz_protocol::id::PartitionId;
 
 use super::{Carrier, CarrierError, Recipient};
 use crate::channel::call::Call;

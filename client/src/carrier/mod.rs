@@ -34,8 +34,8 @@ use recipient::Give;
 pub use recipient::{Delivery, Recipient};
 use thiserror::Error;
 use tokio::sync::watch;
-use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
-use waltz_core::log::lineage::Lineage;
+use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_protocol::log::lineage::Lineage;
 
 use crate::client::Client;
 use crate::error::{CallbackError, ClientError, FeedError, FetchError, Outcome, SubmitError};

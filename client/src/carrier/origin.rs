@@ -6,9 +6,8 @@ use std::str::FromStr;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
-use waltz_core::id::{CreationId, PartitionId, TransactionId};
-
-use waltz_core::locks::PartitionLocalLock;
+use waltz_protocol::id::{CreationId, PartitionId, TransactionId};
+use waltz_protocol::locks::PartitionLocalLock;
 
 /// Identifies the source transaction of a [`Delivery`](crate::Delivery), permanently and across logs. It is displayed
 /// and serialized as a string:

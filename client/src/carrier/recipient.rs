@@ -3,9 +3,9 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use waltz_core::id::PartitionId;
-use waltz_core::log::lineage::Lineage;
-use waltz_core::planted::{Planted, PlantedBug};
+use waltz_protocol::id::PartitionId;
+use waltz_protocol::log::lineage::Lineage;
+use waltz_protocol::planted::{Planted, PlantedBug};
 
 use super::origin::Origin;
 use crate::context::{TransactionBuilder, TransactionContext};

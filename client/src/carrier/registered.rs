@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
-use waltz_core::id::{CreationId, Mark};
+use waltz_protocol::id::{CreationId, Mark};
 
 use super::{Carrier, CarrierError, CarrierProgress, Recipient};
 use crate::error::{ClientError, OperateError};

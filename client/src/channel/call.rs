@@ -6,12 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 use tracing::Span;
-use waltz_core::client::{
+use waltz_core_client::{
     Answer, CallId, CallLimits, Draft, InDoubt, NodeQuestion, Partitions, Unanswered,
 };
-use waltz_core::id::{Mark, NodeId, PartitionId, TransactionId};
-use waltz_core::query::Search;
-use waltz_core::wire::OperatorRequest;
+use waltz_protocol::id::{Mark, NodeId, PartitionId, TransactionId};
+use waltz_protocol::search::Search;
+use waltz_protocol::wire::OperatorRequest;
 
 use crate::channel::queue::{CallReceiver, CallSender, WeakCallSender};
 use crate::channel::waiter::{End, Waiter};

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use metrics::Gauge;
 use tokio::sync::Notify;
-use waltz_core::client::CallId;
+use waltz_core_client::CallId;
 
 use crate::channel::queue::CallSender;
 use crate::channel::waiter::{Awaited, CompletionSlab, OpenSlab, Waiter, ends};

@@ -158,7 +158,7 @@ mod tests {
     use std::future::poll_fn;
     use std::thread;
 
-    use waltz_core::client::CallId;
+    use waltz_core_client::CallId;
 
     use super::*;
 

@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 
-use waltz_core::client::CallId;
-use waltz_core::id::TransactionId;
+use waltz_core_client::CallId;
+use waltz_protocol::id::TransactionId;
 
 use crate::channel::call::Call;
 use crate::channel::permits::{CallPermits, Taken};

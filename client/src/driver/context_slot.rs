@@ -2,9 +2,9 @@
 //! the one task that is running its code. The next execution or callback is deferred until that task returns it.
 
 use tracing::{Instrument, Span};
-use waltz_core::client::{self, CallId, ClientMachine, Conflict, Ending, Failure};
-use waltz_core::id::{Mark, PartitionId, TransactionId};
-use waltz_core::time::Time;
+use waltz_core_client::{self, CallId, ClientMachine, Conflict, Ending, Failure};
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::time::Time;
 use waltz_runtime::{Runtime, Timer};
 
 use super::execution::{self, Due, Executed};

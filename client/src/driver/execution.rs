@@ -11,9 +11,9 @@ use std::task::{Context, Poll};
 use metrics::Histogram;
 use tokio::sync::mpsc::UnboundedSender;
 use tracing::Span;
-use waltz_core::client::CallId;
-use waltz_core::id::{Mark, PartitionId};
-use waltz_core::time::Time;
+use waltz_core_client::CallId;
+use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::time::Time;
 use waltz_runtime::{Runtime, Timer};
 
 use super::Event;

@@ -25,15 +25,15 @@ use order::SubmitOrder;
 use slots::Slots;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
-use waltz_core::client::{
+use waltz_core_client::{
     Answer, Attachment, CallId, ClientConfig, ClientEffect, ClientInput, ClientMachine, Ending,
     Failure, FeedStart, InDoubt, NotApplied, Partitions, Unanswered,
 };
-use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
-use waltz_core::id::{ClientId, Mark, PartitionId, TransactionId};
-use waltz_core::io::{Level, Report};
-use waltz_core::time::Time;
-use waltz_core::wire::FeedMode;
+use waltz_protocol::cluster::{ALL_LOGS, DEFAULT_LOG};
+use waltz_protocol::id::{ClientId, Mark, PartitionId, TransactionId};
+use waltz_protocol::report::{Level, Report};
+use waltz_protocol::time::Time;
+use waltz_protocol::wire::FeedMode;
 use waltz_runtime::{Net, NetEvent, Runtime, Timer};
 use worker::{Committed, Owned, Work, Worker};
 

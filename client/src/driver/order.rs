@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
-use waltz_core::client::{CallId, ClientInput, Executed};
-use waltz_core::id::PartitionId;
+use waltz_core_client::{CallId, ClientInput, Executed};
+use waltz_protocol::id::PartitionId;
 
 /// A partition and an order key.
 type Key = (PartitionId, u64);

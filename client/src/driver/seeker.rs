@@ -9,8 +9,8 @@
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
-use waltz_core::client::{Answer, ClientConfig, ClientMachine, InDoubt, Partitions, Unanswered};
-use waltz_core::wire::{FeedMode, Refusal};
+use waltz_core_client::{Answer, ClientConfig, ClientMachine, InDoubt, Partitions, Unanswered};
+use waltz_protocol::wire::{FeedMode, Refusal};
 use waltz_runtime::Runtime;
 
 use super::{Handles, start};
@@ -49,7 +49,7 @@ pub(super) async fn seek<R: Runtime>(
 
 #[cfg(test)]
 mod tests {
-    use waltz_core::id::{ClientId, ClusterKey, Generation, Mark, ReqId};
+    use waltz_protocol::id::{ClientId, ClusterKey, Generation, Mark, ReqId};
 
     use super::*;
     use crate::tests::loopback::{CLUSTER, Loopback, P};

@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use waltz_core::client::CallId;
+use waltz_core_client::CallId;
 
 /// A row is at least this long before single values have to leave it.
 const SHORT: usize = 1024;
@@ -89,7 +89,7 @@ impl<T> Slots<T> {
 
 #[cfg(test)]
 mod tests {
-    use waltz_core::time::Random;
+    use waltz_protocol::time::Random;
 
     use super::*;
 

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
-use waltz_core::client::{Attachment, FeedStart, LogFork, NotApplied, Start};
-use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
-use waltz_core::record::Run;
-use waltz_core::time::Time;
+use waltz_core_client::{Attachment, FeedStart, LogFork, NotApplied, Start};
+use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_protocol::record::Run;
+use waltz_protocol::time::Time;
 use waltz_runtime::Timer;
 
 use super::context_slot::ContextSlot;

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use waltz_core::id::{CreationId, Mark, TransactionId};
-use waltz_core::planted::{Planted, PlantedBug};
+use waltz_protocol::id::{CreationId, Mark, TransactionId};
+use waltz_protocol::planted::{Planted, PlantedBug};
 
 use super::format::{Entry, Name};
 use crate::transaction::Transaction;

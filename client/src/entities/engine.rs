@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
-use waltz_core::id::{Mark, PartitionId, TransactionId};
-use waltz_core::planted::Planted;
-use waltz_core::query::Query;
-use waltz_core::wire::AppendRefusal;
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::planted::Planted;
+use waltz_protocol::query::Query;
+use waltz_protocol::wire::AppendRefusal;
 
 use super::cache::{Cache, Job, Queue};
 use super::format::{Name, Snapshots};

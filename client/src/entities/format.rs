@@ -23,10 +23,10 @@
 //! Data that is not a batch counts as one record for each of these entities, so other programs can easily append one.
 
 use bytes::Bytes;
-use waltz_core::id::{Mark, TransactionId};
-use waltz_core::locks::{LockId, PartitionLocalLock};
-use waltz_core::planted::{Planted, PlantedBug};
-use waltz_core::query::Query;
+use waltz_protocol::id::{Mark, TransactionId};
+use waltz_protocol::locks::{LockId, PartitionLocalLock};
+use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::query::Query;
 
 use super::EntityError;
 use crate::batch::{Batch, BatchError};
@@ -282,7 +282,7 @@ impl<'a> Layout<'a> {
 
 #[cfg(test)]
 mod tests {
-    use waltz_core::id::PartitionId;
+    use waltz_protocol::id::PartitionId;
 
     use super::*;
 

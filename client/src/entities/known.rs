@@ -3,8 +3,8 @@
 //! The entity's lock is watched before its history is read, so no change falls in between. If the watch reports a
 //! missed change, the history is read again from the entity's mark.
 
-use waltz_core::id::{Mark, PartitionId, TransactionId};
-use waltz_core::query::Query;
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::query::Query;
 
 use super::EntityError;
 use super::cursor::{Advance, Cursor};

@@ -36,8 +36,8 @@ pub use error::{DecideError, EntityError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use typed::{Decider, Typed};
-use waltz_core::id::{PartitionId, TransactionId};
-use waltz_core::planted::Planted;
+use waltz_protocol::id::{PartitionId, TransactionId};
+use waltz_protocol::planted::Planted;
 
 use crate::client::Client;
 use crate::partitioning::partition_of;

@@ -11,11 +11,11 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::OnceCell;
-use waltz_core::cluster::ENTITY_HOLD;
-use waltz_core::id::{CreationId, Mark, PartitionId};
-use waltz_core::planted::PlantedBug;
-use waltz_core::query::Query;
-use waltz_core::wire::OperatorRefusal;
+use waltz_protocol::cluster::ENTITY_HOLD;
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::query::Query;
+use waltz_protocol::wire::OperatorRefusal;
 
 use super::EntityError;
 use super::engine::{BACKOFF, Engine, is_busy};

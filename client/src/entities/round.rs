@@ -20,8 +20,8 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use waltz_core::id::{Mark, PartitionId};
-use waltz_core::planted::PlantedBug;
+use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::planted::PlantedBug;
 
 use super::cache::{Jobs, Queue};
 use super::engine::{BACKOFF, Engine, is_busy};

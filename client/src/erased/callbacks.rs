@@ -3,9 +3,9 @@
 use std::any::TypeId;
 use std::pin::Pin;
 
-use waltz_core::client::{FeedStart, LogFork};
-use waltz_core::id::{CreationId, PartitionId};
-use waltz_core::record::Run;
+use waltz_core_client::{FeedStart, LogFork};
+use waltz_protocol::id::{CreationId, PartitionId};
+use waltz_protocol::record::Run;
 
 use crate::callbacks::{ClientCallbacks, NoDatabase};
 use crate::error::{CallbackError, FeedError};

@@ -4,8 +4,8 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 
-use waltz_core::client::{Conflict, Draft, InDoubt};
-use waltz_core::id::{Mark, PartitionId};
+use waltz_core_client::{Conflict, Draft, InDoubt};
+use waltz_protocol::id::{Mark, PartitionId};
 
 use crate::context::{TransactionContext, compute};
 use crate::error::{CallbackError, SubmitError};

@@ -18,9 +18,9 @@ use cipher::{Key, Token};
 #[doc(hidden)]
 pub use table::KeyTable;
 use thiserror::Error;
-use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
-use waltz_core::planted::PlantedBug;
-use waltz_core::query::Query;
+use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::query::Query;
 
 use crate::client::Client;
 use crate::context::AppendRequest;

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 
 use futures_core::Stream;
 use tokio::sync::mpsc;
-use waltz_core::client::{Partitions, Start};
+use waltz_core_client::{Partitions, Start};
 
 use super::sources::{Newcomers, Sources};
 use super::{BATCH, Begun, Feed, FeedOptions};

@@ -29,9 +29,9 @@ pub use shared::SharedFeed;
 use source::{Batch, Source};
 pub(crate) use sources::Sources;
 use tokio::sync::{mpsc, oneshot};
-use waltz_core::client::{Answer, FeedStart, LogFork, Partitions, Start, Unanswered};
-use waltz_core::id::{CreationId, Mark, PartitionId};
-use waltz_core::record::Run;
+use waltz_core_client::{Answer, FeedStart, LogFork, Partitions, Start, Unanswered};
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
+use waltz_protocol::record::Run;
 
 use crate::channel::call::{Begun, Call, Question};
 use crate::channel::queue::{CallReceiver, CallSender, WeakCallSender, call_queue};

@@ -3,8 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use waltz_core::id::CreationId;
-use waltz_core::query::{Query, Search};
+use waltz_protocol::id::CreationId;
+use waltz_protocol::query::Query;
+use waltz_protocol::search::Search;
 
 use crate::transaction::Transaction;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::oneshot;
-use waltz_core::client::Partitions;
-use waltz_core::id::{CreationId, Mark, PartitionId};
+use waltz_core_client::Partitions;
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
 
 use super::source::lock;
 use super::{Feed, FeedOptions, Sources};

@@ -4,9 +4,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::mpsc;
-use waltz_core::client::{Failure, FeedStart, LogFork, Start};
-use waltz_core::id::{CreationId, Mark};
-use waltz_core::record::Run;
+use waltz_core_client::{Failure, FeedStart, LogFork, Start};
+use waltz_protocol::id::{CreationId, Mark};
+use waltz_protocol::record::Run;
 
 use crate::error::FeedError;
 use crate::transaction::{Loader, Transaction};

@@ -6,9 +6,9 @@ use std::future::ready;
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::mpsc;
-use waltz_core::client::{Answer, Failure, FeedStart, LogFork, Partitions, Start, Unanswered};
-use waltz_core::id::{CreationId, Mark, PartitionId};
-use waltz_core::query::Search;
+use waltz_core_client::{Answer, Failure, FeedStart, LogFork, Partitions, Start, Unanswered};
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
+use waltz_protocol::search::Search;
 
 use super::source::{Batch, Source, lock};
 use super::{Feed, FeedOptions};
@@ -203,8 +203,8 @@ impl AnyCallbacks for Sources {
 
 #[cfg(test)]
 mod tests {
-    use waltz_core::cluster::{ClusterView, PartitionView};
-    use waltz_core::id::{Generation, ReplicaSet, SetVersion, TransactionId};
+    use waltz_protocol::cluster::{ClusterView, PartitionView};
+    use waltz_protocol::id::{Generation, ReplicaSet, SetVersion, TransactionId};
 
     use super::*;
     use crate::channel::call::Call;

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use waltz_core::client::{Answer, NodeQuestion};
+use waltz_core_client::{Answer, NodeQuestion};
 
 use super::{Health, PartitionHealth};
 use crate::channel::call::{Call, Question};

@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 
-use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
-use waltz_core::query::{Order, Page, Search};
+use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_protocol::search::{Order, Page, Search};
 
 use super::{History, page};
 use crate::client::Client;

@@ -4,9 +4,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
-use waltz_core::client::{Conflict, InDoubt, Partitions};
-use waltz_core::id::{Mark, PartitionId, TransactionId};
-use waltz_core::wire::FeedMode;
+use waltz_core_client::{Conflict, InDoubt, Partitions};
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::wire::FeedMode;
 
 use super::loopback::{Loopback, P};
 use crate::{

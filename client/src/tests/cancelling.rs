@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::Notify;
-use waltz_core::id::{PartitionId, TransactionId};
+use waltz_protocol::id::{PartitionId, TransactionId};
 
 use super::api::{Journal, Telling, connected};
 use super::loopback::P;

@@ -7,15 +7,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use bytes::{Bytes, BytesMut};
-use waltz_core::id::{
+use waltz_protocol::id::{
     ClusterKey, CreationId, Epoch, Generation, Mark, MountId, NodeId, PartitionId, ReplicaSet,
     SessionId, SetVersion, TransactionId,
 };
-use waltz_core::io::{Address, ConnectionId};
-use waltz_core::locks::LockId;
-use waltz_core::record::{append_with_id, parse};
-use waltz_core::time::Time;
-use waltz_core::wire::{
+use waltz_protocol::locks::LockId;
+use waltz_protocol::net::{Address, ConnectionId};
+use waltz_protocol::record::{append_with_id, parse};
+use waltz_protocol::time::Time;
+use waltz_protocol::wire::{
     ClientRequest, ClusterView, Frame, Message, MountRefusal, NodeStatus, NodeView,
     OperatorRefusal, OperatorRequest, PartitionView, ServerReply, Version, Welcome,
 };

@@ -2,7 +2,7 @@
 //! that commits everything it is given.
 //!
 //! This table lists the promises to applications and the tests of each. `core`:
-//! `core/src/client/tests/`; `api`, `cancelling` and `twins`: here; the others: `client/tests/`.
+//! `core/client/src/tests/`; `api`, `cancelling` and `twins`: here; the others: `client/tests/`.
 //!
 //! | promise | test |
 //! |---|---|

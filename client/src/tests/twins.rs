@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::time::Duration;
 
-use waltz_core::id::{Mark, PartitionId, ReqId, TransactionId};
+use waltz_protocol::id::{Mark, PartitionId, ReqId, TransactionId};
 use waltz_runtime::Runtime;
 
 use crate::testing::{TestCluster, TestClusterConfig};

@@ -6,7 +6,7 @@ pub mod survey;
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use waltz_core::time::WallTime;
+use waltz_protocol::time::WallTime;
 
 /// An error and its causes in one line. A cause that an error already tells of is not repeated.
 pub fn explain(error: &anyhow::Error) -> String {

@@ -8,9 +8,9 @@ use anyhow::{Context, bail};
 use futures_util::StreamExt;
 use futures_util::future::{Either, join, select};
 use futures_util::stream::FuturesUnordered;
-use waltz_core::text::lists::LogNames;
-use waltz_core::time::Time;
-use waltz_core::wire::Version;
+use waltz_protocol::text::lists::LogNames;
+use waltz_protocol::time::Time;
+use waltz_protocol::wire::Version;
 
 use crate::{
     Client, ClientError, ClusterView, ConsumerLag, LogId, NodeId, NodeInfo, NodeInspection,

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use futures_util::StreamExt;
-use waltz_core::id::{PartitionId, TransactionId};
-use waltz_core::query::Query;
+use waltz_protocol::id::{PartitionId, TransactionId};
+use waltz_protocol::query::Query;
 
 use super::format::{BACKLOG_CONSUMER, STATE_CONSUMER, Step};
 use super::store::Store;

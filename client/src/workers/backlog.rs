@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
-use waltz_core::id::{Mark, TransactionId};
-use waltz_core::planted::{Planted, PlantedBug};
-use waltz_core::time::{Time, WallTime};
+use waltz_protocol::id::{Mark, TransactionId};
+use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::time::{Time, WallTime};
 
 use super::cache::Cache;
 use super::format::KeyHash;

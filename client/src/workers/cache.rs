@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use waltz_core::id::TransactionId;
+use waltz_protocol::id::TransactionId;
 
 use crate::transaction::Transaction;
 

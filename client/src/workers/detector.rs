@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use waltz_core::id::Mark;
-use waltz_core::time::Time;
+use waltz_protocol::id::Mark;
+use waltz_protocol::time::Time;
 
 use super::format::{MemberId, Step};
 use super::queue::Queue;

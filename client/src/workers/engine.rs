@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::future::select;
 use tokio::sync::{Notify, oneshot, watch};
-use waltz_core::id::PartitionId;
-use waltz_core::time::Time;
+use waltz_protocol::id::PartitionId;
+use waltz_protocol::time::Time;
 
 use super::format::Name;
 use super::member::{Assignment, Demand, Member, PAUSE, Ticket};

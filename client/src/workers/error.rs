@@ -1,7 +1,7 @@
 //! The errors of workers and jobs.
 
 use thiserror::Error;
-use waltz_core::id::{PartitionId, TransactionId};
+use waltz_protocol::id::{PartitionId, TransactionId};
 
 use crate::error::{AppendError, ClientError, FeedError, FetchError, OperateError};
 

@@ -18,11 +18,11 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use waltz_core::id::{Mark, PartitionId, TransactionId};
-use waltz_core::locks::{LockId, PartitionLocalLock};
-use waltz_core::query::Query;
-use waltz_core::record::RecordView;
-use waltz_core::time::WallTime;
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::locks::{LockId, PartitionLocalLock};
+use waltz_protocol::query::Query;
+use waltz_protocol::record::RecordView;
+use waltz_protocol::time::WallTime;
 
 use crate::context::AppendRequest;
 use crate::transaction::Transaction;

@@ -1,7 +1,7 @@
 //! The metrics of a worker in one partition. `docs/guide-workers.md` lists them.
 
 use metrics::{Gauge, Unit, describe_gauge, gauge};
-use waltz_core::id::PartitionId;
+use waltz_protocol::id::PartitionId;
 
 use super::queue::Queue;
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use tokio::sync::oneshot;
-use waltz_core::id::{Mark, PartitionId};
-use waltz_core::query::Query;
+use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::query::Query;
 
 use super::engine::{Engine, Loaded};
 use super::format::TIMER;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use waltz_core::time::{Time, WallTime};
+use waltz_protocol::time::{Time, WallTime};
 
 use super::format::micros;
 

@@ -12,12 +12,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use waltz_core::id::{Mark, PartitionId, TransactionId};
-use waltz_core::locks::LockId;
-use waltz_core::planted::PlantedBug;
-use waltz_core::query::Query;
-use waltz_core::time::{Random, Time};
-use waltz_core::wire::AppendRefusal;
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::locks::LockId;
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::query::Query;
+use waltz_protocol::time::{Random, Time};
+use waltz_protocol::wire::AppendRefusal;
 
 use super::detector::Detector;
 use super::format::{MemberId, Step};

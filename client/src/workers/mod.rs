@@ -54,8 +54,8 @@ pub use job::{Completion, Job};
 use member::Demand;
 pub use options::{WorkerOptions, WorkerStart};
 pub use requests::{Timer, message};
-use waltz_core::id::PartitionId;
-use waltz_core::time::Time;
+use waltz_protocol::id::PartitionId;
+use waltz_protocol::time::Time;
 
 use crate::client::Client;
 use crate::context::AppendRequest;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use waltz_core::query::Query;
+use waltz_protocol::query::Query;
 
 use super::WorkerError;
 use super::format::{Definition, is_reserved};

@@ -15,10 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use waltz_core::id::{Mark, PartitionId, TransactionId};
-use waltz_core::planted::{Planted, PlantedBug};
-use waltz_core::record::RecordView;
-use waltz_core::time::WallTime;
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::record::RecordView;
+use waltz_protocol::time::WallTime;
 
 use super::backlog::{Backlog, Entry, Failure, Source};
 use super::format::{

@@ -4,9 +4,9 @@
 //! everything up to that message, and is conditional on no other delivery from the same partition since.
 
 use futures_util::TryStreamExt;
-use waltz_core::id::{PartitionId, TransactionId};
-use waltz_core::planted::PlantedBug;
-use waltz_core::query::Query;
+use waltz_protocol::id::{PartitionId, TransactionId};
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::query::Query;
 
 use super::WorkerError;
 use super::engine::Engine;

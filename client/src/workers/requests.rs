@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use waltz_core::id::PartitionId;
+use waltz_protocol::id::PartitionId;
 
 use super::format::{CANCELLATION, MESSAGE, Name, TIMER, micros};
 use crate::context::AppendRequest;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use waltz_core::id::Mark;
+use waltz_protocol::id::Mark;
 
 use super::format::MemberId;
 

@@ -1,10 +1,10 @@
 //! Reads a worker's state from one partition, and writes its checkpoints and retention holds.
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
-use waltz_core::query::Query;
-use waltz_core::record::RecordView;
-use waltz_core::wire::OperatorRefusal;
+use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_protocol::query::Query;
+use waltz_protocol::record::RecordView;
+use waltz_protocol::wire::OperatorRefusal;
 
 use super::format::{
     self, BACKLOG_CONSUMER, CHECKPOINT, CheckpointHead, Definition, Name, Progress, STATE_CONSUMER,

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use waltz_core::id::{Mark, PartitionId, TransactionId};
-use waltz_core::time::Time;
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::time::Time;
 
 use super::engine::{Engine, Loaded};
 use super::format::{BACKLOG_CONSUMER, STATE_CONSUMER};

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use waltz_core::id::{Mark, PartitionId, TransactionId};
-use waltz_core::planted::Planted;
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::planted::Planted;
 
 use super::format::{self, CheckpointHead, MemberId, Name, Step};
 use super::log_clock::Now;

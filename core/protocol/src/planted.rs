@@ -6,7 +6,7 @@
 //!
 //! - in one replica: `storage/tests/planted.rs`;
 //! - in randomized component simulations: `core/explorer/`;
-//! - in the model checker, which finds the shortest counterexample: `core/explorer/sessions/exhaustive.rs`;
+//! - in the model checker, which finds the shortest counterexample: `core/explorer/src/sessions/exhaustive.rs`;
 //! - in whole clusters: `sim-tests/tests/seeds.rs`.
 
 use serde::{Deserialize, Serialize};

@@ -3,8 +3,8 @@
 use std::num::NonZeroUsize;
 use std::ops::Range;
 
-use waltz_core::id::{Mark, PartitionId, TransactionId};
-use waltz_core::planted::PlantedBug;
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::planted::PlantedBug;
 
 use crate::backoff::Backoff;
 use crate::dialect::Dialect;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use waltz_core::time::{Random, Time};
+use waltz_protocol::time::{Random, Time};
 
 use crate::marks::Options;
 

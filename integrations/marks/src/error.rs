@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use thiserror::Error;
-use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 
 use crate::statement::claimed_from;
 

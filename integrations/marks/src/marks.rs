@@ -5,10 +5,10 @@ use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use waltz_core::client::LogFork;
-use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
-use waltz_core::planted::Planted;
-use waltz_core::time::Random;
+use waltz_core_client::LogFork;
+use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_protocol::planted::Planted;
+use waltz_protocol::time::Random;
 
 use crate::apply::Applied;
 use crate::dialect::Dialect;

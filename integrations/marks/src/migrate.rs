@@ -1,6 +1,6 @@
 //! Detects the layout of the marks table, and creates or upgrades it.
 
-use waltz_core::id::PartitionId;
+use waltz_protocol::id::PartitionId;
 
 use crate::error::Error;
 use crate::operation::Mode;

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use waltz_core::time::Time;
+use waltz_protocol::time::Time;
 
 use crate::failure::Failure;
 use crate::guard::Guard;

@@ -1,6 +1,6 @@
 //! Reads a partition's row, stores the log that it follows, and opens snapshots for decisions.
 
-use waltz_core::id::{CreationId, Mark, PartitionId};
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
 
 use crate::error::Error;
 use crate::operation::{Cell, Mode};

@@ -1,6 +1,6 @@
 //! The building blocks of all operations: transactions, statements, and retries.
 
-use waltz_core::id::{CreationId, PartitionId, TransactionId};
+use waltz_protocol::id::{CreationId, PartitionId, TransactionId};
 
 use crate::backoff::Backoff;
 use crate::error::Error;

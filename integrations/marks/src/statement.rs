@@ -3,7 +3,7 @@
 //! Values are written as literals, so no statement depends on a driver's parameter syntax. They
 //! are integers and hexadecimal ids, and [`TableName`](crate::TableName) is a plain identifier.
 
-use waltz_core::id::{CreationId, PartitionId, TransactionId};
+use waltz_protocol::id::{CreationId, PartitionId, TransactionId};
 
 use crate::dialect::Dialect;
 use crate::marks::Options;

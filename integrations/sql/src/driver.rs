@@ -6,10 +6,10 @@ use futures_util::future::join_all;
 use sqlx::{AssertSqlSafe, Connection as _, SqlSafeStr, SqlStr};
 use tokio::time::{Instant, sleep};
 use waltz_client::{CallbackError, FetchError, Transaction};
-use waltz_core::time::Time;
 use waltz_marks::{
     Cell, Failure, FailureKind, Layout, Mode, Next, Operation, Purpose, Reply, Rows, Step,
 };
+use waltz_protocol::time::Time;
 
 use crate::callbacks::{Shared, SqlApply};
 use crate::connection::{Connection, run};

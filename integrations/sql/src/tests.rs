@@ -6,9 +6,9 @@ use sqlx::{Sqlite, SqlitePool};
 use waltz_client::{
     CallbackError, ClientCallbacks, ClientId, Mark, PartitionId, ReqId, Transaction, TransactionId,
 };
-use waltz_core::id::Generation;
-use waltz_core::limits::Limits;
-use waltz_core::record::{Labels, NewRecord, RecordView, append_with_id};
+use waltz_protocol::id::Generation;
+use waltz_protocol::limits::Limits;
+use waltz_protocol::record::{Labels, NewRecord, RecordView, append_with_id};
 
 use crate::{Connection, SqlApply, SqlCallbacks, SqlError};
 

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::sleep;
-use waltz_core::access::rate::Rates;
+use waltz_protocol::access::rate::Rates;
 
 use super::meters::SharedMeter;
 

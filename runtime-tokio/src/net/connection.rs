@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::{oneshot, watch};
-use waltz_core::wire::Frame;
+use waltz_protocol::wire::Frame;
 
 use super::in_process::{Ends, InProcessTransport};
 use super::outgoing::Outgoing;

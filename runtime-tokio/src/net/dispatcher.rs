@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
-use waltz_core::wire::{PREFACE_BYTES, may_be_preface, shard_of};
+use waltz_protocol::wire::{PREFACE_BYTES, may_be_preface, shard_of};
 
 use super::NetConfig;
 use super::admission::{Admission, Place};

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use waltz_core::wire::Frame;
+use waltz_protocol::wire::Frame;
 
 /// For how long a reader rests after it has taken records.
 const REST: Duration = Duration::from_millis(5);

@@ -10,9 +10,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use tokio::sync::{oneshot, watch};
-use waltz_core::access::Identity;
-use waltz_core::io::ConnectionId;
-use waltz_core::wire::Frame;
+use waltz_protocol::access::Identity;
+use waltz_protocol::net::ConnectionId;
+use waltz_protocol::wire::Frame;
 
 use super::in_process::Ends;
 use super::stream::WriteHalf;

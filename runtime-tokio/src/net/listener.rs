@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
-use waltz_core::io::ConnectionId;
+use waltz_protocol::net::ConnectionId;
 
 use super::admission::{Admission, Place};
 use super::bounds::{Bounds, FramePermits};

@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use waltz_core::access::Identity;
-use waltz_core::access::rate::{Meter, Rates};
-use waltz_core::time::Time;
+use waltz_protocol::access::Identity;
+use waltz_protocol::access::rate::{Meter, Rates};
+use waltz_protocol::time::Time;
 
 /// Who sends over a connection.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

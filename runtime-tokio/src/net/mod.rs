@@ -57,10 +57,10 @@ use inbox::{Arrival, Inbox};
 pub use names::Names;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use waltz_core::access::rate::Rates;
-use waltz_core::io::{Address, ConnectionId};
-use waltz_core::limits::Limits;
-use waltz_core::wire::Frame;
+use waltz_protocol::access::rate::Rates;
+use waltz_protocol::limits::Limits;
+use waltz_protocol::net::{Address, ConnectionId};
+use waltz_protocol::wire::Frame;
 use waltz_runtime::{Net, NetEvent};
 
 use crate::tls::Tls;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::io::IoSlice;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use waltz_core::wire::Frame;
+use waltz_protocol::wire::Frame;
 
 /// The most slices the operating system takes in one write (`IOV_MAX`).
 const SLICES_PER_WRITE: usize = 1024;

@@ -8,9 +8,9 @@ use bytes::{BufMut, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
-use waltz_core::io::{Address, ConnectionId};
-use waltz_core::limits::Limits;
-use waltz_core::wire::{Frame, FrameError, announced_frame_bytes, preface, split_frame};
+use waltz_protocol::limits::Limits;
+use waltz_protocol::net::{Address, ConnectionId};
+use waltz_protocol::wire::{Frame, FrameError, announced_frame_bytes, preface, split_frame};
 
 use super::NetConfig;
 use super::bounds::Bounds;

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use waltz_core::access::Identity;
+use waltz_protocol::access::Identity;
 
 use super::outgoing::Outgoing;
 use crate::tls::{Secured, identity_of, socket_of};

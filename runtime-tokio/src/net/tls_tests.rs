@@ -2,7 +2,7 @@
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use waltz_core::io::tls::TlsFiles;
+use waltz_protocol::net::tls::TlsFiles;
 
 use super::tests::{End, close_with_frames_queued, encoded, exchange_frames_of_all_sizes, frame};
 use super::*;

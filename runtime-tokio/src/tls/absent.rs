@@ -3,8 +3,8 @@
 use thiserror::Error;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
-use waltz_core::access::Identity;
-use waltz_core::io::tls::TlsFiles;
+use waltz_protocol::access::Identity;
+use waltz_protocol::net::tls::TlsFiles;
 
 use super::ClientCertificates;
 

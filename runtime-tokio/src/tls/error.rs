@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use rustls::InvalidMessage;
 use thiserror::Error;
-use waltz_core::text::secret::redact;
+use waltz_protocol::text::secret::redact;
 
 /// Why keys and certificates can't be used.
 #[derive(Debug, Error)]

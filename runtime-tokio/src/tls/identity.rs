@@ -1,6 +1,6 @@
 //! Extracts a peer's identity from the names in its verified certificate.
 
-use waltz_core::access::Identity;
+use waltz_protocol::access::Identity;
 
 use super::Secured;
 use super::certificate::Certificate;

@@ -8,9 +8,9 @@ use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use waltz_core::io::tls::{CertificateFiles, TlsFiles};
-use waltz_core::text;
-use waltz_core::text::secret::Secret;
+use waltz_protocol::net::tls::{CertificateFiles, TlsFiles};
+use waltz_protocol::text;
+use waltz_protocol::text::secret::Secret;
 
 use super::{ClientCertificates, TlsError, Validity};
 

@@ -8,7 +8,7 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client};
-use waltz_core::io::tls::TlsFiles;
+use waltz_protocol::net::tls::TlsFiles;
 
 use super::error::{self, TlsError};
 use super::material::{Loaded, Material};
@@ -18,7 +18,7 @@ use super::{ClientCertificates, Secured, Validity};
 /// share them.
 ///
 /// ```no_run
-/// use waltz_core::io::tls::TlsFiles;
+/// use waltz_protocol::net::tls::TlsFiles;
 /// use waltz_runtime_tokio::tls::{ClientCertificates, Tls};
 ///
 /// # fn main() -> Result<(), waltz_runtime_tokio::tls::TlsError> {

@@ -7,7 +7,7 @@ use rcgen::{
     date_time_ymd,
 };
 use tempfile::TempDir;
-use waltz_core::io::tls::TlsFiles;
+use waltz_protocol::net::tls::TlsFiles;
 
 use super::{ClientCertificates, Tls};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use waltz_core::io::tls::TlsFiles;
+use waltz_protocol::net::tls::TlsFiles;
 
 use super::identity::names_in;
 use super::secured::host_of;

@@ -3,7 +3,7 @@
 //!
 //! To add a version:
 //!
-//! 1. Raise the version in the segment header (`core/src/journal/segment.rs`), and keep reading the previous one.
+//! 1. Raise the version in the segment header (`core/replica/src/journal/segment.rs`), and keep reading the previous one.
 //! 2. Raise `NEWEST` here, and keep the previous number in `VERSIONS`.
 //! 3. Run `cargo test -p waltz-runtime --test journal rewrite -- --ignored`, which writes the new directory. Never
 //!    change the older directories.

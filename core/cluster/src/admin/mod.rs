@@ -1,4 +1,4 @@
-//! Admin requests, the reasons for refusing them, and their translation into edits of the cluster metadata.
+//! Validates admin requests, and translates them into edits of the cluster metadata.
 
 pub(crate) mod translate;
 

@@ -1,4 +1,4 @@
-//! Tests each rule of the lock table. (`core/explorer/locks/` compares a server's answers with a scan of
+//! Tests each rule of the lock table. (`core/explorer/src/locks/` compares a server's answers with a scan of
 //! the log, at random.)
 
 use waltz_protocol::id::{ClientId, Generation, PartitionId, ReqId};

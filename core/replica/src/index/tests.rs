@@ -1,4 +1,4 @@
-//! Tests of tables, through the jobs of a node. `core/explorer/searches/` compares whole searches with a scan.
+//! Tests of tables, through the jobs of a node. `core/explorer/src/searches/` compares whole searches with a scan.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rules::Verdict;
 use thiserror::Error;
-use waltz_core::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::{Planted, PlantedBug};
 
 use crate::dialect::Dialect;
 use crate::failure::{Failure, Severity};

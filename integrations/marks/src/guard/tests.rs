@@ -162,7 +162,7 @@ fn nothing_runs_after_a_deadlock_unless_the_database_kept_the_savepoints() {
 fn no_text_makes_the_lexer_panic() {
     let pieces =
         ["'", "\"", "\\", "ä", "$", "E", "/*", "*/", "/*!", "--", "[", ";", "SET ", "@", "FOR "];
-    let mut random = waltz_core::time::Random::new(7);
+    let mut random = waltz_protocol::time::Random::new(7);
     let mut statements = 0;
     for _ in 0..20_000 {
         let sql: String = (0..6).map(|_| pieces[random.bits() as usize % pieces.len()]).collect();

@@ -1,4 +1,4 @@
-//! Runs test transcripts. The commands are defined in `core/explorer/sessions/script.rs`, except for `> show`, which
+//! Runs test transcripts. The commands are defined in `core/explorer/src/sessions/script.rs`, except for `> show`, which
 //! prints the current state.
 
 use std::fmt::Write;

@@ -1,4 +1,4 @@
-//! Tests that a stored index saves reading the log. `core/explorer/searches/` tests that its results are complete.
+//! Tests that a stored index saves reading the log. `core/explorer/src/searches/` tests that its results are complete.
 
 use bytes::Bytes;
 use waltz_protocol::id::Mark;

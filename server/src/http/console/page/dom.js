@@ -1,6 +1,6 @@
 // Makes elements. Whatever users wrote comes in as text, and never as markup.
 
-/** Characters that could hide or reorder text; the same as `is_control` in core/src/text/escape.rs. */
+/** Characters that could hide or reorder text; the same as `is_control` in core/protocol/src/text/escape.rs. */
 const CONTROL = /[\p{Cc}\p{Bidi_Control}\u2028\u2029]/gu;
 const SHORT_ESCAPES = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
 

@@ -1,0 +1,122 @@
+//! Checks that no crate of the core has an import cycle between its top-level modules. Cargo does that between crates.
+
+#![expect(clippy::disallowed_methods, reason = "this test reads the sources")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// For each top-level module, the other top-level modules that it names.
+type Imports = BTreeMap<String, BTreeSet<String>>;
+
+#[test]
+fn top_level_modules_form_no_cycle() {
+    let crates = entries(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
+    let sources = crates.into_iter().map(|folder| folder.join("src"));
+    let sources: Vec<_> = sources.filter(|folder| folder.join("lib.rs").exists()).collect();
+    assert!(sources.len() >= 8, "the crates have moved: {sources:?}");
+    for folder in sources {
+        let imports = imports_in(&folder);
+        assert!(imports.values().any(|used| !used.is_empty()), "no imports found in {folder:?}");
+        assert_eq!(in_cycles(imports), Imports::new(), "modules of {folder:?} import each other");
+    }
+}
+
+#[test]
+fn imports_are_found_in_every_form() {
+    let code =
+        "use crate::{a::X, b::{self, Y}}; use super::super::c; use super::local; // crate::no
+                fn f() -> crate::d::Z { super::super::e() }";
+    assert_eq!(names_below_root(code, 2), ["a", "b", "c", "d", "e"]);
+}
+
+#[test]
+fn a_cycle_is_reported_without_the_modules_around_it() {
+    let imports = |pairs: &[(&str, &str)]| -> Imports {
+        pairs.iter().map(|(from, to)| (from.to_string(), [to.to_string()].into())).collect()
+    };
+    let cycle = [("b", "c"), ("c", "b")];
+    assert_eq!(in_cycles(imports(&[("a", "b"), cycle[0], cycle[1], ("d", "e")])), imports(&cycle));
+}
+
+fn entries(folder: &Path) -> Vec<PathBuf> {
+    fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect()
+}
+
+fn read(file: &Path) -> String {
+    String::from_utf8(fs::read(file).unwrap()).unwrap()
+}
+
+/// Removes modules that import none of the remaining ones, or that none imports, until only cycles are left.
+fn in_cycles(mut imports: Imports) -> Imports {
+    loop {
+        let before = imports.clone();
+        imports.retain(|module, used| {
+            used.retain(|other| before.contains_key(other));
+            !used.is_empty() && before.values().any(|used| used.contains(module))
+        });
+        if imports == before {
+            return imports;
+        }
+    }
+}
+
+fn imports_in(source: &Path) -> Imports {
+    // A name that the root re-exports counts as an import of its module.
+    let mut modules = BTreeMap::new();
+    for statement in read(&source.join("lib.rs")).split("\npub use ").skip(1) {
+        let path = statement.split(';').next().unwrap();
+        let names: Vec<_> = path.split(|char| !is_in_name(char)).collect();
+        modules.extend(names[1..].iter().map(|name| (name.to_string(), names[0].to_owned())));
+    }
+    let mut imports = Imports::new();
+    let mut pending = entries(source);
+    while let Some(path) = pending.pop() {
+        let name = path.file_stem().unwrap().to_str().unwrap();
+        if name.ends_with("tests") || name == "lib" {
+            continue;
+        }
+        if path.is_dir() {
+            pending.extend(entries(&path));
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let within = path.strip_prefix(source).unwrap().with_extension("");
+            let module = within.iter().next().unwrap().to_str().unwrap();
+            let depth = within.iter().count() - usize::from(name == "mod");
+            let code = read(&path);
+            let code = code.split("#[cfg(test)]\nmod tests {").next().unwrap();
+            let used = names_below_root(code, depth).into_iter();
+            let used = used.map(|name| modules.get(&name).cloned().unwrap_or(name));
+            imports.entry(module.to_owned()).or_default().extend(used.filter(|to| to != module));
+        }
+    }
+    imports
+}
+
+/// Returns the first name of each path that starts at the crate's root, in a module `depth` levels below that root.
+fn names_below_root(code: &str, depth: usize) -> Vec<String> {
+    let code: String = code.lines().map(|line| line.split("//").next().unwrap()).collect();
+    let code = code.replace(&"super::".repeat(depth), "crate::");
+    let mut names = Vec::new();
+    let first_name =
+        |path: &str| path.trim_start().chars().take_while(|char| is_in_name(*char)).collect();
+    for path in code.split("crate::").skip(1) {
+        if !path.starts_with('{') {
+            names.push(first_name(path));
+            continue;
+        }
+        let mut level = 0;
+        for (at, char) in path.char_indices() {
+            level += i32::from(char == '{') - i32::from(char == '}');
+            match (level, char) {
+                (0, _) => break,
+                (1, '{' | ',') => names.push(first_name(&path[at + 1..])),
+                _ => {}
+            }
+        }
+    }
+    names
+}
+
+fn is_in_name(char: char) -> bool {
+    char.is_alphanumeric() || char == '_'
+}
