@@ -18,19 +18,19 @@ use super::io::ClientEffect;
 pub(super) struct Base {
     pub(super) id: ClientId,
     pub(super) config: ClientConfig,
-    /// The one configured, or the one first met: no other is talked to.
+    /// The configured cluster, or else the first cluster that answered. The client rejects nodes of any other cluster.
     pub(super) cluster: Option<ClusterKey>,
-    /// The number of the log that it uses, once a node has told it: no other log of that name is used.
+    /// The id of the client's log, once a node has reported it. The client never switches to another log of that name.
     pub(super) log: Option<LogId>,
-    /// Whether nothing looks at the records of the feed.
+    /// Whether the application ignores the records of the feed.
     pub(super) is_append_only: bool,
     pub(super) random: Random,
     /// The time of this step.
     pub(super) now: Time,
     /// The caller's buffer during a step, empty between steps.
     pub(super) effects: Vec<ClientEffect>,
-    /// The one alarm: the earliest time anything here waits for. Early is harmless, every wait is
-    /// looked at when it rings.
+    /// The deadline of the only timer: the earliest time that any part of the client waits for. Firing early is
+    /// harmless, because all deadlines are checked when the timer fires.
     alarm: Option<Time>,
 }
 
@@ -50,7 +50,7 @@ impl Base {
         }
     }
 
-    /// What one of this client's partitions is called in the whole cluster.
+    /// Converts a partition's number within the client's log to its cluster-wide id.
     pub(super) fn in_cluster(&self, partition: PartitionId) -> PartitionId {
         match self.log.unwrap_or_default() {
             LogId::DEFAULT => partition,
@@ -66,7 +66,7 @@ impl Base {
         self.push(ClientEffect::Send { conn, frame: message.frame() });
     }
 
-    /// Asks something that may be long.
+    /// Sends a request that may exceed the size limit of a message, and returns an error if it does.
     pub(super) fn ask_long(
         &mut self,
         conn: ConnectionId,
@@ -93,7 +93,7 @@ impl Base {
         self.push(ClientEffect::Report(Report { level, partition, peer: None, text }));
     }
 
-    /// Sees to it that the timer rings no later than `time`.
+    /// Ensures that the timer fires no later than `time`.
     pub(super) fn wake_by(&mut self, time: Time) {
         if self.alarm.is_none_or(|alarm| time < alarm) {
             self.alarm = Some(time);
@@ -101,8 +101,8 @@ impl Base {
         }
     }
 
-    /// How long to wait after so many failures before: `first` doubles with each of them, up to
-    /// `longest`; up to a half of it is left out, so that not everyone comes back at once.
+    /// Returns an exponential backoff: `first`, doubled for each earlier failure, and at most `longest`. Jitter
+    /// shortens the pause by up to half, so that clients do not all retry at once.
     pub(super) fn pause_after(
         &mut self,
         failures: u32,
@@ -113,7 +113,7 @@ impl Base {
         self.random.between(pause / 2, pause)
     }
 
-    /// The alarm rang.
+    /// Notes that the timer has fired, so that the next `wake_by` sets it again.
     pub(super) fn rang(&mut self) {
         self.alarm = None;
     }

@@ -19,22 +19,22 @@ use waltz_protocol::wire::{
     NodeStatus, NodeTrend, OperatorRefusal, Refusal, TooLong, Version,
 };
 
-/// Numbers the calls of one client; ascending in the order they were made.
+/// Identifies a call within one client. Later calls have higher ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallId(pub u64);
 
 /// The timeout and retry limit of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct CallLimits {
-    /// The application gives up after this long.
+    /// The call is abandoned after this long.
     pub timeout: Option<Duration>,
-    /// How many times a context may be executed again: without a number, without end. How many times an
-    /// append may be sent again when it got lost: without a number, never.
+    /// For a context, how many times it may be executed again; `None` means no limit. For a plain append, how many
+    /// times it may be resent after it was lost; `None` means never.
     pub retries: Option<u32>,
 }
 
 impl CallLimits {
-    /// Whether there is no time at all.
+    /// Whether the timeout is zero, so that the call fails before it starts.
     pub(super) fn is_over(&self) -> bool {
         self.timeout.is_some_and(|timeout| timeout.is_zero())
     }
@@ -84,18 +84,19 @@ pub struct LogFork {
 /// The result of one execution of a context.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Executed {
-    /// Append this.
+    /// The context produced a transaction to append.
     Append {
-        /// What.
+        /// The transaction.
         draft: Draft,
-        /// The mark of the state that the context has read, if that is older than what was applied before.
+        /// The mark of the state that the context read, if that is older than the client's applied mark at the start of
+        /// the execution.
         at: Option<Mark>,
     },
-    /// The context declined.
+    /// The context chose not to append anything.
     Ignored,
     /// The context failed; the driver keeps the error.
     Failed,
-    /// The context found that the application's database lacks what was applied before.
+    /// The context found that the application's database has lost transactions that were already applied.
     WentBack(String),
 }
 
@@ -115,16 +116,17 @@ pub struct Conflict {
     pub exact: bool,
 }
 
-/// How an append or a context ended; each does so exactly once.
+/// The outcome of an append or a context. Every call ends exactly once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ending {
-    /// It is in the log.
+    /// The transaction is committed with this id.
     Committed(TransactionId),
     /// The context declined; nothing was appended.
     Ignored,
-    /// It is not in the log and never will be.
+    /// The transaction is not in the log and never will be.
     Failed(Failure),
-    /// The application gave up while the answer could not be had. The feed will tell.
+    /// The call was abandoned after it was sent and before its outcome was known. If it commits, it appears in the
+    /// feed.
     InDoubt(InDoubt),
 }
 
@@ -167,28 +169,28 @@ pub enum Resolution {
 /// Why an append or a context failed. Its transaction is not in the log and never will be.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Failure {
-    /// A lock stood against it.
+    /// The transaction conflicted on a lock.
     #[error("{0}")]
     Conflict(Conflict),
-    /// The server refused it.
+    /// The server refused the transaction.
     #[error("the server refused the record: {0}")]
     Refused(AppendRefusal),
-    /// It can't be encoded within the limits.
+    /// The record can't be encoded within the limits.
     #[error("{0}")]
     Record(RecordError),
-    /// It got lost on the way: the server changed, or passed over it.
+    /// The append was lost: the server changed, or committed a later append of this client without this one.
     #[error("the append got lost when the server changed")]
     Lost,
-    /// The partition is not among those mounted.
+    /// The client does not mount this partition.
     #[error("the partition is not mounted by this client")]
     NotMounted,
     /// The partition could not be mounted in time.
     #[error("the partition could not be mounted in time: {0}")]
     MountTimeout(String),
-    /// The application's time for it is over.
+    /// The call's timeout expired.
     #[error("its deadline passed")]
     Deadline,
-    /// The application no longer wants it.
+    /// The application cancelled the call.
     #[error("it was cancelled")]
     Cancelled,
     /// The application's database is from another cluster, or the log was reset to an earlier state.
@@ -196,7 +198,7 @@ pub enum Failure {
         "this client has applied up to {client} and the log ends at {log}: its database is from another cluster, or the log was reset to an earlier state"
     )]
     AheadOfLog {
-        /// What the client has applied.
+        /// The mark up to which the client has applied.
         client: Mark,
         /// Where the log ends.
         log: Mark,
@@ -208,21 +210,21 @@ pub enum Failure {
     OtherLog {
         /// The log that the database follows.
         client: CreationId,
-        /// The one that answered.
+        /// The log that the server has.
         log: CreationId,
     },
-    /// The application has applied what its log no longer has.
+    /// The log has forked, and the application has applied transactions beyond the fork, which may be lost.
     #[error(
         "its database follows log {}, which was recovered by force or restored, and continues as log {} after {}; the database has applied later transactions, which may be lost",
         .0.former, .0.log, .0.shared
     )]
     Forked(LogFork),
-    /// What the application has not applied was trimmed.
+    /// Transactions that the application has not applied yet were trimmed.
     #[error(
         "this client has applied up to {client} and the log starts after {start}: the transactions in between were trimmed"
     )]
     Trimmed {
-        /// What the client has applied.
+        /// The mark up to which the client has applied.
         client: Mark,
         /// Where the log starts.
         start: Mark,
@@ -230,16 +232,16 @@ pub enum Failure {
     /// The client's log was deleted.
     #[error("log {log} was deleted; a new log with that name is a different log")]
     LogDeleted {
-        /// Its name.
+        /// The log's name.
         log: String,
     },
-    /// The client's log got another name, and the client wanted it only under the former one.
+    /// The client's log was renamed, and the client is configured to stop in that case (`log_while_named`).
     #[error("log {log} was renamed; a new log with that name is a different log")]
     LogRenamed {
-        /// Its former name.
+        /// The log's former name.
         log: String,
     },
-    /// The partition's server turns this client away.
+    /// The partition's server denies this client access.
     #[error("its server denies this client access: {0}")]
     TurnedAway(AccessRefusal),
     /// The context failed to execute.
@@ -253,21 +255,21 @@ pub enum Failure {
 /// The result of a request other than an append, such as a fetch or a status request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
-    /// It is done.
+    /// The request succeeded and has no result.
     Done,
     /// A whole record.
     Record(Bytes),
-    /// The cluster.
+    /// The cluster's nodes and partitions.
     Cluster(ClusterView),
-    /// One node, and the version of the protocol agreed on with it.
+    /// A node's status, and the protocol version negotiated with that node.
     Status(NodeStatus, Version),
-    /// What one node knows and keeps.
+    /// A node's view of the cluster, and what the node stores.
     Inspection(Box<NodeInspection>),
-    /// How far the consumers of the partitions are that one node serves.
+    /// The positions of the consumers of the partitions that one node serves.
     Consumers(Vec<ConsumerStatus>),
     /// The named logs.
     Logs(Vec<(LogId, Log)>),
-    /// The locks that refused most transactions, in the partitions that one node serves.
+    /// The locks that caused the most conflicts, in the partitions that one node serves.
     HotLocks(Vec<(PartitionId, HotLock)>),
     /// The retention holds.
     Terms(RetentionHolds),
@@ -277,13 +279,13 @@ pub enum Answer {
     Standing(Box<NodeInfo>),
     /// What one node's partitions did in the last hour.
     Trend(NodeTrend),
-    /// The names that logs have had.
+    /// The lineages of logs: the ids that each log has had across forks.
     Lineages(Lineages),
     /// Brokers, topics and committed offsets.
     Kafka(Box<waltz_protocol::cluster::kafka::KafkaView>),
     /// A partition's confirmed high-water mark.
     End(Mark),
-    /// What became of an attempt.
+    /// The outcome of an attempt that was in doubt.
     Resolved(Resolution),
     /// The first page of a search.
     Found(SearchPage),
@@ -294,7 +296,7 @@ pub enum Answer {
 pub struct SearchPage {
     /// Which log was searched.
     pub log: CreationId,
-    /// Where the search ends: where it was to, or at the log's end.
+    /// Where the search ends: at the requested mark, or at the end of the log if that comes first.
     pub upto: Mark,
     /// The page.
     pub page: Page,
@@ -315,22 +317,22 @@ impl SearchPage {
 /// Why a request other than an append failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Unanswered {
-    /// In time, nobody answered.
+    /// No reply arrived before the timeout.
     #[error("no answer in time: {0}")]
     TimedOut(String),
-    /// A node won't talk to this client.
+    /// The connection was refused in the handshake, or the node belongs to another cluster.
     #[error("{0}")]
     Hello(Refusal),
-    /// The server can't answer it.
+    /// The server refused the request.
     #[error("{0}")]
     Refused(FetchRefusal),
-    /// A partition can't be mounted at all.
+    /// A partition has failed permanently and can't be mounted.
     #[error("partition {0}: {1}")]
     Broken(PartitionId, Failure),
-    /// What an operator wants is not granted.
+    /// An admin request was refused.
     #[error("{0}")]
     NotGranted(OperatorRefusal),
-    /// This client may not ask this.
+    /// The client lacks the permission for this request.
     #[error("access denied: {0}")]
     Denied(AccessRefusal),
     /// The cluster has no such partition.
@@ -339,17 +341,17 @@ pub enum Unanswered {
     /// The cluster has no such node.
     #[error("the cluster has no {0}")]
     UnknownNode(NodeId),
-    /// The node that is to answer speaks an older version of the protocol than the question needs.
+    /// The node's protocol version is too old for the request.
     #[error(
         "the node speaks version {spoken} of the protocol and this request needs version {needed}: upgrade it first"
     )]
     TooOld {
-        /// What was agreed on with the node.
+        /// The version negotiated with the node.
         spoken: Version,
-        /// What it takes.
+        /// The version that the request needs.
         needed: Version,
     },
-    /// The question is longer than a node takes.
+    /// The request exceeds the size that a node accepts.
     #[error("{0}: upgrade the node if it is older than this client, or ask for less at once")]
     TooLong(TooLong),
     /// An attempt was sent to another cluster than this client's.
@@ -357,9 +359,9 @@ pub enum Unanswered {
         "the attempt was sent to cluster {attempt}; this client is connected to cluster {client}"
     )]
     OtherCluster {
-        /// Where it was sent.
+        /// The cluster that the attempt was sent to.
         attempt: ClusterKey,
-        /// Whom the client talks to.
+        /// The cluster that the client is connected to.
         client: ClusterKey,
     },
     /// The cluster has no log of the name that this client uses.
@@ -370,12 +372,12 @@ pub enum Unanswered {
     /// An attempt was sent to another log than this client's.
     #[error("the attempt was sent to log {attempt} of the cluster; this client uses log {client}")]
     WrongLog {
-        /// Where it was sent.
+        /// The log that the attempt was sent to.
         attempt: LogId,
-        /// Which one the client uses.
+        /// The log that the client uses.
         client: LogId,
     },
-    /// This client does not know what became of an attempt; the log tells.
+    /// This client does not know the outcome of the attempt. The outcome can still be found by reading the log.
     #[error("this client does not know the outcome of the attempt")]
     Forgotten,
     /// The client was closed.

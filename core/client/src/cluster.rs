@@ -17,17 +17,17 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Whether any node has said anything.
+    /// Whether any node has sent its view of the cluster.
     pub(super) fn is_known(&self) -> bool {
         self.known
     }
 
-    /// Whether any of those who said something knows the cluster: itself, at least.
+    /// Whether any received view lists a node. A node that has the cluster metadata lists at least itself.
     pub(super) fn has_nodes(&self) -> bool {
         !self.nodes.is_empty()
     }
 
-    /// Why there are no partitions, for people.
+    /// Explains, for error messages, why no partitions are known.
     pub(super) fn emptiness(&self) -> String {
         match self.has_nodes() {
             true => "the cluster has no partitions yet".to_owned(),
@@ -71,7 +71,8 @@ impl Cluster {
         self.partitions.contains_key(&partition)
     }
 
-    /// One of the chosen partitions that the cluster does not have; none while it is being formed.
+    /// Returns a chosen partition that the cluster does not have. Returns `None` while the cluster has no partitions
+    /// yet.
     pub(super) fn unknown_among(&self, chosen: &Partitions) -> Option<PartitionId> {
         let Partitions::Only(chosen) = chosen else { return None };
         let formed = self.count() > 0;
@@ -109,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_older_generation_takes_nothing_back() {
+    fn a_view_with_an_older_generation_does_not_revert_an_assignment() {
         let view = |generation, owner| ClusterView {
             partitions: vec![PartitionView {
                 partition: PartitionId(0),

@@ -25,9 +25,9 @@ pub(super) struct Flush {
 enum Stage {
     /// Earlier calls are not decided yet.
     Deciding,
-    /// The newest mark is asked for.
+    /// The quorum-confirmed commit mark has been requested from the server.
     Asking,
-    /// It is to be applied.
+    /// The flush waits for the application to apply up to this mark.
     Applying(Mark),
 }
 
@@ -51,8 +51,8 @@ impl Flush {
         }
     }
 
-    /// Looks how far it is; `true` once it has ended. Partitions no longer mounted don't count; one
-    /// that can't be mounted at all ends it, and one that stands still for too long.
+    /// Advances the flush, and returns `true` once it has ended. Partitions that are no longer attached are ignored.
+    /// The flush fails if a partition has failed permanently or stalls for too long.
     pub(super) fn advance(
         &mut self,
         base: &mut Base,
@@ -82,14 +82,15 @@ impl Flush {
         true
     }
 
-    /// Why a partition is no longer waited for, if that is so.
+    /// Returns the error that ends the flush if the partition has failed permanently, or has stalled for the mount
+    /// timeout.
     fn hopeless(&self, base: &mut Base, partition: &Partition) -> Option<Unanswered> {
         let id = partition.attachment().partition;
         if let Some(failure) = partition.broken() {
             return Some(Unanswered::Broken(id, failure.clone()));
         }
         let (since, why) = partition.obstacle()?;
-        // An application that is slow gets somewhere.
+        // The timeout restarts whenever the application makes progress, so a slow application does not cause a failure.
         let since = since.max(self.since).max(partition.got_on_at(base.now));
         let due = since + base.config.mount_timeout;
         if due > base.now {

@@ -27,12 +27,12 @@ pub struct Attachment {
 /// An input to the client's state machine: a network event, a timer, a call, or a result of application code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClientInput {
-    /// A dialled connection was made.
+    /// A dialled connection was established.
     Opened {
         /// The connection.
         conn: ConnectionId,
     },
-    /// A whole frame came.
+    /// A complete frame arrived.
     Received {
         /// The connection.
         conn: ConnectionId,
@@ -43,34 +43,34 @@ pub enum ClientInput {
     Closed {
         /// The connection.
         conn: ConnectionId,
-        /// Why, for people.
+        /// The reason, for error messages.
         reason: String,
     },
-    /// The time asked for has come.
+    /// The timer that `WakeAt` set has fired.
     Timer,
-    /// All inputs at hand were given: send what was held back to be batched.
+    /// Ends a turn: the driver has passed in all available inputs, so the client sends what it held back for batching.
     EndOfTurn,
-    /// Answers [`ClientEffect::Begin`]: where the application's database stands.
+    /// Answers [`ClientEffect::Begin`] with the position of the application's database.
     Began {
         /// Which attachment.
         attachment: Attachment,
-        /// Where to start, or why that can't be told now.
+        /// Where the feed starts, or the error that prevents the application from reading its position now.
         start: Result<FeedStart, String>,
     },
     /// Answers [`ClientEffect::Follow`] and [`ClientEffect::FollowFork`].
     Followed {
         /// Which attachment.
         attachment: Attachment,
-        /// Whether the application has taken it in, or why that can't be now.
+        /// `Ok` if the application has stored the log id, or else the error.
         result: Result<(), String>,
     },
     /// Answers [`ClientEffect::Apply`].
     Applied {
         /// Which attachment.
         attachment: Attachment,
-        /// What is applied now.
+        /// The application's new high-water mark.
         mark: Mark,
-        /// Why the transaction after the mark was not applied, if it was given.
+        /// Why the transaction after `mark` was not applied, if it was part of the batch.
         failure: Option<NotApplied>,
     },
     /// Answers [`ClientEffect::Execute`].
@@ -79,55 +79,56 @@ pub enum ClientInput {
         call: CallId,
         /// Its partition.
         partition: PartitionId,
-        /// What came of it.
+        /// The result of the execution.
         result: Executed,
     },
-    /// Run a context until it commits; ended by [`ClientEffect::End`] or an applied commit.
+    /// Execute a context until its transaction commits. The call ends with [`ClientEffect::End`], or when its committed
+    /// transaction is passed to the application.
     Submit {
-        /// Names it.
+        /// The id of the call.
         call: CallId,
         /// Where to append.
         partition: PartitionId,
-        /// Its bounds.
+        /// The timeout and retry limit.
         patience: CallLimits,
     },
-    /// Append once; ended like a context.
+    /// Append a prepared transaction. The call ends in the same ways as `Submit`.
     Append {
-        /// Names it.
+        /// The id of the call.
         call: CallId,
         /// Where to append.
         partition: PartitionId,
-        /// What.
+        /// The transaction.
         draft: Draft,
-        /// The mark it was computed at; none: where the client's feed started.
+        /// The mark at which the transaction was computed. `None` means the mark at which the client's feed started.
         at: Option<Mark>,
-        /// Its bounds; it is never tried again.
+        /// The timeout and retry limit. Only a lost append is retried, and only if `retries` allows it.
         patience: CallLimits,
     },
-    /// The application no longer wants a context or an append: what was not sent ends as
-    /// cancelled, what was in doubt. One that has ended is not known any more.
+    /// Cancel a context or an append. An unsent call ends as cancelled, and a sent call ends in doubt. Cancelling a
+    /// call that has already ended has no effect.
     Cancel {
-        /// Which.
+        /// The id of the call.
         call: CallId,
         /// Its partition.
         partition: PartitionId,
     },
-    /// Wait until everything called before is decided and what is committed is applied.
+    /// Wait until all earlier calls are decided, and all transactions committed by then are applied.
     Flush {
-        /// Names it.
+        /// The id of the call.
         call: CallId,
     },
-    /// Tell what became of an attempt that ended in doubt, once it is decided: an attempt of this
-    /// client, or of an earlier one that it [succeeds](super::ClientMachine::succeeding).
+    /// Report the outcome of an attempt that ended in doubt, once it is decided. The attempt must be from this client,
+    /// or from an earlier client that this one [succeeds](super::ClientMachine::succeeding).
     Resolve {
-        /// Names it.
+        /// The id of the call.
         call: CallId,
         /// Which attempt.
         in_doubt: InDoubt,
     },
     /// Get a whole record.
     Fetch {
-        /// Names it.
+        /// The id of the call.
         call: CallId,
         /// The partition.
         partition: PartitionId,
@@ -136,64 +137,65 @@ pub enum ClientInput {
     },
     /// Get the first page of a search.
     Search {
-        /// Names it.
+        /// The id of the call.
         call: CallId,
         /// The partition.
         partition: PartitionId,
-        /// What is to be found.
+        /// The query and its range.
         search: Search,
     },
     /// Like `Search`, but a page of trimmed records comes from the archive.
     SearchArchive { call: CallId, partition: PartitionId, search: Search },
-    /// The client needs all records from now on, although it was [created](super::ClientMachine::append_only) without.
+    /// The client needs all records from now on, although it was created as
+    /// [append-only](super::ClientMachine::append_only).
     NeedRecords,
-    /// Tell the cluster's shape.
+    /// Report the cluster's nodes and partitions.
     Describe {
-        /// Names it.
+        /// The id of the call.
         call: CallId,
-        /// Wait until there are partitions, for as long as connecting may take.
+        /// Whether to wait, up to the connect timeout, until the cluster has partitions.
         formed: bool,
     },
-    /// Ask a node something about itself; any, when none is named.
+    /// Request information from a node, or from any node if `node` is `None`.
     AskNode {
-        /// Names it.
+        /// The id of the call.
         call: CallId,
         /// The node.
         node: Option<NodeId>,
-        /// What.
+        /// The information to request.
         question: NodeQuestion,
     },
-    /// Ask for something as an operator does.
+    /// Send an admin request.
     Operate {
-        /// Names it.
+        /// The id of the call.
         call: CallId,
-        /// What.
+        /// The request.
         request: OperatorRequest,
     },
-    /// Mount these from now on.
+    /// Change the set of partitions to mount.
     Choose {
-        /// Names it.
+        /// The id of the call.
         call: CallId,
-        /// Which.
+        /// The partitions to mount from now on.
         partitions: Partitions,
     },
-    /// End everything.
+    /// End all calls, close all connections, and stop.
     Close,
 }
 
 /// Why an application has not applied a transaction that it was given.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NotApplied {
-    /// It failed, and may succeed the next time.
+    /// Applying failed, and may succeed when it is retried.
     Failed(String),
-    /// A newer version of the application knows the transaction, and this one does not.
+    /// Only a newer version of the application understands the transaction.
     LeftToNewer(String),
-    /// The application's database lacks what was applied before.
+    /// The application's database has lost transactions that were already applied.
     WentBack(String),
 }
 
 impl NotApplied {
-    /// What it says of a transaction, for people.
+    /// Describes why transaction `id` was not applied, for error messages.
     pub fn said_of(&self, id: TransactionId) -> String {
         match self {
             Self::Failed(why) => format!("transaction {id} fails to apply: {why}"),
@@ -210,15 +212,15 @@ impl NotApplied {
 /// What a node can be asked about itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeQuestion {
-    /// How it is.
+    /// The node's status.
     Status,
-    /// What it knows of the cluster, and keeps.
+    /// The node's view of the cluster, and what the node stores.
     Inspection,
-    /// How far the registered consumers of the partitions are that it serves.
+    /// The positions of the registered consumers of the partitions that the node serves.
     Consumers,
     /// Which named logs there are.
     Logs,
-    /// Which locks refused most transactions, in the partitions that it serves.
+    /// The locks that caused the most conflicts, in the partitions that the node serves.
     HotLocks,
     /// The retention holds.
     Terms,
@@ -226,9 +228,9 @@ pub enum NodeQuestion {
     Recollection,
     /// The node's software version, and the voters of the metadata quorum.
     Standing,
-    /// What its partitions did in the last hour.
+    /// The activity of the node's partitions in the last hour.
     Trend,
-    /// The names that the log of one partition has had, or those of all.
+    /// The lineage (the log's ids across forks) of one partition, or of all partitions.
     Lineages(Option<PartitionId>),
     /// Brokers, topics and committed offsets.
     Kafka(waltz_protocol::cluster::kafka::KafkaQuestion),
@@ -241,9 +243,9 @@ pub enum NodeQuestion {
 pub enum ClientEffect {
     /// Dial; answered by `Opened` or `Closed`.
     Connect {
-        /// The connection's name from now on.
+        /// The id that later inputs and effects use for this connection.
         conn: ConnectionId,
-        /// Whom to dial.
+        /// The address to dial.
         address: Address,
     },
     /// Send a frame, in order after earlier ones of the connection.
@@ -257,28 +259,28 @@ pub enum ClientEffect {
     Close {
         /// The connection.
         conn: ConnectionId,
-        /// Why, for the log.
+        /// The reason, for logging.
         reason: String,
     },
-    /// Send `Timer` at this time. A later one replaces an earlier one.
+    /// Send `Timer` at this time. Each `WakeAt` replaces the previous one.
     WakeAt(Time),
-    /// Something worth a line in the log.
+    /// A diagnostic message to log.
     Report(Report),
-    /// Ask the application where its database stands; answered by `Began`.
+    /// Ask the application for its high-water mark and log id; answered by `Began`.
     Begin {
         /// Which attachment.
         attachment: Attachment,
     },
-    /// Tell the application which log it follows, as it has named none; answered by `Followed`.
-    /// Nothing is applied before.
+    /// Give the server's log id to an application that has not supplied one; answered by `Followed`. No transaction is
+    /// applied until then.
     Follow {
         /// Which attachment.
         attachment: Attachment,
         /// The log.
         log: CreationId,
     },
-    /// Tell the application that the log it follows goes on as another one, and that it has applied nothing
-    /// beyond the fork; answered by `Followed`. Nothing is applied before.
+    /// Tell the application that its log has forked and continues under a new id; answered by `Followed`. The
+    /// application has applied nothing beyond the fork. No transaction is applied until the answer arrives.
     FollowFork {
         /// Which attachment.
         attachment: Attachment,
@@ -289,17 +291,17 @@ pub enum ClientEffect {
     Attached {
         /// Which attachment.
         attachment: Attachment,
-        /// What is applied.
+        /// The mark up to which the partition counts as applied.
         mark: Mark,
     },
-    /// Give committed transactions to the application, in order; answered by `Applied`. One at a
-    /// time for each attachment.
+    /// Give committed transactions to the application, in order; answered by `Applied`. Each attachment has at most one
+    /// batch in flight.
     Apply {
         /// Which attachment.
         attachment: Attachment,
         /// The transactions, without a gap.
         runs: Vec<Run>,
-        /// Calls whose commit is told by this: their transactions are in `runs`.
+        /// This client's calls that end as committed with this effect. Their transactions are in `runs`.
         owned: Vec<(TransactionId, CallId)>,
     },
     /// Like `Apply` for transactions that were not sent, because the application ignores them.
@@ -308,17 +310,17 @@ pub enum ClientEffect {
         attachment: Attachment,
         /// The new high-water mark.
         upto: Mark,
-        /// Calls whose commit is told by this.
+        /// This client's calls that end as committed with this effect.
         owned: Vec<(TransactionId, CallId)>,
     },
-    /// An attachment can't be fed any more, and nothing appended through it.
+    /// An attachment has failed permanently: it delivers no more transactions and accepts no appends.
     Broken {
         /// Which attachment.
         attachment: Attachment,
-        /// Why.
+        /// The cause.
         failure: Failure,
     },
-    /// Nothing more of an attachment is wanted.
+    /// An attachment has ended, and the client ignores further inputs for it.
     Detach {
         /// Which attachment.
         attachment: Attachment,
@@ -329,40 +331,40 @@ pub enum ClientEffect {
         call: CallId,
         /// Its partition.
         partition: PartitionId,
-        /// What was applied before.
+        /// The mark that the application had applied when the execution was requested.
         at: Mark,
     },
-    /// A context met a conflict; it will be executed again, or end.
+    /// A context's transaction conflicted. The context will be executed again, or fail if it has no retries left.
     LockFailed {
         /// Which context.
         call: CallId,
-        /// What stood against it.
+        /// The conflict.
         conflict: Conflict,
     },
-    /// A context's attempt got lost on the way; it will be executed again.
+    /// An attempt was lost and will be retried: a context is executed again, and a plain append is resent.
     Lost {
         /// Which context.
         call: CallId,
     },
-    /// An append or a context ended without, or before, being applied here.
+    /// An append or a context has ended without its transaction being passed to this client's application.
     End {
-        /// Which.
+        /// The id of the call.
         call: CallId,
-        /// How.
+        /// The outcome.
         ending: Ending,
     },
-    /// A question is answered.
+    /// A request other than an append has completed.
     Answer {
-        /// Which.
+        /// The id of the call.
         call: CallId,
         /// The answer.
         answer: Result<Answer, Unanswered>,
     },
-    /// How many partitions the cluster has.
+    /// The number of partitions in the cluster has become known or has changed.
     Formed {
         /// The count.
         partitions: u32,
     },
-    /// Everything has ended; nothing follows.
+    /// All calls have ended, and the client has stopped.
     Stop,
 }

@@ -6,11 +6,11 @@
 //!
 //! - every append and every submitted context ends exactly once, by one [`ClientEffect::End`] or
 //!   as one of the `owned` of a [`ClientEffect::Apply`];
-//! - a call that ends as committed is in the log; one that ends as ignored or failed is not and
-//!   never will be; one that was sent, and not decided when the application gave up, ends in doubt
+//! - a call that ends as committed is in the log; a call that ends as ignored or failed is not and
+//!   never will be; a call that was sent, and not decided when the application gave up, ends in doubt
 //!   and is not sent again;
 //! - the application is given every transaction after its mark, once, in order, without a gap,
-//!   and gets one again only after it failed there;
+//!   and gets a transaction again only after it failed to apply it;
 //! - memory is bounded by the credit of each partition and by the calls that have not ended.
 //!
 //! ```text

@@ -21,20 +21,20 @@ use super::cluster::Cluster;
 use super::config::Token;
 use super::io::ClientEffect;
 
-/// A silent peer is asked whether it is there after this long.
+/// A peer is pinged after this much silence.
 const PING_AFTER: Duration = Duration::from_secs(1);
-/// A silent peer is given up after this long.
+/// A connection is closed after this much silence.
 const SILENCE: Duration = Duration::from_secs(3);
-/// How long the first pause before dialling an address again is, at most; it doubles.
+/// The longest initial pause before an address is dialled again. The pause doubles with each failure.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// After so many failures the pause is the longest.
+/// A failure count at which the backoff has reached `LONGEST_PAUSE`.
 const MANY_FAILURES: u32 = 8;
-/// While no home is open, another address is dialled beside those that have not answered for this long.
+/// The upper bound of [`dial_interval`].
 const BESIDE: Duration = Duration::from_millis(250);
 /// The lower bound of [`dial_interval`].
 const SHORTEST_DIAL_INTERVAL: Duration = Duration::from_millis(10);
-/// It is reported when no node was reached for this long.
+/// A warning is logged when no node has been reachable for this long.
 const ALONE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -43,12 +43,12 @@ pub(super) struct Links {
     home: Option<ConnectionId>,
     /// How many connections were dialled.
     dials: u64,
-    /// Where to go on among the candidates for a home.
+    /// The index in `candidates` of the next address to try for the home connection.
     candidate: usize,
     pauses: BTreeMap<Address, Pause>,
-    /// Who turns this client away: since when, and why.
+    /// The nodes that deny this client access, with the time of the first denial and the latest reason.
     denials: BTreeMap<NodeId, (Time, AccessRefusal)>,
-    /// What went wrong last, for people.
+    /// The last connection error, for error messages.
     problem: Option<String>,
     /// Since when no connection is open, and whether that was reported.
     alone: Option<(Time, bool)>,
@@ -61,7 +61,7 @@ struct Link {
     state: LinkState,
     heard: Time,
     pinged: bool,
-    /// Agreed on once it is open.
+    /// The negotiated protocol version. It is valid once the connection is open.
     version: Version,
 }
 
@@ -83,11 +83,11 @@ struct Pause {
 #[derive(Debug)]
 pub(super) enum Incoming {
     Nothing,
-    /// The connection can be used.
+    /// The handshake is complete, and the connection can be used.
     Up,
-    /// A server says something.
+    /// A node's reply and its payload.
     Reply(ServerReply, bytes::Bytes),
-    /// The connection is given up.
+    /// The connection was closed. Contains the refusal that caused this, unless that was a temporary handshake refusal.
     Lost(Option<Refusal>),
 }
 
@@ -99,14 +99,14 @@ impl Links {
             .find_map(|(conn, link)| (link.state == LinkState::Open(node)).then_some(*conn))
     }
 
-    /// Any open connection, home first, but rather one whose node speaks this version.
+    /// Returns an open connection. It prefers nodes that support `version`, and after that the home connection.
     pub(super) fn any(&self, version: Version) -> Option<ConnectionId> {
         let home = self.home.into_iter();
         let open = home.chain(self.links.keys().copied()).filter(|conn| self.is_open(*conn));
         open.clone().find(|conn| self.version(*conn) >= version).or_else(|| open.clone().next())
     }
 
-    /// The version that was agreed on with a node.
+    /// The protocol version negotiated on a connection.
     pub(super) fn version(&self, conn: ConnectionId) -> Version {
         self.links.get(&conn).map_or(Version::OLDEST, |link| link.version)
     }
@@ -115,12 +115,13 @@ impl Links {
         self.links.get(&conn).is_some_and(|link| matches!(link.state, LinkState::Open(_)))
     }
 
-    /// What went wrong last, for people.
+    /// The last connection error, for error messages.
     pub(super) fn problem(&self) -> String {
         self.problem.clone().unwrap_or_else(|| "no node has answered yet".to_owned())
     }
 
-    /// Dials what is missing and closes what nobody wants; the answer is what was closed.
+    /// Dials a home and the `wanted` nodes if they have no connection, and closes unneeded connections. Returns the
+    /// connections that it closed.
     pub(super) fn keep(
         &mut self,
         base: &mut Base,
@@ -162,7 +163,7 @@ impl Links {
         unwanted
     }
 
-    /// Reports when nobody is reached for long, and when somebody is again.
+    /// Logs a warning when no node has been reachable for a while, and a message when a node is reachable again.
     fn watch(&mut self, base: &mut Base) {
         let is_open = |link: &Link| matches!(link.state, LinkState::Open(_));
         if self.links.values().any(is_open) {
@@ -183,7 +184,8 @@ impl Links {
         base.report(Level::Warning, None, text);
     }
 
-    /// Makes another node the home, if there is another: this one's word leads nowhere.
+    /// Dials a candidate that is not connected yet, if there is one, as the new home. Used when the current home's view
+    /// of the cluster does not lead to a working server.
     pub(super) fn move_home(&mut self, base: &mut Base, cluster: &Cluster) {
         if self.home.is_some() && !self.has_home() {
             return;
@@ -198,8 +200,8 @@ impl Links {
         self.home.is_some_and(|home| self.is_open(home))
     }
 
-    /// Dials one candidate after the other, without waiting for those that hang: the first that answers
-    /// becomes the home.
+    /// Dials the candidates one after another, without waiting for dials that hang. The first node that answers becomes
+    /// the home.
     fn seek_home(&mut self, base: &mut Base, cluster: &Cluster) {
         let asked = self.links.values().filter(|link| link.seeks_home()).map(|link| link.heard);
         match asked.max().map(|asked| asked + dial_interval(base)).filter(|due| *due > base.now) {
@@ -266,7 +268,7 @@ impl Links {
         base.wake_by(base.now + PING_AFTER);
     }
 
-    /// A connection ended by itself. Whether it was known.
+    /// Handles a connection that the peer or the network closed. Returns whether the connection was still tracked.
     pub(super) fn on_closed(&mut self, base: &mut Base, conn: ConnectionId, why: String) -> bool {
         let Some(link) = self.links.remove(&conn) else { return false };
         self.pause_after(base, &link, why);
@@ -294,12 +296,13 @@ impl Links {
             (LinkState::Greeting, Message::Refused(refusal)) => {
                 self.on_refused(base, conn, refusal);
                 self.fail(base, conn, refusal.to_string());
-                // It tries again, also elsewhere, and says so when it has done that for too long.
+                // A temporary refusal is not passed on. The client retries, also at other nodes, and reports the
+                // problem if it lasts too long.
                 Incoming::Lost((!refusal.passes()).then_some(refusal))
             }
             (LinkState::Open(node), Message::Server(reply)) => {
                 if let ServerReply::Cluster(_) = reply {
-                    // Only who has a role is told that.
+                    // A node sends its view only to clients that have a role, so access is no longer denied.
                     self.denials.remove(&node);
                 }
                 Incoming::Reply(reply, payload)
@@ -318,7 +321,7 @@ impl Links {
         }
     }
 
-    /// A node that gives this client no role is asked again, but not at once.
+    /// Records that a node denies this client access. The node is dialled again only after the longest backoff.
     fn on_refused(&mut self, base: &Base, conn: ConnectionId, refusal: Refusal) {
         let (Refusal::Access(refusal), Some(link)) = (refusal, self.links.get(&conn)) else {
             return;
@@ -334,7 +337,7 @@ impl Links {
         self.pauses.insert(link.address.clone(), pause);
     }
 
-    /// Since when a node turns this client away, and why, if it does.
+    /// If the node denies this client access, returns since when and why.
     pub(super) fn denial(&self, node: NodeId) -> Option<(Time, AccessRefusal)> {
         self.denials.get(&node).copied()
     }
@@ -390,7 +393,7 @@ impl Links {
         Incoming::Up
     }
 
-    /// Asks silent peers whether they are there; the connections given up.
+    /// Pings silent peers, and closes connections that have been silent for too long. Returns the closed connections.
     pub(super) fn on_timer(&mut self, base: &mut Base) -> Vec<ConnectionId> {
         let mut silent = Vec::new();
         for (conn, link) in &mut self.links {
@@ -412,7 +415,7 @@ impl Links {
         silent
     }
 
-    /// Gives a connection up: the peer is silent, or misbehaves.
+    /// Closes a connection to a silent or misbehaving peer, and starts the backoff for its address.
     pub(super) fn fail(&mut self, base: &mut Base, conn: ConnectionId, why: String) -> Incoming {
         let Some(link) = self.links.remove(&conn) else { return Incoming::Nothing };
         base.push(ClientEffect::Close { conn, reason: why.clone() });
@@ -436,7 +439,7 @@ impl Links {
         self.pauses.contains_key(address)
     }
 
-    /// How long an address is not to be dialled, if it is not.
+    /// Returns when the backoff for an address ends, or `None` if the address may be dialled now.
     fn pause(&self, address: &Address, now: Time) -> Option<Time> {
         self.pauses.get(address).map(|pause| pause.until).filter(|until| *until > now)
     }
@@ -452,7 +455,7 @@ impl Links {
 }
 
 impl Link {
-    /// Whether it may become the home: nobody has answered yet, and it does not matter who does.
+    /// Whether this connection may become the home: it was not dialled for a specific node, and is not open yet.
     fn seeks_home(&self) -> bool {
         self.expected.is_none() && !matches!(self.state, LinkState::Open(_))
     }
@@ -460,7 +463,7 @@ impl Link {
     fn is_wanted(&self, wanted: &BTreeSet<NodeId>) -> bool {
         match (self.state, self.expected) {
             (LinkState::Open(node), _) | (_, Some(node)) => wanted.contains(&node),
-            // Another home was found before it said who it is.
+            // Another home was found before this peer identified itself.
             (_, None) => false,
         }
     }
@@ -473,7 +476,7 @@ fn dial_interval(base: &Base) -> Duration {
     (base.config.connect_timeout / 2 / addresses).clamp(SHORTEST_DIAL_INTERVAL, BESIDE)
 }
 
-/// Where a home may be: the addresses configured, then those the cluster tells.
+/// The addresses to try for the home connection: the bootstrap addresses, then the addresses in the cluster view.
 fn candidates(base: &Base, cluster: &Cluster) -> Vec<Address> {
     let mut candidates = base.config.bootstrap.clone();
     for address in cluster.addresses() {

@@ -20,7 +20,7 @@ use super::io::{Attachment, NodeQuestion};
 use super::links::Links;
 use super::partition::Violation;
 
-/// How long to wait before asking again a server that does not serve the partition.
+/// The pause before a request is retried after a node replied that it does not serve the partition.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -28,7 +28,7 @@ pub(super) struct Requests {
     numbered: u64,
     requests: BTreeMap<u64, Request>,
     fetches: BTreeMap<(PartitionId, TransactionId), u64>,
-    /// Those to be sent, at once or later.
+    /// The numbers of the requests that must still be sent, now or after a pause.
     unsent: BTreeSet<u64>,
 }
 
@@ -49,16 +49,16 @@ enum What {
     Operate { call: CallId, request: OperatorRequest },
 }
 
-/// What a confirmed mark is for.
+/// Why a quorum-confirmed mark was requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum MarkPurpose {
     /// A feed starts at the newest transaction.
     Begin(Attachment),
-    /// A flush waits for it.
+    /// A flush waits until the mark is applied.
     Flush(CallId),
 }
 
-/// A confirmed mark, or that it could not be had.
+/// The result of a request for a quorum-confirmed mark.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Marked {
     pub(super) partition: PartitionId,
@@ -130,12 +130,12 @@ impl Requests {
         self.numbered
     }
 
-    /// The nodes these questions go to.
+    /// The nodes that pending requests need a connection to.
     pub(super) fn wanted<'a>(&'a self, cluster: &'a Cluster) -> impl Iterator<Item = NodeId> + 'a {
         self.requests.values().filter_map(|request| request.what.node(cluster))
     }
 
-    /// Sends what can be sent.
+    /// Sends each unsent request that is due and has an open connection to a suitable node.
     pub(super) fn send(&mut self, base: &mut Base, cluster: &Cluster, links: &Links) {
         let unsent: Vec<u64> = self.unsent.iter().copied().collect();
         for number in unsent {
@@ -164,7 +164,7 @@ impl Requests {
         }
     }
 
-    /// A connection is gone: what was asked there is asked again.
+    /// Queues the requests that were sent on a lost connection to be sent again.
     pub(super) fn lost(&mut self, conn: ConnectionId) {
         for (number, request) in &mut self.requests {
             if request.sent == Some(conn) {
@@ -214,7 +214,7 @@ impl Requests {
         Ok(())
     }
 
-    /// A node told something about itself.
+    /// Completes an `AskNode` request, if the reply is of the kind that was requested.
     pub(super) fn on_told(
         &mut self,
         base: &mut Base,
@@ -298,7 +298,7 @@ impl Requests {
         self.end(base, number, Err(Unanswered::Denied(refusal)))
     }
 
-    /// The node that was asked does not serve the partition: after a pause another one may.
+    /// Retries a request after a pause, because the node that got it does not serve the partition.
     fn ask_later(&mut self, base: &mut Base, number: u64) {
         if let Some(request) = self.requests.get_mut(&number) {
             request.sent = None;
@@ -313,7 +313,7 @@ impl Requests {
         (request.sent == Some(conn)).then_some(&request.what)
     }
 
-    /// Gives up what has waited too long; `problem`: what went wrong last.
+    /// Fails the requests that have timed out. `problem` is the last connection error, for the error message.
     pub(super) fn on_timer(&mut self, base: &mut Base, problem: &str) -> Vec<Marked> {
         let mut due = Vec::new();
         for (number, request) in &self.requests {
@@ -327,7 +327,7 @@ impl Requests {
         due.into_iter().filter_map(|number| self.end(base, number, Err(why()))).collect()
     }
 
-    /// Nothing is answered any more.
+    /// Fails all pending requests, because the client is closing.
     pub(super) fn close(&mut self, base: &mut Base) {
         while let Some((number, _)) = self.requests.first_key_value() {
             self.end(base, *number, Err(Unanswered::Closed));
@@ -361,7 +361,7 @@ impl Requests {
 }
 
 impl What {
-    /// Whether any node can answer it.
+    /// Whether any node can answer the request.
     fn is_for_anyone(&self) -> bool {
         match self {
             Self::AskNode { question: NodeQuestion::End(_), .. } => false,
@@ -372,7 +372,7 @@ impl What {
         }
     }
 
-    /// The one node that can answer it.
+    /// The specific node that must answer the request, if there is one and it is known.
     fn node(&self, cluster: &Cluster) -> Option<NodeId> {
         match self {
             Self::Fetch { partition, .. }

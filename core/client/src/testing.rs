@@ -51,7 +51,7 @@ pub fn view(generation: u64, owner: u32) -> ClusterView {
     }
 }
 
-/// Records of consecutive ids, by whom and with which sequence.
+/// Encodes records with consecutive ids from `first` on. `by` gives each record's client and sequence.
 pub fn records(first: u64, by: &[(ClientId, u64)]) -> Bytes {
     let mut run = BytesMut::new();
     for (id, (client, sequence)) in (first..).zip(by) {

@@ -9,22 +9,22 @@ use waltz_protocol::net::ConnectionId;
 use super::{ClientMachine, Describe, Early};
 use crate::call::{Failure, Unanswered};
 
-/// A log that was made just now is known to every node after this long.
+/// The time that is allowed for every node to learn of a newly created log.
 const NEW_LOG: Duration = Duration::from_secs(1);
 
 impl ClientMachine {
-    /// The number of the named log that it uses, once a node has told it.
+    /// The id of the client's named log, once a node has reported it.
     pub fn log_number(&self) -> Option<LogId> {
         self.base.log
     }
 
-    /// Whether its log is gone, or a node has turned it away since it knew the cluster. It stays so: a new
-    /// client is told how that is now.
+    /// Whether the client's log was deleted or renamed, or a node has denied access after the cluster was known. The
+    /// flag is never cleared: create a new client to learn the current state.
     pub fn is_spent(&self) -> bool {
         self.spent
     }
 
-    /// A node says which log this client uses, or why it uses none.
+    /// Handles a node's reply to `UseLog`: the id of the client's log, or why the log can't be used.
     pub(super) fn on_log(&mut self, conn: ConnectionId, result: Result<LogId, LogRefusal>) {
         let name = self.base.config.log.clone().unwrap_or_default();
         match result {
@@ -36,7 +36,7 @@ impl ClientMachine {
             Err(LogRefusal::Deleted) => self.lose_log(&Failure::LogDeleted { log: name.clone() }),
             Err(LogRefusal::Renamed) => self.lose_log(&Failure::LogRenamed { log: name.clone() }),
             Err(LogRefusal::Unknown) => {
-                // A node that lags behind may not have heard of a new one: another is asked.
+                // A lagging node may not know of a new log yet, so the client tries another node.
                 let why = Unanswered::NoLog(name.clone()).to_string();
                 self.links.fail(&mut self.base, conn, why);
                 self.lost(conn);
@@ -57,7 +57,7 @@ impl ClientMachine {
         }
     }
 
-    /// Nothing can be done with its partitions any more.
+    /// Fails all partitions permanently, because their log is gone.
     fn lose_log(&mut self, failure: &Failure) {
         self.spent = true;
         for partition in self.partitions.values_mut() {

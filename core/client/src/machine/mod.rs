@@ -25,8 +25,8 @@ use crate::requests::{MarkPurpose, Marked, Requests};
 /// While a partition is not ready, another node is asked about the cluster this often.
 const SCOUT_EVERY: Duration = Duration::from_secs(1);
 
-/// Who gives partitions up whose server turns the client away does so after this long: nodes read changed
-/// rules at different moments.
+/// With `ends_when_turned_away`, how long a server must deny access before the client gives up its partitions. The
+/// delay allows for nodes that load changed access rules at different times.
 const TURNED_AWAY: Duration = Duration::from_secs(3);
 
 /// The client's protocol state machine. It does no I/O.
@@ -38,28 +38,28 @@ pub struct ClientMachine {
     links: Links,
     partitions: BTreeMap<PartitionId, Partition>,
     attachments: u64,
-    /// Of partitions that are not attached now.
+    /// The counters and sessions of partitions that were attached earlier and are now detached.
     pasts: BTreeMap<PartitionId, Past>,
-    /// Of partitions that were never attached.
+    /// The initial counters of a partition that is attached for the first time.
     no_past: Past,
     requests: Requests,
     flushes: Vec<Flush>,
     describes: Vec<Describe>,
-    /// Questions about attempts that came before there were partitions.
+    /// `Resolve` calls that arrived before any partition was known.
     early: Vec<Early>,
-    /// Partitions with something to do at the end of this turn.
+    /// Partitions that have work to do at the next `EndOfTurn`.
     touched: BTreeSet<PartitionId>,
-    /// Whether connections, mounts and questions are to be looked at.
+    /// Whether something has changed, so that `keep_in_step` must update connections, mounts and pending requests.
     stirred: bool,
     scouted: Time,
-    /// Since when nodes say that there is no log of the name that it uses.
+    /// Since when nodes have been reporting that no log has the configured name.
     missed_since: Option<Time>,
-    /// Its log is gone, or it was turned away.
+    /// Whether the client's log was deleted or renamed, or a node has denied the client access.
     spent: bool,
     closed: bool,
 }
 
-/// Someone waits to be told about the cluster.
+/// A `Describe` call that waits for a view of the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Describe {
     call: CallId,
@@ -67,7 +67,7 @@ struct Describe {
     deadline: Time,
 }
 
-/// Someone waits to be told about an attempt in a cluster that is not known yet.
+/// A `Resolve` call that waits until the cluster's partitions are known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Early {
     call: CallId,
@@ -76,7 +76,7 @@ struct Early {
 }
 
 impl ClientMachine {
-    /// A client that has not dialled yet; `seed` is for its jitter.
+    /// Creates a client that has no connections yet. `seed` initializes its random numbers, as used for jitter.
     pub fn new(id: ClientId, config: ClientConfig, seed: u64) -> Self {
         Self {
             chosen: config.partitions.clone(),
@@ -107,12 +107,12 @@ impl ClientMachine {
         self
     }
 
-    /// The cluster that it talks to, once a node has answered or if one was configured.
+    /// The key of the client's cluster, if it was configured or a node has answered.
     pub fn cluster_key(&self) -> Option<ClusterKey> {
         self.base.cluster
     }
 
-    /// Whether it was closed.
+    /// Whether the client was closed.
     pub fn is_closed(&self) -> bool {
         self.closed
     }
@@ -122,7 +122,7 @@ impl ClientMachine {
         self.links.any(Version::OLDEST).is_none().then(|| self.links.problem())
     }
 
-    /// The partitions that it has mounted or is trying to mount, ascending.
+    /// The partitions that the client has mounted or is trying to mount, in ascending order.
     pub fn attached_partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
         self.partitions.keys().copied()
     }
@@ -137,24 +137,24 @@ impl ClientMachine {
         self.partitions.get(&partition)?.queued_commit(call)
     }
 
-    /// A client that asks what became of an earlier one's attempts. It goes by the other's id, and
-    /// its mounts end the other's: once one is ready, everything that the other has sent before is
-    /// decided. It must not append, and has to be asked before it is given anything else: what has
-    /// come by before nobody remembers.
+    /// Creates a client that resolves the in-doubt attempts of an earlier client, whose id it takes. Its mounts fence
+    /// the earlier client's mounts: once a mount is ready, everything that the earlier client sent to that partition
+    /// before is decided. The new client must not append. It must get its `Resolve` calls before any other input,
+    /// because it does not remember ReqIds that its feed has already passed.
     pub fn succeeding(id: ClientId, config: ClientConfig, seed: u64) -> Self {
         Self { no_past: Past::succeeding(), ..Self::new(id, config, seed) }
     }
 
-    /// Takes one input in and appends what is to be done to `effects`. Appends, applications, and
-    /// what follows from the cluster wait for [`ClientInput::EndOfTurn`]: the last goes over all
-    /// partitions.
+    /// Handles one input, and appends the resulting effects to `effects`. Sending appends, delivering transactions to
+    /// the application, and reacting to cluster changes are deferred to [`ClientInput::EndOfTurn`]. Reacting to cluster
+    /// changes visits every partition.
     #[inline(always)]
     pub fn step(&mut self, now: Time, input: ClientInput, effects: &mut Vec<ClientEffect>) {
         self.base.now = now;
         std::mem::swap(&mut self.base.effects, effects);
         match input {
             input if self.closed => self.on_late(input),
-            // Most inputs are appends. Taken apart in the caller's own code, they are copied less often.
+            // Most inputs are appends. Destructuring them here, inlined into the caller, saves copies.
             ClientInput::Append { call, partition, draft, at, patience } => {
                 self.append(call, partition, draft, at, patience);
             }
@@ -163,7 +163,7 @@ impl ClientMachine {
         std::mem::swap(&mut self.base.effects, effects);
     }
 
-    /// Asserts what has to hold after every step. Goes over the whole state, so it is for tests and
+    /// Asserts the invariants that must hold after every step. This scans the whole state, so it is meant for tests and
     /// simulations.
     ///
     /// # Panics
@@ -291,7 +291,7 @@ impl ClientMachine {
                     if let OperatorRequest::SetConsumer { partition, log: log @ None, .. } =
                         &mut request
                     {
-                        // What this client has applied is of the log that it follows.
+                        // The consumer's mark refers to the log that this client follows.
                         *log = self.partitions.get(partition).and_then(Partition::named_log);
                     }
                     self.requests.operate(base, call, request);
@@ -345,7 +345,7 @@ impl ClientMachine {
         self.touched.insert(id);
     }
 
-    /// Tells what became of an attempt, if this client can: one of its own id.
+    /// Resolves an attempt in doubt. A client can only resolve attempts that carry its own client id.
     fn resolve(&mut self, call: CallId, in_doubt: &InDoubt) {
         let (base, id, attempt) = (&mut self.base, in_doubt.partition(), in_doubt.cluster);
         if let Some(client) = base.cluster.filter(|client| *client != attempt) {
@@ -394,7 +394,7 @@ impl ClientMachine {
         self.stirred = true;
     }
 
-    /// Attaches what is chosen and there, detaches what is no longer chosen.
+    /// Attaches the chosen partitions that exist, and detaches the partitions that are no longer chosen.
     fn attach(&mut self) {
         let unwanted: Vec<_> =
             self.partitions.keys().copied().filter(|id| !self.chosen.contains(*id)).collect();
@@ -414,7 +414,7 @@ impl ClientMachine {
         }
     }
 
-    /// Asks the application anew where its database stands.
+    /// Starts a new attachment, which asks the application for its high-water mark again.
     fn ask_again(&mut self, partition: PartitionId) {
         self.attachments += 1;
         let attachment = Attachment { partition, number: self.attachments };
@@ -423,7 +423,7 @@ impl ClientMachine {
         }
     }
 
-    /// Answers those who wait to be told about the cluster.
+    /// Answers the pending `Describe` calls for which enough of the cluster is known.
     fn describe(&mut self) {
         let (known, formed) = (self.cluster.is_known(), self.cluster.count() > 0);
         let (told, waiting) = std::mem::take(&mut self.describes)
@@ -435,7 +435,7 @@ impl ClientMachine {
         }
     }
 
-    /// Connections, mounts and questions follow the cluster, if anything has stirred.
+    /// Updates connections, mounts and pending requests to match the cluster view, if `stirred` is set.
     fn keep_in_step(&mut self) {
         if !std::mem::take(&mut self.stirred) {
             return;
@@ -446,7 +446,7 @@ impl ClientMachine {
             .collect();
         let wanted = wanted.into_iter().chain(self.informants()).collect();
         for conn in self.links.keep(&mut self.base, &self.cluster, &wanted) {
-            // What was asked of a former owner, and not answered, is asked of the new one.
+            // Unanswered requests to a partition's former server are resent to its new server.
             self.requests.lost(conn);
         }
         let mut unready = None;
@@ -468,8 +468,8 @@ impl ClientMachine {
         }
     }
 
-    /// Returns the nodes that may know of a new server where the one that is known is lost, or
-    /// quiet: a partition's replicas are where its next server is sought first.
+    /// Returns the replicas of partitions whose server is unreachable or silent. These nodes may know of a new server,
+    /// because a partition's next server is chosen from its replicas first.
     fn informants(&mut self) -> Vec<NodeId> {
         let (base, links, cluster) = (&mut self.base, &self.links, &self.cluster);
         let is_lost = |id| {
@@ -481,7 +481,8 @@ impl ClientMachine {
         doubted.flat_map(|(id, _)| cluster.replicas(*id)).collect()
     }
 
-    /// A partition is not ready for long, or our source knows no cluster: perhaps another node knows more.
+    /// Periodically moves the home connection to another node, which may have a newer view. Called while a partition is
+    /// not ready, or while the views received list no nodes.
     fn scout(&mut self, unready_since: Time) {
         let due = self.scouted.max(unready_since) + SCOUT_EVERY;
         if due > self.base.now {
@@ -544,7 +545,7 @@ impl ClientMachine {
         self.keep_in_step();
     }
 
-    /// A confirmed mark came, or can't be had.
+    /// Handles the result of a request for a quorum-confirmed mark.
     fn on_marked(&mut self, marked: Option<Marked>) {
         let Some(Marked { partition, purpose, mark }) = marked else { return };
         match (purpose, mark) {
@@ -568,7 +569,7 @@ impl ClientMachine {
         }
     }
 
-    // The end.
+    // Shutdown.
 
     fn close(&mut self) {
         self.closed = true;
@@ -589,7 +590,7 @@ impl ClientMachine {
         self.base.push(ClientEffect::Stop);
     }
 
-    /// A closed client only turns calls away.
+    /// Handles an input after the client was closed: calls fail, and all other inputs are ignored.
     fn on_late(&mut self, input: ClientInput) {
         match input {
             ClientInput::Submit { call, .. } | ClientInput::Append { call, .. } => {

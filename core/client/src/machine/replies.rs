@@ -41,7 +41,7 @@ impl ClientMachine {
         self.stirred = true;
     }
 
-    /// A node won't talk to this client: loud while nothing is known of the cluster.
+    /// Handles a refused connection. While the cluster is still unknown, the refusal fails the calls that wait for it.
     fn on_turned_away(&mut self, refusal: Refusal) {
         if !self.cluster.is_known() {
             for describe in std::mem::take(&mut self.describes) {

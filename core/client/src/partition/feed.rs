@@ -29,7 +29,7 @@ use super::super::base::Base;
 use super::super::call::{CallId, Ending};
 use super::super::io::{Attachment, ClientEffect, NotApplied};
 
-/// The first pause before a transaction that failed to apply comes again; it doubles.
+/// The first pause before a transaction that failed to apply is retried. The pause doubles with each failure.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// The step by which the credit is raised to complete a group, in bytes.
@@ -43,26 +43,27 @@ pub(super) struct Feed {
     /// The application ignores the transactions up to here, so `runs` lacks them.
     skipped: Mark,
     runs: VecDeque<Run>,
-    /// Credit that the server has; below zero while it has overdrawn, by less than a record.
+    /// The server's remaining credit. It is negative while the server has exceeded it, by less than one record.
     lent: i64,
     /// Bytes in `runs`.
     held: usize,
-    /// Bytes freed and not granted again.
+    /// Bytes that were freed and are not yet granted to the server again.
     freed: usize,
-    /// What the three add up to.
+    /// The sum of `lent`, `held` and `freed`.
     credit: i64,
-    /// Own calls whose commit was seen and not yet passed on, ascending.
+    /// This client's committed calls that are not yet reported to the application, in the order of their ids in the
+    /// log.
     owned: VecDeque<(TransactionId, CallId)>,
     /// Whether the application is applying.
     applying: bool,
-    /// When it was given the last batch.
+    /// When the application was given the last batch.
     given_at: Time,
-    /// When it has applied something last.
+    /// When the application last applied a batch without a failure.
     applied_at: Time,
-    /// Not to be tried again before this.
+    /// The earliest time to retry a transaction that failed to apply.
     pause: Option<Time>,
     failures: u32,
-    /// Since when the next transaction is not applied, and why.
+    /// Since when the next transaction has been failing to apply, and why.
     failing: Option<(Time, NotApplied)>,
 }
 
@@ -92,7 +93,7 @@ impl Feed {
         self.attachment.partition
     }
 
-    /// The credit of a new mount: all of it, but for what is held.
+    /// Returns the credit for a new mount: the configured credit minus the bytes that are still buffered.
     pub(super) fn mounted(&mut self, base: &Base) -> u32 {
         self.freed = 0;
         let lent = base.config.credit_bytes.saturating_sub(self.held as u32);
@@ -102,7 +103,8 @@ impl Feed {
         lent
     }
 
-    /// More credit than that would be memory that nobody bounds, less a feed that stops.
+    /// Asserts that credit is conserved. Too much credit would leave memory unbounded, and too little would stall the
+    /// feed.
     fn check_credit(&self) {
         let (lent, held, freed) = (self.lent, self.held as i64, self.freed as i64);
         assert_eq!(
@@ -112,7 +114,7 @@ impl Feed {
         );
     }
 
-    /// Takes a run in: the part of it that is new. `Err`: what is wrong with it.
+    /// Buffers and returns the part of a run that was not received before. `Err` describes a protocol violation.
     pub(super) fn receive(&mut self, base: &Base, run: &Run) -> Result<Option<Run>, String> {
         if run.first > self.received.next() {
             return Err(format!("the feed leaves out {} to {}", self.received.next(), run.first));
@@ -134,25 +136,26 @@ impl Feed {
         Ok(new)
     }
 
-    /// The server has passed over the records up to a mark. Those that are buffered are not needed either.
+    /// Advances the feed over records that the server skipped, up to `upto`. Buffered records are dropped as well,
+    /// because the application ignores them too.
     pub(super) fn skip(&mut self, upto: Mark) {
         self.runs.clear();
         self.freed += std::mem::take(&mut self.held);
         (self.received, self.skipped) = (upto, upto);
     }
 
-    /// Begins a batch that ends at a mark, and returns its own calls.
+    /// Begins a batch that ends at `last`, and returns this client's calls that were committed in it.
     fn begin_batch(&mut self, base: &Base, last: Mark) -> Vec<(TransactionId, CallId)> {
         (self.applying, self.given_at) = (true, base.now);
         self.owned.drain(..self.owned.partition_point(|(id, _)| last.includes(*id))).collect()
     }
 
-    /// An own call was committed by a transaction just received.
+    /// Notes that a transaction that was just received commits one of this client's calls.
     pub(super) fn own(&mut self, id: TransactionId, call: CallId) {
         self.owned.push_back((id, call));
     }
 
-    /// The transaction of an own call that is committed and was not given to the application yet.
+    /// Returns the id of a call's transaction, if it is committed and not yet passed to the application.
     pub(super) fn queued_commit(&self, call: CallId) -> Option<TransactionId> {
         self.owned.iter().find_map(|(id, owner)| (*owner == call).then_some(*id))
     }
@@ -162,7 +165,7 @@ impl Feed {
         self.runs.back().map_or(self.received, Run::last_boundary)
     }
 
-    /// Gives the application what is ready, if it is.
+    /// Passes the next batch to the application, unless the application is busy or a retry is not due yet.
     pub(super) fn pump(&mut self, base: &mut Base) {
         let complete = self.complete();
         if self.applying || complete <= self.applied {
@@ -199,12 +202,12 @@ impl Feed {
         base.push(ClientEffect::Apply { attachment: self.attachment, runs: batch, owned });
     }
 
-    /// When the application got on last: now, if it is at work.
+    /// When the application last applied a batch, or `now` if it is applying one.
     pub(super) fn got_on_at(&self, now: Time) -> Time {
         if self.applying { now } else { self.applied_at }
     }
 
-    /// Since when the next transaction is not applied, and why, for people.
+    /// If the next transaction fails to apply, returns since when, and a description.
     pub(super) fn failing(&self) -> Option<(Time, String)> {
         let (since, why) = self.failing.as_ref()?;
         Some((*since, why.said_of(self.applied.next())))
@@ -225,7 +228,8 @@ impl Feed {
         matches!(self.failing, Some((_, NotApplied::LeftToNewer(_))))
     }
 
-    /// The application has applied up to a mark, and stopped there if it failed.
+    /// Handles the result of a batch: the application has applied up to `mark`, and `failure` says why it stopped
+    /// there.
     pub(super) fn on_applied(&mut self, base: &mut Base, mark: Mark, failure: Option<NotApplied>) {
         assert!(self.applying, "what is applied was given to be applied");
         if failure.is_none() {
@@ -260,7 +264,7 @@ impl Feed {
         self.report_newer(base, was_left);
     }
 
-    /// Says that the application stops for a newer version of it, and that it goes on.
+    /// Logs when the application stops at a transaction that needs a newer version of it, and when it continues.
     fn report_newer(&self, base: &mut Base, was_left: bool) {
         let is_left = self.is_left_to_newer();
         match self.failing() {
@@ -276,8 +280,9 @@ impl Feed {
         }
     }
 
-    /// Grants freed bytes again, once they are worth a message. A server never waits for less:
-    /// it still holds the rest, or what it sent is yet to be freed.
+    /// Grants freed bytes to the server again once they reach a quarter of the credit, or earlier to complete a group.
+    /// Withholding less can't stall the feed: the server still has the remaining credit, or has used it for records
+    /// that are yet to be freed.
     pub(super) fn grant(&mut self, base: &mut Base, conn: ConnectionId, mount: MountId) {
         let is_starved =
             self.lent <= 0 && self.applied < self.received && self.complete() <= self.applied;
@@ -296,7 +301,7 @@ impl Feed {
         base.ask(conn, ClientRequest::Credit { partition: self.partition(), mount, bytes });
     }
 
-    /// Asserts what has to hold after every step. Goes over all runs.
+    /// Asserts the invariants that must hold after every step. Scans all buffered runs.
     pub(super) fn assert_sound(&self) {
         assert_eq!(self.held, self.runs.iter().map(Run::plain_bytes).sum::<usize>(), "held");
         assert!(self.applied <= self.received, "what is applied was received");
@@ -309,7 +314,7 @@ impl Feed {
         assert_eq!(next, self.received.next(), "all that was received and not applied is there");
     }
 
-    /// Nothing more will be applied: what is committed ends as that.
+    /// Ends the feed. Committed calls that were not yet passed to the application end as committed.
     pub(super) fn end(&mut self, base: &mut Base) {
         for (id, call) in self.owned.drain(..) {
             base.end(call, Ending::Committed(id));

@@ -23,25 +23,25 @@ use crate::base::Base;
 use crate::call::LogFork;
 use crate::io::ClientEffect;
 
-/// The log, as far as it is known.
+/// What is known about the id of the log that the application follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Followed {
-    /// Nobody has named it.
+    /// Neither the application nor a server has supplied a log id.
     Unknown,
-    /// A server has named it, and the application is being told.
+    /// A server has supplied the id, and the application is storing it.
     Told(CreationId),
-    /// The application follows it.
+    /// The application follows the log with this id.
     Known(CreationId),
-    /// It follows a log that has forked, and is being told what that goes on as.
+    /// The application's log has forked, and the application is storing the new id.
     Moving(LogFork),
 }
 
 impl Partition {
-    /// The application was asked where its database stands, and named this log or none.
+    /// Records the log id, if any, that the application reported with its high-water mark.
     pub(super) fn name_log(&mut self, log: Option<CreationId>) {
         self.followed = match (log, self.followed) {
             (Some(log), _) => Followed::Known(log),
-            // What it was told before is of the same database.
+            // The database is still the same, so the id that was known before remains valid.
             (None, Followed::Known(log) | Followed::Moving(LogFork { former: log, .. })) => {
                 Followed::Known(log)
             }
@@ -49,7 +49,7 @@ impl Partition {
         };
     }
 
-    /// What a mount says of it.
+    /// The log id that the application has stored, which mount requests carry.
     pub(crate) fn named_log(&self) -> Option<CreationId> {
         match self.followed {
             Followed::Known(log) | Followed::Moving(LogFork { former: log, .. }) => Some(log),
@@ -57,24 +57,24 @@ impl Partition {
         }
     }
 
-    /// Whether the application has yet to take in which log it follows.
+    /// Whether the application has yet to confirm that it has stored the log id.
     pub(super) fn is_being_told(&self) -> bool {
         matches!(self.followed, Followed::Told(_) | Followed::Moving(_))
     }
 
-    /// Whether it follows a log that goes on as another one, and has yet to take that in.
+    /// Whether the log has forked, and the application has yet to confirm that it has stored the new id.
     pub(super) fn is_moving(&self) -> bool {
         matches!(self.followed, Followed::Moving(_))
     }
 
-    /// Has the application go on with what its log was recovered as: it has applied nothing beyond the fork.
+    /// Tells the application to switch to the log's new id after a fork. It must have applied nothing beyond the fork.
     pub(super) fn follow_fork(&mut self, base: &mut Base, fork: LogFork) {
         self.followed = Followed::Moving(fork);
         "the application has not yet stored the id of the forked log".clone_into(&mut self.problem);
         base.push(ClientEffect::FollowFork { attachment: self.attachment, fork });
     }
 
-    /// The mount is made, and its server says of which log.
+    /// Handles a mount confirmation that includes the id of the server's log.
     pub(crate) fn on_mounted_log(
         &mut self,
         base: &mut Base,
@@ -106,8 +106,8 @@ impl Partition {
         self.on_mounted(base, conn, id, session)
     }
 
-    /// The application has taken in which log it follows, or could not. Whether it is to be asked again
-    /// where its database stands: perhaps somebody else has stored another log there.
+    /// Handles the result of storing the log id. After an error, returns `true`: the application must be asked for its
+    /// position again, because another instance may have stored a different log id in the database.
     pub(crate) fn on_followed(&mut self, base: &mut Base, result: Result<(), String>) -> bool {
         let (log, otherwise) = match self.followed {
             Followed::Told(log) => (log, Followed::Unknown),

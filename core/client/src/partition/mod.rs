@@ -40,26 +40,26 @@ use super::call::{
 };
 use super::io::{Attachment, ClientEffect, NotApplied};
 
-/// After this long without a word a server may be gone, and another one serve.
+/// After this much silence the client suspects that the server is gone and another node has taken over.
 const QUIET: Duration = Duration::from_millis(150);
 
-/// What a peer did that the protocol does not allow; its connection is closed.
+/// A protocol violation by a peer, which causes its connection to be closed.
 #[derive(Debug)]
 pub(super) struct Violation(pub(super) String);
 
-/// What never starts over in a client's life, however often it attaches to a partition.
+/// The state of a partition that is never reset in a client's lifetime, even if the partition is attached again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Past {
-    /// Numbers the mounts.
+    /// The id of the latest mount.
     mounts: u64,
-    /// Numbers the records sent.
+    /// The sequence of the next record to send.
     next_sequence: u64,
     /// The highest session seen.
     session: Option<SessionId>,
 }
 
 impl Past {
-    /// Mounts are numbered above those of an earlier client of the same id.
+    /// The initial state of a successor, whose mount ids are higher than those of the earlier client with the same id.
     pub(super) fn succeeding() -> Self {
         Self { mounts: 1 << 63, ..Self::default() }
     }
@@ -73,25 +73,25 @@ pub(super) struct Partition {
     feed: Feed,
     window: Window,
     mount: Option<Mount>,
-    /// Numbers the mounts.
+    /// The id of the latest mount.
     mounts: u64,
     /// The highest session seen.
     session: Option<SessionId>,
-    /// Not to be mounted again before this.
+    /// The earliest time for the next attempt to mount.
     retry_at: Time,
     refusals: u32,
     /// Since when no mount is ready.
     unready_since: Time,
-    /// Why it is not mounted, for people.
+    /// Why the partition is not mounted, for error messages.
     problem: String,
-    /// What a server said was trimmed, and the feed had not brought: the application may know more
-    /// than its feed, as where instances share a database.
+    /// The start of the log, if a server reported that it has trimmed transactions that the feed had not received. The
+    /// application may still be ahead of its feed, for example if several instances share a database.
     trimmed: Option<Mark>,
-    /// Where a server said that the log forked, while the application is asked how much it has applied.
+    /// A fork that a server reported, kept while the application is asked for its high-water mark.
     fork: Option<LogFork>,
-    /// When it was last reported that others mount under this client's id.
+    /// When the client last warned that another client mounts with the same id.
     warned: Option<Time>,
-    /// It can't be mounted at all.
+    /// The permanent failure of the partition, after which it is never mounted again.
     broken: Option<Failure>,
 }
 
@@ -126,13 +126,13 @@ impl Partition {
         self.attachment
     }
 
-    /// Whether the application has applied this much, and is fed.
+    /// Whether the application has applied up to `mark`, has stored the log id, and has a ready mount.
     pub(super) fn has_applied(&self, mark: Mark) -> bool {
         let fed = self.origin == Origin::Known && self.mount.is_some_and(|mount| mount.ready);
         fed && !self.is_being_told() && mark <= self.feed.applied
     }
 
-    /// What keeps the application from applying more: since when, and what it is, for people.
+    /// If something prevents the application from applying more, returns since when, and a description.
     pub(super) fn obstacle(&self) -> Option<(Time, String)> {
         if let Some(since) = self.unready_since() {
             return Some((since, self.problem.clone()));
@@ -140,12 +140,12 @@ impl Partition {
         self.feed.failing()
     }
 
-    /// When the application has applied something last; now, if it is at work.
+    /// When the application last applied a batch, or `now` if it is applying one.
     pub(super) fn got_on_at(&self, now: Time) -> Time {
         self.feed.got_on_at(now)
     }
 
-    /// Why it can't be mounted at all, if that is so.
+    /// The partition's permanent failure, if any.
     pub(super) fn broken(&self) -> Option<&Failure> {
         self.broken.as_ref()
     }
@@ -154,8 +154,7 @@ impl Partition {
         self.window.has_older(before)
     }
 
-    /// Whether its server owes it a mount, or the fate of what was sent, for so long that another one may
-    /// have taken over.
+    /// Whether a mount or an outstanding append has waited so long that another server may have taken over.
     pub(super) fn is_quiet(&self, base: &mut Base) -> bool {
         let since = self.unready_since().or_else(|| self.window.stuck_since());
         let Some(due) = since.map(|since| since + QUIET) else { return false };
@@ -165,7 +164,7 @@ impl Partition {
         due <= base.now
     }
 
-    /// Since when no mount is ready, if one is wanted.
+    /// Since when the partition has not been ready. `None` if it is ready or has failed permanently.
     pub(super) fn unready_since(&self) -> Option<Time> {
         let ready = self.mount.is_some_and(|mount| mount.ready) && !self.is_being_told();
         (!ready && self.broken.is_none()).then_some(self.unready_since)
@@ -199,7 +198,7 @@ impl Partition {
         }
     }
 
-    /// Whether the application is to be asked again where its database stands.
+    /// Handles a context's result. Returns whether the application must be asked for its high-water mark again.
     pub(super) fn executed(&mut self, base: &mut Base, call: CallId, result: Executed) -> bool {
         let gate = self.gate();
         let went_back = self.window.executed(base, gate.as_ref(), call, result);
@@ -215,7 +214,7 @@ impl Partition {
         self.pump(base);
     }
 
-    /// Tells what became of an attempt, now or once that is decided.
+    /// Reports the outcome of an attempt in doubt, now or once it is decided.
     pub(super) fn resolve(&mut self, base: &mut Base, call: CallId, in_doubt: &InDoubt) {
         if let Some(failure) = self.broken.clone() {
             return base.answer(call, Err(Unanswered::Broken(self.id(), failure)));
@@ -224,8 +223,8 @@ impl Partition {
         self.window.resolve(base, call, in_doubt, ready);
     }
 
-    /// What appends go through, if they may. An application that leaves a transaction to a newer version
-    /// of it does not know what it would decide on.
+    /// Returns the mount to append through, or `None` if appends must wait. They also wait while the application leaves
+    /// a transaction to a newer version of itself, because it would decide on incomplete state.
     fn gate(&self) -> Option<Gate> {
         self.mount.filter(|_| !self.is_being_told() && !self.feed.is_left_to_newer())?.gate()
     }
@@ -235,7 +234,7 @@ impl Partition {
         self.window.pump(base, gate.as_ref(), self.feed.applied);
     }
 
-    /// It can't be mounted any more, whatever happens.
+    /// Fails the partition permanently, unless it has failed already.
     pub(super) fn end_for_good(&mut self, base: &mut Base, failure: &Failure) {
         if self.broken.is_none() {
             self.fail(base, failure.clone());
@@ -250,7 +249,7 @@ impl Partition {
         self.broken = Some(failure);
     }
 
-    // What the server says about transactions.
+    // The server's messages about transactions.
 
     pub(super) fn on_feed(
         &mut self,
@@ -284,7 +283,7 @@ impl Partition {
         Ok(())
     }
 
-    /// The server has passed over records, and reports those of this mount among them.
+    /// Handles a range of records that the server did not send. `own` has the receipts for this mount's records in it.
     pub(super) fn on_skipped(
         &mut self,
         base: &mut Base,
@@ -303,7 +302,7 @@ impl Partition {
             own.iter().flat_map(|one| [one.first.0, one.first.0.saturating_add(one.count.into())]);
         let is_ordered =
             [after.count()].into_iter().chain(bounds).chain([upto.count()]).is_sorted();
-        // Each record takes some bytes of a frame.
+        // Each record takes at least one byte of a frame, which bounds the count in a receipt.
         let is_bounded = own.iter().all(|one| one.count <= Limits::WIDEST.frame_payload);
         if after != self.feed.received || after == upto || !is_ordered || !is_bounded {
             return Err(Violation(format!("invalid receipts from {after} to {upto}")));
@@ -326,7 +325,7 @@ impl Partition {
         self.window.conflict(base, sequence, conflict, self.feed.applied);
     }
 
-    /// Appends of these sequences were refused.
+    /// Handles the server's refusal of the appends with sequences `first..=last`.
     pub(super) fn on_refused(
         &mut self,
         base: &mut Base,
@@ -336,7 +335,7 @@ impl Partition {
         reason: &AppendRefusal,
     ) {
         self.window.refused(base, first, last, reason);
-        // The server does not know this mount: a newer one will do.
+        // The server does not know this mount, so the client mounts again.
         if *reason == AppendRefusal::Stale && self.mounted(base, conn, id).is_some() {
             self.unmount(base, reason.to_string());
             self.retry_at = base.now + self.next_pause(base);
@@ -345,7 +344,7 @@ impl Partition {
 
     // Time, and the end of a turn.
 
-    /// Whether the application is to be asked again where its database stands.
+    /// Handles the result of a batch. Returns whether the application must be asked for its high-water mark again.
     pub(super) fn on_applied(
         &mut self,
         base: &mut Base,
@@ -370,7 +369,7 @@ impl Partition {
         self.window.on_timer(base, unready);
     }
 
-    /// Sends what this turn brought together, and lets the application work.
+    /// Sends the appends collected in this turn, grants credit, and passes received transactions to the application.
     pub(super) fn end_of_turn(&mut self, base: &mut Base) {
         self.pump(base);
         if let Some(gate) = self.gate() {
@@ -379,19 +378,19 @@ impl Partition {
         if let Some(mount) = self.mount {
             self.feed.grant(base, mount.conn, mount.id);
         }
-        // While the application is asked where it stands, what came before may be old.
+        // While the application is asked for its high-water mark, the buffered transactions may be out of date.
         if self.origin == Origin::Known && !self.is_being_told() {
             self.feed.pump(base);
         }
     }
 
-    /// Asserts what has to hold after every step. Goes over all calls and all that was received.
+    /// Asserts the invariants that must hold after every step. Scans all calls and all buffered transactions.
     pub(crate) fn assert_sound(&self) {
         self.feed.assert_sound();
         self.window.assert_sound();
     }
 
-    /// Ends every call; the partition is no longer wanted.
+    /// Unmounts the partition and ends all its calls. Returns the state that a later attachment continues from.
     pub(super) fn detach(mut self, base: &mut Base, failure: &Failure) -> Past {
         if let Some(mount) = self.mount.take() {
             let (partition, id) = (self.id(), mount.id);

@@ -21,7 +21,7 @@ use crate::call::{Failure, LogFork};
 /// The first pause before mounting again after a refusal; it doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
-/// How often it is reported at most that others mount under the same id.
+/// The minimum interval between warnings that another client mounts with the same id.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
 /// One attachment to the server of a partition.
@@ -32,17 +32,17 @@ pub(super) struct Mount {
     node: NodeId,
     pub(super) id: MountId,
     generation: Generation,
-    /// The one that it was made in, once its server has said so.
+    /// The session in which the mount was made, once the server has confirmed the mount.
     pub(super) session: Option<SessionId>,
     pub(super) ready: bool,
-    /// What its server was allowed to skip at first.
+    /// Which records the server was allowed to skip when the mount was requested.
     pub(super) skip: Skip,
-    /// When the server last said anything about it before it was ready.
+    /// When the server last sent a message for this mount. Only used until the mount is ready.
     heard: Time,
 }
 
 impl Mount {
-    /// What appends go through, once it is ready.
+    /// Returns the parameters for appending through this mount, once it is ready.
     pub(super) fn gate(&self) -> Option<Gate> {
         let session = self.session.filter(|_| self.ready)?;
         let Self { conn, version, id: mount, generation, .. } = *self;
@@ -55,8 +55,8 @@ fn unanswered_by(server: NodeId) -> String {
 }
 
 impl Partition {
-    /// Mounts, or goes with a changed assignment. `owner`: who serves it; `conn`: its open connection,
-    /// and the version of the protocol agreed on there.
+    /// Mounts the partition, or mounts it again if its assignment has changed. `owner` is the partition's server.
+    /// `conn` is the open connection to that server, with its negotiated protocol version.
     pub(crate) fn follow(
         &mut self,
         base: &mut Base,
@@ -76,7 +76,7 @@ impl Partition {
         }
         match self.origin {
             Origin::Asked | Origin::AskAt(_) => return,
-            // Its server would refuse the former log once more.
+            // Until the application has stored the new log id, the server would refuse the old id again.
             _ if self.is_moving() => return,
             Origin::Newest => {}
             Origin::Known if self.retry_at > base.now => return base.wake_by(self.retry_at),
@@ -91,15 +91,15 @@ impl Partition {
             (Some((node, generation)), Some(conn)) if self.origin == Origin::Known => {
                 self.mount_at(base, node, generation, conn);
             }
-            // It was asked for the newest mark.
+            // The server was asked for the newest mark and has not replied yet.
             (Some((node, _)), Some(_)) => self.problem = unanswered_by(node),
             (Some((node, _)), None) => self.problem = format!("its server, {node}, is unreachable"),
             (None, _) => "no server is assigned to it".clone_into(&mut self.problem),
         }
     }
 
-    /// The partition's server gives this client no role. `until`: when that counts as its last word, for who
-    /// does not wait for another one.
+    /// Handles the server's denial of access. With `ends_when_turned_away`, the partition fails permanently if access
+    /// is still denied at `until`. Otherwise the client keeps waiting.
     pub(crate) fn turned_away(&mut self, base: &mut Base, until: Time, refusal: AccessRefusal) {
         if self.mount.is_some_and(|mount| mount.ready) || self.broken.is_some() {
             return;
@@ -163,7 +163,7 @@ impl Partition {
         }
     }
 
-    /// The mount is no more, and a newer one will do.
+    /// Drops the current mount, so that the partition can be mounted again.
     pub(super) fn unmount(&mut self, base: &mut Base, why: String) {
         if self.mount.take().is_some_and(|mount| mount.ready) {
             self.unready_since = base.now;
@@ -173,21 +173,21 @@ impl Partition {
         self.pump(base);
     }
 
-    /// A connection is gone.
+    /// Drops the mount if it used the lost connection.
     pub(crate) fn lost(&mut self, base: &mut Base, conn: ConnectionId) {
         if self.mount.is_some_and(|mount| mount.conn == conn) {
             self.unmount(base, "the connection to its server was lost".to_owned());
         }
     }
 
-    /// How long to wait after one more refusal.
+    /// Counts a refusal, and returns the backoff before the next attempt.
     pub(super) fn next_pause(&mut self, base: &mut Base) -> Duration {
         let pause = base.pause_after(self.refusals, FIRST_PAUSE, LONGEST_PAUSE);
         self.refusals += 1;
         pause
     }
 
-    /// The current mount, if it is this one.
+    /// Returns the current mount if it matches `conn` and `id`, and notes that its server was heard from.
     pub(super) fn mounted(
         &mut self,
         base: &Base,
@@ -244,7 +244,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Whether the application is to be asked again where its database stands.
+    /// Handles a mount that the server refused or ended. Returns whether the application must be asked for its
+    /// high-water mark again.
     pub(crate) fn on_unmounted(
         &mut self,
         base: &mut Base,
@@ -273,7 +274,8 @@ impl Partition {
                 self.follow_fork(base, fork);
                 self.retry_at = base.now;
             }
-            // First the application gets what has come: then it knows more, and the server is asked again.
+            // Trimming is only handled once all buffered transactions are applied. Until then, the next arm mounts
+            // again, and the server repeats its refusal.
             MountRefusal::Trimmed { start } if self.feed.applied == self.feed.received => {
                 self.trimmed = Some(start);
             }
@@ -282,7 +284,7 @@ impl Partition {
         self.trimmed.is_some()
     }
 
-    /// Says that others mount under this client's id, which is harmless and slow, now and then.
+    /// Logs a rate-limited warning that another client mounts with this client's id, which is safe but slow.
     fn warn_of_others(&mut self, base: &mut Base) {
         if self.warned.is_some_and(|warned| base.now < warned + WARN_EVERY) {
             return;
@@ -293,7 +295,8 @@ impl Partition {
         base.report(Level::Warning, Some(self.id()), text.to_owned());
     }
 
-    /// Mounts again when nothing is heard: what got lost is found by that, and by nothing else.
+    /// Drops the mount if it has made no progress for `nudge_interval`. Mounting again is then the only way to find out
+    /// which appends were lost.
     pub(super) fn nudge(&mut self, base: &mut Base) {
         let Some(mount) = &self.mount else { return };
         let quiet_since = if mount.ready { self.window.stuck_since() } else { Some(mount.heard) };

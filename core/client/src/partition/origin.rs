@@ -15,18 +15,18 @@ use crate::io::{Attachment, ClientEffect};
 /// Whether it is known where the feed starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// The application is asked.
+    /// The application has been asked for its high-water mark.
     Asked,
-    /// It is to be asked again.
+    /// The application could not answer, and is asked again at this time.
     AskAt(Time),
     /// A server is to be asked for the newest mark.
     Newest,
-    /// It starts after what the application has applied.
+    /// The start is known: the feed continues after what the application has applied.
     Known,
 }
 
 impl Partition {
-    /// The application said where its database stands, or why it can't.
+    /// Handles the application's answer to `Begin`: where the feed starts, or an error.
     pub(crate) fn began(&mut self, base: &mut Base, start: Result<FeedStart, String>) {
         if self.origin != Origin::Asked {
             return;
@@ -43,7 +43,7 @@ impl Partition {
         match start {
             Ok(Start::After(mark)) => {
                 self.start(base, mark);
-                // If the application names another log by now, somebody else has moved its database.
+                // If the application now reports another log id, another instance has already moved its database on.
                 let fork = self.fork.take().filter(|fork| self.named_log() == Some(fork.former));
                 fork.into_iter().for_each(|fork| self.follow_fork(base, fork));
             }
@@ -58,7 +58,7 @@ impl Partition {
         }
     }
 
-    /// Why an application that stands here can't go on after what a server has said, if that is so.
+    /// Returns a failure if a trim or fork that a server reported prevents the application from continuing at `start`.
     fn failure_of(&self, start: Start) -> Option<Failure> {
         let knows = match start {
             Start::After(mark) => mark,
@@ -71,7 +71,7 @@ impl Partition {
         fork.filter(|fork| knows > fork.shared).map(Failure::Forked)
     }
 
-    /// Asks the application again, if it could not tell and has had its pause.
+    /// Repeats a failed request for the application's high-water mark once the backoff has passed.
     pub(super) fn ask_when_due(&mut self, base: &mut Base) {
         if let Origin::AskAt(time) = self.origin {
             if time <= base.now {
@@ -88,15 +88,15 @@ impl Partition {
         self.origin == Origin::Newest
     }
 
-    /// The answer to that.
+    /// Starts the feed after the newest mark, as reported by the server.
     pub(crate) fn newest(&mut self, base: &mut Base, mark: Mark) {
         if self.origin == Origin::Newest {
             self.start(base, mark);
         }
     }
 
-    /// The application's database lacks what was applied, as after a failover to an older copy of it.
-    /// Nothing more is decided on what was read there, and the feed will start where it is now.
+    /// Handles a database that has lost applied transactions, as after a failover to an older copy. Unsent results of
+    /// contexts that read it are discarded, and the feed will restart at the database's current mark.
     pub(super) fn went_back(&mut self, base: &mut Base, why: &str) {
         let text = format!("the application's database went back, so the feed is rewound: {why}");
         base.report(Level::Warning, Some(self.id()), text.clone());
@@ -109,10 +109,10 @@ impl Partition {
         self.retry_at = base.now + self.next_pause(base);
     }
 
-    /// Asks the application again where its database stands.
+    /// Replaces the attachment, and asks the application for its high-water mark again.
     pub(crate) fn begin_again(&mut self, base: &mut Base, attachment: Attachment) {
         if self.trimmed.is_some() || self.fork.is_some() {
-            // Nobody can tell whether what is outstanding is among what the log lacks.
+            // The outstanding appends may be among the trimmed or lost transactions, so their outcome can't be known.
             self.window.doubt(base);
         }
         self.feed.end(base);

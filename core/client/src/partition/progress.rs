@@ -23,7 +23,7 @@ pub enum Obstacle {
     Mounting(String),
     /// The application does not get past a transaction, for this reason.
     Stalled(String),
-    /// The feed has ended for good.
+    /// The feed has failed permanently.
     Ended(Failure),
 }
 

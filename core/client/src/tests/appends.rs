@@ -18,7 +18,7 @@ fn mark(id: u64) -> Mark {
 }
 
 #[test]
-fn what_is_called_in_one_turn_is_one_frame_in_order() {
+fn appends_of_one_turn_are_sent_in_order_in_one_frame() {
     let mut rig = Rig::ready();
     let calls = [rig.append(), rig.append(), rig.append()];
     assert_eq!(rig.turn(calls), ["#1 append m1 e1 [\"0@none\", \"1@none\", \"2@none\"]"]);
@@ -27,7 +27,7 @@ fn what_is_called_in_one_turn_is_one_frame_in_order() {
 }
 
 #[test]
-fn the_own_req_id_in_the_feed_is_the_commit() {
+fn an_append_is_acknowledged_by_its_req_id_in_the_feed() {
     let mut rig = Rig::ready();
     let call = rig.append();
     rig.turn([call]);
@@ -39,7 +39,7 @@ fn the_own_req_id_in_the_feed_is_the_commit() {
 }
 
 #[test]
-fn a_commit_says_that_everything_before_it_is_lost() {
+fn a_commit_proves_that_earlier_outstanding_appends_are_lost() {
     let mut rig = Rig::ready();
     let calls = [rig.append(), rig.submit(), rig.append(), rig.append()];
     rig.turn(calls);
@@ -64,7 +64,7 @@ fn a_commit_says_that_everything_before_it_is_lost() {
 }
 
 #[test]
-fn ready_of_a_newer_mount_says_that_everything_outstanding_is_lost() {
+fn outstanding_appends_are_lost_once_a_newer_mount_is_ready() {
     let mut rig = Rig::ready();
     let calls = [rig.append(), rig.submit(), rig.append()];
     rig.turn(calls);
@@ -88,7 +88,7 @@ fn ready_of_a_newer_mount_says_that_everything_outstanding_is_lost() {
 }
 
 #[test]
-fn an_append_that_may_be_sent_again_goes_to_the_next_server() {
+fn a_lost_append_with_retries_is_resent_through_the_next_mount() {
     let mut rig = Rig::ready();
     let patience = CallLimits { retries: Some(1), ..CallLimits::default() };
     let calls = [rig.append_with(patience), rig.append_with(patience)];
@@ -106,7 +106,7 @@ fn an_append_that_may_be_sent_again_goes_to_the_next_server() {
 }
 
 #[test]
-fn what_was_not_sent_when_the_mount_went_is_never_sent() {
+fn an_unsent_frame_is_discarded_when_its_mount_ends() {
     let mut rig = Rig::ready();
     let call = rig.append();
     let reason = MountRefusal::SessionEnded;
@@ -134,7 +134,7 @@ fn nothing_is_sent_before_the_mount_is_ready() {
 }
 
 #[test]
-fn a_conflict_waits_until_its_cause_is_applied() {
+fn a_context_is_retried_only_after_the_conflicting_transaction_is_applied() {
     let mut rig = Rig::ready();
     let call = rig.submit();
     assert_eq!(rig.turn([call]), ["execute c1 at none"]);
@@ -158,7 +158,7 @@ fn the_mark_of_a_context_is_taken_before_it_executes() {
 }
 
 #[test]
-fn a_newer_mount_releases_what_waits_for_a_transaction() {
+fn a_newer_mount_releases_contexts_that_are_blocked_by_a_conflict() {
     let mut rig = Rig::ready();
     let call = rig.submit();
     rig.turn([call]);
@@ -170,7 +170,7 @@ fn a_newer_mount_releases_what_waits_for_a_transaction() {
 }
 
 #[test]
-fn an_append_is_tried_once() {
+fn a_plain_append_is_not_retried_after_a_conflict_or_a_busy_refusal() {
     let mut rig = Rig::ready();
     let calls = [rig.append(), rig.append(), rig.append()];
     rig.turn(calls);
@@ -189,7 +189,7 @@ fn an_append_is_tried_once() {
 }
 
 #[test]
-fn a_busy_server_is_asked_again_a_little_later() {
+fn a_context_is_retried_after_a_pause_when_the_server_is_busy() {
     let mut rig = Rig::ready();
     let call = rig.submit();
     rig.turn([call]);
@@ -199,7 +199,7 @@ fn a_busy_server_is_asked_again_a_little_later() {
 }
 
 #[test]
-fn a_stale_mount_is_renewed_and_a_limit_is_final() {
+fn a_stale_refusal_causes_a_remount_and_a_limit_refusal_fails_the_call() {
     let mut rig = Rig::ready();
     let calls = [rig.submit(), rig.submit()];
     rig.turn(calls);
@@ -216,7 +216,7 @@ fn a_stale_mount_is_renewed_and_a_limit_is_final() {
 }
 
 #[test]
-fn a_mark_beyond_the_log_is_final() {
+fn a_call_computed_at_a_mark_beyond_the_log_fails_without_a_retry() {
     let mut rig = Rig::ready();
     let calls = [rig.append(), rig.submit()];
     rig.turn(calls);
@@ -232,7 +232,7 @@ fn a_mark_beyond_the_log_is_final() {
 }
 
 #[test]
-fn what_is_too_large_is_not_sent() {
+fn a_record_over_the_size_limit_fails_without_being_sent() {
     let limits = Limits { record: 70, ..Limits::default() };
     let mut rig = Rig::ready_with(ClientConfig::new(["n1"]).limits(limits));
     let draft = Draft { data: vec![0; 7].into(), ..Draft::default() };
@@ -266,7 +266,7 @@ fn a_full_window_makes_calls_wait() {
 }
 
 #[test]
-fn contexts_decline_and_fail_once() {
+fn a_context_that_declines_or_fails_ends_exactly_once() {
     let mut rig = Rig::ready();
     let calls = [rig.submit(), rig.submit()];
     rig.turn(calls);
@@ -277,7 +277,7 @@ fn contexts_decline_and_fail_once() {
 }
 
 #[test]
-fn retries_are_bounded_when_asked_for() {
+fn a_context_fails_when_its_retry_limit_is_reached() {
     let mut rig = Rig::ready();
     let call = rig.submit_with(patience(None, Some(1)));
     rig.turn([call]);
@@ -293,7 +293,7 @@ fn retries_are_bounded_when_asked_for() {
 }
 
 #[test]
-fn a_passed_deadline_is_certain_before_sending_and_in_doubt_after() {
+fn a_deadline_fails_unsent_calls_and_leaves_sent_calls_in_doubt() {
     let mut rig = Rig::ready();
     let soon = patience(Some(1), None);
     let calls = [rig.append_with(soon), rig.submit_with(soon), rig.submit_with(soon)];
@@ -314,7 +314,7 @@ fn a_passed_deadline_is_certain_before_sending_and_in_doubt_after() {
 }
 
 #[test]
-fn what_has_no_time_at_all_is_neither_executed_nor_sent() {
+fn a_call_with_a_zero_timeout_is_neither_executed_nor_sent() {
     let mut rig = Rig::ready();
     let over = patience(Some(0), None);
     let calls = [rig.append_with(over), rig.submit_with(over)];
@@ -325,7 +325,7 @@ fn what_has_no_time_at_all_is_neither_executed_nor_sent() {
 }
 
 #[test]
-fn a_partition_that_is_not_mounted_in_time_fails_what_waits() {
+fn waiting_calls_fail_at_the_mount_timeout() {
     let mut rig = Rig::with(ClientConfig::new(["n1"]).mount_timeout(seconds(3)));
     rig.mounting();
     let calls = [rig.append(), rig.submit()];
@@ -340,7 +340,7 @@ fn a_partition_that_is_not_mounted_in_time_fails_what_waits() {
 }
 
 #[test]
-fn a_partition_that_is_lost_for_long_ends_what_was_sent_in_doubt() {
+fn sent_calls_end_in_doubt_at_the_mount_timeout() {
     let mut rig = Rig::ready_with(ClientConfig::new(["n1"]).mount_timeout(seconds(3)));
     let calls = [rig.append(), rig.submit(), rig.submit()];
     rig.turn(calls);
@@ -367,7 +367,7 @@ fn a_partition_that_is_lost_for_long_ends_what_was_sent_in_doubt() {
 }
 
 #[test]
-fn undecided_appends_are_found_by_a_newer_mount() {
+fn appends_that_make_no_progress_are_decided_by_mounting_again() {
     let mut rig = Rig::ready();
     let call = rig.append();
     rig.turn([call]);
@@ -384,7 +384,7 @@ fn undecided_appends_are_found_by_a_newer_mount() {
 }
 
 #[test]
-fn closing_ends_everything_once() {
+fn closing_the_client_ends_every_call_exactly_once() {
     let mut rig = Rig::ready();
     let calls = [rig.append(), rig.submit(), rig.submit(), rig.append()];
     rig.turn(calls);

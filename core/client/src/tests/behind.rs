@@ -27,7 +27,7 @@ fn stopped_at(to: u64, why: NotApplied) -> ClientInput {
     ClientInput::Applied { attachment, mark: mark(to), failure: Some(why) }
 }
 
-/// The application has applied three transactions, and the database is set back to one.
+/// A client whose application has applied three transactions.
 fn with_three_applied() -> Rig {
     let mut rig = Rig::ready();
     rig.feed(1, 1, 0, &[(OTHER, 0), (OTHER, 1), (OTHER, 2)]);
@@ -36,7 +36,7 @@ fn with_three_applied() -> Rig {
 }
 
 #[test]
-fn what_is_computed_at_an_older_mark_is_judged_by_that() {
+fn a_context_that_read_older_state_is_sent_with_the_older_mark() {
     let mut rig = with_three_applied();
     let calls = [rig.submit(), rig.submit()];
     assert_eq!(rig.turn(calls), ["execute c1 at 2", "execute c2 at 2"]);
@@ -48,7 +48,7 @@ fn what_is_computed_at_an_older_mark_is_judged_by_that() {
 }
 
 #[test]
-fn contexts_are_executed_again_on_the_database_that_went_back() {
+fn contexts_are_executed_again_after_the_database_reverts() {
     let mut rig = with_three_applied();
     let sent = rig.append();
     let calls = [rig.submit(), rig.submit(), rig.submit()];
@@ -56,14 +56,14 @@ fn contexts_are_executed_again_on_the_database_that_went_back() {
     rig.turn(calls);
     let told = rig.turn([found_it_back(2)]);
     assert_eq!(told, [WENT_BACK, "#1 unmount m1", "detach", "begin 2"]);
-    // They may have read what is no more, and say so late, or do not notice.
+    // The other contexts may have read the lost state. One reports that late, and the other does not notice.
     assert_eq!(rig.turn([found_it_back(3), executed(4)]), NOTHING);
     let told = rig.turn([began(2, Ok(mark(1)))]);
     assert_eq!(told, ["attached at 0"]);
     let told = rig.after(seconds(1));
     assert!(told.contains(&"#1 mount m2 g1 after 0 credit 4194304".to_owned()), "{told:?}");
     rig.mounted(1, 2, 1);
-    // What was sent before is decided by the log, as ever.
+    // The append that was already sent is decided by the feed, as usual.
     let told = rig.feed(1, 2, 1, &[(OTHER, 1), (OTHER, 2), (ME, 0)]);
     assert_eq!(told, ["apply 1..=3 own [3=c1]"]);
     let told = rig.make_ready(1, 2, 1, 4);
@@ -71,20 +71,20 @@ fn contexts_are_executed_again_on_the_database_that_went_back() {
 }
 
 #[test]
-fn a_feed_that_finds_the_database_back_goes_back() {
+fn the_feed_restarts_when_applying_finds_that_the_database_reverted() {
     let mut rig = Rig::ready();
     rig.feed(1, 1, 0, &[(OTHER, 0), (OTHER, 1)]);
     let why = NotApplied::WentBack("it has 0".to_owned());
     let told = rig.turn([stopped_at(1, why)]);
     assert_eq!(told, [WENT_BACK, "#1 unmount m1", "detach", "begin 2"]);
-    // Another instance may have brought it further than this one had come.
+    // Another instance may have advanced the database beyond what this client had applied.
     let call = rig.append();
     rig.turn([call]);
     assert_eq!(rig.turn([began(2, Ok(mark(5)))]), ["attached at 4"]);
 }
 
 #[test]
-fn what_was_sent_is_in_doubt_if_the_feed_leaves_out_where_it_may_be() {
+fn a_sent_append_ends_in_doubt_if_the_restarted_feed_may_skip_it() {
     let mut rig = with_three_applied();
     let calls = [rig.append(), rig.submit()];
     rig.turn(calls);
@@ -94,7 +94,7 @@ fn what_was_sent_is_in_doubt_if_the_feed_leaves_out_where_it_may_be() {
 }
 
 #[test]
-fn nothing_is_decided_while_a_transaction_is_left_to_a_newer_version() {
+fn calls_wait_while_a_transaction_is_left_to_a_newer_application_version() {
     let mut rig = Rig::ready();
     assert_eq!(rig.feed(1, 1, 0, &[(OTHER, 0), (OTHER, 1)]), ["apply 0..=1 own []"]);
     let left = || NotApplied::LeftToNewer("refunded".to_owned());
@@ -120,7 +120,7 @@ fn nothing_is_decided_while_a_transaction_is_left_to_a_newer_version() {
 }
 
 #[test]
-fn calls_that_wait_for_a_newer_version_fail_in_time() {
+fn calls_that_wait_for_a_newer_application_version_time_out() {
     let mut rig = Rig::ready();
     rig.feed(1, 1, 0, &[(OTHER, 0)]);
     let call = rig.submit();

@@ -14,7 +14,7 @@ fn unmounted() -> ServerReply {
 }
 
 #[test]
-fn what_waits_for_its_mount_is_never_sent() {
+fn a_call_cancelled_while_waiting_for_a_mount_is_never_sent() {
     let mut rig = Rig::new();
     rig.mounting();
     let calls = [rig.append(), rig.submit(), rig.append()];
@@ -28,7 +28,7 @@ fn what_waits_for_its_mount_is_never_sent() {
 }
 
 #[test]
-fn what_executes_blocks_or_pauses_is_never_sent() {
+fn a_context_cancelled_while_executing_blocked_or_paused_is_not_sent() {
     let mut rig = Rig::ready();
     let calls = [rig.submit(), rig.submit(), rig.submit()];
     rig.turn(calls);
@@ -49,7 +49,7 @@ fn what_executes_blocks_or_pauses_is_never_sent() {
 }
 
 #[test]
-fn what_was_sent_ends_in_doubt_and_may_commit() {
+fn a_call_cancelled_after_sending_ends_in_doubt_and_may_commit() {
     let mut rig = Rig::ready();
     rig.feed(1, 1, 0, &[(OTHER, 0)]);
     let call = rig.append();
@@ -60,7 +60,7 @@ fn what_was_sent_ends_in_doubt_and_may_commit() {
 }
 
 #[test]
-fn a_context_that_was_sent_is_not_executed_again() {
+fn a_context_cancelled_after_sending_is_not_executed_again() {
     let mut rig = Rig::ready();
     let calls = [rig.submit(), rig.submit()];
     rig.turn(calls);
@@ -77,7 +77,7 @@ fn a_context_that_was_sent_is_not_executed_again() {
 }
 
 #[test]
-fn what_is_in_doubt_keeps_its_room_until_it_is_decided() {
+fn an_attempt_in_doubt_counts_as_outstanding_until_it_is_decided() {
     let mut rig = Rig::ready_with(ClientConfig::new(["n1"]).max_outstanding(1));
     let calls = [rig.append(), rig.append()];
     rig.turn(calls);
@@ -89,7 +89,7 @@ fn what_is_in_doubt_keeps_its_room_until_it_is_decided() {
 }
 
 #[test]
-fn withdrawing_what_executes_makes_room() {
+fn cancelling_an_executing_context_lets_the_next_context_execute() {
     let config = ClientConfig { max_executing: 1, ..ClientConfig::new(["n1"]) };
     let mut rig = Rig::ready_with(config);
     let calls = [rig.submit(), rig.submit()];
@@ -98,7 +98,7 @@ fn withdrawing_what_executes_makes_room() {
 }
 
 #[test]
-fn a_commit_already_seen_is_not_withdrawn() {
+fn cancelling_has_no_effect_once_the_commit_was_received() {
     let mut rig = Rig::ready();
     rig.feed(1, 1, 0, &[(OTHER, 0)]);
     let call = rig.append();

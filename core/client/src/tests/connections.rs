@@ -68,7 +68,7 @@ fn every_address_is_dialled_in_time_when_no_dial_completes() {
 }
 
 #[test]
-fn a_welcome_is_followed_by_a_description_and_the_mounts() {
+fn the_client_requests_the_cluster_view_after_the_handshake_and_attaches_partitions() {
     let mut rig = Rig::new();
     rig.turn([]);
     let call = rig.call();
@@ -79,7 +79,7 @@ fn a_welcome_is_followed_by_a_description_and_the_mounts() {
 }
 
 #[test]
-fn who_turns_the_client_away_is_named() {
+fn a_refused_handshake_fails_describe_with_the_reason() {
     let mut rig = Rig::new();
     rig.turn([]);
     let call = rig.call();
@@ -90,7 +90,7 @@ fn who_turns_the_client_away_is_named() {
 }
 
 #[test]
-fn a_feed_ends_whose_server_turns_it_away_and_a_service_waits() {
+fn denied_access_ends_a_partition_after_a_delay_only_if_configured() {
     for ends in [true, false] {
         let config = ClientConfig::new(["n1"]);
         let mut rig = Rig::ready_with(ClientConfig { ends_when_turned_away: ends, ..config });
@@ -108,7 +108,7 @@ fn a_feed_ends_whose_server_turns_it_away_and_a_service_waits() {
 }
 
 #[test]
-fn who_insists_on_a_name_loses_its_log_with_it() {
+fn renaming_the_log_stops_a_client_with_log_while_named() {
     let mut rig = Rig::with(ClientConfig::new(["n1"]).log_while_named("orders"));
     rig.turn([]);
     assert_eq!(rig.welcome(1, 1), ["#1 use =orders None", "#1 describe"]);
@@ -121,7 +121,7 @@ fn who_insists_on_a_name_loses_its_log_with_it() {
 }
 
 #[test]
-fn another_cluster_is_not_talked_to() {
+fn a_node_of_another_cluster_is_rejected() {
     let mut rig = Rig::with(ClientConfig::new(["n1"]).cluster(ClusterKey(6)));
     rig.turn([]);
     let call = rig.call();
@@ -134,7 +134,7 @@ fn another_cluster_is_not_talked_to() {
 }
 
 #[test]
-fn nobody_answering_in_time_is_told_with_the_reason() {
+fn a_connect_timeout_reports_the_last_connection_error() {
     let mut rig = Rig::with(ClientConfig::new(["n1"]));
     let call = rig.call();
     rig.turn([ClientInput::Describe { call, formed: true }]);
@@ -144,7 +144,7 @@ fn nobody_answering_in_time_is_told_with_the_reason() {
 }
 
 #[test]
-fn a_node_that_knows_no_cluster_is_not_taken_for_one_without_partitions() {
+fn a_timeout_distinguishes_missing_metadata_from_a_cluster_without_partitions() {
     for (nodes, why) in
         [(1, "the cluster has no partitions yet"), (0, "does not know the cluster yet")]
     {
@@ -167,7 +167,7 @@ fn a_node_that_knows_no_cluster_is_not_taken_for_one_without_partitions() {
 }
 
 #[test]
-fn a_quiet_peer_is_asked_and_a_silent_one_given_up() {
+fn a_silent_peer_is_pinged_and_then_disconnected() {
     let mut rig = Rig::ready();
     assert_eq!(rig.after(seconds(1)), ["#1 ping"]);
     assert_eq!(rig.received(1, &Message::Pong, Bytes::new()), [""; 0]);
@@ -185,7 +185,7 @@ fn pings_are_answered() {
 }
 
 #[test]
-fn nonsense_closes_the_connection_and_nothing_else() {
+fn an_undecodable_message_closes_the_connection_and_the_client_reconnects() {
     let mut rig = Rig::ready();
     let frame = Frame { head: Bytes::from_static(&[0xff; 9]), payload: Bytes::new() };
     let told = rig.turn([ClientInput::Received { conn: conn(1), frame }]);
@@ -197,7 +197,7 @@ fn nonsense_closes_the_connection_and_nothing_else() {
 }
 
 #[test]
-fn connections_nobody_needs_are_closed_and_nodes_are_connected_once() {
+fn a_new_server_is_dialled_once_and_its_connection_can_become_the_home() {
     let mut rig = Rig::ready();
     assert_eq!(
         rig.reply(1, ServerReply::Cluster(view(2, 2))),
@@ -209,7 +209,7 @@ fn connections_nobody_needs_are_closed_and_nodes_are_connected_once() {
 }
 
 #[test]
-fn a_home_that_knows_no_living_server_is_left_for_another() {
+fn another_node_is_asked_for_its_view_while_the_server_is_unreachable() {
     let mut rig = Rig::ready();
     rig.reply(1, ServerReply::Cluster(view(2, 2)));
     assert_eq!(rig.closed(2), [""; 0]);

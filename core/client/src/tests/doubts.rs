@@ -22,7 +22,7 @@ fn resolve(call: u64, in_doubt: InDoubt) -> ClientInput {
     ClientInput::Resolve { call: CallId(call), in_doubt }
 }
 
-/// Two appends were sent and given up.
+/// A client that has sent two appends and cancelled them, so that both are in doubt.
 fn given_up() -> Rig {
     let mut rig = Rig::ready();
     let calls = [rig.append(), rig.append()];
@@ -32,7 +32,7 @@ fn given_up() -> Rig {
 }
 
 #[test]
-fn the_feed_tells_and_it_is_remembered() {
+fn the_feed_resolves_attempts_in_doubt_and_the_outcomes_are_cached() {
     let mut rig = given_up();
     let questions = [resolve(11, in_doubt(0, Mark::NONE)), resolve(12, in_doubt(1, Mark::NONE))];
     assert_eq!(rig.turn(questions), NOTHING, "it is not decided");
@@ -51,14 +51,14 @@ fn the_feed_tells_and_it_is_remembered() {
 }
 
 #[test]
-fn a_conflict_tells() {
+fn a_conflict_resolves_an_attempt_as_not_committed() {
     let mut rig = given_up();
     rig.turn([resolve(11, in_doubt(1, Mark::NONE))]);
     assert_eq!(rig.conflict(1, 1, 1, 4), ["c11 Resolved(NotCommitted)"]);
 }
 
 #[test]
-fn a_newer_mount_that_is_ready_tells() {
+fn attempts_in_doubt_are_resolved_by_the_time_a_newer_mount_is_ready() {
     let mut rig = given_up();
     let reason = MountRefusal::SessionEnded;
     let mount = waltz_protocol::id::MountId(1);
@@ -74,7 +74,7 @@ fn a_newer_mount_that_is_ready_tells() {
 }
 
 #[test]
-fn a_context_is_asked_about_by_its_last_attempt() {
+fn a_context_in_doubt_is_resolved_by_its_last_attempt() {
     let mut rig = Rig::ready();
     let calls = [rig.submit(), rig.append()];
     rig.turn(calls);
@@ -96,7 +96,7 @@ fn a_context_is_asked_about_by_its_last_attempt() {
 }
 
 #[test]
-fn what_the_feed_has_passed_unnoticed_is_not_guessed() {
+fn resolving_fails_for_an_untracked_attempt_that_the_feed_may_have_passed() {
     let mut rig = Rig::ready();
     rig.feed(1, 1, 0, &[(OTHER, 0)]);
     assert_eq!(
@@ -115,7 +115,7 @@ fn what_the_feed_has_passed_unnoticed_is_not_guessed() {
 }
 
 #[test]
-fn an_attempt_in_another_cluster_is_not_told() {
+fn resolving_fails_for_an_attempt_sent_to_another_cluster() {
     let mut rig = Rig::ready();
     rig.feed(1, 1, 0, &[(ME, 7)]);
     let elsewhere = InDoubt { cluster: ClusterKey(6), ..in_doubt(7, mark(0)) };
@@ -127,7 +127,7 @@ fn an_attempt_in_another_cluster_is_not_told() {
 }
 
 #[test]
-fn a_feed_that_starts_later_does_not_tell() {
+fn resolving_fails_if_the_feed_is_detached_or_starts_beyond_the_attempts_mark() {
     let mut rig = given_up();
     rig.turn([resolve(11, in_doubt(0, Mark::NONE))]);
     let told = rig.turn([super::rig::choose(12, Partitions::none())]);
@@ -143,7 +143,7 @@ fn a_feed_that_starts_later_does_not_tell() {
 }
 
 #[test]
-fn a_question_that_is_not_decided_in_time_is_told_why() {
+fn resolving_an_undecided_attempt_times_out_with_the_reason() {
     let mut rig = given_up();
     rig.turn([resolve(11, in_doubt(0, Mark::NONE))]);
     let mut told = Vec::new();
@@ -156,7 +156,7 @@ fn a_question_that_is_not_decided_in_time_is_told_why() {
 }
 
 #[test]
-fn a_question_waits_as_long_as_the_feed_comes_nearer() {
+fn resolving_does_not_time_out_while_the_feed_is_catching_up() {
     let mut rig = Rig::succeeding(ClientConfig::new(["n1"]));
     rig.turn([resolve(1, in_doubt(2, Mark::NONE))]);
     rig.mounting();
@@ -173,7 +173,7 @@ fn a_question_waits_as_long_as_the_feed_comes_nearer() {
 }
 
 #[test]
-fn a_question_that_no_cluster_hears_ends_in_time() {
+fn resolving_times_out_if_no_node_is_reachable() {
     let mut rig = Rig::succeeding(ClientConfig::new(["n1"]));
     rig.turn([resolve(1, in_doubt(2, Mark::NONE))]);
     let told = rig.after(seconds(10));
@@ -181,7 +181,7 @@ fn a_question_that_no_cluster_hears_ends_in_time() {
 }
 
 #[test]
-fn closing_answers_who_asks() {
+fn closing_the_client_fails_pending_resolve_calls() {
     let mut rig = given_up();
     rig.turn([resolve(11, in_doubt(0, Mark::NONE))]);
     let told = rig.turn([ClientInput::Close]);
@@ -189,7 +189,7 @@ fn closing_answers_who_asks() {
 }
 
 #[test]
-fn a_successor_mounts_above_the_other_and_tells_when_it_is_ready() {
+fn a_successor_uses_higher_mount_ids_and_resolves_the_earlier_clients_attempts() {
     let mut rig = Rig::succeeding(ClientConfig::new(["n1"]));
     rig.turn([resolve(1, in_doubt(2, mark(4))), resolve(2, in_doubt(3, mark(4)))]);
     rig.mounting_after(mark(4));

@@ -9,7 +9,7 @@ use crate::ClientConfig;
 const NOTHING: [&str; 0] = [];
 
 #[test]
-fn transactions_are_given_in_order_one_batch_at_a_time() {
+fn transactions_are_delivered_in_order_one_batch_at_a_time() {
     let mut rig = Rig::ready();
     assert_eq!(rig.feed(1, 1, 0, &[(OTHER, 0), (OTHER, 1)]), ["apply 0..=1 own []"]);
     assert_eq!(rig.feed(1, 1, 2, &[(OTHER, 2)]), NOTHING);
@@ -19,7 +19,7 @@ fn transactions_are_given_in_order_one_batch_at_a_time() {
 }
 
 #[test]
-fn a_gap_breaks_the_protocol_and_a_repetition_is_ignored() {
+fn a_gap_in_the_feed_closes_the_connection_and_duplicates_are_ignored() {
     let mut rig = Rig::ready();
     rig.feed(1, 1, 0, &[(OTHER, 0), (OTHER, 1)]);
     rig.turn([applied(2)]);
@@ -33,7 +33,7 @@ fn a_gap_breaks_the_protocol_and_a_repetition_is_ignored() {
 }
 
 #[test]
-fn damaged_records_are_not_taken() {
+fn a_corrupt_record_in_the_feed_closes_the_connection() {
     let mut rig = Rig::ready();
     let mut payload = records(0, &[(OTHER, 0)]).to_vec();
     payload[50] ^= 1;
@@ -44,7 +44,7 @@ fn damaged_records_are_not_taken() {
 }
 
 #[test]
-fn a_feed_of_an_older_mount_or_before_its_mount_does_not_count() {
+fn a_feed_for_another_mount_is_ignored_and_one_before_mounted_is_a_violation() {
     let mut rig = Rig::new();
     rig.mounting();
     assert_eq!(rig.feed(1, 9, 0, &[(OTHER, 0)]), NOTHING);
@@ -52,7 +52,7 @@ fn a_feed_of_an_older_mount_or_before_its_mount_does_not_count() {
 }
 
 #[test]
-fn what_fails_to_apply_comes_again_with_a_pause() {
+fn a_transaction_that_fails_to_apply_is_retried_after_a_pause() {
     let mut rig = Rig::ready();
     let call = rig.append();
     rig.turn([call]);
@@ -90,7 +90,7 @@ fn credit_is_given_back_as_the_application_applies() {
 }
 
 #[test]
-fn a_server_that_overdraws_without_end_is_left() {
+fn a_server_that_exceeds_its_credit_by_more_than_a_frame_is_disconnected() {
     let size = records(0, &[(OTHER, 0)]).len() as u32;
     let mut config = ClientConfig { credit_bytes: size, ..ClientConfig::new(["n1"]) };
     config.limits.frame_payload = 2 * size;
@@ -105,7 +105,7 @@ fn a_server_that_overdraws_without_end_is_left() {
 }
 
 #[test]
-fn batches_are_bounded() {
+fn batches_are_cut_at_the_configured_size() {
     let config = ClientConfig { batch_bytes: 1, ..ClientConfig::new(["n1"]) };
     let mut rig = Rig::ready_with(config);
     rig.feed(1, 1, 0, &[(OTHER, 0)]);

@@ -10,7 +10,7 @@ use crate::{FeedStart, Start};
 const LOG: CreationId = CreationId(0xa);
 const ANOTHER: CreationId = CreationId(0xb);
 
-/// A client whose application is asked where its database stands, by a server of this version.
+/// A client that is connected to a server of this version, and has asked its application for its high-water mark.
 fn asked(version: Version) -> Rig {
     let mut rig = Rig::new();
     rig.turn([]);
@@ -24,7 +24,7 @@ fn stored(to: u64, log: CreationId) -> Result<FeedStart, String> {
 }
 
 #[test]
-fn the_mount_says_which_log_the_mark_is_of() {
+fn a_mount_request_carries_the_log_id_if_the_server_supports_it() {
     let mut rig = asked(Version::NEWEST);
     assert_eq!(
         rig.turn([began(1, stored(5, LOG))])[1],
@@ -37,7 +37,7 @@ fn the_mount_says_which_log_the_mark_is_of() {
 }
 
 #[test]
-fn a_database_that_follows_another_log_is_told_so_and_nothing_is_appended() {
+fn a_database_that_follows_another_log_fails_permanently_and_nothing_is_appended() {
     let mut rig = asked(Version::NEWEST);
     rig.turn([began(1, stored(5, LOG))]);
     let append = rig.append();
@@ -54,7 +54,7 @@ fn a_database_that_follows_another_log_is_told_so_and_nothing_is_appended() {
 }
 
 #[test]
-fn an_application_that_names_no_log_learns_it_before_anything_else() {
+fn an_application_without_a_log_id_stores_it_before_applying_or_appending() {
     let mut rig = asked(Version::NEWEST);
     rig.turn([began(1, Ok(mark(0)))]);
     let append = rig.append();
@@ -74,7 +74,7 @@ fn an_application_that_names_no_log_learns_it_before_anything_else() {
     assert!(told.iter().any(|one| one == again), "{told:?}");
 }
 
-/// A client that has been fed up to 3 and has applied up to 1 hears that its log goes on as another one.
+/// A client that has received up to id 3 and applied up to id 1 learns that its log forked after `shared` transactions.
 fn forked(shared: u64) -> (Rig, Vec<String>) {
     let mut rig = asked(Version::NEWEST);
     rig.turn([began(1, stored(0, LOG))]);
@@ -88,7 +88,7 @@ fn forked(shared: u64) -> (Rig, Vec<String>) {
 }
 
 #[test]
-fn who_was_fed_nothing_beyond_a_fork_goes_on_in_the_new_log() {
+fn a_client_that_received_nothing_beyond_a_fork_continues_in_the_new_log() {
     let (mut rig, told) = forked(4);
     assert_eq!(told, ["follow 000000000000000b instead of 000000000000000a after 3"]);
     let meanwhile = rig.after(seconds(1));
@@ -98,7 +98,7 @@ fn who_was_fed_nothing_beyond_a_fork_goes_on_in_the_new_log() {
 }
 
 #[test]
-fn what_was_fed_beyond_a_fork_is_not_applied() {
+fn buffered_transactions_beyond_a_fork_are_discarded() {
     let (mut rig, told) = forked(3);
     assert_eq!(told, ["detach", "begin 2"]);
     let told = rig.turn([began(2, stored(2, LOG))]);
@@ -111,7 +111,7 @@ fn what_was_fed_beyond_a_fork_is_not_applied() {
 }
 
 #[test]
-fn who_has_applied_something_beyond_a_fork_is_told_where_it_is() {
+fn an_application_that_applied_beyond_a_fork_fails_with_the_fork_position() {
     let (mut rig, _) = forked(3);
     let told = rig.turn([began(2, stored(4, LOG))]);
     let why = "its database follows log 000000000000000a, which was recovered by force or restored, \
@@ -121,7 +121,7 @@ fn who_has_applied_something_beyond_a_fork_is_told_where_it_is() {
 }
 
 #[test]
-fn a_database_that_others_have_taken_beyond_a_fork_is_not_taken_for_the_new_log() {
+fn a_database_that_other_instances_advanced_beyond_a_fork_fails_permanently() {
     let (mut rig, _) = forked(4);
     let told = rig.turn([followed(1, Err("it is further".to_owned()))]);
     assert_eq!(told[1..], ["detach", "begin 2"]);
@@ -130,7 +130,7 @@ fn a_database_that_others_have_taken_beyond_a_fork_is_not_taken_for_the_new_log(
 }
 
 #[test]
-fn an_application_that_can_not_store_its_log_is_asked_again() {
+fn an_application_that_cannot_store_the_log_id_is_asked_for_its_mark_again() {
     let mut rig = asked(Version::NEWEST);
     rig.turn([began(1, Ok(mark(0)))]);
     rig.mounted_log(1, LOG);

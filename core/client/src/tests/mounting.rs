@@ -23,7 +23,7 @@ fn the_mount_starts_after_what_the_application_has_applied() {
 }
 
 #[test]
-fn an_application_that_cannot_tell_is_asked_again() {
+fn an_application_that_cannot_read_its_mark_is_asked_again() {
     let mut rig = Rig::new();
     rig.turn([]);
     rig.welcome(1, 1);
@@ -34,7 +34,7 @@ fn an_application_that_cannot_tell_is_asked_again() {
 }
 
 #[test]
-fn the_newest_mark_is_asked_of_the_server() {
+fn a_feed_that_starts_at_newest_gets_its_mark_from_the_server() {
     let mut rig = Rig::new();
     rig.turn([]);
     rig.welcome(1, 1);
@@ -47,7 +47,7 @@ fn the_newest_mark_is_asked_of_the_server() {
 }
 
 #[test]
-fn a_server_that_is_dead_is_not_taken_for_an_application_that_is_silent() {
+fn a_mount_timeout_blames_the_unreachable_server_and_not_the_application() {
     let mut rig = Rig::with(ClientConfig::new(["n1"]).mount_timeout(seconds(3)));
     rig.turn([]);
     rig.welcome(1, 1);
@@ -65,7 +65,7 @@ fn a_server_that_is_dead_is_not_taken_for_an_application_that_is_silent() {
 }
 
 #[test]
-fn a_refused_mount_is_made_again_with_a_newer_number() {
+fn a_refused_mount_is_retried_after_a_pause_with_a_higher_id() {
     let mut rig = Rig::new();
     rig.mounting();
     assert_eq!(rig.reply(1, unmounted(1, MountRefusal::NotOwner)), [""; 0], "not at once");
@@ -81,7 +81,7 @@ fn a_refused_mount_is_made_again_with_a_newer_number() {
 }
 
 #[test]
-fn a_lost_connection_is_mounted_again_where_the_feed_was() {
+fn after_a_lost_connection_the_new_mount_continues_after_the_received_mark() {
     let mut rig = Rig::ready();
     rig.feed(1, 1, 0, &[(super::rig::OTHER, 0), (super::rig::OTHER, 1)]);
     rig.closed(1);
@@ -93,7 +93,7 @@ fn a_lost_connection_is_mounted_again_where_the_feed_was() {
 }
 
 #[test]
-fn a_newer_generation_is_mounted_anew_at_the_same_server() {
+fn a_newer_generation_causes_a_remount_even_at_the_same_server() {
     let mut rig = Rig::ready();
     assert_eq!(
         rig.reply(1, ServerReply::Cluster(view(2, 1))),
@@ -103,7 +103,7 @@ fn a_newer_generation_is_mounted_anew_at_the_same_server() {
 }
 
 #[test]
-fn a_lower_session_is_not_listened_to() {
+fn a_mount_in_a_lower_session_closes_the_connection() {
     let mut rig = Rig::ready();
     rig.reply(1, unmounted(1, MountRefusal::SessionEnded));
     rig.after(seconds(1));
@@ -115,7 +115,7 @@ fn a_lower_session_is_not_listened_to() {
 }
 
 #[test]
-fn ready_counts_for_the_mounted_session_and_what_was_fed() {
+fn ready_for_another_session_or_beyond_the_feed_closes_the_connection() {
     let mut rig = Rig::new();
     rig.mounting();
     rig.mounted(1, 1, 1);
@@ -129,7 +129,7 @@ fn ready_counts_for_the_mounted_session_and_what_was_fed() {
 }
 
 #[test]
-fn an_application_ahead_of_the_log_is_told_so_loudly() {
+fn an_application_ahead_of_the_log_fails_permanently() {
     let mut rig = Rig::new();
     rig.mounting();
     let submit = rig.submit();
@@ -143,7 +143,7 @@ fn an_application_ahead_of_the_log_is_told_so_loudly() {
 }
 
 #[test]
-fn an_application_that_needs_what_was_trimmed_is_told_so_loudly() {
+fn an_application_that_needs_trimmed_transactions_fails_permanently() {
     for start in [Start::After(mark(4)), Start::Newest] {
         let mut rig = Rig::new();
         rig.mounting();
@@ -166,7 +166,7 @@ fn an_application_that_needs_what_was_trimmed_is_told_so_loudly() {
 }
 
 #[test]
-fn what_came_before_a_hole_is_applied_before_the_application_hears_of_the_hole() {
+fn buffered_transactions_are_applied_before_a_trim_is_handled() {
     let mut rig = Rig::ready();
     assert_eq!(rig.feed(1, 1, 0, &[(OTHER, 0), (OTHER, 1)]), ["apply 0..=1 own []"]);
     let trimmed = |mount| unmounted(mount, MountRefusal::Trimmed { start: mark(9) });
@@ -177,19 +177,19 @@ fn what_came_before_a_hole_is_applied_before_the_application_hears_of_the_hole()
 }
 
 #[test]
-fn where_a_shared_database_knows_more_than_the_feed_trimming_does_no_harm() {
+fn the_feed_continues_after_a_trim_if_a_shared_database_is_already_past_it() {
     let mut rig = Rig::ready_with(ClientConfig::new(["n1", "n2"]));
     let inputs = [rig.append(), rig.submit()];
     assert_eq!(rig.turn(inputs), ["execute c2 at none", "#1 append m1 e1 [\"0@none\"]"]);
     let trimmed = unmounted(1, MountRefusal::Trimmed { start: mark(9) });
-    // Whether the append is among what was trimmed can't be told; the context was never sent.
+    // The append may be among the trimmed transactions, so it is in doubt. The context was never sent.
     assert_eq!(rig.reply(1, trimmed), ["c1 in doubt: 0 after none", "detach", "begin 2"]);
     let told = rig.turn([began(2, Ok(Start::After(mark(11))))]);
     assert_eq!(told, ["attached at 10", "#1 mount m2 g1 after 10 credit 4194304"]);
 }
 
 #[test]
-fn a_quiet_server_is_mounted_again() {
+fn an_unanswered_mount_is_retried() {
     let mut rig = Rig::new();
     rig.mounting();
     for _ in 0..4 {
@@ -200,7 +200,7 @@ fn a_quiet_server_is_mounted_again() {
 }
 
 #[test]
-fn chosen_partitions_are_mounted_and_others_left() {
+fn choosing_partitions_mounts_them_and_unmounts_the_others() {
     let mut rig = Rig::ready_with(ClientConfig::new(["n1", "n2"]));
     let inputs = [rig.append(), rig.submit()];
     assert_eq!(rig.turn(inputs), ["execute c2 at none", "#1 append m1 e1 [\"0@none\"]"]);

@@ -15,7 +15,7 @@ fn fetch(call: u64, id: u64) -> ClientInput {
 }
 
 #[test]
-fn concurrent_fetches_of_one_record_are_one_question() {
+fn concurrent_fetches_of_one_record_share_one_request() {
     let mut rig = Rig::ready();
     assert_eq!(rig.turn([fetch(1, 4), fetch(2, 4)]), ["#1 fetch 1: 4"]);
     let fetched = Message::Server(ServerReply::Fetched { call: 1 });
@@ -28,7 +28,7 @@ fn concurrent_fetches_of_one_record_are_one_question() {
 }
 
 #[test]
-fn another_record_than_asked_for_is_not_taken() {
+fn a_fetch_reply_with_the_wrong_record_closes_the_connection() {
     let mut rig = Rig::ready();
     rig.turn([fetch(1, 4)]);
     let fetched = Message::Server(ServerReply::Fetched { call: 1 });
@@ -37,7 +37,7 @@ fn another_record_than_asked_for_is_not_taken() {
 }
 
 #[test]
-fn questions_are_asked_again_over_another_connection() {
+fn requests_are_resent_after_their_connection_is_lost() {
     let mut rig = Rig::ready();
     rig.turn([fetch(1, 4)]);
     rig.closed(1);
@@ -48,7 +48,7 @@ fn questions_are_asked_again_over_another_connection() {
 }
 
 #[test]
-fn a_server_that_is_not_the_owner_is_asked_again_later_and_other_refusals_are_final() {
+fn a_fetch_is_retried_after_not_owner_and_fails_on_other_refusals() {
     let mut rig = Rig::ready();
     rig.turn([fetch(1, 4), fetch(2, 5)]);
     let refused = |call, reason| ServerReply::FetchRefused { call, reason };
@@ -61,7 +61,7 @@ fn a_server_that_is_not_the_owner_is_asked_again_later_and_other_refusals_are_fi
 }
 
 #[test]
-fn operators_ask_any_node_but_trim_at_the_server() {
+fn admin_requests_go_to_any_node_but_trims_go_to_the_partitions_server() {
     let mut rig = Rig::ready_with(crate::ClientConfig::new(["n1", "n2"]));
     let consumer = "audit".to_owned();
     let remove = OperatorRequest::RemoveConsumer { partition: P, consumer };
@@ -88,7 +88,7 @@ fn operators_ask_any_node_but_trim_at_the_server() {
 }
 
 #[test]
-fn questions_nobody_answers_end_in_time() {
+fn unanswered_requests_time_out() {
     let mut rig = Rig::ready();
     rig.turn([fetch(1, 4)]);
     for _ in 0..9 {
@@ -104,7 +104,7 @@ fn status(call: CallId, node: Option<u32>) -> ClientInput {
 }
 
 #[test]
-fn what_is_not_there_is_told_at_once() {
+fn requests_for_an_unknown_partition_or_node_fail_immediately() {
     let mut rig = Rig::ready();
     let call = CallId(1);
     let (partition, id) = (PartitionId(9), TransactionId(0));
@@ -116,7 +116,7 @@ fn what_is_not_there_is_told_at_once() {
 }
 
 #[test]
-fn a_node_is_dialled_to_be_asked_how_it_is() {
+fn a_status_request_dials_its_node_if_there_is_no_connection() {
     let mut rig = Rig::ready();
     let call = CallId(1);
     assert_eq!(rig.turn([status(call, None)]), ["#1 status 1"]);
@@ -126,7 +126,7 @@ fn a_node_is_dialled_to_be_asked_how_it_is() {
 }
 
 #[test]
-fn a_flush_waits_for_earlier_calls_and_for_what_is_committed_then() {
+fn a_flush_waits_until_earlier_calls_are_decided_and_the_commit_mark_is_applied() {
     let mut rig = Rig::ready();
     let calls = [rig.append(), rig.submit()];
     rig.turn(calls);
@@ -144,7 +144,7 @@ fn a_flush_waits_for_earlier_calls_and_for_what_is_committed_then() {
 }
 
 #[test]
-fn a_flush_waits_until_it_is_known_that_the_database_fits_the_log() {
+fn a_flush_waits_for_the_mount_to_confirm_that_the_database_matches_the_log() {
     let mut rig = Rig::new();
     rig.mounting_after(mark(9));
     let flush = ClientInput::Flush { call: rig.call() };
@@ -158,7 +158,7 @@ fn a_flush_waits_until_it_is_known_that_the_database_fits_the_log() {
 }
 
 #[test]
-fn a_flush_ends_while_nothing_can_be_applied() {
+fn a_flush_times_out_if_a_transaction_keeps_failing_to_apply() {
     let mut rig = Rig::ready();
     rig.feed(1, 1, 0, &[(OTHER, 0)]);
     let flush = ClientInput::Flush { call: rig.call() };
@@ -176,7 +176,7 @@ fn a_flush_ends_while_nothing_can_be_applied() {
 }
 
 #[test]
-fn a_flush_that_cannot_be_confirmed_fails_in_time() {
+fn a_flush_times_out_if_the_commit_mark_is_not_confirmed() {
     let mut rig = Rig::ready();
     let flush = ClientInput::Flush { call: rig.call() };
     assert_eq!(rig.turn([flush]), ["#1 current 1"]);

@@ -27,7 +27,7 @@ pub(super) struct Rig {
     pub(super) machine: ClientMachine,
     pub(super) now: Time,
     calls: u64,
-    /// The sequences sent, by the counts in them, which is what tests know them by.
+    /// Maps the counter in each sent sequence to the full sequence. Tests refer to sequences by their counter.
     sent: BTreeMap<u64, u64>,
 }
 
@@ -45,7 +45,7 @@ impl Rig {
         }
     }
 
-    /// A client that asks for an earlier one.
+    /// A client that resolves the attempts of an earlier client with the same id.
     pub(super) fn succeeding(config: ClientConfig) -> Self {
         let machine = ClientMachine::succeeding(ME, config, 42);
         Self { machine, ..Self::new() }
@@ -70,7 +70,7 @@ impl Rig {
         self.mounting_after(Mark::NONE);
     }
 
-    /// Like [`Self::mounting`]; the application had applied this much.
+    /// Like [`Self::mounting`], for an application that has applied up to `mark`.
     pub(super) fn mounting_after(&mut self, mark: Mark) {
         self.turn([]);
         self.welcome(1, 1);
@@ -78,7 +78,7 @@ impl Rig {
         self.turn([began(1, Ok(mark))]);
     }
 
-    /// One turn; its effects in words, without alarms.
+    /// Runs one turn, and returns its effects as text, except for `WakeAt`.
     pub(super) fn turn(&mut self, inputs: impl IntoIterator<Item = ClientInput>) -> Vec<String> {
         let mut effects = Vec::new();
         for mut input in inputs {
@@ -102,7 +102,7 @@ impl Rig {
         self.turn([ClientInput::Received { conn: conn(n), frame: message.with(payload) }])
     }
 
-    /// The sequence that was sent with this count, or the count itself.
+    /// Returns the full sequence that was sent with this counter, or `count` itself if there is none.
     pub(super) fn sequence(&self, count: u64) -> u64 {
         self.sent.get(&count).copied().unwrap_or(count)
     }
@@ -118,7 +118,7 @@ impl Rig {
         self.received(n, &Message::Server(reply), Bytes::new())
     }
 
-    /// Connection `n` opens and node `node` welcomes.
+    /// Opens connection `n`, and completes the handshake as node `node`.
     pub(super) fn welcome(&mut self, n: u64, node: u32) -> Vec<String> {
         self.welcome_in(n, node, Version::NEWEST)
     }
@@ -138,7 +138,7 @@ impl Rig {
         self.reply(n, ServerReply::Mounted { partition: P, mount, session })
     }
 
-    /// Like [`Self::mounted`], by a server that says which log it has.
+    /// Like [`Self::mounted`], but the server also reports its log id.
     pub(super) fn mounted_log(&mut self, mount: u64, log: CreationId) -> Vec<String> {
         let (mount, session) = (MountId(mount), session(1));
         self.reply(1, ServerReply::MountedLog { partition: P, mount, session, log })
@@ -356,7 +356,7 @@ fn sequences_in(effect: &ClientEffect) -> Vec<u64> {
     }
 }
 
-/// The count in a sequence.
+/// The counter in the low bits of a sequence.
 fn count(sequence: u64) -> u64 {
     sequence & u64::from(u32::MAX)
 }

@@ -9,7 +9,7 @@ use crate::{CallId, ClientInput, Draft, Executed};
 
 const NOTHING: [&str; 0] = [];
 
-/// A context was executed, and changes a lock that it depends on.
+/// The result of a context that takes a write lock, which it both checks and changes.
 fn wrote(call: u64, lock: u64) -> ClientInput {
     let draft = Draft { locks: vec![(LockKind::Write, LockId(lock))], ..Draft::default() };
     ClientInput::Executed {
@@ -30,7 +30,7 @@ fn two_of_three_at_one_lock() -> Rig {
 }
 
 #[test]
-fn the_next_one_is_executed_on_what_the_one_before_it_changed() {
+fn a_held_context_is_executed_again_after_its_predecessor_is_applied() {
     let mut rig = two_of_three_at_one_lock();
     assert_eq!(rig.feed(1, 1, 0, &[(ME, 0)]), ["apply 0..=0 own [0=c1]"]);
     assert_eq!(rig.turn([applied(1)]), ["execute c2 at 0"]);
@@ -38,7 +38,7 @@ fn the_next_one_is_executed_on_what_the_one_before_it_changed() {
 }
 
 #[test]
-fn one_that_meets_a_conflict_goes_behind_the_one_that_waits() {
+fn a_context_that_conflicts_yields_its_turn_to_a_held_context() {
     let mut rig = two_of_three_at_one_lock();
     assert_eq!(rig.conflict(1, 1, 0, 0), ["c1 met 0"]);
     rig.feed(1, 1, 0, &[(OTHER, 0)]);
@@ -50,7 +50,7 @@ fn one_that_meets_a_conflict_goes_behind_the_one_that_waits() {
 }
 
 #[test]
-fn one_that_ends_gives_its_turn_to_the_next() {
+fn a_cancelled_context_passes_its_turn_to_a_held_context() {
     let mut rig = two_of_three_at_one_lock();
     let told = rig.turn([cancel(1)]);
     assert_eq!(told, ["c1 in doubt: 0 after none", "execute c2 at none"]);
@@ -58,7 +58,7 @@ fn one_that_ends_gives_its_turn_to_the_next() {
 }
 
 #[test]
-fn one_that_is_executed_for_long_is_not_waited_for() {
+fn a_context_that_executes_for_too_long_loses_its_turn() {
     let mut rig = two_of_three_at_one_lock();
     rig.feed(1, 1, 0, &[(ME, 0)]);
     let third = rig.submit();

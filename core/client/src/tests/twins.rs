@@ -12,7 +12,7 @@ fn replaced(mount: u64) -> ServerReply {
     ServerReply::Unmounted { partition: P, mount: MountId(mount), reason }
 }
 
-/// A client that has sent one append, after so much time.
+/// A client whose mount became ready after this delay, and which has then sent one append.
 fn sent_after(nanoseconds: u64) -> Rig {
     let mut rig = Rig::new();
     rig.mounting();
@@ -25,14 +25,14 @@ fn sent_after(nanoseconds: u64) -> Rig {
 }
 
 #[test]
-fn clients_that_are_alike_send_other_sequences() {
+fn clients_with_the_same_id_and_seed_send_different_sequences() {
     let (one, other) = (sent_after(0), sent_after(1));
     assert_ne!(one.sequence(0), other.sequence(0), "they were not ready at the same moment");
     assert_eq!(one.sequence(0), sent_after(0).sequence(0), "it is no accident");
 }
 
 #[test]
-fn a_copy_that_mounts_anew_sends_other_sequences() {
+fn each_mount_draws_a_new_range_of_sequences() {
     let mut rig = sent_after(0);
     let first = rig.sequence(0);
     rig.reply(1, replaced(1));
@@ -47,7 +47,7 @@ fn a_copy_that_mounts_anew_sends_other_sequences() {
 }
 
 #[test]
-fn a_commit_of_the_other_one_decides_nothing() {
+fn a_commit_by_another_client_with_the_same_id_acknowledges_nothing() {
     let mut rig = sent_after(0);
     rig.reply(1, replaced(1));
     rig.after(seconds(1));
@@ -61,7 +61,7 @@ fn a_commit_of_the_other_one_decides_nothing() {
 }
 
 #[test]
-fn being_replaced_is_reported_once_in_a_while() {
+fn the_warning_about_a_replaced_mount_is_rate_limited() {
     let warning = "report Warning: its mount was replaced: a client is resolving this client's attempts in doubt, or another client has the same id";
     let mut rig = sent_after(0);
     assert_eq!(rig.reply(1, replaced(1)), [warning]);

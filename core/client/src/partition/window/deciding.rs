@@ -17,8 +17,8 @@ use crate::io::ClientEffect;
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
 
 impl Window {
-    /// A ReqId of the own id came by. Everything sent before it, of the same mount, is not in the
-    /// log. The call, unless it was given up before.
+    /// Handles a committed ReqId with this client's id. If it is outstanding, the mount's earlier outstanding attempts
+    /// are lost. Returns the committed call, unless it was abandoned before.
     pub(in crate::partition) fn committed(
         &mut self,
         base: &mut Base,
@@ -30,7 +30,7 @@ impl Window {
             _ => self.outstanding.binary_search_by_key(&sequence, |one| one.sequence),
         };
         let Ok(index) = index else {
-            // Another client of this id sent it, or it has ended in doubt.
+            // Another client with the same id sent the record, or its call has ended in doubt and is no longer tracked.
             self.doubts.passed(base, sequence, id);
             return None;
         };
@@ -39,7 +39,7 @@ impl Window {
         let found = found.and_then(|one| self.decide(base, one, Resolution::Committed(id)));
         if let Some(attempt) = &found {
             self.forget_deadline(attempt);
-            // An empty map would hash the call all the same.
+            // The check avoids hashing the key when the map is empty.
             if !self.sent.is_empty() {
                 self.sent.remove(&attempt.call);
             }
@@ -53,7 +53,7 @@ impl Window {
         found.map(|attempt| attempt.call)
     }
 
-    /// A newer mount is ready: what is outstanding from before it is not in the log.
+    /// Handles a new mount becoming ready, which proves that the attempts that are still outstanding are lost.
     pub(in crate::partition) fn settle(&mut self, base: &mut Base) {
         let lost = self.decide_all(base, 0..self.outstanding.len());
         self.doubts.settled(base);
@@ -86,7 +86,8 @@ impl Window {
         if !applied.includes(conflict.id) {
             self.blocked.insert((conflict.id, attempt.call), attempt);
         } else if attempt.is_behind {
-            // Nobody tells when what it reads has come further.
+            // The context read stale state, and no event signals when that state catches up, so it retries after a
+            // pause.
             self.pause(base, attempt);
         } else {
             self.wait_again(base, [attempt]);
@@ -135,7 +136,7 @@ impl Window {
         base.wake_by(until);
     }
 
-    /// What waited for a transaction to be applied goes on.
+    /// Releases the contexts that were waiting for a transaction up to `applied` to be applied.
     pub(in crate::partition) fn applied(&mut self, base: &mut Base, applied: Mark) {
         self.turns.applied(applied);
         let mut released = Vec::new();
@@ -148,7 +149,7 @@ impl Window {
         self.wait_again(base, released);
     }
 
-    /// What got lost goes again, in its order: appends as they are, contexts once they were executed.
+    /// Retries lost attempts in their original order: appends are resent unchanged, and contexts are executed again.
     fn retry_all(&mut self, base: &mut Base, lost: Vec<Attempt>) {
         let mut again = Vec::with_capacity(lost.len());
         for mut attempt in lost {
@@ -166,7 +167,7 @@ impl Window {
         self.go_first(base, again);
     }
 
-    /// The attempt with one retry less; it ends when none is left.
+    /// Uses up one retry and returns the attempt. If no retry is left, fails the call and returns `None`.
     fn one_more(
         &mut self,
         base: &mut Base,
@@ -184,7 +185,7 @@ impl Window {
         Some(attempt)
     }
 
-    /// Contexts that were executed before go first, in their order.
+    /// Queues contexts to be executed again, in the given order and ahead of all other waiting calls.
     pub(super) fn wait_again(
         &mut self,
         base: &Base,
@@ -205,7 +206,8 @@ impl Window {
         }
     }
 
-    /// What was outstanding is decided; what is still wanted of it.
+    /// Returns a decided attempt if its call is still pending. If the call was abandoned, records the outcome in
+    /// `doubts` instead.
     fn decide(
         &mut self,
         base: &mut Base,
@@ -219,7 +221,7 @@ impl Window {
         Some(one.attempt)
     }
 
-    /// These outstanding ones are not in the log and never will be; what is still wanted of them.
+    /// Decides a range of `outstanding` as never committed. Returns the attempts whose calls are still pending.
     fn decide_all(&mut self, base: &mut Base, range: Range<usize>) -> Vec<Attempt> {
         let decided: Vec<_> = self.outstanding.drain(range).collect();
         let attempts = decided.into_iter();

@@ -10,20 +10,20 @@ use waltz_protocol::time::Time;
 use crate::base::Base;
 use crate::call::{Answer, CallId, InDoubt, Resolution, Unanswered};
 
-/// Most decisions remembered for each partition.
+/// The maximum number of outcomes that are cached per partition.
 const REMEMBERED: usize = 16_384;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Doubts {
-    /// By sequence, the newest last.
+    /// The sequences and outcomes of abandoned attempts, most recently decided last.
     decided: VecDeque<(u64, Resolution)>,
-    /// By the sequence asked about, and who asks.
+    /// Pending `Resolve` calls, keyed by the attempt's sequence and the id of the `Resolve` call.
     asked: BTreeMap<(u64, CallId), Asked>,
-    /// When a feed that is not ready last came nearer to that.
+    /// When the feed last made progress while its mount was catching up.
     nearer: Time,
 }
 
-/// A question that waits for its answer.
+/// A `Resolve` call that waits for its attempt to be decided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Asked {
     mark: Mark,
@@ -31,7 +31,8 @@ struct Asked {
 }
 
 impl Asked {
-    /// When it is given up. A long log takes its time: only standing still counts.
+    /// When the call times out. The timeout restarts whenever the feed makes progress in catching up, so a long log
+    /// does not cause a failure.
     fn deadline(&self, base: &Base, nearer: Time) -> Time {
         self.since.max(nearer) + base.config.request_timeout
     }
@@ -52,7 +53,7 @@ impl Doubts {
         self.asked.insert((in_doubt.req_id.sequence, call), asked);
     }
 
-    /// It is known what became of an attempt that was given up.
+    /// Caches the outcome of an abandoned attempt, and answers the calls that wait for it.
     pub(super) fn decide(&mut self, base: &mut Base, sequence: u64, resolution: Resolution) {
         self.decided.push_back((sequence, resolution));
         if self.decided.len() > REMEMBERED {
@@ -71,25 +72,26 @@ impl Doubts {
         }
     }
 
-    /// A ReqId of the own id came by. It says nothing of others that are asked about and not
-    /// outstanding: they may be of another mount, which has sent later ones since.
+    /// Answers the calls that wait for a ReqId of this client's id that appeared in the feed. This proves nothing about
+    /// other attempts that are being resolved but are not outstanding, because they may belong to another mount, which
+    /// has sent later records since.
     pub(super) fn passed(&mut self, base: &mut Base, sequence: u64, id: TransactionId) {
         self.answer_askers(base, sequence, Resolution::Committed(id));
     }
 
-    /// The feed brought something and its mount is not ready yet.
+    /// Restarts the timeouts, because the feed made progress while its mount is catching up.
     pub(super) fn came_nearer(&mut self, base: &Base) {
         self.nearer = base.now;
     }
 
-    /// A newer mount is ready: what has not come by is not in the log.
+    /// Handles a new mount becoming ready: attempts that have not appeared in the feed are not committed.
     pub(super) fn settled(&mut self, base: &mut Base) {
         for ((_, call), _) in std::mem::take(&mut self.asked) {
             base.answer(call, Ok(Answer::Resolved(Resolution::NotCommitted)));
         }
     }
 
-    /// The feed starts after `mark`: what is asked about may be before it.
+    /// Handles a feed that continues after `mark`. Fails the calls whose attempt may be in the part that was skipped.
     pub(super) fn start(&mut self, base: &mut Base, mark: Mark) {
         let missed = self.asked.extract_if(.., |_, asked| asked.mark < mark);
         for (_, call) in missed.map(|(key, _)| key) {
@@ -97,7 +99,7 @@ impl Doubts {
         }
     }
 
-    /// Nothing more will come by.
+    /// Fails all pending calls, because the feed has ended.
     pub(super) fn end(&mut self, base: &mut Base, why: &Unanswered) {
         for ((_, call), _) in std::mem::take(&mut self.asked) {
             base.answer(call, Err(why.clone()));

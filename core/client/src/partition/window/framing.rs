@@ -11,7 +11,7 @@ use crate::base::Base;
 use crate::call::{Draft, Failure};
 use crate::io::ClientEffect;
 
-/// Where a frame of appends is cut, in bytes.
+/// The size in bytes beyond which appends go into a new frame.
 const FRAME_BYTES: usize = 1 << 20;
 
 impl Window {

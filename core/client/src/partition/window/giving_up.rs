@@ -12,8 +12,8 @@ use crate::base::Base;
 use crate::call::{Answer, CallId, Ending, Failure, InDoubt, Resolution, Unanswered};
 
 impl Window {
-    /// Ends what the application gives up, and what waited for its mount too long. `unready`:
-    /// since when there is no gate, and why.
+    /// Resumes paused contexts, and ends calls whose deadline or mount timeout has passed. If appends can't be sent,
+    /// `unready` says since when and why.
     pub(in crate::partition) fn on_timer(
         &mut self,
         base: &mut Base,
@@ -44,7 +44,7 @@ impl Window {
         }
     }
 
-    /// Contexts that are executed for long lose their turn to those who wait for it.
+    /// Takes the turn away from contexts that have been executing for too long, so that held contexts can proceed.
     fn pass_turns(&mut self, base: &mut Base) {
         if !self.turns.is_anyone_held() {
             return;
@@ -58,7 +58,7 @@ impl Window {
         }
     }
 
-    /// No mount comes: what was sent ends in doubt, everything else as not mounted in time.
+    /// Applies the mount timeout: sent calls end in doubt, and waiting, blocked or held calls fail with `MountTimeout`.
     fn expire_unmounted(&mut self, base: &mut Base, unready_since: Time, why: &str) {
         if !self.has_pending() {
             return;
@@ -92,8 +92,8 @@ impl Window {
         self.waiting = kept;
     }
 
-    /// The application no longer waits for a call: what was sent ends in doubt and is not sent
-    /// again, what was not never will be. `false`: it has ended before.
+    /// Abandons a call. A sent call ends in doubt and is not resent. An unsent call fails and is never sent. Returns
+    /// `false` if the call had already ended.
     pub(in crate::partition) fn give_up(
         &mut self,
         base: &mut Base,
@@ -148,7 +148,7 @@ impl Window {
         self.end(base, &one.attempt, Ending::InDoubt(in_doubt));
     }
 
-    /// Ends everything: what was sent in doubt, the rest as failed.
+    /// Ends all calls: sent calls end in doubt, and the others fail.
     pub(in crate::partition) fn end_all(&mut self, base: &mut Base, failure: &Failure) {
         let unsent: Vec<_> = (self.waiting.drain(..).map(|one| *one.attempt()))
             .chain(std::mem::take(&mut self.executing).into_values().map(|(attempt, _)| attempt))
@@ -175,8 +175,8 @@ impl Window {
         self.closed(base);
     }
 
-    /// Tells what became of an attempt that was given up, now or once that is decided. `ready`:
-    /// whether a mount has been ready since the feed started.
+    /// Reports the outcome of an abandoned attempt, now or once it is decided. `ready` is whether the current mount is
+    /// ready.
     pub(in crate::partition) fn resolve(
         &mut self,
         base: &mut Base,
@@ -200,7 +200,7 @@ impl Window {
         }
     }
 
-    /// Ends what was sent: nobody will tell what became of it.
+    /// Ends all outstanding calls in doubt and stops tracking them, because the feed will not reveal their outcome.
     pub(in crate::partition) fn doubt(&mut self, base: &mut Base) {
         while let Some(one) = self.outstanding.pop_front() {
             if !one.given_up {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::{COUNT_BITS, Window};
 
 impl Window {
-    /// Asserts that every call is in one place, that deadlines are those of calls that have not
-    /// ended, and that sequences ascend. Goes over all calls.
+    /// Asserts that every call is in exactly one state, that `deadlines` covers exactly the pending calls with a
+    /// deadline, and that outstanding sequences ascend and belong to one mount. Scans all calls.
     pub(in crate::partition) fn assert_sound(&self) {
         let sent = self.outstanding.iter().filter(|one| !one.given_up).map(|one| one.attempt);
         let waiting = self.waiting.iter().map(|one| *one.attempt());

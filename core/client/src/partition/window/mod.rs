@@ -48,36 +48,36 @@ use crate::call::{CallId, CallLimits, Draft, Ending, Executed, Failure};
 use crate::io::ClientEffect;
 use crate::partition::QUIET;
 
-/// How many bits of a sequence count attempts; those above are drawn for each mount.
+/// The number of low bits of a sequence that count records. The higher bits are drawn at random for each mount.
 const COUNT_BITS: u32 = 32;
-/// For how long others of this client wait for a context that is executed.
+/// How long an executing context keeps its turn while other contexts of this client are held.
 const SLOW: Duration = Duration::from_secs(1);
 
-/// A mount that takes appends.
+/// A ready mount, through which appends can be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Gate {
     pub(super) conn: ConnectionId,
     pub(super) mount: MountId,
     pub(super) session: SessionId,
     pub(super) generation: Generation,
-    /// What its server speaks.
+    /// The protocol version negotiated with the server.
     pub(super) version: Version,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Window {
     partition: PartitionId,
-    /// Where the client's feed started: the mark of appends that name none.
+    /// The mark at which the feed started. Appends that specify no mark use it.
     start: Mark,
-    /// Own ReqIds were looked for in the log up to here.
+    /// The log has been scanned for this client's ReqIds up to this mark.
     seen: Mark,
     next_sequence: u64,
     waiting: VecDeque<Waiting>,
-    /// With the mark of what was applied before. None: the application's database has gone back since, so
-    /// that the context may have read what is no more.
+    /// Executing contexts, each with the mark that was applied when it started. The mark is `None` if the application's
+    /// database has since reverted to an older state, so that the context may have read state that no longer exists.
     executing: BTreeMap<CallId, (Attempt, Option<Mark>)>,
     outstanding: VecDeque<Outstanding>,
-    /// What those appends have sent that may be sent again, and the marks that they were computed at.
+    /// The drafts of sent appends that may be resent, with the marks at which they were computed.
     sent: ByNumber<CallId, (Draft, Mark)>,
     blocked: BTreeMap<(TransactionId, CallId), Attempt>,
     paused: VecDeque<(Time, Attempt)>,
@@ -88,7 +88,7 @@ pub(super) struct Window {
     frame: RunWriter,
     /// The size of the last frame, which is preallocated for the next one.
     last_frame_bytes: usize,
-    /// When one of them was last decided, or the first one sent.
+    /// When an outstanding attempt was last decided, or when `outstanding` last became non-empty.
     progress: Time,
 }
 
@@ -99,7 +99,7 @@ struct Attempt {
     kind: Kind,
     deadline: Option<Time>,
     retries: Option<u32>,
-    /// Since when it waits for the mount, or is executed.
+    /// When the call started waiting for a mount, or started executing.
     since: Time,
     /// The context has read an older state than the client has applied.
     is_behind: bool,
@@ -107,9 +107,9 @@ struct Attempt {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// Sent, and again only where the application wants that.
+    /// A plain append. It is resent only if it was lost and the application allows retries.
     Append,
-    /// Executed until it commits.
+    /// A context, which is executed repeatedly until it commits.
     Context,
 }
 
@@ -132,7 +132,7 @@ struct Outstanding {
     sequence: u64,
     generation: Generation,
     attempt: Attempt,
-    /// Its call has ended in doubt.
+    /// Whether the call has already ended in doubt.
     given_up: bool,
 }
 
@@ -158,23 +158,23 @@ impl Window {
         }
     }
 
-    /// Sequences count on under a number that is drawn now.
+    /// Draws new random high bits for the sequences. The counter in the low bits continues.
     fn draw_sequences(&mut self, base: &mut Base) {
-        // Clients of one id may have one seed, too; but not mounts that are ready in one nanosecond.
+        // Clients with the same id may also have the same seed, but their mounts won't be ready in the same nanosecond.
         base.random.stir(base.now);
         let counted = (1 << COUNT_BITS) - 1;
-        // The uppermost bit stays free, for a count that outgrows its bits.
+        // The highest bit stays zero, so that a counter that overflows its bits has room to carry.
         let drawn = base.random.bits() >> 1 & !counted;
         self.next_sequence = drawn | self.next_sequence & counted;
     }
 
-    /// The sequence of the next record; never used again.
+    /// The sequence of the next record. Sequences are never reused.
     pub(super) fn next_sequence(&self) -> u64 {
         self.next_sequence
     }
 
-    /// It is known where the feed starts. If that is further on than it had come, nobody can tell whether
-    /// what is outstanding or asked about is among what it leaves out.
+    /// Sets the mark at which the feed starts. If that is beyond `seen`, the skipped range may contain attempts that
+    /// are outstanding or being resolved, so their outcome can no longer be determined.
     pub(super) fn start(&mut self, base: &mut Base, mark: Mark) {
         if mark > self.seen {
             self.doubt(base);
@@ -185,8 +185,8 @@ impl Window {
         self.turns.applied(mark);
     }
 
-    /// The feed has come up to here, and was looked through for own ReqIds. `ready`: whether its
-    /// mount is.
+    /// Notes that the feed has been scanned for this client's ReqIds up to `mark`. `ready` is whether the mount is
+    /// ready.
     pub(super) fn seen(&mut self, base: &Base, mark: Mark, ready: bool) {
         self.seen = mark;
         if !ready {
@@ -194,7 +194,8 @@ impl Window {
         }
     }
 
-    /// Like [`Self::seen`], by receipts. A backlog has none, so it may hide an attempt that is asked about.
+    /// Like [`Self::seen`], for a range covered by receipts. A skipped backlog has no receipts, so it may hide an
+    /// attempt that is being resolved.
     pub(super) fn skipped(&mut self, base: &mut Base, mark: Mark, ready: bool) {
         self.seen = mark;
         if !ready {
@@ -202,7 +203,7 @@ impl Window {
         }
     }
 
-    /// Whether no sent append is undecided.
+    /// Whether every sent append is decided.
     pub(super) fn is_settled(&self) -> bool {
         self.outstanding.is_empty()
     }
@@ -237,7 +238,7 @@ impl Window {
         }
     }
 
-    /// Whether somebody waits to be sent or executed.
+    /// Whether any call is waiting to be sent or executed.
     pub(super) fn waits(&self) -> bool {
         !self.waiting.is_empty() || self.turns.is_anyone_held()
     }
@@ -311,8 +312,8 @@ impl Window {
         }
     }
 
-    /// A context was executed. One that has ended meanwhile is not known any more. If it is the first to find
-    /// that the application's database went back, why it says so.
+    /// Handles a context's result, and ignores it if the call has already ended. Returns the context's message if it is
+    /// the first to find that the application's database has reverted to an older state.
     pub(super) fn executed(
         &mut self,
         base: &mut Base,
@@ -362,8 +363,8 @@ impl Window {
         }
     }
 
-    /// The application's database went back: contexts that have read there and are not sent are to be
-    /// executed again.
+    /// Handles a database that has reverted to an older state: unsent contexts that have read it will be executed
+    /// again.
     pub(super) fn went_back(&mut self) {
         for (_, applied) in self.executing.values_mut() {
             *applied = None;
@@ -375,7 +376,7 @@ impl Window {
         }
     }
 
-    /// Whether it is sent; it has ended if not.
+    /// Adds a draft to the frame and makes its attempt outstanding. Returns `false` if that fails, which ends the call.
     fn encode(
         &mut self,
         base: &mut Base,
@@ -399,7 +400,8 @@ impl Window {
         true
     }
 
-    /// The mount is gone: what was not sent yet goes the way of what got lost.
+    /// Discards the unsent frame because the mount is gone. Its records stay outstanding, and are later found to be
+    /// lost.
     pub(super) fn closed(&mut self, base: &Base) {
         self.frame = RunWriter::new(Encoding::default());
         if base.config.planted.has(PlantedBug::DuplicateRequest) {
@@ -425,12 +427,12 @@ impl Window {
         }
     }
 
-    /// Since when something is outstanding and nothing was decided.
+    /// If attempts are outstanding, returns since when none has been decided.
     pub(super) fn stuck_since(&self) -> Option<Time> {
         (!self.outstanding.is_empty()).then_some(self.progress)
     }
 
-    /// Whether there is a call that ends when no mount comes.
+    /// Whether any call is subject to the mount timeout.
     fn has_pending(&self) -> bool {
         !self.waiting.is_empty()
             || self.turns.is_anyone_held()

@@ -26,7 +26,7 @@ use waltz_protocol::locks::{LockId, LockKind};
 use super::Attempt;
 use crate::call::{CallId, Draft};
 
-/// What a context checks and changes.
+/// The locks that a context checks and changes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Needs(Vec<(LockKind, LockId)>);
 
@@ -46,28 +46,29 @@ impl Needs {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Turns {
-    /// Contexts that are to be executed again, are sent, or are not applied yet.
+    /// Contexts in flight, which have their turn: they are being executed again, are sent, or are not applied yet.
     under_way: ByNumber<CallId, Needs>,
-    /// How many of them change a lock.
+    /// For each lock, how many contexts in flight change it.
     changing: ByNumber<LockId, u32>,
-    /// Those of them that are committed.
+    /// The contexts in flight that are committed but not yet applied.
     committed: VecDeque<(TransactionId, CallId)>,
     held: BTreeMap<CallId, (Attempt, Needs)>,
-    /// Who of those held checks a lock.
+    /// The held contexts, indexed by the locks that they check.
     checkers: BTreeSet<(LockId, CallId)>,
-    /// Who of those held changes a lock.
+    /// The held contexts, indexed by the locks that they change.
     changers: BTreeSet<(LockId, CallId)>,
-    /// Nobody gets into the way of this one until it is sent: it is held, or executed again.
+    /// The context that is protected from starvation. Until it is sent, other contexts that would change a lock that it
+    /// checks are held. It is itself either held or being executed again.
     guarded: Option<CallId>,
-    /// Locks that nobody in flight changes any more: their checkers may be free to go.
+    /// Locks that no context in flight changes any more. Held contexts that check them may now be unblocked.
     unchanged: BTreeSet<LockId>,
-    /// Locks that are not guarded any more: their changers may be free to go.
+    /// Locks that are no longer guarded. Held contexts that change them may now be unblocked.
     unguarded: BTreeSet<LockId>,
 }
 
 impl Turns {
-    /// A context was executed and needs this: whether it may be sent. If not, it is held. One that may
-    /// not be executed again always goes.
+    /// Returns whether an executed context that needs these locks may be sent, and holds it if not. A context without
+    /// retries left is never held, because it can't be executed again.
     pub(super) fn set_out(&mut self, attempt: Attempt, needs: Needs) -> bool {
         let call = attempt.call;
         self.release(call);
@@ -84,21 +85,21 @@ impl Turns {
         goes
     }
 
-    /// The transaction of a context is in the log: what it changed is to be applied.
+    /// Notes that a context is committed. It keeps its turn until its transaction is applied.
     pub(super) fn committed(&mut self, id: TransactionId, call: CallId) {
         if self.under_way.contains_key(&call) {
             self.committed.push_back((id, call));
         }
     }
 
-    /// The application has applied this much.
+    /// Releases the locks of the committed contexts up to `mark`, which the application has applied.
     pub(super) fn applied(&mut self, mark: Mark) {
         while let Some((_, call)) = self.committed.pop_front_if(|(id, _)| mark.includes(*id)) {
             self.leave(call);
         }
     }
 
-    /// A context has ended, or takes too long. The attempt, if it was held.
+    /// Removes a context that has ended or has been executing for too long. Returns its attempt if it was held.
     pub(super) fn leave(&mut self, call: CallId) -> Option<Attempt> {
         let held = self.take_held(call);
         if let Some((_, needs)) = &held
@@ -111,7 +112,7 @@ impl Turns {
         held.map(|(attempt, _)| attempt)
     }
 
-    /// A context whose turn has come. It is in flight, and to be executed again.
+    /// Returns a held context whose turn has come. It now counts as in flight, and must be executed again.
     pub(super) fn next(&mut self) -> Option<Attempt> {
         if self.held.is_empty() {
             self.unchanged.clear();
@@ -132,12 +133,13 @@ impl Turns {
         !self.held.is_empty()
     }
 
-    /// Forgets everybody; those who were held.
+    /// Clears all state, and returns the attempts that were held.
     pub(super) fn end_all(&mut self) -> Vec<Attempt> {
         std::mem::take(self).held.into_values().map(|(attempt, _)| attempt).collect()
     }
 
-    /// Whether nobody in flight changes what this one checks, and it changes nothing guarded.
+    /// Whether a context may proceed: no context in flight changes a lock that it checks, and it changes no lock that
+    /// the guarded context checks.
     fn is_free(&self, call: CallId, needs: &Needs) -> bool {
         if needs.checked().any(|lock| self.changing.contains_key(&lock)) {
             return false;
@@ -148,7 +150,7 @@ impl Turns {
         !needs.changed().any(|changed| first.checked().any(|checked| checked == changed))
     }
 
-    /// One of those held that is free to go.
+    /// Finds a held context that is no longer blocked.
     fn free_one(&mut self) -> Option<CallId> {
         while let Some(lock) = self.unchanged.first().copied() {
             let is_changed = self.changing.contains_key(&lock);
@@ -173,7 +175,7 @@ impl Turns {
         None
     }
 
-    /// The oldest one that is free to go, of those who wait for a lock.
+    /// Returns the oldest unblocked context among those that wait for `lock`.
     fn free_among(&self, waiting: &BTreeSet<(LockId, CallId)>, lock: LockId) -> Option<CallId> {
         let mut calls = waiting.range((lock, CallId(0))..=(lock, CallId(u64::MAX)));
         calls.find(|(_, call)| self.is_free(*call, &self.held[call].1)).map(|(_, call)| *call)
@@ -198,7 +200,7 @@ impl Turns {
         self.under_way.insert(call, needs);
     }
 
-    /// What a context needed is free again.
+    /// Releases the locks of a context in flight.
     fn release(&mut self, call: CallId) {
         let Some(needs) = self.under_way.remove(&call) else { return };
         for lock in needs.changed() {
@@ -216,7 +218,7 @@ impl Turns {
         }
     }
 
-    /// This one needs no guard any more: the oldest one that is held gets it.
+    /// If `call` is the guarded context, passes the guard on to the oldest held context.
     fn guard_another_than(&mut self, call: CallId) {
         if self.guarded == Some(call) {
             self.guarded = self.held.keys().next().copied();
@@ -247,7 +249,7 @@ mod tests {
     use LockKind::{Append, Read, Write};
 
     #[test]
-    fn one_after_the_other_in_the_order_of_the_calls() {
+    fn contexts_that_write_one_lock_take_turns_in_call_order() {
         let mut turns = Turns::default();
         assert!(turns.set_out(attempt(1), needs(&[(7, Write)])));
         for later in [2, 3, 4] {
@@ -267,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn only_changes_of_what_is_checked_stand_in_the_way() {
+    fn a_context_is_held_only_while_another_changes_a_lock_that_it_checks() {
         let mut turns = Turns::default();
         assert!(turns.set_out(attempt(1), needs(&[(7, Read)])));
         assert!(turns.set_out(attempt(2), needs(&[(7, Read)])));
@@ -281,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_waits_is_not_overtaken_for_ever() {
+    fn the_guarded_context_is_not_overtaken_by_later_contexts() {
         let mut turns = Turns::default();
         assert!(turns.set_out(attempt(1), needs(&[(7, Append)])));
         assert!(!turns.set_out(attempt(2), needs(&[(7, Write)])));
@@ -294,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_can_not_be_executed_again_goes_at_once() {
+    fn a_context_without_retries_left_is_never_held() {
         let mut turns = Turns::default();
         assert!(turns.set_out(attempt(1), needs(&[(7, Write)])));
         let last = Attempt { retries: Some(0), ..attempt(2) };
@@ -306,9 +308,9 @@ mod tests {
         assert_eq!(turns.next().map(|attempt| attempt.retries), Some(Some(0)));
     }
 
-    /// Contexts that need several locks, other ones each time, and end in any way.
+    /// Contexts need random locks, which change with each execution, and end or get lost in random order.
     #[test]
-    fn everybody_has_a_turn() {
+    fn every_context_eventually_gets_its_turn() {
         for seed in 0..200 {
             let mut random = Random::new(seed);
             let mut below = |bound: u64| random.bits() % bound;
@@ -329,7 +331,7 @@ mod tests {
                 } else {
                     let one = sent.swap_remove(below(sent.len() as u64) as usize);
                     match below(8) {
-                        // It got lost, and keeps its turn.
+                        // The attempt was lost, and the context keeps its turn.
                         0 => executing.push(one),
                         _ => assert_eq!(turns.leave(one.call), None),
                     }
