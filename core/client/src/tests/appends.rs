@@ -408,3 +408,22 @@ fn closing_the_client_ends_every_call_exactly_once() {
     let late = [rig.append(), applied(1), executed(2)];
     assert_eq!(rig.turn(late), ["c5 failed: the client was closed"]);
 }
+
+#[test]
+fn a_lost_context_never_resends_the_draft_of_an_earlier_execution() {
+    let mut rig = Rig::ready();
+    let call = rig.submit_with(patience(None, Some(5)));
+    rig.turn([call]);
+    // The first execution ends while no mount is ready, so its draft is queued like a plain append.
+    rig.reply(1, ServerReply::Cluster(view(2, 1)));
+    assert_eq!(rig.turn([executed(1)]), NOTHING);
+    rig.mounted(1, 2, 2);
+    assert_eq!(rig.make_ready(1, 2, 2, 0), ["#1 append m2 e2 [\"0@none\"]"]);
+    rig.reply(1, refused(2, 0, 0, AppendRefusal::Busy));
+    assert_eq!(rig.after(std::time::Duration::from_millis(10)), ["execute c1 at none"]);
+    assert_eq!(rig.turn([executed(1)]), ["#1 append m2 e2 [\"1@none\"]"]);
+
+    rig.reply(1, ServerReply::Cluster(view(3, 1)));
+    rig.mounted(1, 3, 3);
+    assert_eq!(rig.make_ready(1, 3, 3, 0), ["c1 lost", "execute c1 at none"]);
+}

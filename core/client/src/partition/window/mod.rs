@@ -258,7 +258,8 @@ impl Window {
     ) {
         let at = at.unwrap_or(self.start);
         let goes = self.encode(base, gate, attempt, &draft, at);
-        if goes && attempt.retries > Some(0) {
+        // A lost context is executed again. A stored draft could outlive its execution, and commit in place of a later one.
+        if goes && attempt.kind == Kind::Append && attempt.retries > Some(0) {
             self.sent.insert(attempt.call, (draft, at));
         }
     }
