@@ -13,11 +13,11 @@ use super::table::Newest;
 struct Change {
     lock: LockId,
     at: Mark,
-    /// The lock's change before this one, if that was in the window then.
+    /// The lock's previous change, if it was in the window when this change was added.
     former: Mark,
 }
 
-/// Every change of a window.
+/// All lock changes within the window.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Changes {
     all: VecDeque<Change>,
@@ -25,12 +25,12 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    /// How many there are.
+    /// The number of changes.
     pub(super) fn count(&self) -> usize {
         self.all.len()
     }
 
-    /// The record of the oldest one.
+    /// The mark of the record that made the oldest change.
     pub(super) fn oldest(&self) -> Mark {
         self.all.front().map_or(Mark::NONE, |change| change.at)
     }
@@ -40,20 +40,20 @@ impl Changes {
         self.newest.find(lock)
     }
 
-    /// If the record at a mark changed a lock: the one that did so before it.
+    /// Returns the change of `lock` that precedes the record at `at`, or `None` if that record did not change `lock`.
     pub(super) fn before(&self, lock: LockId, at: Mark) -> Option<Mark> {
         let first = self.all.partition_point(|change| change.at < at);
         let mut of_record = self.all.range(first..).take_while(|change| change.at == at);
         of_record.find(|change| change.lock == lock).map(|change| change.former)
     }
 
-    /// The newest record changes a lock.
+    /// Adds a change of `lock` by the newest record, `at`.
     pub(super) fn push(&mut self, lock: LockId, at: Mark) {
         let former = self.newest.set(lock, at);
         self.all.push_back(Change { lock, at, former });
     }
 
-    /// It is asked for each record, and mostly has nothing to forget.
+    /// Drops the changes up to `floor`. Inlined, because it is called for each record and usually has nothing to drop.
     #[inline]
     pub(super) fn forget_up_to(&mut self, floor: Mark) {
         if self.all.front().is_some_and(|oldest| oldest.at <= floor) {
@@ -68,7 +68,8 @@ impl Changes {
         }
     }
 
-    /// Asserts that they are those of a window. Goes over all of them.
+    /// Asserts that the changes are in log order, lie in `(floor, last]` and match the per-lock index. Scans all
+    /// changes.
     pub(super) fn assert_sound(&self, floor: Mark, last: Mark) {
         let marks = || self.all.iter().map(|change| change.at);
         assert!(marks().is_sorted(), "changes are in the log's order");

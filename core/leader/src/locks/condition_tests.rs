@@ -25,7 +25,7 @@ fn view(record: &Bytes) -> RecordView<'_> {
 }
 
 #[test]
-fn a_condition_that_takes_too_many_lookups_conflicts_inexactly() {
+fn a_condition_that_needs_too_many_lookups_gets_an_inexact_conflict() {
     let mut table = LockTable::new(LockWindow { records: 100, locks: 1000 }, Mark::NONE);
     for id in 0..100 {
         table.note(
@@ -48,7 +48,7 @@ fn alternative() -> impl Strategy<Value = Alternative> {
 
 proptest! {
     #[test]
-    fn the_lock_table_names_the_newest_match_in_its_window(
+    fn a_condition_conflicts_with_the_newest_matching_record_in_the_window(
         log in vec(("[abc]?", vec((0..3_usize, 0..4_u64), 0..4)), 1..30),
         query in vec(alternative(), 1..3).prop_map(Query::from_iter),
         (window, behind) in (1..40_u64, 0..30_u64),

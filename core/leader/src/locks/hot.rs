@@ -65,13 +65,13 @@ mod tests {
     }
 
     #[test]
-    fn a_precaution_is_not_counted() {
+    fn a_possibly_false_conflict_is_not_counted() {
         let mut hot = HotLocks::default();
         hot.note(&LockConflict { id: TransactionId(1), lock: LockId(7), exact: false });
         assert_eq!(hot, HotLocks::default());
     }
 
-    /// One lock in ten conflicts, among ten thousand that conflict once each.
+    /// One lock causes a tenth of 10,000 conflicts. Every other lock causes one.
     #[test]
     fn a_hot_lock_is_found_among_any_number_of_others() {
         let hot = refused((0..10_000).map(|n| if n % 10 == 0 { 7 } else { 100 + n }));

@@ -33,16 +33,16 @@ use waltz_protocol::planted::{Planted, PlantedBug};
 use waltz_protocol::query::{Condition, HashedAlternative};
 use waltz_protocol::record::RecordView;
 
-/// How many lookups the conditions of one append may take, for each record of the window. No condition of up to this
-/// many parts needs more. One that does gets an inexact conflict, so that it can't stall the node.
+/// The lookup budget for the conditions of one append, per record of the window. It suffices for any condition of up to
+/// this many parts. A condition that exhausts it gets an inexact conflict, so that it can't stall the node.
 const LOOKUPS_PER_RECORD: u64 = 128;
 
 /// Limits the suffix of a partition's log that the lock table covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockWindow {
-    /// The most records; one with an event takes as much memory as a change.
+    /// The maximum number of records. A record's event name takes as much memory as a lock change.
     pub records: u64,
-    /// The most lock changes; bounds the memory, at up to 96 bytes each.
+    /// The maximum number of lock changes. It bounds the memory, at up to 96 bytes per change.
     pub locks: usize,
 }
 
@@ -55,12 +55,12 @@ impl Default for LockWindow {
 /// The conflict for which a record is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockConflict {
-    /// The newest record that stands in the way: with it applied, none of the present ones does.
+    /// The newest conflicting record. Once the client has applied it, no record that is now in the log conflicts.
     pub id: TransactionId,
-    /// The lock. Where a condition names none: the hash of the event, or 0.
+    /// The conflicting lock. For a condition without locks, this is the hash of the event name, or 0.
     pub lock: LockId,
-    /// Whether `id` changed `lock` for certain. If not, the record was computed below the window, and the conflict may
-    /// be a false positive.
+    /// Whether `id` changed `lock` for certain. If not, the conflict may be a false positive: the record was computed
+    /// below the window, or its condition exhausted the lookup budget.
     pub exact: bool,
 }
 
@@ -72,7 +72,7 @@ pub struct LockTable {
     last: Mark,
     /// Every change of a lock above the floor.
     changes: Changes,
-    /// Every event above the floor, as if it were a lock.
+    /// Every event name above the floor, tracked like a lock change.
     events: Changes,
     planted: Planted,
 }
@@ -84,7 +84,7 @@ impl LockTable {
         Self { window, floor, last: floor, changes, events, planted: Planted::NONE }
     }
 
-    /// Breaks a rule.
+    /// Enables a deliberate bug, for simulations.
     #[must_use]
     pub fn with_planted(self, planted: Planted) -> Self {
         Self { planted, ..self }
@@ -96,20 +96,20 @@ impl LockTable {
         TransactionId(last.count().saturating_sub(window.records))
     }
 
-    /// Up to here nothing is known.
+    /// The mark up to which the table has no information. The window begins after it.
     pub fn floor(&self) -> Mark {
         self.floor
     }
 
-    /// How many lock changes it knows.
+    /// The number of lock changes in the window.
     pub fn changes(&self) -> usize {
         self.changes.count()
     }
 
-    /// Whether the record may follow all that was noted.
+    /// Checks whether the record can be appended after all noted records without a conflict.
     ///
     /// # Errors
-    /// The newest conflict of its write and read locks, and of its condition.
+    /// The newest conflict with the record's write locks, read locks or condition.
     #[inline]
     pub fn check(&self, record: &RecordView<'_>) -> Result<(), LockConflict> {
         self.check_all(std::slice::from_ref(record))
@@ -147,7 +147,8 @@ impl LockTable {
         }
     }
 
-    /// The newest record after a mark that matches an alternative, if the table knows one; and a lock to name it by.
+    /// Returns the newest record in the window after `after` that matches `alternative`, if there is one, and the lock
+    /// to report in the conflict.
     fn newest_match(
         &self,
         alternative: &HashedAlternative,
@@ -179,10 +180,10 @@ impl LockTable {
         (lock, Mark::NONE)
     }
 
-    /// Notes that the record, with its write and append locks and its event, follows as `id`.
+    /// Registers the record under `id`: its write and append locks, and its event name.
     ///
     /// # Panics
-    /// When `id` does not ascend.
+    /// When `id` is not greater than the last noted id.
     pub fn note(&mut self, id: TransactionId, record: &RecordView<'_>) {
         assert!(!self.last.includes(id), "record {id} was noted after {}", self.last);
         self.last = id.mark();
@@ -200,16 +201,16 @@ impl LockTable {
         }
     }
 
-    /// The log's start has moved: from here on nothing is known of what was trimmed, so that the
-    /// next session's table, which can't read it, gives the same answers.
+    /// Drops the changes of trimmed records. The next session can't read those records when it rebuilds its table, and
+    /// both tables must give the same answers.
     pub fn trim(&mut self, start: Mark) {
         self.forget_up_to(start.min(self.last));
     }
 
-    /// Asserts what has to hold after every step. Goes over all changes.
+    /// Asserts the invariants that hold after every step. Scans all changes.
     ///
     /// # Panics
-    /// When something does not.
+    /// When an invariant is violated.
     pub fn assert_sound(&self) {
         let Self { window, floor, last, changes, events, .. } = self;
         assert!(floor <= last, "what is forgotten was noted: {floor} and {last}");

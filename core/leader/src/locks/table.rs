@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use waltz_protocol::id::Mark;
 use waltz_protocol::locks::LockId;
 
-/// A place of the map; one whose mark is [`Mark::NONE`] is free.
+/// A slot of the hash table. It is free if its mark is [`Mark::NONE`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Slot {
     lock: LockId,
@@ -18,12 +18,11 @@ struct Slot {
 const FREE: Slot = Slot { lock: LockId(0), changed: Mark::NONE };
 const FIRST_SLOTS: usize = 64;
 
-/// Locks and their newest changes. At most two thirds of the slots are taken; it grows by
-/// doubling and never shrinks, as the window that it serves is bounded. Without a lock it takes
-/// nothing.
+/// Maps each lock to its newest change. At most two thirds of the slots are occupied. The table grows by doubling and
+/// never shrinks, because the lock window bounds its size. It allocates nothing before the first lock.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Newest {
-    /// A power of two of them; none before the first lock.
+    /// The length is a power of two, or 0 before the first lock.
     slots: Vec<Slot>,
     taken: usize,
 }
@@ -37,7 +36,7 @@ impl Newest {
         }
     }
 
-    /// Makes `changed` the newest change of `lock`, and returns the one before.
+    /// Makes `changed` the newest change of `lock`, and returns the previous change.
     pub(super) fn set(&mut self, lock: LockId, changed: Mark) -> Mark {
         assert_ne!(changed, Mark::NONE, "a free slot has no change");
         if self.slots.is_empty() {
@@ -67,7 +66,7 @@ impl Newest {
         self.taken -= 1;
         let mut next = self.after(free);
         while self.slots[next].changed != Mark::NONE {
-            // An entry may move back to the free slot unless that is before its home.
+            // An entry may move back to the free slot, unless that slot precedes the start of its probe sequence.
             let home = self.home_of(self.slots[next].lock);
             if self.distance(home, next) >= self.distance(free, next) {
                 self.slots.swap(free, next);
@@ -77,7 +76,7 @@ impl Newest {
         }
     }
 
-    /// Asserts that it has exactly these locks, each with its newest change, and enough free slots.
+    /// Asserts that the map has exactly these locks, each with its newest change, and enough free slots.
     pub(super) fn assert_sound(&self, expected: &BTreeMap<LockId, Mark>) {
         assert!(self.taken * 3 <= self.slots.len() * 2, "a third of the slots is free");
         assert_eq!(self.taken, expected.len(), "it has the locks of the window alone");
@@ -132,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_change_does_not_remove_a_newer_one() {
+    fn removing_an_older_change_keeps_the_newer_change() {
         let mut newest = Newest::default();
         newest.set(LockId(7), mark(1));
         newest.set(LockId(7), mark(2));
@@ -154,10 +153,10 @@ mod tests {
     proptest! {
         /// Few locks in few slots, so that chains of neighbours form and wrap around.
         #[test]
-        fn it_is_a_map(steps in prop::collection::vec((any::<bool>(), 0u64..60), 1..400)) {
+        fn acts_like_a_map(steps in prop::collection::vec((any::<bool>(), 0u64..60), 1..400)) {
             let (mut newest, mut model) = (Newest::default(), BTreeMap::new());
             for (n, (set, lock)) in steps.into_iter().enumerate() {
-                // The multiplier's inverse puts many homes next to each other, at the end.
+                // Multiplying by the inverse of the hash multiplier makes the locks collide at the table's end.
                 let lock = LockId((u64::MAX - lock).wrapping_mul(0xf1de_83e1_9937_733d));
                 if set {
                     newest.set(lock, mark(n as u64));

@@ -14,12 +14,12 @@ pub struct Locks {
 }
 
 impl Locks {
-    /// Those of a record.
+    /// Extracts the locks and the mark from a record.
     pub fn of(record: &RecordView<'_>) -> Self {
         Self { computed_at: record.computed_at().count(), locks: record.locks().collect() }
     }
 
-    /// A record of this name with these locks.
+    /// Encodes a record with this ReqId and these locks.
     pub fn encode(&self, req_id: ReqId) -> Bytes {
         let record = NewRecord {
             req_id,
@@ -39,7 +39,7 @@ impl Locks {
         self.locks.iter().filter(|(kind, _)| kind.changes()).map(|(_, lock)| lock.0)
     }
 
-    /// The locks that must not have changed since it was computed.
+    /// The locks that must not have changed since the record was computed.
     pub fn checked(&self) -> impl Iterator<Item = u64> + '_ {
         self.locks.iter().filter(|(kind, _)| kind.checks()).map(|(_, lock)| lock.0)
     }

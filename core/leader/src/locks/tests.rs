@@ -1,5 +1,5 @@
-//! Tests each rule of the lock table. (`core/explorer/locks/` compares a server's answers with a scan of
-//! the log, at random.)
+//! Tests each rule of the lock table. (`core/explorer/src/locks/` compares a server's answers with a scan of the log,
+//! on random inputs.)
 
 use waltz_protocol::id::{ClientId, Generation, PartitionId, ReqId};
 use waltz_protocol::locks::LockKind;
@@ -40,7 +40,7 @@ fn some(kind: LockKind, locks: &[u64]) -> Locks {
 }
 
 #[test]
-fn writes_and_appends_change_writes_and_reads_check() {
+fn write_and_read_locks_conflict_with_earlier_write_and_append_locks() {
     let cases = [
         (Write, Write, true),
         (Write, Read, true),
@@ -64,7 +64,7 @@ fn writes_and_appends_change_writes_and_reads_check() {
 }
 
 #[test]
-fn the_newest_conflict_is_named() {
+fn the_newest_conflict_is_reported() {
     let log = [one(Write, 1, 0), one(Append, 2, 0), one(Write, 1, 0), one(Write, 3, 0)];
     let table = table_of(&log, 0, LockWindow::default());
     let record = some(Read, &[1, 2]);
@@ -73,7 +73,7 @@ fn the_newest_conflict_is_named() {
 }
 
 #[test]
-fn below_the_floor_the_answer_is_a_precaution() {
+fn a_record_computed_below_the_floor_gets_an_inexact_conflict() {
     let log = [one(Write, 1, 0), Locks::default(), Locks::default(), one(Write, 2, 0)];
     let table = table_of(&log, 0, LockWindow { records: 2, locks: 100 });
     assert_eq!(table.floor(), TransactionId(1).mark());
@@ -87,7 +87,7 @@ fn below_the_floor_the_answer_is_a_precaution() {
 }
 
 #[test]
-fn after_trimming_the_table_answers_like_one_rebuilt_from_what_is_left() {
+fn a_trimmed_table_answers_like_a_table_rebuilt_from_the_trimmed_log() {
     let log: Vec<_> = (0..20).map(|id| one(Write, id % 7, id)).collect();
     for start in [0, 5, 12, 20, 90] {
         let mut trimmed = table_of(&log, 0, LockWindow { records: 15, locks: 100 });
@@ -104,7 +104,7 @@ fn after_trimming_the_table_answers_like_one_rebuilt_from_what_is_left() {
 }
 
 #[test]
-fn memory_is_bounded_by_the_lock_changes() {
+fn the_window_shrinks_to_the_limit_on_lock_changes() {
     let window = LockWindow { records: 100, locks: 4 };
     let pair = some(Write, &[1, 2]);
     let mut table = table_of(&[pair.clone(), pair.clone(), pair.clone()], 0, window);
@@ -117,7 +117,7 @@ fn memory_is_bounded_by_the_lock_changes() {
 
 #[test]
 #[should_panic(expected = "was noted after")]
-fn ids_ascend() {
+fn noting_an_id_that_does_not_increase_panics() {
     let mut table = LockTable::new(LockWindow::default(), TransactionId(4).mark());
     with(&Locks::default(), |record| table.note(TransactionId(4), record));
 }

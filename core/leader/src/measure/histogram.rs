@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-/// How many buckets a histogram has, not counting the one for what is over all of them.
+/// The number of buckets of a histogram, not counting the overflow bucket.
 pub const BUCKETS: usize = 20;
 
-/// Counts of values by size. The upper bounds of its buckets are consecutive powers of two, so that
-/// a value's bucket is found without a search. An empty one takes no memory for them.
+/// Counts values by size. The upper bounds of the buckets are consecutive powers of two, so that a value's bucket is
+/// found without a search. An empty histogram allocates no buckets.
 ///
 /// ```
 /// use waltz_leader::measure::Histogram;
@@ -20,7 +20,7 @@ pub const BUCKETS: usize = 20;
 pub struct Histogram {
     /// The first upper bound is two to the power of this.
     exponent: u32,
-    /// One each, or none while there was no value.
+    /// One count per bucket. Empty until a value falls into a bucket.
     counts: Vec<u64>,
     /// Values over the last bound.
     over: u64,
@@ -34,19 +34,20 @@ impl Default for Histogram {
 }
 
 impl Histogram {
-    /// An empty one, whose first bucket ends with `bound`, or the next power of two.
+    /// An empty histogram whose first upper bound is `bound`, rounded up to a power of two.
     pub fn from_bound(bound: u64) -> Self {
         let exponent = bound.max(1).next_power_of_two().trailing_zeros();
         Self { exponent, counts: Vec::new(), over: 0, sum: 0 }
     }
 
-    /// One that was counted elsewhere: the first bound, the count of each bucket, the count of what
-    /// is over the last one, and the sum of all values.
+    /// Builds a histogram from existing counts: the first upper bound, the count of each bucket, the number of values
+    /// above the last bound, and the sum of all values.
     pub fn counted(bound: u64, counts: [u64; BUCKETS], over: u64, sum: u64) -> Self {
         Self { counts: counts.into(), over, sum, ..Self::from_bound(bound) }
     }
 
-    /// Which bucket, of a histogram with this first bound, takes a value; none if it is over all.
+    /// Returns the index of the bucket for `value`, given the first upper bound. `None` if `value` exceeds the last
+    /// bound.
     pub fn bucket(bound: u64, value: u64) -> Option<usize> {
         let first = bound.max(1).next_power_of_two().trailing_zeros();
         let exponent = value.saturating_sub(1).checked_ilog2().map_or(0, |log| log + 1);
@@ -54,7 +55,7 @@ impl Histogram {
         (index < BUCKETS).then_some(index)
     }
 
-    /// Adds so many values of this size.
+    /// Adds `value`, `times` times.
     pub fn add(&mut self, value: u64, times: u64) {
         match Self::bucket(1 << self.exponent, value) {
             Some(index) => {
@@ -66,7 +67,7 @@ impl Histogram {
         self.sum = self.sum.saturating_add(value.saturating_mul(times));
     }
 
-    /// Adds the values of another one with the same bounds.
+    /// Adds the values of another histogram with the same bounds.
     pub fn merge(&mut self, other: &Self) {
         assert_eq!(self.exponent, other.exponent, "both have the same bounds");
         self.counts.resize(self.counts.len().max(other.counts.len()), 0);
@@ -87,8 +88,7 @@ impl Histogram {
         self.sum
     }
 
-    /// Each bucket's upper bound, inclusive, and how many values it has, ascending. What is over the
-    /// last bound is in none.
+    /// Each bucket's inclusive upper bound and its count, in ascending order. Values above the last bound are omitted.
     pub fn buckets(&self) -> impl Iterator<Item = (u64, u64)> {
         let bound = move |index: usize| 1 << (self.exponent as usize + index);
         (0..BUCKETS).map(move |index| (bound(index), self.counts.get(index).copied().unwrap_or(0)))
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn merged_ones_have_the_values_of_both() {
+    fn merging_histograms_combines_their_values() {
         let of = |values: &[u64]| {
             let mut histogram = Histogram::from_bound(4);
             values.iter().for_each(|value| histogram.add(*value, 1));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_counted_elsewhere_is_the_same() {
+    fn a_histogram_built_from_counts_equals_one_built_from_values() {
         let mut own = Histogram::from_bound(64);
         let mut counts = [0; BUCKETS];
         for value in [1, 64, 65, 4000] {

@@ -12,20 +12,20 @@ use crate::locks::HotLocks;
 /// The lifecycle state of a partition's server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServingState {
-    /// A session has ended, and the next one waits a moment.
+    /// A session has ended, and the server backs off before it opens the next.
     Resting,
-    /// It waits for an epoch from the coordinator.
+    /// The server waits for an epoch from the coordinator.
     Seeking,
-    /// Its replicas are asked to promise and to join.
+    /// The server asks the replicas to promise the new session and to join it.
     Opening,
-    /// The lock table is read from the log.
+    /// The server rebuilds the lock table from the log.
     Rebuilding,
-    /// Appends are taken.
+    /// The server accepts appends.
     Open,
 }
 
 impl ServingState {
-    /// In a word, for people and for programs.
+    /// The state's name, for both human-readable and machine-readable output.
     pub fn word(self) -> &'static str {
         match self {
             Self::Resting => "resting",
@@ -40,44 +40,43 @@ impl ServingState {
 /// The metrics of one partition that a node is assigned to serve.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionMeasurements {
-    /// Which.
     pub partition: PartitionId,
-    /// How far it is in being served.
+    /// The lifecycle state of the partition's server.
     pub state: ServingState,
     /// Whether its session is open and a quorum of its replicas has joined.
     pub has_quorum: bool,
-    /// What was counted since it was assigned.
+    /// The counters since the partition was assigned to this node.
     pub counts: PartitionCounts,
     /// The high-water mark of its session.
     pub committed: Mark,
-    /// The last id given out.
+    /// The last assigned transaction id.
     pub sequenced: Mark,
     /// Everything up to here was trimmed.
     pub start: Mark,
-    /// Bytes of records that are on fewer than a quorum.
+    /// Bytes of records that are not yet on a quorum.
     pub in_flight_bytes: u64,
     /// Lock changes in the lock table's window.
     pub lock_changes: u64,
-    /// Clients that are mounted, and how far their feeds are.
+    /// The mounted clients and the progress of their feeds.
     pub mounts: MountMeasurements,
-    /// Its replicas as its session sees them, ascending by node.
+    /// The replicas as the session sees them, sorted by node.
     pub replicas: Vec<ReplicaProgress>,
-    /// How far each registered consumer is, ascending by name.
+    /// The lag of each registered consumer, sorted by name.
     pub consumers: Vec<(String, ConsumerLag)>,
 }
 
-/// What is counted of a partition while it is served.
+/// The counters of a partition's server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionCounts {
     /// Sessions that opened.
     pub sessions_opened: u64,
-    /// Sessions that ended otherwise than by a new assignment.
+    /// Sessions that ended for a reason other than a reassignment of the partition.
     pub sessions_ended: u64,
     /// Records that were given an id.
     pub appended: u64,
-    /// Records that were committed, of those.
+    /// Appended records that were committed.
     pub committed: u64,
-    /// Their bytes.
+    /// Bytes of the committed records.
     pub committed_bytes: u64,
     /// Records that were refused, by reason.
     pub refused: Refusals,
@@ -89,9 +88,9 @@ pub struct PartitionCounts {
     pub hot_locks: HotLocks,
     /// Repairs that were sent to replicas.
     pub repairs: u64,
-    /// From admission to commit, in microseconds, a value a record.
+    /// The time from admission to commit in microseconds, with one value per record.
     pub commit_latency: Histogram,
-    /// Records of a committed run.
+    /// The number of records in each committed run.
     pub run_records: Histogram,
 }
 
@@ -120,11 +119,11 @@ impl Default for PartitionCounts {
 pub struct Refusals {
     /// No session was open.
     pub closed: u64,
-    /// They came over a mount that doesn't count, or under another assignment.
+    /// The mount was not the client's current, ready mount, or the record named another assignment of the partition.
     pub stale: u64,
-    /// They are too large, or have too many locks.
+    /// The record exceeded a limit, such as its size or its number of locks.
     pub limit: u64,
-    /// They were computed at a mark that is not committed.
+    /// The record was computed at a mark that is not committed.
     pub ahead: u64,
     /// Too much was in flight.
     pub busy: u64,
@@ -135,15 +134,15 @@ pub struct Refusals {
 /// The clients mounted at a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct MountMeasurements {
-    /// How many there are.
+    /// The number of mounted clients.
     pub mounted: u64,
-    /// How many were fed everything that is committed.
+    /// The number of clients that have been sent every committed record.
     pub at_head: u64,
-    /// How many records the one that is furthest behind was not fed.
+    /// The number of committed records that the slowest client has not been sent yet.
     pub largest_lag: u64,
-    /// Feeds' reads that memory answered, in this session.
+    /// Feed reads served from memory, in this session.
     pub tail_hits: u64,
-    /// Feeds' reads that went to the storage, in this session.
+    /// Feed reads that missed the in-memory cache, in this session.
     pub tail_misses: u64,
 }
 
@@ -156,6 +155,6 @@ pub struct ReplicaProgress {
     pub has_joined: bool,
     /// Whether it counts for a quorum.
     pub counts: bool,
-    /// How many numbered records it does not durably have, as far as is known.
+    /// The number of records with an assigned id that the replica has not acknowledged as durable.
     pub lag: u64,
 }

@@ -18,18 +18,18 @@ use super::server::{PartitionOutput, PartitionOutputs};
 use super::serving::Serving;
 use crate::sequencer::SequencerOutputs;
 
-/// Who appends, and under what names.
+/// The sender and context of one append request.
 pub(super) struct Append {
     pub(super) name: MountName,
     pub(super) session: SessionId,
     pub(super) count: u32,
     pub(super) at: Time,
-    /// What the clocks show.
+    /// The wall-clock time, if it is known.
     pub(super) shown: Option<WallTime>,
 }
 
 impl Serving {
-    /// Numbers the records of one frame, or says of each why not.
+    /// Assigns ids to the records of one frame, and sends the client a reason for each refusal.
     pub(super) fn append(
         &mut self,
         append: &Append,
@@ -61,8 +61,8 @@ impl Serving {
         let MountName { conn, client, mount } = name;
         let admitted = self.mounts.admits(name, session);
         let violation = |reason: String| PartitionOutput::Violation { conn, reason };
-        // The frame bounds what is parsed; the limits are then applied to each record, so that one
-        // too large is refused by its name and the others are not harmed.
+        // Parsing is bounded only by the frame. The limits are then applied to each record, so that an oversized record
+        // is refused individually and the other records are unaffected.
         let knows_history = self.times.are_kept() || self.sequencer.speaks(Version::HISTORY);
         let time = if knows_history { self.times.next(append.shown) } else { None };
         let is_full = self.sequencer.is_full();
@@ -108,7 +108,7 @@ impl Serving {
                     && record.plain_bytes() - record.digest_bytes()
                         > Limits::default().record as usize
                 {
-                    // Some replica may not take it before its node is upgraded.
+                    // A replica that runs an older version may reject a record of this size.
                     Some(AppendRefusal::Busy)
                 } else {
                     self.refusal(record, is_full, limits)
@@ -127,7 +127,8 @@ impl Serving {
                         ServerReply::AppendRefused { partition, mount, first, last, reason };
                     outputs.send(OutboundMessage::reply(conn, reply));
                 }
-                // Its only label has the lock digests, which must not stop appends during a rolling upgrade.
+                // The record's only label holds its lock digests. Strip them, so that appends go on during a rolling
+                // upgrade.
                 None if !knows_labels && record.is_labelled() => {
                     let (bytes, _) = without_digests_and_groups(record.to_plain());
                     let (record, _) = RecordView::parse(&bytes).expect("it was just encoded");
@@ -160,8 +161,9 @@ impl Serving {
         Some(AppendRefusal::Limit(reason))
     }
 
-    /// Why a record of an admitted mount is not numbered, whatever its locks say. Locks are checked
-    /// for changes after the mark it names, so a mark beyond what is committed would pass them all.
+    /// Why a record from an admitted mount is refused, regardless of lock conflicts. Locks are checked for changes
+    /// after the record's `computed_at` mark, so a mark beyond the committed mark is refused: it would bypass that
+    /// check.
     fn refusal(
         &self,
         record: &RecordView<'_>,
@@ -190,7 +192,7 @@ impl Serving {
             AppendRefusal::Ahead { .. } => refused.ahead += 1,
             AppendRefusal::Busy => refused.busy += 1,
             AppendRefusal::Full => refused.full += 1,
-            // Who may not append is refused before it comes to a partition.
+            // Unauthorized appends are refused before they reach a partition.
             AppendRefusal::Access(_) => {}
         }
     }
@@ -219,7 +221,7 @@ impl Serving {
                     self.boundaries.note(id, record);
                 }
                 assert!(sent.news.is_empty(), "an append has nothing to say but to replicas");
-                // A full run leaves at once.
+                // A full run is sent at once.
                 if !sent.letters.is_empty() {
                     outputs.pass_on(sent);
                 }
@@ -241,7 +243,7 @@ impl Serving {
 
 fn over_limit(record: &RecordView<'_>, limits: &Limits) -> Option<String> {
     let (bytes, locks) = (record.plain_bytes(), record.lock_count());
-    // With its time it must fit a frame. Lock digests don't count towards the limit of a record.
+    // The record and its timestamp must fit in a frame. Lock digests don't count towards the record size limit.
     let frame = limits.frame_payload.saturating_sub(TIME_BYTES as u32) as usize;
     let most = frame.min(limits.record as usize);
     if bytes > most {

@@ -17,29 +17,29 @@ use super::mounts::MountsOutputs;
 use super::server::{PartitionOutputs, PartitionServer, State};
 use crate::sequencer::{Driver, SequencerOutputs};
 
-/// Feeds for which the archive could not be read are read for again after so long.
+/// The delay before a feed's failed archive read is retried.
 const PAUSE: Duration = Duration::from_secs(5);
-/// That it can't be read is reported this often at most.
+/// The minimum interval between reports that the archive can't be read.
 const BETWEEN_REPORTS: Duration = Duration::from_secs(60);
 
-/// What is read from the archive now.
+/// The archive reads of one session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Archive {
-    /// By number. The mounts bound how many.
+    /// The reads in flight, by request number. `Mounts` limits how many there are.
     under_way: BTreeMap<u64, ArchiveRead>,
-    /// When feeds whose reads failed are read for once more.
+    /// When to retry the feeds whose archive reads failed.
     pub(super) retry_at: Option<Time>,
     /// When a failure was last reported.
     reported: Option<Time>,
 }
 
 impl Archive {
-    /// Nothing is read yet.
     pub(super) fn new() -> Self {
         Self { under_way: BTreeMap::new(), retry_at: None, reported: None }
     }
 
-    /// Begins a read of the log of this name, which is the partition's up to a mark if one is given.
+    /// Starts a read of the archived log `creation`. If `shared` is set, that log is an ancestor that matches the
+    /// partition's log only up to this mark, and the read stops there.
     pub(super) fn begin(
         &mut self,
         request: u64,
@@ -100,7 +100,7 @@ impl PartitionServer {
             }
             Err(ArchiveFailure::Failed { reason }) => Some((Level::Warning, reason)),
             Err(ArchiveFailure::Lacks) => {
-                // It may have been begun after a fork, and have all under the log's later name.
+                // The archive may have been started after a fork, and hold the records under the log's later identity.
                 match serving.mounts.lineage().next_with(read.creation, read.first) {
                     Some(name) => {
                         let ArchiveRead { first, to, max_bytes, .. } = read;
@@ -130,7 +130,7 @@ impl PartitionServer {
         self.settle_mounts(cx, said, outputs);
     }
 
-    /// Reads once more for the feeds for which the archive could not be read, when that is due.
+    /// Retries the feeds whose archive reads failed, once the retry time has come.
     pub(super) fn retry_archive(&mut self, cx: &mut Context<'_>, outputs: &mut PartitionOutputs) {
         let State::Serving(serving) = &mut self.state else {
             return;
@@ -144,8 +144,9 @@ impl PartitionServer {
     }
 }
 
-/// Whether bytes are what was wanted: valid records of the partition, of the ids from the first one on and no later
-/// ones, no more than were asked for. Which session wrote them nobody is told.
+/// Verifies the result of an archive read: valid records of this partition, with consecutive ids from `read.first`,
+/// within the requested range and size. The run gets the current `session`, because clients never see which session
+/// wrote a record.
 fn check(
     partition: PartitionId,
     session: SessionId,
@@ -191,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_asked_for_is_taken() {
+    fn records_that_match_the_archive_read_are_accepted() {
         let run = run_of(3..7, |_| 20);
         assert_eq!(checked(&read(3, 6, 1000), &run.bytes), Ok(run.clone()));
         assert_eq!(checked(&read(3, 9, 1000), &run.bytes), Ok(run));
@@ -200,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_asked_for_is_refused() {
+    fn records_that_do_not_match_the_archive_read_are_rejected() {
         let run = run_of(3..7, |_| 20);
         let refused = |read: ArchiveRead, bytes: &[u8]| checked(&read, bytes).unwrap_err();
         assert!(refused(read(2, 9, 1000), &run.bytes).contains("instead of 2"));
@@ -215,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn no_changed_byte_is_taken() {
+    fn any_flipped_bit_is_detected() {
         let run = run_of(3..5, |_| 20);
         for at in 0..run.bytes.len() {
             for bit in 0..8 {

@@ -10,17 +10,18 @@ use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{ClientId, Mark};
 use waltz_protocol::time::Time;
 
-/// Runs are held only in a partition with this many clients.
+/// Runs are held back only in a partition with at least this many mounted clients.
 pub(super) const MANY_CLIENTS: usize = 8;
-/// A run is held until this long after the previous one at most.
+/// The longest that a run is held back, measured from when the previous run was sent.
 const LONGEST_HOLD: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Batching {
-    /// The end of the last run that was sent, and until when the next one may be held.
+    /// `sent` is the end of the last run that was sent. The next run may be held back until `until`.
     sent: Mark,
     until: Time,
-    /// The client of the last append, and whether the open run has an append that follows one of another client.
+    /// `author` is the client of the last append. `is_shared` is set if an append in the open run directly follows an
+    /// append of another client.
     author: Option<ClientId>,
     is_shared: bool,
 }
@@ -30,7 +31,7 @@ impl Batching {
         self.is_shared |= self.author.replace(client).is_some_and(|before| before != client);
     }
 
-    /// Whether the records up to `sequenced` are to be sent at the end of this turn.
+    /// Whether to send the records up to `sequenced` at the end of this event loop iteration.
     pub(super) fn releases(&mut self, now: Time, sequenced: Mark, committed: Mark) -> bool {
         if self.is_shared && committed < self.sent && now < self.until {
             return false;

@@ -84,7 +84,8 @@ impl Boundaries {
         Some(group.map_or(*mark, |group| Mark::before(group.first))).filter(|found| *found <= due)
     }
 
-    /// Retention needs the last boundary up to `wanted`, or none. Returns the mark after which to read now.
+    /// Takes the mark that retention wants to trim up to, if it needs a boundary check. Returns the mark whose
+    /// following record must be read now, if any.
     pub(super) fn read_for_retention(&mut self, now: Time, wanted: Option<Mark>) -> Option<Mark> {
         let wanted =
             wanted.filter(|wanted| !matches!(&self.found, Some((mark, Ok(_))) if mark == wanted));

@@ -18,7 +18,7 @@ use super::server::PartitionOutputs;
 use super::serving::Serving;
 use crate::sequencer::SequencerOutputs;
 
-/// What clients are told who append to a copy.
+/// The reason given to clients that append to a cluster while it is being restored.
 const READ_ONLY: &str =
     "the cluster is a copy of an archive, and takes no appends until `waltz restore` has ended";
 const SEALED: &str = "the cluster is sealed, because another cluster replaces it: append there, or run \
@@ -27,14 +27,14 @@ const SEALED: &str = "the cluster is sealed, because another cluster replaces it
 /// How many batches of a copy may be in flight.
 const MOST_WAITING: usize = 16;
 
-/// A partition's part in a copy.
+/// The state of a restore into this partition.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Copying {
     /// Whether the log is being copied from an archive.
     is_on: bool,
     /// A sealed partition takes no records. It answers an empty batch, which tells a takeover where the log ends.
     is_sealed: bool,
-    /// The attempt of the log's last record, unless that was trimmed before the session.
+    /// The ReqId of the log's last record, unless that record was trimmed before the session opened.
     pub(super) last: Option<ReqId>,
     /// Requests that are answered once the log is committed up to their mark, ordered by mark.
     waiting: VecDeque<(ConnectionId, u64, Mark)>,
@@ -56,14 +56,14 @@ impl Copying {
         self.is_on.then_some(READ_ONLY).or(self.is_sealed.then_some(SEALED))
     }
 
-    /// Answers who waits for no more than this.
+    /// Answers the requests whose records are now committed.
     pub(super) fn committed(&mut self, committed: Mark, outputs: &mut PartitionOutputs) {
         while let Some((conn, call, _)) = self.waiting.pop_front_if(|(.., end)| *end <= committed) {
             answer((conn, call), Ok(()), outputs);
         }
     }
 
-    /// The session is over: who waits asks the next one.
+    /// Refuses all waiting requests when the session ends. Their clients retry with the next session.
     pub(super) fn end(self, outputs: &mut PartitionOutputs) {
         for (conn, call, _) in self.waiting {
             answer((conn, call), Err(OperatorRefusal::NotOwner), outputs);
@@ -72,7 +72,7 @@ impl Copying {
 }
 
 impl Serving {
-    /// Takes all of these records or none. They follow `previous`, which is the original's record at `after`.
+    /// Appends all of these records or none. They follow `previous`, the ReqId of the original log's record at `after`.
     pub(super) fn copy(
         &mut self,
         (conn, call): (ConnectionId, u64),
@@ -103,12 +103,13 @@ impl Serving {
         let (end, last) = (self.sequencer.sequenced(), self.copying.last);
         let is_blind = self.planted.has(PlantedBug::CopyAfterAnything);
         let refused = |reason: &str| Err(OperatorRefusal::Refused { reason: reason.to_owned() });
-        // Only the very next batch can follow uncommitted ones. Any other is judged once they are committed.
+        // While batches are uncommitted, only their direct successor is accepted. Any other batch must be retried once
+        // they are committed.
         let follows = (after, previous) == (end, last)
             && self.copying.waiting.len() < MOST_WAITING
             && self.sequencer.has_room();
         if self.copying.refusal().is_none() || !(self.copying.waiting.is_empty() || follows) {
-            // This server may not have heard of the copy yet. The client asks again.
+            // This server may not have learned of the restore yet. The client retries.
             Err(OperatorRefusal::NotOwner)
         } else if after != end {
             Err(OperatorRefusal::CopyElsewhere { end })
@@ -123,7 +124,7 @@ impl Serving {
         }
     }
 
-    /// The records, if they are this partition's next ones.
+    /// Parses the copied records, and verifies that they are this partition's next records and split no atomic group.
     fn sound<'a>(
         &self,
         after: Mark,

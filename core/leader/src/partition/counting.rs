@@ -9,15 +9,15 @@ use waltz_protocol::time::Time;
 
 use crate::measure::PartitionCounts;
 
-/// The records of one session that are not committed, by when they were admitted.
+/// The admission times of a session's uncommitted records.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Admissions {
-    /// The last id that was admitted at a time; one entry a turn.
+    /// Each admission time with the last id that was admitted then; one entry per event loop iteration.
     waiting: VecDeque<(Mark, Time)>,
 }
 
 impl Admissions {
-    /// A record got this id.
+    /// Notes that a record was assigned `id` at `now`.
     pub(super) fn admitted(&mut self, id: TransactionId, now: Time) {
         match self.waiting.back_mut() {
             Some((last, at)) if *at == now => *last = id.mark(),
@@ -25,7 +25,7 @@ impl Admissions {
         }
     }
 
-    /// The next records are committed: their latencies count.
+    /// Adds the next committed run, and the commit latency of each of its records, to `counts`.
     pub(super) fn committed(&mut self, run: &Run, now: Time, counts: &mut PartitionCounts) {
         counts.committed += u64::from(run.count);
         counts.committed_bytes += run.bytes.len() as u64;
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn each_record_counts_from_its_own_turn_to_its_commit() {
+    fn commit_latency_is_measured_from_the_admission_of_each_record() {
         let (mut admissions, mut counts) = (Admissions::default(), PartitionCounts::default());
         for (id, now) in [(5, 100), (6, 100), (7, 200), (8, 300)] {
             admissions.admitted(TransactionId(id), at(now));

@@ -13,30 +13,30 @@ use waltz_protocol::time::{Time, WallTime};
 
 use super::retention::{RetentionConfig, grain};
 
-/// Something to find out.
+/// A lookup that retention needs from a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Question {
-    /// When was this record numbered?
+    /// What is this record's timestamp?
     Age(TransactionId),
-    /// How far can the log be trimmed so that about so many bytes of it stay?
+    /// How far can the log be trimmed so that about `keep` bytes remain?
     Size {
         /// The bytes that stay.
         keep: u64,
     },
 }
 
-/// The part of a log from before its session.
+/// Retention state for the part of a log that was written before the current session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct InheritedLog {
     end: Mark,
-    /// Found to be too old or too much.
+    /// The records up to here were found to exceed the age or size limit.
     due: Mark,
     search: Option<TimeSearch>,
     /// A record is being read for the search.
     is_reading: bool,
-    /// When ages are to be looked at again, once they were.
+    /// When to check the records' ages again. `None` before the first check.
     look_at: Option<Time>,
-    /// What the session had committed, in bytes, when the size was last asked for.
+    /// The bytes that the session had committed when the log's size was last requested.
     weighed_at: Option<u64>,
 }
 
@@ -46,18 +46,18 @@ impl InheritedLog {
         Self { end, due, search, is_reading, look_at: None, weighed_at: None }
     }
 
-    /// Everything up to here is due.
+    /// The mark up to which the inherited records may be trimmed.
     pub(super) fn due(&self) -> Mark {
         self.due
     }
 
-    /// Whether all of it is trimmed in a log that starts after `start`.
+    /// Whether all inherited records are trimmed, given that the log starts after `start`.
     pub(super) fn is_over(&self, start: Mark) -> bool {
         start >= self.end
     }
 
-    /// What to find out next. The log starts after `start`, `time` is the world's, and the session has
-    /// committed so many bytes.
+    /// Returns the next lookup to perform, if any. The log starts after `start`, `time` is the wall-clock time, and
+    /// `committed_bytes` is what this session has committed.
     pub(super) fn question(
         &mut self,
         config: &RetentionConfig,
@@ -90,14 +90,14 @@ impl InheritedLog {
         if search.is_certain() {
             self.due = self.due.max(search.found());
         }
-        // What is next to be due has a time, or none that could tell more than was found.
+        // Check again when the next record expires, if its timestamp is known, but not sooner than `grain(age)`.
         let left = search.later().map_or(Duration::ZERO, |later| later.since(before));
         self.look_at = Some(now + left.max(grain(age)));
         self.search = None;
         None
     }
 
-    /// The record asked for was read.
+    /// Handles the timestamp of the record that `Question::Age` asked for.
     pub(super) fn on_age(&mut self, id: TransactionId, time: Option<WallTime>) {
         self.is_reading = false;
         if let Some(search) = &mut self.search {
@@ -105,18 +105,18 @@ impl InheritedLog {
         }
     }
 
-    /// It could not be read; the search begins anew after a while.
+    /// Handles a failed read for `Question::Age`. The search restarts after a delay.
     pub(super) fn on_no_age(&mut self, now: Time, config: &RetentionConfig) {
         (self.is_reading, self.search) = (false, None);
         self.look_at = config.age.map(|age| now + grain(age));
     }
 
-    /// So much is more than is to stay.
+    /// Handles the answer to `Question::Size`: the records up to `surplus` exceed the size limit.
     pub(super) fn on_size(&mut self, surplus: Mark) {
         self.due = self.due.max(surplus.min(self.end));
     }
 
-    /// When there may be something to find out although nothing more is committed.
+    /// When to check the records' ages again, even if nothing more is committed.
     pub(super) fn deadline(&self) -> Option<Time> {
         self.look_at.filter(|_| self.search.is_none())
     }
@@ -137,7 +137,8 @@ mod tests {
         Mark::before(TransactionId(count))
     }
 
-    /// What is due of a log with a record a day up to now, after everything was found out.
+    /// Answers all lookups from `times`, the records' timestamps. Returns how many records exceed an age limit of 7
+    /// days.
     fn due(former: &mut InheritedLog, now: Time, start: Mark, times: &[Option<WallTime>]) -> u64 {
         let config = RetentionConfig { age: Some(7 * DAY), ..RetentionConfig::default() };
         let time = WallTime(NOW.0 + micros(now.since(Time::ZERO)));
@@ -149,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn records_from_before_the_session_age() {
+    fn inherited_records_expire_by_their_timestamps() {
         let days = |ago: u64| Some(WallTime(NOW.0 - ago * micros(DAY)));
         let times: Vec<_> = (0..11).map(|nth| days(10 - nth)).collect();
         let mut former = InheritedLog::new(mark(11));
@@ -161,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn records_without_a_time_are_as_old_as_the_first_one_that_has_one() {
+    fn records_without_a_timestamp_expire_with_the_first_timestamped_record() {
         let mut times = vec![None; 5];
         let mut former = InheritedLog::new(mark(5));
         assert_eq!(due(&mut former, Time::ZERO, Mark::NONE, &times), 0, "nobody can know");
@@ -171,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_is_asked_for_as_the_log_grows() {
+    fn the_size_is_requested_again_as_the_log_grows() {
         let config = RetentionConfig { bytes: Some(6400), ..RetentionConfig::default() };
         let mut former = InheritedLog::new(mark(9));
         let mut ask = |bytes| former.question(&config, (Time::ZERO, None), Mark::NONE, bytes);

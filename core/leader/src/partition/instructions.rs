@@ -18,23 +18,23 @@ use crate::sequencer::{Driver, Sequencer};
 /// A partition's desired state in the cluster metadata, apart from its server assignment.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Instructions {
-    /// The fork of the log that all of this is about.
+    /// The fork of the log that these instructions apply to.
     pub fork: Fork,
     /// The forks that are known.
     pub forks: Forks,
-    /// Which log it is a copy of, if it is one.
+    /// The original log, if this log was restored from it.
     pub descent: Option<Descent>,
     /// Whether its log is being copied from an archive.
     pub is_copy: bool,
     /// Whether an operator has stopped all appends.
     pub is_sealed: bool,
-    /// The replicas that an operator wants, if one has said so.
+    /// The target replica set, if one is set.
     pub target: Option<Target>,
-    /// Up to where those have the log for whom it is kept: only commands trim more.
+    /// The marks of the consumers and retention holds that block trimming. Only an operator's trim can pass them.
     pub kept_for: BTreeSet<Mark>,
     /// The marks whose lag is measured: `kept_for`, and the offsets of Kafka consumer groups.
     pub measured: BTreeSet<Mark>,
-    /// What operators want of its log.
+    /// The log's settings, as set by operators.
     pub settings: LogSettings,
 }
 
@@ -46,8 +46,8 @@ impl Instructions {
 }
 
 impl PartitionServer {
-    /// Takes in what the cluster metadata says now. A newer replica set than the one known is asked by a session that
-    /// is not open yet, and first by the next one.
+    /// Applies the current cluster metadata. If `hint` is newer than the known replica set, a session that is still
+    /// collecting promises also contacts its members, and the next session starts with them.
     pub fn on_instructions(
         &mut self,
         cx: &mut Context<'_>,
@@ -89,13 +89,13 @@ impl PartitionServer {
         self.with_sequencer(cx, outputs, |sequencer, said| sequencer.aim(aim, said));
     }
 
-    /// What of the log is kept.
+    /// The log's effective retention settings.
     pub(super) fn retention(&self) -> RetentionConfig {
         self.config.retention.of_log(&self.instructions.settings)
     }
 
-    /// The replicas to bring the set to. Those of a recovery by force are it only until a session is open, as
-    /// some may be new: where a quorum is left, it goes on.
+    /// The replica set that the session should move towards. The survivors of a recovery by force are the target only
+    /// until a session is open, because some of them may be new replicas: if a quorum is left, it carries on.
     pub(super) fn aim(&self) -> Option<ReplicaSet> {
         let target = self.instructions.target.as_ref()?;
         let is_opening = matches!(self.state, State::Seeking | State::Opening(_));
@@ -105,8 +105,8 @@ impl PartitionServer {
         }
     }
 
-    /// The replicas that an operator recovers the partition with, by force. They stand for the set
-    /// that the operator knew: not for a newer one.
+    /// The replicas with which an operator recovers the partition by force. The request applies only to the replica set
+    /// version that the operator saw, and is ignored once a newer set is known.
     pub(super) fn survivors(&self) -> Option<ReplicaSet> {
         let target = self.instructions.target.as_ref()?;
         let forced = target.force_above.is_some_and(|version| self.hint.version <= version);
@@ -120,7 +120,7 @@ impl PartitionServer {
         }
     }
 
-    /// The nodes that the partition has or will have to do with.
+    /// The nodes in the partition's known replica set, target set or current session.
     pub fn nodes(&self) -> BTreeSet<NodeId> {
         let target = self.instructions.target.iter().flat_map(|target| target.members.nodes());
         let session = self.sequencer().into_iter().flat_map(Sequencer::nodes);
@@ -135,7 +135,7 @@ impl PartitionServer {
         }
     }
 
-    /// The partition, for people. Of its consumers and of wiped disks it knows nothing.
+    /// The partition's status, for operators. Consumers and wiped disks are not known here, so they are left unset.
     pub fn status(&self) -> PartitionStatus {
         let sequencer = self.sequencer();
         PartitionStatus {

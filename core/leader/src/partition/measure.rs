@@ -12,8 +12,8 @@ use crate::measure::{MountMeasurements, PartitionCounts, PartitionMeasurements, 
 use crate::sequencer::Sequencer;
 
 impl PartitionServer {
-    /// Everything that can be counted of it, and how far each consumer is, given what each has
-    /// applied and what time it is in the world.
+    /// Returns the partition's metrics, including the lag of each consumer, given the consumers' applied marks and the
+    /// wall-clock time.
     pub fn measure<'a>(
         &self,
         consumers: impl Iterator<Item = (&'a str, Mark)>,
@@ -43,7 +43,7 @@ impl PartitionServer {
         }
     }
 
-    /// How far a consumer is that has applied the log up to `applied`, while it is `time` in the world.
+    /// The lag of a consumer that has applied the log up to `applied`, at the wall-clock time `time`.
     pub fn lag(&self, applied: Mark, time: Option<WallTime>) -> ConsumerLag {
         let committed = self.sequencer().map_or(Mark::NONE, Sequencer::committed);
         let transactions = committed.count().saturating_sub(applied.count());
@@ -58,12 +58,12 @@ impl PartitionServer {
         ConsumerLag { transactions, age }
     }
 
-    /// The locks that refused most transactions.
+    /// The locks that caused the most conflicts.
     pub fn hot_locks(&self) -> impl Iterator<Item = &HotLock> {
         self.counts().into_iter().flat_map(|counts| counts.hot_locks.iter())
     }
 
-    /// What was counted so far, if anything was.
+    /// The partition's counters, or `None` if nothing was counted yet.
     pub fn counts(&self) -> Option<&PartitionCounts> {
         match &self.state {
             State::Serving(serving) => Some(&serving.counts),
@@ -81,7 +81,7 @@ impl PartitionServer {
         }
     }
 
-    /// The counts, wherever they are.
+    /// The partition's counters, which move into `Serving` while clients are served.
     pub(super) fn counted(&mut self) -> &mut PartitionCounts {
         match &mut self.state {
             State::Serving(serving) => &mut serving.counts,

@@ -27,7 +27,7 @@ use crate::sequencer::SequencerOutputs;
 const REBUILD_READ_BYTES: u32 = 1 << 20;
 
 impl PartitionServer {
-    /// The session is open: reads the log's tail to know which locks were changed when.
+    /// Starts rebuilding the lock table from the log's tail, once the session is open.
     pub(super) fn rebuild(
         &mut self,
         cx: &mut Context<'_>,
@@ -44,7 +44,7 @@ impl PartitionServer {
         let (first, floor) = match planted.has(PlantedBug::ForgetLocks) {
             true => (committed.next(), Mark::NONE),
             false => {
-                // Of a log that is not empty, one record at least: its time goes on.
+                // Read at least the last record, if there is one, so that new timestamps continue from its timestamp.
                 let first = first.min(TransactionId(committed.count().saturating_sub(1)));
                 let first = first.max(sequencer.start().next());
                 (first, Mark::before(first))
@@ -55,7 +55,7 @@ impl PartitionServer {
         let boundaries = Box::new(Boundaries::new(Mark::before(first)));
         self.state = State::Rebuilding { sequencer, locks, boundaries, times, last: None };
         self.opening = Opening::default();
-        // The log is committed, and so is the set it ends with, whoever changed it.
+        // The log is committed, and so is its last replica set, whichever session made that change.
         self.on_set_committed(set, outputs);
         self.rebuild_on(cx, first, next, outputs);
     }

@@ -12,34 +12,35 @@ use waltz_protocol::wire::ReplicaStatus;
 use super::serving::Serving;
 use crate::sequencer::Sequencer;
 
-/// Whether anything moves in a session that has not opened yet.
+/// Tracks whether a session makes progress before it serves clients.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Opening {
-    /// The replicas when something moved last, and since when they have been so.
+    /// `seen` is the replicas' status after its last change, and `unmoved_since` the time of that change.
     seen: Vec<ReplicaStatus>,
     unmoved_since: Option<Time>,
 }
 
 impl Opening {
-    /// Looks at the session at the end of a turn.
+    /// Checks the session for progress, at the end of an event loop iteration.
     pub(super) fn watch(&mut self, now: Time, sequencer: &Sequencer) {
         let replicas = sequencer.replicas();
         if !sequencer.is_open() && !sequencer.awaits_answers() {
-            // Nobody is asked anything: it waits for nodes to be reached.
+            // No request is outstanding: the session is waiting for connections to nodes.
             *self = Self::default();
         } else if self.unmoved_since.is_none() || self.seen != replicas {
             *self = Self { seen: replicas, unmoved_since: Some(now) };
         }
     }
 
-    /// When the session is given up, if nothing moves until then.
+    /// When the session is abandoned unless it makes progress.
     pub(super) fn deadline(&self, patience: Duration) -> Option<Time> {
         self.unmoved_since.map(|since| since + patience)
     }
 }
 
 impl Serving {
-    /// Looks, at the end of a turn, whether an answer of a quorum is waited for.
+    /// Starts or stops the quorum timeout at the end of an event loop iteration. The timeout runs while a commit or a
+    /// quorum round is outstanding.
     pub(super) fn watch_quorum(&mut self, now: Time) {
         let waits =
             self.sequencer.sequenced() > self.sequencer.committed() || self.mounts.awaits_round();

@@ -21,14 +21,14 @@ use waltz_protocol::time::{Time, WallTime};
 
 use super::inherited::{InheritedLog, Question};
 
-/// A sample is taken this many times in what is to be kept.
+/// The number of samples taken over the configured retention size or age.
 const GRAIN: u32 = 64;
-/// The most samples; when there are more, every other one is given up.
+/// The maximum number of samples. When it is reached, every second sample is dropped.
 const MOST: usize = 1024;
-/// Ages are looked at this often at most.
+/// The minimum interval between checks for expired records.
 const SHORTEST_LOOK: Duration = Duration::from_millis(100);
 
-/// How long ages are not looked at again where so old a record goes.
+/// The interval between checks for expired records, for a retention age of `age`.
 pub(super) fn grain(age: Duration) -> Duration {
     (age / GRAIN).max(SHORTEST_LOOK)
 }
@@ -36,16 +36,16 @@ pub(super) fn grain(age: Duration) -> Duration {
 /// The limits of what a partition's log keeps. By default it keeps everything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RetentionConfig {
-    /// About so many bytes of the newest records; older ones go.
+    /// Keep about this many bytes of the newest records, and trim older records.
     pub bytes: Option<u64>,
-    /// What was committed this long ago goes.
+    /// Trim records that were committed at least this long ago.
     pub age: Option<Duration>,
-    /// What every registered consumer has applied goes. Without a consumer nothing does.
+    /// Trim records that every registered consumer has applied. Has no effect if there is no consumer.
     pub consumed: bool,
 }
 
 impl RetentionConfig {
-    /// As operators want it for a log; the rest is as the node is configured.
+    /// Overrides the node's retention settings with those that are set for the log.
     #[must_use]
     pub fn of_log(self, settings: &LogSettings) -> Self {
         let (bytes, age) = (settings.retain_bytes.or(self.bytes), settings.retain_age.or(self.age));
@@ -70,12 +70,13 @@ pub(super) struct Retention {
     /// Ascending; none older than what is trimmed. The last one is the newest commit, so that all records of an idle
     /// log expire.
     samples: VecDeque<Sample>,
-    /// The first commit that the last sample covers. Commits within a grain of it replace that sample.
+    /// The first commit that the last sample covers. Later commits replace that sample until they are `1 / GRAIN` of
+    /// the retention size or age past this commit.
     grain_start: Sample,
     /// What every registered consumer has applied, if there is one.
     consumed: Option<Mark>,
     looked: Time,
-    /// What was there before the session, while any of it is left.
+    /// The records from before the session, until all of them are trimmed.
     former: Option<InheritedLog>,
 }
 
@@ -83,7 +84,7 @@ impl Retention {
     /// A session has opened.
     pub(super) fn new(config: RetentionConfig, now: Time, committed: Mark) -> Self {
         let newest = Sample { at: now, committed, bytes: 0 };
-        // Where nothing goes by them, no samples are taken.
+        // Samples are needed only for retention by size or age.
         let (samples, former) = match config.bytes.is_some() || config.age.is_some() {
             true => ([newest].into(), Some(InheritedLog::new(committed))),
             false => (VecDeque::new(), None),
@@ -91,7 +92,7 @@ impl Retention {
         Self { config, newest, samples, grain_start: newest, consumed: None, looked: now, former }
     }
 
-    /// Keeps something else from now on. What there is counts as if it came before the session.
+    /// Changes the retention settings. All existing records are then treated as inherited from an earlier session.
     pub(super) fn configure(&mut self, config: RetentionConfig, now: Time) {
         if config != self.config {
             let consumed = self.consumed;
@@ -99,12 +100,12 @@ impl Retention {
         }
     }
 
-    /// What every registered consumer has applied; `None`: there is none.
+    /// Sets the mark that every registered consumer has applied, or `None` if there is no consumer.
     pub(super) fn consumed(&mut self, mark: Option<Mark>) {
         self.consumed = mark;
     }
 
-    /// More is committed.
+    /// Notes that the log is committed up to `committed`, which has added `bytes` bytes.
     pub(super) fn committed(&mut self, now: Time, committed: Mark, bytes: usize) {
         let bytes = self.newest.bytes + bytes as u64;
         self.newest = Sample { at: now, committed, bytes };
@@ -131,9 +132,9 @@ impl Retention {
         self.grain_start = self.newest;
     }
 
-    /// Returns up to where the log may be trimmed now; [`Mark::NONE`]: nothing. A registered
-    /// consumer is never overtaken. What is consumed stays as long as it is needed to judge locks:
-    /// after `forgotten`, the floor of the lock table.
+    /// Returns the mark up to which the log may be trimmed now, or [`Mark::NONE`]. It never passes a registered
+    /// consumer. Being consumed does not make a record due while conflict checks need it, that is, after `forgotten`,
+    /// the floor of the lock table.
     pub(super) fn due(&mut self, now: Time, forgotten: Mark) -> Mark {
         self.looked = now;
         let RetentionConfig { bytes, age, consumed } = self.config;
@@ -142,7 +143,7 @@ impl Retention {
             bytes.is_some_and(|bytes| newest - sample.bytes >= bytes)
                 || age.is_some_and(|age| now.since(sample.at) >= age)
         };
-        // Both bytes and time ascend with the samples: those that are due come first.
+        // Samples ascend in both bytes and time, so the expired samples come first.
         let count = self.samples.partition_point(is_due);
         let due = count.checked_sub(1).map_or(Mark::NONE, |last| self.samples[last].committed);
         let due = due.max(self.former.as_ref().map_or(Mark::NONE, InheritedLog::due));
@@ -160,7 +161,7 @@ impl Retention {
         self.former.take_if(|former| former.is_over(start));
     }
 
-    /// What to find out of the log from before the session, which starts after `start`.
+    /// Returns the next lookup for the inherited records, if any. The log starts after `start`.
     pub(super) fn question(
         &mut self,
         now: Time,
@@ -188,10 +189,10 @@ impl Retention {
         }
     }
 
-    /// When something may be due although nothing more is committed.
+    /// When records may expire, even if nothing more is committed.
     pub(super) fn deadline(&self) -> Option<Time> {
         let former = self.former.as_ref().and_then(InheritedLog::deadline);
-        // While a consumer holds the oldest back, there is no use in looking all the time.
+        // A consumer may be holding back the oldest sample, so check at most once per `grain(age)`.
         let sampled = self
             .config
             .age
@@ -215,8 +216,8 @@ mod tests {
         Mark::before(TransactionId(count))
     }
 
-    /// A session that opened at second 0 with 100 records; since then one of 1000 bytes a second
-    /// until second 10.
+    /// A session that opened at second 0 with 100 records, and then committed one record of 1000 bytes per second until
+    /// second 10.
     fn filled(config: RetentionConfig) -> Retention {
         let mut retention = Retention::new(config, at(0), mark(100));
         for second in 1..=10 {
@@ -237,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_older_than_the_session_counts_as_no_bytes() {
+    fn inherited_records_count_as_zero_bytes_until_looked_up() {
         let cases = [(20_000, 0), (10_001, 0), (10_000, 100), (9_500, 100), (3_000, 107), (1, 109)];
         for (bytes, due) in cases {
             let config = RetentionConfig { bytes: Some(bytes), ..RetentionConfig::default() };
@@ -246,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_older_than_the_session_is_as_old_as_the_session() {
+    fn inherited_records_age_from_the_session_start_until_looked_up() {
         let age = Some(Duration::from_secs(60));
         let config = RetentionConfig { age, ..RetentionConfig::default() };
         for (now, due) in [(59, 0), (60, 100), (61, 101), (65, 105), (1000, 110)] {
@@ -255,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn time_is_looked_at_until_nothing_is_left() {
+    fn an_expiry_deadline_is_set_until_all_records_are_trimmed() {
         let age = Some(Duration::from_secs(60));
         let mut retention = filled(RetentionConfig { age, ..RetentionConfig::default() });
         assert_eq!(retention.deadline(), Some(at(60)));
@@ -281,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_consumed_goes_and_nothing_else() {
+    fn retention_by_consumption_stops_at_the_slowest_consumer_and_the_lock_floor() {
         let mut retention =
             filled(RetentionConfig { consumed: true, ..RetentionConfig::default() });
         assert_eq!(retention.due(at(10), mark(105)), Mark::NONE, "nobody is registered");

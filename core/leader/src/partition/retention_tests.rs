@@ -13,9 +13,9 @@ use super::retention::{Retention, RetentionConfig, grain};
 enum Step {
     /// More records are committed.
     Commit { records: u64, bytes: usize },
-    /// The slowest consumer is here, in parts of a hundred of the log; none: nobody is registered.
+    /// The slowest consumer's position, as a percentage of the log. `None` if no consumer is registered.
     Consumed(Option<u64>),
-    /// It is looked what is due, and that goes. The lock table knows less than all of the log.
+    /// Trims what is due. `forgotten` is the lock table's floor, as a percentage of the log.
     Trim { forgotten: u64 },
     /// Time passes.
     Wait { millis: u64 },
@@ -46,7 +46,7 @@ fn mark(count: u64) -> Mark {
 
 proptest! {
     #[test]
-    fn what_is_due_never_passes_the_slowest_consumer(
+    fn retention_never_trims_past_the_slowest_consumer(
         config in config(),
         before in 0..100_u64,
         steps in prop::collection::vec(step(), 1..80),
@@ -77,7 +77,7 @@ proptest! {
     }
 
     #[test]
-    fn a_record_expires_within_a_grain_after_its_age_whatever_is_committed_later(
+    fn a_record_expires_within_one_sampling_interval_despite_later_commits(
         pauses in prop::collection::vec(prop_oneof![0..20_u64, 0..7_000_u64], 1..40),
     ) {
         let age = Duration::from_millis(6_400);

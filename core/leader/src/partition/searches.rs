@@ -24,12 +24,12 @@ use super::server::PartitionOutputs;
 use super::serving::Serving;
 use crate::sequencer::SequencerOutputs;
 
-/// How many searches are in flight, or have their pages and wait for a round.
+/// The maximum number of searches that are in flight, or have their page and wait for a quorum round.
 const UNDER_WAY: usize = 64;
-/// How many more wait for their turn.
+/// The maximum number of queued searches.
 const WAITING: usize = 4096;
 
-/// How many wait for the archive.
+/// The maximum number of searches in flight in the archive.
 const IN_ARCHIVE: usize = 256;
 
 /// A client's search.
@@ -37,9 +37,9 @@ const IN_ARCHIVE: usize = 256;
 struct SearchCall {
     conn: ConnectionId,
     call: u64,
-    /// It ends at a committed record.
+    /// Its range is capped at the committed mark.
     search: Search,
-    /// The round that has to succeed first; 0 is none.
+    /// The quorum round that must succeed before the page is sent, or 0 if none is needed.
     round: u64,
     page: Option<Page>,
     reads_archive: bool,
@@ -55,7 +55,7 @@ impl SearchCall {
         OutboundMessage::Reply { conn: self.conn, reply, payload: records }
     }
 
-    /// Whether its next page lies in what was trimmed.
+    /// Whether the search's next page lies in the trimmed part of the log.
     fn is_trimmed(&self, start: Mark, planted: Planted) -> bool {
         let Search { after, upto, order, .. } = self.search;
         let is_trimmed = after < start && (order == Order::OldestFirst || upto <= start);
@@ -67,10 +67,10 @@ impl SearchCall {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Searches {
     waiting: VecDeque<SearchCall>,
-    /// With the numbers that the session knows them by.
+    /// The searches in flight, each with its request number for the sequencer.
     under_way: VecDeque<(u64, SearchCall)>,
-    /// By their tickets' numbers, which differ from those of the mounts' reads in the highest bit. Each comes with the
-    /// log and the part of the search that the archive was asked for.
+    /// The archive searches in flight, by request number. Unlike the numbers of the mounts' archive reads, these have
+    /// the highest bit clear. Each entry has the log and the part of the search that the archive was asked for.
     in_archive: BTreeMap<u64, (SearchCall, CreationId, Search)>,
     numbered: u64,
     /// The last round that has succeeded.
@@ -83,7 +83,7 @@ impl Searches {
         self.waiting.retain(|call| call.conn != conn);
     }
 
-    /// The session is over: all clients are to ask the next one.
+    /// Refuses all searches when the session ends. Their clients retry with the next session.
     pub(super) fn end(self, outputs: &mut PartitionOutputs) {
         for call in self
             .under_way
@@ -122,7 +122,7 @@ impl Serving {
             return outputs.send(call.refused(FetchRefusal::Failed(error)));
         }
         if self.searches.waiting.len() >= WAITING {
-            // Its client asks again in a moment.
+            // `NotOwner` makes the client retry shortly.
             return outputs.send(call.refused(FetchRefusal::NotOwner));
         }
         if needs_round {
@@ -134,7 +134,7 @@ impl Serving {
         self.go_on_searching(next, outputs);
     }
 
-    /// A replica has found a page, or none can.
+    /// Handles a replica's page, or the failure of all replicas to provide it.
     pub(super) fn on_searched(
         &mut self,
         asked: u64,
@@ -173,7 +173,7 @@ impl Serving {
         self.go_on_searching(next, outputs);
     }
 
-    /// Sends the pages that may leave, and begins the searches whose turn has come.
+    /// Sends the pages whose quorum round has succeeded, and starts queued searches up to the limit.
     fn go_on_searching(&mut self, next: &mut SequencerOutputs, outputs: &mut PartitionOutputs) {
         let (log, start) = (self.mounts.lineage().log(), self.sequencer.start());
         let Searches { waiting, under_way, numbered, confirmed, .. } = &mut self.searches;
@@ -209,7 +209,8 @@ impl Serving {
         }
     }
 
-    /// Searches the archive of a log, which shares the records up to a mark with this one if it is an ancestor.
+    /// Searches the archive of the log `creation`. If that log is an ancestor, the search stops at `shared`, the last
+    /// mark that it has in common with this log.
     fn search_archive(
         &mut self,
         request: u64,

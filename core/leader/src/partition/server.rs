@@ -63,49 +63,50 @@ pub struct PartitionConfig {
     pub limits: Limits,
     /// The shortest pause before a fenced server asks for a higher epoch.
     pub retry_min: Duration,
-    /// The longest.
+    /// The longest such pause.
     pub retry_max: Duration,
-    /// How long a session waits for replicas that are connected and don't answer, before it is
-    /// over: while it opens, and while a quorum is needed for what clients asked.
+    /// How long a session waits for connected replicas that don't answer, before it ends. Applies while the session
+    /// opens, and while client requests wait for a quorum.
     pub patience: Duration,
-    /// The rule broken on purpose, in simulations.
+    /// The deliberate bug to enable, in simulations.
     pub planted: Planted,
 }
 
 /// An event from a partition's server for its node. Outbound messages are separate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PartitionOutput {
-    /// Connect to a replica's node and say so, or that it is connected.
+    /// Asks the node to connect to a replica's node and to report the connection, even if it already exists.
     Reach {
         /// The node.
         node: NodeId,
     },
-    /// A newer replica set is committed: the coordinator should know whom to ask first.
+    /// A newer replica set is committed. The coordinator should store it, so that later sessions contact its members
+    /// first.
     SetCommitted(SetChange),
-    /// The log was recovered by force and forked: the coordinator should know where.
+    /// The log was recovered by force and has forked. The coordinator should store the fork point.
     Forked(ForkPoint),
-    /// Give this session an epoch above this one.
+    /// Requests an epoch higher than `above` for the next session.
     NeedEpoch {
         /// The highest epoch known to be used.
         above: Option<Epoch>,
     },
     /// The partition has a session and can be mounted.
     Serving,
-    /// Another server's session ended this one's.
+    /// A higher session of another server has fenced this server's session.
     Overtaken {
-        /// That session.
+        /// The higher session.
         by: SessionId,
     },
     /// The client broke the protocol: close its connection.
     Violation {
         /// Its connection.
         conn: ConnectionId,
-        /// How.
+        /// How it broke the protocol.
         reason: String,
     },
 }
 
-/// Where outputs go.
+/// The buffer for the server's outbound messages and events.
 pub type PartitionOutputs = Outputs<PartitionOutput>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -140,7 +141,7 @@ pub struct PartitionServer {
     highest: Option<Epoch>,
     pub(super) state: State,
     pub(super) opening: Opening,
-    /// What was counted, once anything was; a session that is open has them.
+    /// The counters, once anything was counted. While clients are served, `Serving` holds them instead.
     pub(super) counts: Option<Box<PartitionCounts>>,
 }
 
@@ -170,13 +171,13 @@ impl PartitionServer {
         }
     }
 
-    /// The assignment served under.
+    /// The generation of the assignment under which this node serves the partition.
     pub fn generation(&self) -> Generation {
         self.generation
     }
 
-    /// The epoch asked for: opens a session of it, over the replicas that can be reached, each in
-    /// the version of the protocol agreed on with its node.
+    /// Opens a session with the requested epoch. `reachable` lists the connected nodes, each with its negotiated
+    /// protocol version.
     pub fn on_epoch(
         &mut self,
         cx: &mut Context<'_>,
@@ -211,7 +212,7 @@ impl PartitionServer {
         self.settle(cx, said, outputs);
     }
 
-    /// A client asks something of this partition.
+    /// Handles a client's request for this partition.
     pub fn on_request(
         &mut self,
         cx: &mut Context<'_>,
@@ -309,7 +310,7 @@ impl PartitionServer {
         }
     }
 
-    /// Sends what was appended in this turn.
+    /// Sends the records that were appended in this event loop iteration.
     pub fn flush(&mut self, cx: &mut Context<'_>, outputs: &mut PartitionOutputs) {
         let is_held = match &mut self.state {
             State::Serving(serving) => !serving.batching.releases(
@@ -332,8 +333,8 @@ impl PartitionServer {
         }
     }
 
-    /// How many bytes of committed records it keeps in memory for whoever is a little behind, and up
-    /// to where the log is committed.
+    /// Returns the bytes of committed records that are cached for slightly lagging clients and replicas, and the
+    /// committed mark.
     pub fn recent(&self) -> (usize, Mark) {
         match &self.state {
             State::Serving(serving) => {
@@ -344,7 +345,7 @@ impl PartitionServer {
         }
     }
 
-    /// Forgets them: who is behind is served from the storage.
+    /// Clears the caches of committed records. Lagging clients and replicas are then served from storage.
     pub fn forget_recent(&mut self) {
         if let State::Serving(serving) = &mut self.state {
             serving.sequencer.forget_kept();
@@ -365,7 +366,7 @@ impl PartitionServer {
         }
     }
 
-    /// Some time has passed.
+    /// Handles expired timers.
     pub fn on_timer(&mut self, cx: &mut Context<'_>, outputs: &mut PartitionOutputs) {
         if let State::Resting { until } = self.state {
             if until <= cx.now {
@@ -389,7 +390,7 @@ impl PartitionServer {
         }
     }
 
-    /// The partition is served here no more.
+    /// Stops serving the partition on this node: ends all mounts and refuses all pending requests.
     pub fn stop(&mut self, reason: MountRefusal, outputs: &mut PartitionOutputs) {
         if let State::Serving(serving) = std::mem::replace(&mut self.state, State::Seeking) {
             let mut said = MountsOutputs::new();
@@ -421,10 +422,10 @@ impl PartitionServer {
         }
     }
 
-    /// Asserts what has to hold after every turn. Goes over all that is on its way, and all mounts.
+    /// Asserts the invariants that hold after every event loop iteration. Scans all data in flight and all mounts.
     ///
     /// # Panics
-    /// When something does not.
+    /// When an invariant is violated.
     pub fn assert_sound(&self) {
         self.sequencer().into_iter().for_each(Sequencer::assert_sound);
         match &self.state {
@@ -445,7 +446,7 @@ impl PartitionServer {
         }
     }
 
-    /// The names that the log has had, if it is of this fork.
+    /// The log's current and earlier identities, assuming that its current fork is `fork`.
     pub(super) fn lineage(&self, fork: Fork) -> Lineage {
         let mut forks = self.instructions.forks.clone();
         self.fork.into_iter().for_each(|point| forks.add(point));
@@ -512,7 +513,7 @@ impl Driver for PartitionServer {
         }
     }
 
-    /// Passes on what the session asks of replicas, and counts the repairs among it.
+    /// Forwards the session's requests to replicas, and counts the repair requests.
     fn pass_on(
         &mut self,
         said: SequencerOutputs,

@@ -29,11 +29,11 @@ use crate::locks::LockTable;
 use crate::measure::PartitionCounts;
 use crate::sequencer::{Sequencer, SequencerOutput, SequencerOutputs};
 
-/// The number under which records are read for [`Retention`]; mounts count theirs from 1.
+/// The request number of reads for [`Retention`]. The mounts' request numbers start at 1.
 pub(super) const RETENTION_READ: u64 = 0;
-/// The number under which they are read for [`Waiting`].
+/// The request number of reads for [`Waiting`].
 pub(super) const WAITING_READ: u64 = u64::MAX;
-/// The number under which they are read for [`Boundaries`].
+/// The request number of reads for [`Boundaries`].
 pub(super) const BOUNDARY_READ: u64 = u64::MAX - 1;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,11 +51,11 @@ pub(super) struct Serving {
     pub(super) times: Times,
     pub(super) copying: Copying,
     pub(super) admissions: Admissions,
-    /// The partition's, while it is served.
+    /// The partition's counters, which `PartitionServer` hands over while clients are served.
     pub(super) counts: Box<PartitionCounts>,
-    /// When feeds whose reads failed are read for once more.
+    /// When to retry the feeds whose storage reads failed.
     pub(super) retry_at: Option<Time>,
-    /// Since when a quorum has not answered what it is waited for.
+    /// Since when a commit or a quorum round has been outstanding without an answer from a quorum.
     pub(super) unanswered_since: Option<Time>,
     pub(super) planted: Planted,
 }
@@ -77,7 +77,7 @@ impl Serving {
         waits.into_iter().flatten().min()
     }
 
-    /// Takes in the marks that block trimming, and the marks whose lag is measured.
+    /// Updates the marks that block trimming, and the marks whose lag is measured.
     pub(super) fn expect_consumers(&mut self, instructions: &Instructions) {
         self.retention.consumed(instructions.kept_for.first().copied());
         self.waiting.expect(&instructions.measured, self.sequencer.start());
@@ -157,7 +157,7 @@ impl Serving {
         }
     }
 
-    /// The bug [`PlantedBug::FeedUncommitted`]: what goes to replicas goes to clients as well.
+    /// The bug [`PlantedBug::FeedUncommitted`]: feeds records to clients as soon as they are sent to replicas.
     pub(super) fn feed_early(
         &mut self,
         request: &ToReplica,
@@ -194,7 +194,7 @@ impl Serving {
         }
     }
 
-    /// Asks the archive for what a read wants.
+    /// Builds the message that requests a read from the archive.
     pub(super) fn archive_letter(&self, request: u64, read: ArchiveRead) -> OutboundMessage {
         let (partition, session) = (self.partition, self.sequencer.session());
         OutboundMessage::ReadArchive { ticket: ArchiveTicket { partition, session, request }, read }

@@ -1,8 +1,7 @@
 //! An in-memory cache of a partition's newest committed records, stored as the runs (batches) they were committed in.
 //!
-//! Runs are contiguous and share their buffers with whoever else holds them. The newest run is
-//! always kept, so that a client that was at the head before it can be served without the storage;
-//! older ones are kept up to a bound.
+//! Runs are contiguous and share their buffers with other holders. The newest run is always kept, so that a client that
+//! was caught up before that run can be served without a storage read. Older runs are kept up to a size limit.
 
 use std::collections::VecDeque;
 
@@ -24,12 +23,12 @@ impl Tail {
         Self { runs: VecDeque::new(), bytes: 0, max_bytes }
     }
 
-    /// The first record it has.
+    /// The first cached record.
     pub fn first(&self) -> Option<TransactionId> {
         self.runs.front().map(|run| run.first)
     }
 
-    /// What it takes, in bytes.
+    /// The memory used, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -57,7 +56,7 @@ impl Tail {
         run.part(from, to, max_bytes)
     }
 
-    /// Asserts what has to hold after every step. Goes over all runs.
+    /// Asserts the invariants that hold after every step. Scans all runs.
     pub(super) fn assert_sound(&self) {
         assert_eq!(self.bytes, self.runs.iter().map(cost).sum::<usize>(), "bytes of all runs");
     }
@@ -69,7 +68,7 @@ impl Tail {
     }
 }
 
-/// What keeping a run takes: many small ones are mostly overhead.
+/// The memory used by a cached run. It includes the `Run` itself, which dominates for small runs.
 fn cost(run: &Run) -> usize {
     run.bytes.len() + size_of::<Run>()
 }
@@ -87,7 +86,7 @@ mod tests {
 
     /// A record of an even id with 100 bytes of data.
     const EVEN: usize = HEADER_BYTES + 100;
-    /// It and one of an odd id, which has a lock.
+    /// An even record plus an odd record, which also has a lock.
     const PAIR: usize = 2 * EVEN + 8;
 
     /// Runs 5..8, 8..9 and 9..13, of records with 100 bytes of data.
@@ -100,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_stay_within_one_run_and_share_it() {
+    fn a_read_stays_within_one_run_and_shares_its_buffer() {
         let tail = filled(usize::MAX);
         let all = Mark::before(TransactionId(13));
         let cases = [
@@ -124,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bound_holds_but_for_the_newest_run() {
+    fn old_runs_are_evicted_at_the_size_limit_but_the_newest_run_is_kept() {
         assert_eq!(filled(usize::MAX).first(), Some(TransactionId(5)));
         assert_eq!(filled(EVEN + 2 * PAIR + 2 * size_of::<Run>()).first(), Some(TransactionId(8)));
         assert_eq!(
@@ -139,12 +138,12 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "follow each other")]
-    fn a_gap_is_a_broken_invariant() {
+    fn pushing_a_run_after_a_gap_panics() {
         filled(0).push(run_of(14..15, |_| 0));
     }
 
     #[test]
-    fn records_without_data_are_sound_records() {
+    fn records_without_their_data_are_still_valid() {
         let run = run_of(3..7, |id| id.0 as usize % 3 * 10);
         let headers = run.without_data();
         let verified =

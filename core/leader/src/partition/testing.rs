@@ -13,18 +13,18 @@ use waltz_protocol::time::WallTime;
 
 pub const SESSION: SessionId = SessionId { epoch: Epoch(3), server: NodeId(1), nonce: 0x1234 };
 
-/// The records of these ids, with one lock and so many bytes of data each.
+/// A run with these ids and `data_bytes` of data per record. Records with odd ids have one lock.
 #[cfg(test)]
 pub fn run_of(ids: Range<u64>, data_bytes: impl Fn(TransactionId) -> usize) -> Run {
     run(ids, data_bytes, |_| None, Encoding::Plain)
 }
 
-/// The same records, in bundles.
+/// Like `run_of`, in the bundled encoding.
 pub fn bundled_run_of(ids: Range<u64>, data_bytes: impl Fn(TransactionId) -> usize) -> Run {
     run(ids, data_bytes, |_| None, Encoding::Bundled)
 }
 
-/// The records of these ids, which were numbered at these times.
+/// A run with these ids, whose records have the timestamps that `time` returns.
 #[cfg(test)]
 pub fn timed_run_of(ids: Range<u64>, time: impl Fn(TransactionId) -> Option<WallTime>) -> Run {
     run(ids, |_| 0, time, Encoding::Plain)

@@ -6,22 +6,22 @@
 use serde::{Deserialize, Serialize};
 use waltz_protocol::time::WallTime;
 
-/// The newest time in a log.
+/// The newest timestamp in a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Times(Option<WallTime>);
 
 impl Times {
-    /// A record of the log has this time, or none.
+    /// Notes the timestamp of a record in the log, if it has one.
     pub(super) fn note(&mut self, time: Option<WallTime>) {
         self.0 = self.0.max(time);
     }
 
-    /// Whether the log has any: then its next records get one, too.
+    /// Whether the log uses timestamps. If so, all later records get one too.
     pub(super) fn are_kept(self) -> bool {
         self.0.is_some()
     }
 
-    /// The next record's, while the clocks show this.
+    /// Returns the next record's timestamp, given the wall-clock time `shown`.
     pub(super) fn next(&mut self, shown: Option<WallTime>) -> Option<WallTime> {
         self.note(shown);
         self.0
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_never_goes_back() {
+    fn timestamps_never_decrease() {
         let mut times = Times::default();
         assert_eq!((times.next(None), times.are_kept()), (None, false));
         let shown = [5, 7, 6, 7, 9].map(|time| times.next(Some(WallTime(time))));

@@ -14,7 +14,7 @@ use super::server::{PartitionOutputs, PartitionServer, State};
 use super::serving::{BOUNDARY_READ, RETENTION_READ, Serving, WAITING_READ};
 use crate::sequencer::Driver;
 
-/// How many requests may wait for a read. The clients of further ones retry.
+/// How many trim requests may wait for a read. Further requests are refused, and their clients retry.
 const WAITING_REQUESTS: usize = 16;
 
 impl TrimRequest {
@@ -108,9 +108,9 @@ impl PartitionServer {
         });
     }
 
-    /// Trims what the configuration lets go at the end of a turn. Nothing goes unless the instructions are
-    /// `current`: a consumer may have been registered that this server has not heard of. Nor if they are about
-    /// what the log was before a fork: consumers may have applied less of it as it is now.
+    /// Applies retention at the end of an event loop iteration. Retention trims nothing unless the instructions are
+    /// `current`, because a consumer may have been registered that this server has not heard of. It also trims nothing
+    /// if the instructions predate a fork, because consumers may have applied less of the forked log.
     pub fn trim_due(
         &mut self,
         cx: &mut Context<'_>,
@@ -146,7 +146,7 @@ impl PartitionServer {
         self.look_for_consumers(cx, outputs);
     }
 
-    /// Finds out since when consumers are behind.
+    /// Reads the first unapplied record of a lagging consumer, to measure the consumer's lag in time.
     fn look_for_consumers(&mut self, cx: &mut Context<'_>, outputs: &mut PartitionOutputs) {
         let State::Serving(serving) = &mut self.state else {
             return;
@@ -159,7 +159,7 @@ impl PartitionServer {
         }
     }
 
-    /// Finds out what of the log is due that is older than the session.
+    /// Starts the next age or size lookup for the records from before this session.
     fn look_back(&mut self, cx: &mut Context<'_>, outputs: &mut PartitionOutputs) {
         let State::Serving(serving) = &mut self.state else {
             return;
@@ -174,7 +174,7 @@ impl PartitionServer {
         });
     }
 
-    /// Moves the log's start: for replicas, for the lock table and for whoever reads.
+    /// Advances the log's start in the replicas, the lock table and the mounts.
     fn trim(&mut self, cx: &mut Context<'_>, start: Mark, outputs: &mut PartitionOutputs) {
         self.with_sequencer(cx, outputs, |sequencer, said| sequencer.trim(start, said));
         let State::Serving(serving) = &mut self.state else {

@@ -11,25 +11,25 @@ use waltz_protocol::id::{Mark, TransactionId};
 use waltz_protocol::record::Run;
 use waltz_protocol::time::{Time, WallTime};
 
-/// How long it rests after a record could not be read.
+/// The delay before a failed read is retried.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// The records that consumers wait for, and what is known of them.
+/// The timestamp of the first unapplied record of each consumer.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Waiting {
-    /// The first one that each consumer has not applied, once it is known with its time.
+    /// The first unapplied record of each consumer, with its timestamp once the record has been seen.
     records: BTreeMap<TransactionId, Option<Numbered>>,
     reading: Option<TransactionId>,
-    /// When one that could not be read is tried again.
+    /// When to retry a failed read.
     retry_at: Option<Time>,
 }
 
-/// When a record was numbered, if it says so.
+/// A record's timestamp, if it has one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Numbered(Option<WallTime>);
 
 impl Waiting {
-    /// Consumers have applied a log up to these marks, and it starts after `start`.
+    /// Sets the consumers' applied marks. The log starts after `start`.
     pub(super) fn expect(&mut self, applied: &BTreeSet<Mark>, start: Mark) {
         let known = std::mem::take(&mut self.records);
         let next = |mark: &Mark| {
@@ -39,7 +39,7 @@ impl Waiting {
         self.records = applied.iter().map(next).collect();
     }
 
-    /// More is committed.
+    /// Takes the timestamps of any tracked records from a committed run.
     pub(super) fn committed(&mut self, run: &Run) {
         for (&id, numbered) in self.records.range_mut(run.first..run.last().next()) {
             let record = run.slice(id, id.mark());
@@ -47,7 +47,7 @@ impl Waiting {
         }
     }
 
-    /// The record to read next, of a log that is committed up to there.
+    /// Returns the next record to read, if any: a tracked record up to `committed` that has not been seen yet.
     pub(super) fn question(&mut self, now: Time, committed: Mark) -> Option<TransactionId> {
         if self.reading.is_some() || self.retry_at.is_some_and(|retry_at| now < retry_at) {
             return None;
@@ -67,12 +67,12 @@ impl Waiting {
         }
     }
 
-    /// When to look again although nothing has happened.
+    /// When to retry a failed read.
     pub(super) fn deadline(&self) -> Option<Time> {
         self.retry_at
     }
 
-    /// When the first record was numbered that a consumer has not applied, if that is known.
+    /// The timestamp of the first record that a consumer at `applied` has not applied, if it is known.
     pub(super) fn since(&self, applied: Mark, start: Mark) -> Option<WallTime> {
         let Numbered(time) = self.records.get(&start.max(applied).next()).copied().flatten()?;
         time
@@ -96,13 +96,13 @@ mod tests {
         Time::ZERO + Duration::from_secs(seconds)
     }
 
-    /// Records of these ids, each numbered at the time that is its id.
+    /// A run with these ids, in which each record's timestamp equals its id.
     fn run(ids: std::ops::Range<u64>) -> Run {
         timed_run_of(ids, |id| Some(WallTime(id.0)))
     }
 
     #[test]
-    fn who_is_at_the_end_learns_it_from_what_comes() {
+    fn a_caught_up_consumer_gets_its_timestamp_from_the_next_commit() {
         let mut waiting = Waiting::default();
         waiting.expect(&[mark(5), mark(7)].into(), Mark::NONE);
         assert_eq!(waiting.question(at(0), mark(5)), None, "nobody is behind");
@@ -115,12 +115,12 @@ mod tests {
     }
 
     #[test]
-    fn one_record_is_read_for_each_place_where_consumers_are() {
+    fn one_record_is_read_per_consumer_position() {
         let mut waiting = Waiting::default();
         waiting.expect(&[mark(2), mark(6)].into(), Mark::NONE);
         assert_eq!(waiting.question(at(0), mark(9)), Some(TransactionId(2)));
         assert_eq!(waiting.question(at(0), mark(9)), None, "one at a time");
-        // The log was trimmed up to 4 meanwhile: what was asked for is wanted no more.
+        // The log is trimmed up to 4 during the read, so the requested record is no longer needed.
         waiting.expect(&[mark(2), mark(6)].into(), mark(4));
         waiting.on_read(at(0), Some(&run(2..3)));
         for id in [4, 6] {
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_read_is_tried_again_later() {
+    fn a_failed_read_is_retried_after_a_delay() {
         let mut waiting = Waiting::default();
         waiting.expect(&[mark(2)].into(), Mark::NONE);
         assert_eq!(waiting.question(at(0), mark(9)), Some(TransactionId(2)));
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn records_without_a_time_are_read_once() {
+    fn records_without_a_timestamp_are_read_only_once() {
         let mut waiting = Waiting::default();
         waiting.expect(&[mark(2)].into(), Mark::NONE);
         assert_eq!(waiting.question(at(0), mark(9)), Some(TransactionId(2)));

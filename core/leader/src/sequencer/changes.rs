@@ -1,7 +1,7 @@
 //! Single-server membership changes: a session adds or removes one replica at a time until it reaches the target set.
 //!
 //! ```text
-//!  target names a new replica ─▶ it learns (copies, joins, does not count) ─▶ caught up ─▶ add
+//!  target names a new replica ─▶ learner (copies, joins, is in no quorum) ─▶ caught up ─▶ add
 //!  target lacks a replica, nothing is to be added ─▶ remove
 //! ```
 //!
@@ -21,8 +21,8 @@ use waltz_protocol::wire::ReplicaRequest;
 use super::{Phase, Sequencer, SequencerOutput, SequencerOutputs, Stage};
 
 impl Sequencer {
-    /// Brings the replica set to this one, as soon as each step is safe; `None`: it stays as it
-    /// is. A target of no or too many members is no target.
+    /// Sets the target replica set, which the session approaches as soon as each step is safe. `None` leaves the set
+    /// unchanged. A target that is empty or has too many members is treated as `None`.
     pub fn aim(&mut self, target: Option<ReplicaSet>, outputs: &mut SequencerOutputs) {
         self.target = target.filter(ReplicaSet::is_sound);
         self.has_strangers = true;
@@ -36,14 +36,14 @@ impl Sequencer {
         self.drive(outputs);
     }
 
-    /// The replica on this node that catches up before it is added, if one does.
+    /// The learner on `node`, if any: a member of the target set that must catch up before it is added.
     pub(super) fn learner(&self, node: NodeId) -> Option<Member> {
         let wanted = self.target.iter().flat_map(|target| &target.0);
         let wanted = wanted.filter(|member| !self.set().replicas.contains(**member));
         wanted.copied().find(|member| member.node == node)
     }
 
-    /// Makes the next change towards the target, if there is one and nothing speaks against it.
+    /// Starts the next membership change towards the target, if one is needed and is safe now.
     pub(super) fn drive(&mut self, outputs: &mut SequencerOutputs) {
         let Phase::Open { pending: None, log } = &self.phase else {
             return;
@@ -85,7 +85,8 @@ impl Sequencer {
         with.is_sound().then_some(with)
     }
 
-    /// Who is lost goes first; nobody who could still repair another goes.
+    /// Returns `set` without one surplus member. A member that has not joined is removed first. A joined member is
+    /// removed only if no replica is damaged, because it might be needed for the repair.
     fn removed(&self, set: &ReplicaSet, surplus: &[Member]) -> Option<ReplicaSet> {
         let lost = surplus.iter().find(|member| !self.is_joined(**member));
         let careless = self.config.planted.has(PlantedBug::DropDonor);
@@ -108,7 +109,7 @@ impl Sequencer {
         self.advance(outputs);
     }
 
-    /// The next change that this replica was not sent, and where it belongs.
+    /// The next membership change that this replica has not been sent, with its position in the log.
     pub(super) fn next_change(&self, node: NodeId) -> Option<&SetChange> {
         let sent = self.replicas.get(&node)?.sent_version;
         let pending = match &self.phase {
@@ -117,11 +118,12 @@ impl Sequencer {
         };
         let committed = self.log().and_then(|log| log.change_after(sent));
         let next = committed.or(pending.filter(|pending| pending.version > sent));
-        // If it was trimmed, the replica is behind the log's start and has to start over.
+        // If the next change was trimmed, the replica is behind the log's start and has to start over.
         next.filter(|change| change.version.follows(sent))
     }
 
-    /// Sends the change that is next for a replica, if it was sent all records before it.
+    /// Sends a replica its next membership change, if it was sent all records before that change. Returns whether it
+    /// did.
     pub(super) fn send_change(&mut self, node: NodeId, outputs: &mut SequencerOutputs) -> bool {
         let progress = self.progress(node);
         let sent = progress.sent;
@@ -185,7 +187,7 @@ impl Sequencer {
         true
     }
 
-    /// Forgets nodes that neither the target names nor a set that majorities are counted against.
+    /// Forgets the nodes that are not in the committed replica set, the pending set or the target set.
     pub(super) fn drop_strangers(&mut self, outputs: &mut SequencerOutputs) {
         let Phase::Open { log, pending } = &self.phase else {
             return;
@@ -206,7 +208,7 @@ impl Sequencer {
             self.reads.abandon(node);
             self.reads.end_for(node);
         }
-        // What was being read from one of them is read from another.
+        // Reassign the reads that the removed nodes were serving.
         self.assign_waiting_reads(outputs);
     }
 

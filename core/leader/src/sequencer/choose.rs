@@ -14,35 +14,35 @@ use waltz_protocol::wire::MAX_RANGES;
 /// One replica's answer to `Open`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Vote {
-    /// The disk that promised.
+    /// The id of the disk that made the promise.
     pub(super) storage: StorageId,
-    /// The last session it joined.
+    /// The last session that the replica joined (the "last normal view" of Viewstamped Replication).
     pub(super) normal: Option<SessionId>,
-    /// Its log, records that it can't read included.
+    /// The replica's log, including records that it can't read.
     pub(super) log: LogSummary,
-    /// What it knows to be committed.
+    /// The mark up to which the replica knows its log to be committed.
     pub(super) low_water: Mark,
-    /// What it can't read.
+    /// The ranges of records that the replica can't read.
     pub(super) damaged: Vec<IdRange>,
 }
 
 impl Vote {
-    /// Whether `log` has forked from this replica's in an unsafe recovery.
+    /// Whether an unsafe recovery has abandoned this replica's log, that is, `log` has a higher fork.
     pub(super) fn is_given_up(&self, log: &LogSummary) -> bool {
         self.log.set().version.fork() < log.set().version.fork()
     }
 
     /// The mark up to which this replica has trimmed `log`.
     ///
-    /// A replica that an unsafe recovery gave up may have committed other transactions under the same ids. It starts
+    /// A replica that an unsafe recovery abandoned may have committed other transactions under the same ids. It starts
     /// over when it adopts `log`, and its trims must not remove the transactions that `log` has in their place.
     pub(super) fn trimmed_of(&self, log: &LogSummary) -> Mark {
         let starts_over = || log.common(&self.log).is_none_or(|at| at.last < self.low_water);
         if self.is_given_up(log) && starts_over() { Mark::NONE } else { self.log.start }
     }
 
-    /// The last of the records from `id` on that this replica can read and that are `log`'s, if
-    /// `id` itself is one of them.
+    /// The end of the contiguous range from `id` that this replica shares with `log` and can read. `None` if that does
+    /// not hold for `id` itself.
     fn readable(&self, log: &LogSummary, id: TransactionId) -> Option<TransactionId> {
         let shared = log.common(&self.log)?.last;
         if !shared.includes(id) || self.log.start.includes(id) {
@@ -52,23 +52,23 @@ impl Vote {
         match self.damaged.get(after) {
             Some(range) if range.first <= id => None,
             Some(range) => Some(shared.min(Mark::before(range.first)).id()?),
-            // There may be more than it could name.
+            // The list of damaged ranges may be truncated, so later records may be damaged too.
             None if self.damaged.len() >= MAX_RANGES => None,
             None => shared.id(),
         }
     }
 }
 
-/// All answers.
+/// The answers to `Open`, by node.
 pub(super) type Votes = BTreeMap<NodeId, Vote>;
 
-/// Replicas that can't vote, and up to where they may give records.
+/// The suspect replicas, which can't vote, each with the mark up to which it may supply records.
 pub(super) type Suspects = BTreeMap<NodeId, Mark>;
 
 /// The result of the votes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) enum Choice {
-    /// Too few have answered; these may have to.
+    /// Too few replicas have answered. The members of `ask` should be asked.
     Undecided {
         /// The replicas of the greatest log's set.
         ask: ReplicaSet,
@@ -82,34 +82,33 @@ pub(super) enum Choice {
     Log {
         /// The replica whose log it is.
         source: NodeId,
-        /// The log, without what is damaged and can't have been committed.
+        /// The log, truncated before an unreadable record that can't have been committed, if there is one.
         log: LogSummary,
     },
-    /// A replica knows to be committed what the greatest log lacks: the peers can't all be
-    /// telling the truth, and nothing may be cut.
+    /// A replica knows a record to be committed that the greatest log lacks. The answers can't all be correct, so no
+    /// log may be truncated.
     Contradiction {
-        /// Whose low-water mark is beyond the greatest log's agreement with it.
+        /// The replica whose low-water mark is beyond the prefix that it shares with the greatest log.
         witness: NodeId,
-        /// Whose log is the greatest.
+        /// The replica with the greatest log.
         greatest: NodeId,
     },
 }
 
-/// Chooses the log with the greatest (normal session, end) over every answer. The choice stands
-/// when a majority of the replica set in that log has answered; it then holds every committed
-/// transaction.
+/// Chooses the log with the greatest (last joined session, end position) among all answers. The choice is final once a
+/// majority of that log's replica set has answered. The log then contains every committed transaction.
 ///
-/// What anyone has trimmed was committed and is wanted no more: the log starts after it. What
-/// follows an unreadable record is left out if too few others can have held the
-/// record for it to be committed, in any replica set that it was counted against; otherwise a
-/// replica that can read it has to come.
+/// Records that any replica has trimmed were committed and are no longer needed, so the chosen log starts after them.
+/// If no replica that has answered can read a record, the log is truncated before it, provided that too few replicas
+/// can have held it for a commit in any replica set that it was counted against. Otherwise the choice waits for a
+/// replica that can read the record.
 pub(super) fn choose(
     votes: &Votes,
     suspects: &Suspects,
     hint: &ReplicaSet,
     planted: Planted,
 ) -> Choice {
-    // Among equals the lowest node, so that the choice does not depend on who answered first.
+    // Ties go to the lowest node, so that the choice does not depend on who answered first.
     let greatness = |vote: &Vote| match planted.has(PlantedBug::ChooseByLength) {
         true => (None, vote.log.position()),
         false => (vote.normal, vote.log.position()),
@@ -145,7 +144,7 @@ pub(super) fn choose(
         let may_have_committed = |set: &SetChange| {
             set.replicas.0.iter().filter(may_have).count() >= quorum(&set.replicas, planted)
         };
-        // Whoever committed it counted the set of its place in the log, or a later one.
+        // A commit of the record was counted against the replica set in effect at its position, or a later set.
         let later = log.sets.partition_point(|set| !set.at.includes(id));
         if known || log.sets[later.saturating_sub(1)..].iter().any(may_have_committed) {
             return Choice::Waiting { id };
@@ -154,8 +153,8 @@ pub(super) fn choose(
     }
 }
 
-/// For an operator's recovery over the replicas at hand: the greatest log, as far as it can be
-/// read, however few have answered.
+/// Chooses the log for a recovery by force: the greatest log, up to its first unreadable record, however few replicas
+/// have answered.
 pub(super) fn choose_by_force(votes: &Votes, suspects: &Suspects) -> Option<(NodeId, LogSummary)> {
     let greatest = votes.iter().rev().max_by_key(|(_, vote)| (vote.normal, vote.log.position()));
     let (source, best) = greatest?;
@@ -167,9 +166,9 @@ pub(super) fn choose_by_force(votes: &Votes, suspects: &Suspects) -> Option<(Nod
     Some((*source, log))
 }
 
-/// Up to where a log that is chosen by force is the one that clients know, for certain: what a replica knows
-/// to be committed is in every later log, and what follows may have been replaced by others in a session that
-/// no survivor has heard of.
+/// The mark up to which a log that is chosen by force certainly matches what clients have seen. Records that a replica
+/// knows to be committed are in every later log. Records after them may have been replaced in a session that no
+/// survivor has heard of.
 pub(super) fn known_up_to(votes: &Votes, log: &LogSummary) -> Mark {
     let common = |vote: &Vote| log.common(&vote.log).map_or(log.start, |at| at.last);
     let known = votes.values().map(|vote| vote.low_water).max().unwrap_or(Mark::NONE);
@@ -181,8 +180,8 @@ fn has_voted(votes: &Votes, member: &Member) -> bool {
     votes.get(&member.node).is_some_and(|vote| vote.storage == member.storage)
 }
 
-/// The first record of `log`, which is `best`'s, that nobody who has answered can read. A suspect
-/// is taken at its word: if it can't after all, the session ends.
+/// The first record of `log`, which is `best`'s log, that no replica that has answered can read. A suspect replica is
+/// assumed to have the records that it reports. If reading them fails later, the session ends.
 fn first_unreadable(
     votes: &Votes,
     suspects: &Suspects,
@@ -204,10 +203,10 @@ fn first_unreadable(
     last.filter(|id| best.damaged.len() >= MAX_RANGES && log.last.includes(*id))
 }
 
-/// Chooses as [`choose`] does, but a log that a quorum can join although the `full` replicas take no records: only an
+/// Like [`choose`], but prefers a log that a quorum can join although the `full` replicas accept no records. Only an
 /// open session can trim, and so free their disk space.
 ///
-/// The answers of any majority hold every committed transaction. So the greatest log may be passed over, as if its
+/// The answers of any majority contain every committed transaction. So the greatest log may be skipped, as if its
 /// answer had come late, and another answer may be worth waiting for.
 pub(super) fn choose_within_room(
     votes: &Votes,
@@ -250,14 +249,14 @@ pub(super) fn choose_within_room(
     }
 }
 
-/// Forgets what any replica has trimmed.
+/// Advances the start of `log` past the records that any replica has trimmed.
 fn trim(log: &mut LogSummary, votes: &Votes) {
     let starts = votes.values().map(|vote| vote.trimmed_of(log));
     let start = starts.filter(|start| *start <= log.last).max();
     log.trim(start.unwrap_or(log.start));
 }
 
-/// The log up to right before a record.
+/// Returns `log` truncated just before the record `id`.
 fn before(log: &LogSummary, id: TransactionId) -> LogSummary {
     let (mut log, last) = (log.clone(), Mark::before(id));
     let set = log.sets.iter().rev().find(|set| set.at <= last);
@@ -266,7 +265,7 @@ fn before(log: &LogSummary, id: TransactionId) -> LogSummary {
     log
 }
 
-/// How many replicas of a set decide.
+/// The quorum size of a replica set.
 pub(super) fn quorum(replicas: &ReplicaSet, planted: Planted) -> usize {
     if planted.has(PlantedBug::QuorumMinusOne) {
         return (replicas.quorum() - 1).max(1);
@@ -293,8 +292,8 @@ mod tests {
         Mark::before(TransactionId(count))
     }
 
-    /// A vote of the sessions (epoch and first id), how many records there are, and how many of
-    /// them are known to be committed. Its disk is put in by `votes`.
+    /// Builds a vote from the epoch last joined, the log's sessions (epoch and first id), its number of records, and
+    /// how many of them are known to be committed. `outcome` fills in the disk.
     fn vote(normal: u64, sessions: &[(u64, u64)], count: u64, low_water: u64) -> Vote {
         let sessions = sessions.iter().map(|(e, id)| (session(*e), TransactionId(*id))).collect();
         let sets = vec![SetChange::initial(SetVersion::FIRST, members(&[1, 2, 3]))];
@@ -312,7 +311,7 @@ mod tests {
         Vote { damaged: vec![range], ..vote }
     }
 
-    /// With one more set, after so many records.
+    /// Adds a membership change to the vote's log, after `at` records.
     fn changed(epoch: u64, at: u64, nodes: &[u32], mut vote: Vote) -> Vote {
         let version = vote.log.set().version.next();
         let change = SetChange {
@@ -342,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_is_chosen_by_force_is_known_as_far_as_replicas_know_it_to_be_committed() {
+    fn a_log_chosen_by_force_is_certain_only_as_far_as_it_is_known_to_be_committed() {
         let known = |votes: &[Vote], last: u64| {
             let votes = votes.iter().zip(1..).map(|(vote, node)| (NodeId(node), vote.clone()));
             let votes: Votes = votes.collect();
@@ -359,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_three_is_not_enough() {
+    fn one_vote_of_three_leaves_the_choice_undecided() {
         let ask = members(&[1, 2, 3]);
         assert_eq!(outcome(&[(1, vote(1, &[(1, 0)], 5, 5))]), Choice::Undecided { ask });
     }
@@ -389,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_set_in_the_greatest_log_counts_committed_or_not() {
+    fn the_quorum_is_counted_in_the_greatest_logs_newest_set_even_if_uncommitted() {
         let old = vote(1, &[(1, 0)], 4, 4);
         let new = changed(1, 4, &[1, 2, 3, 4], old.clone());
         let ask = members(&[1, 2, 3, 4]);
@@ -398,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn another_disk_of_a_member_does_not_count() {
+    fn a_vote_from_a_member_with_a_different_disk_does_not_count() {
         let log = vote(1, &[(1, 0)], 4, 4);
         let mut votes: Votes = [(NodeId(1), log.clone()), (NodeId(2), log)].into();
         votes.get_mut(&NodeId(1)).unwrap().storage = StorageId(1);
@@ -407,19 +406,19 @@ mod tests {
     }
 
     #[test]
-    fn what_one_replica_cannot_read_another_can() {
+    fn damaged_records_are_kept_if_another_replica_can_read_them() {
         let log = vote(1, &[(1, 0)], 5, 0);
         assert_eq!(chosen(&[(1, damaged(2, 3, log.clone())), (2, log)]), (1, 5));
     }
 
     #[test]
-    fn an_unreadable_record_that_too_few_held_is_left_out() {
+    fn an_unreadable_record_that_cannot_have_been_committed_is_truncated() {
         let (long, short) = (damaged(4, 4, vote(1, &[(1, 0)], 6, 0)), vote(1, &[(1, 0)], 4, 0));
         assert_eq!(chosen(&[(1, long), (2, short.clone()), (3, short)]), (1, 4));
     }
 
     #[test]
-    fn an_unreadable_record_that_may_be_committed_is_waited_for() {
+    fn the_choice_waits_for_an_unreadable_record_that_may_be_committed() {
         let (long, short) = (damaged(4, 4, vote(1, &[(1, 0)], 6, 0)), vote(1, &[(1, 0)], 4, 0));
         let waiting = Choice::Waiting { id: TransactionId(4) };
         assert_eq!(outcome(&[(1, long.clone()), (2, short.clone())]), waiting);
@@ -428,14 +427,14 @@ mod tests {
     }
 
     #[test]
-    fn the_set_of_an_unreadable_record_counts_even_if_it_has_changed_since() {
+    fn an_unreadable_record_is_counted_against_its_own_and_later_replica_sets() {
         let long = changed(1, 6, &[2, 3], damaged(4, 4, vote(1, &[(1, 0)], 6, 0)));
         let short = vote(1, &[(1, 0)], 4, 0);
-        // 1 and 3 may have committed it before 1 was removed.
+        // Nodes 1 and 3 may have committed the record before node 1 was removed.
         let waiting = Choice::Waiting { id: TransactionId(4) };
         assert_eq!(outcome(&[(2, short.clone()), (3, long.clone())]), waiting);
         assert_eq!(chosen(&[(1, short.clone()), (2, short), (3, long)]), (3, 4));
-        // 1 and 3 may have joined a later session, whose log ended with a smaller set.
+        // Nodes 1 and 3 may have joined a later session, whose log ended with a smaller set.
         let of_five = |mut vote: Vote| {
             vote.log.sets[0].replicas = members(&[1, 2, 3, 4, 5]);
             vote

@@ -9,25 +9,25 @@ use waltz_protocol::planted::{Planted, PlantedBug};
 /// How a session replicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SequencerConfig {
-    /// This node; reads prefer it.
+    /// This node. Reads prefer its replica.
     pub node: NodeId,
-    /// Bytes on their way to one replica before it is left to catch up.
+    /// The maximum unacknowledged bytes per replica. Beyond it, sending pauses and the replica catches up later.
     pub window_bytes: usize,
-    /// Bytes on fewer than a quorum before appends are refused as busy.
+    /// The maximum bytes that are not yet on a quorum. Beyond it, appends are refused as busy.
     pub in_flight_bytes: usize,
     /// Bytes of committed runs kept for replicas that lag a little.
     pub keep_bytes: usize,
-    /// Bytes of one run.
+    /// The size limit of one run.
     pub run_bytes: usize,
     /// How long an idle session waits before it tells replicas the committed mark.
     pub idle_commit: Duration,
-    /// How long a replica whose answers do not fit is left alone.
+    /// The backoff before a replica is contacted again after an unexpected answer.
     pub rest: Duration,
     /// How long an open session goes on without a quorum before it is over.
     pub patience: Duration,
     /// How many records a new replica may lack when it is added to the set.
     pub learner_lag: u64,
-    /// The rule broken on purpose, in simulations.
+    /// The deliberate bug to enable, in simulations.
     pub planted: Planted,
 }
 
@@ -48,8 +48,8 @@ impl SequencerConfig {
         }
     }
 
-    /// Names one opening of a session by this node: no other opening has the name, not even one of
-    /// an equal epoch in another life of the node, which draws another nonce.
+    /// Creates a unique id for a session of this node. Even if the node restarts and reuses an epoch, the random nonce
+    /// differs.
     pub fn session(&self, epoch: Epoch, nonce: u64) -> SessionId {
         match self.planted.has(PlantedBug::ReuseSession) {
             true => SessionId { epoch: Epoch(epoch.0 & !1), server: self.node, nonce: 0 },

@@ -8,15 +8,15 @@ use waltz_protocol::wire::{FromReplica, Version};
 
 use super::{Sequencer, SequencerOutput, SequencerOutputs};
 
-/// A machine that has sessions over a log, one at a time. It says what their outputs mean to it.
+/// A state machine that runs sessions over a log, one at a time, and handles their outputs.
 pub trait Driver {
-    /// What it wants of its node.
+    /// The events that the driver reports to its node.
     type Event;
 
-    /// Its session, if it has one.
+    /// The current session, if there is one.
     fn sequencer_mut(&mut self) -> Option<&mut Sequencer>;
 
-    /// Carries out one output. What the session says to that goes into `next`.
+    /// Handles one event of the session. Any further outputs of the session go into `next`.
     fn on_said(
         &mut self,
         cx: &mut Context<'_>,
@@ -34,7 +34,7 @@ pub trait Driver {
         out.pass_on(said)
     }
 
-    /// Carries out what the session said, and whatever that makes it say.
+    /// Handles the session's outputs, and the outputs that this causes, until none are left.
     fn settle(
         &mut self,
         cx: &mut Context<'_>,
@@ -51,7 +51,7 @@ pub trait Driver {
         }
     }
 
-    /// Has the session act, if there is one.
+    /// Calls `act` on the session, if there is one, and handles the outputs.
     fn with_sequencer(
         &mut self,
         cx: &mut Context<'_>,
@@ -65,7 +65,7 @@ pub trait Driver {
         }
     }
 
-    /// A replica's node can be reached in this version of the protocol, or no more.
+    /// Handles a connection to a replica's node with this protocol version, or its loss if `version` is `None`.
     fn on_link(
         &mut self,
         cx: &mut Context<'_>,

@@ -73,10 +73,10 @@ enum Phase {
     Opening { votes: Votes },
     /// The log to continue is chosen; fewer than a quorum have joined.
     Chosen { log: LogSummary, source: NodeId },
-    /// Appends are numbered. The log is what is committed; what is in flight is in the pipeline,
-    /// and a change of the replica set that is not committed is the pending one.
+    /// The session assigns ids. `log` is the committed log; records in flight are in the pipeline. `pending` is the
+    /// uncommitted membership change, if any.
     Open { log: LogSummary, pending: Option<Box<SetChange>> },
-    /// Nothing more happens.
+    /// The session has ended.
     Over,
 }
 
@@ -88,9 +88,9 @@ pub struct Sequencer {
     creation: CreationId,
     session: SessionId,
     hint: SetChange,
-    /// The replicas that an operator recovers the partition with, whatever the others hold.
+    /// The replicas with which an operator recovers the partition by force, ignoring all other replicas.
     survivors: Option<BTreeSet<NodeId>>,
-    /// Where the log forks with the first set of this session, if it does.
+    /// The fork point, if this session's first replica set forks the log. It is reported when the session opens.
     fork: Option<ForkPoint>,
     /// An empty log begins after this mark.
     begin: Mark,
@@ -101,17 +101,17 @@ pub struct Sequencer {
     reads: ReplicaReads,
     round: Option<Round>,
     quiet_since: Time,
-    /// Since when fewer than a quorum were joined, in an open session.
+    /// Since when an open session has had fewer than a quorum of joined replicas.
     alone_since: Option<Time>,
-    /// Until when the choice waits for a record; then everyone is asked again.
+    /// While the choice waits for an unreadable record: when to ask the replicas again.
     waits_until: Option<Time>,
-    /// Whether nodes may be dealt with that are no longer of any concern.
+    /// Whether `replicas` may contain nodes that are no longer needed, for `drop_strangers` to remove.
     has_strangers: bool,
 }
 
 impl Sequencer {
-    /// A session that has asked nobody yet: tell it who is [reachable](Self::on_reachable).
-    /// `hint` is the newest replica set heard of; the one that counts is in the log.
+    /// Creates a session that has contacted no replica yet. The owner must report the [reachable](Self::on_reachable)
+    /// nodes. `hint` is the newest known replica set; the authoritative set is in the log.
     pub fn new(
         config: Arc<SequencerConfig>,
         partition: PartitionId,
@@ -143,11 +143,11 @@ impl Sequencer {
         }
     }
 
-    /// An operator's recovery when too many replicas are lost for good: the session continues the
-    /// greatest log of exactly these nodes, as far as they can read it, and they are the replica
-    /// set from then on. Committed records that none of them holds are lost, so the log forks there:
-    /// unless an ordinary session would go on with the same log, or a survivor knows of no forks yet.
-    /// Only before anyone was reached.
+    /// Makes this session a recovery by force, for when too many replicas are permanently lost. The session continues
+    /// the greatest log among exactly these nodes, as far as they can read it, and they become the replica set.
+    /// Committed records that none of them holds are lost, so the log forks, unless an ordinary session would choose
+    /// the same log or a survivor's version does not support forks. Must be called before any node is reported as
+    /// reachable.
     pub fn force(&mut self, survivors: BTreeSet<NodeId>) {
         let reached = self.replicas.values().any(|p| p.stage != Stage::Unreachable);
         assert!(!reached, "a recovery is decided before the session begins");
@@ -159,7 +159,7 @@ impl Sequencer {
         self.session
     }
 
-    /// Whether appends may come.
+    /// Whether the session accepts appends.
     pub fn is_open(&self) -> bool {
         matches!(self.phase, Phase::Open { .. })
     }
@@ -169,17 +169,17 @@ impl Sequencer {
         self.pipeline.committed()
     }
 
-    /// The last id given out.
+    /// The last assigned transaction id.
     pub fn sequenced(&self) -> Mark {
         self.pipeline.sequenced()
     }
 
-    /// Whether another append may come now.
+    /// Whether the bytes in flight are below the limit, so that another append can be accepted.
     pub fn has_room(&self) -> bool {
         self.pipeline.in_flight_bytes() < self.config.in_flight_bytes
     }
 
-    /// The newest replica set, committed or not; before the choice, the newest heard of.
+    /// The newest replica set, committed or not. Before a log is chosen, this is the hint.
     pub fn set(&self) -> &SetChange {
         match &self.phase {
             Phase::Open { pending: Some(pending), .. } => pending,
@@ -188,19 +188,19 @@ impl Sequencer {
         }
     }
 
-    /// Whether every replica that has answered in this session speaks this version or a newer one.
-    /// One that comes back later with an older one lags until it is upgraded.
+    /// Whether every replica that has answered in this session supports this protocol version. A replica that returns
+    /// later with an older version lags until it is upgraded.
     pub fn speaks(&self, version: Version) -> bool {
         let is_older = |p: &Progress| p.storage.is_some() && p.speaks < version;
         !self.replicas.values().any(|progress| is_older(progress))
     }
 
-    /// The nodes that the session deals with.
+    /// The nodes that the session tracks.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.replicas.keys().copied()
     }
 
-    /// Gives a record the next id, and the time if there is one. It goes out with [`Self::flush`].
+    /// Assigns a record the next id and, if given, a timestamp. [`Self::flush`] sends it to the replicas.
     pub fn append(
         &mut self,
         record: &RecordView<'_>,
@@ -225,7 +225,7 @@ impl Sequencer {
         self.pipeline.push(record, time)
     }
 
-    /// Sends what was appended since.
+    /// Sends the records that were appended since the last flush.
     pub fn flush(&mut self, outputs: &mut SequencerOutputs) {
         if self.pipeline.seal().is_none() {
             return;
@@ -245,7 +245,7 @@ impl Sequencer {
         }
     }
 
-    /// The connection to a replica's node is gone, with whatever was on it.
+    /// Handles the loss of the connection to a replica's node, and of all messages in flight on it.
     pub fn on_unreachable(&mut self, now: Time, node: NodeId, outputs: &mut SequencerOutputs) {
         let Some(progress) = self.replicas.get_mut(&node) else {
             return;
@@ -286,7 +286,7 @@ impl Sequencer {
                 let reason = format!("{node} has promised {promise}");
                 self.end(Some(promise), reason, outputs);
             }
-            // One that should learn may not have been asked as a learner yet.
+            // A new learner may have been asked before it was named as a learner, so ask it again later.
             ReplicaAnswer::Unknown if self.learner(node).is_some() => self.rest(now, node),
             ReplicaAnswer::Unknown => {
                 self.progress(node).stage = Stage::Foreign;
@@ -329,10 +329,10 @@ impl Sequencer {
         self.drop_strangers(outputs);
     }
 
-    /// Asserts what has to hold after every step. Goes over all that is on its way.
+    /// Asserts the invariants that hold after every step. Scans all data in flight.
     ///
     /// # Panics
-    /// When something does not.
+    /// When an invariant is violated.
     pub fn assert_sound(&self) {
         self.pipeline.assert_sound();
         if let Phase::Open { log, pending } = &self.phase {
@@ -363,7 +363,7 @@ impl Sequencer {
         }
     }
 
-    /// The log as far as it is chosen or committed.
+    /// The chosen log or, once the session is open, the committed log.
     fn log(&self) -> Option<&LogSummary> {
         match &self.phase {
             Phase::Chosen { log, .. } | Phase::Open { log, .. } => Some(log),

@@ -20,7 +20,7 @@ use super::choose::{
 use super::{Phase, Progress, Sequencer, SequencerOutput, SequencerOutputs, Stage};
 
 impl Sequencer {
-    /// A replica has promised.
+    /// Handles a replica's promise and its vote.
     pub(super) fn on_opened(
         &mut self,
         now: Time,
@@ -35,7 +35,8 @@ impl Sequencer {
             self.rest(now, node);
             return;
         }
-        // From this version on, a replica that was given up also starts over if it has only trimmed more.
+        // From this version on, a replica that an unsafe recovery abandoned also starts over if it differs only by
+        // having trimmed more.
         let is_upgraded = self.progress(node).speaks >= Version::HOLDS;
         let starts_over = |log: &&LogSummary| is_upgraded && vote.is_given_up(log);
         let trimmed = self
@@ -60,8 +61,8 @@ impl Sequencer {
         }
     }
 
-    /// A newer replica set is recorded than the one that this session asks. Its members are asked as well: of
-    /// those that were known, none may be left.
+    /// Handles a replica set in the cluster metadata that is newer than this session's hint. Its members are contacted
+    /// too, because all previously known members may be gone.
     pub fn on_newer_set(&mut self, set: &SetChange, outputs: &mut SequencerOutputs) {
         if matches!(self.phase, Phase::Opening { .. }) && self.survivors.is_none() {
             for node in set.replicas.nodes() {
@@ -70,17 +71,18 @@ impl Sequencer {
         }
     }
 
-    /// Has the log begin after a mark if it is empty, as if all up to there was trimmed. False: this session has
-    /// chosen an empty log already, so only the next one can.
+    /// Makes an empty log begin after `start`, as if everything up to there was trimmed. Returns false if this session
+    /// has already chosen an empty log, so that only the next session can apply `start`.
     pub fn begin_after(&mut self, start: Mark) -> bool {
         self.begin = start;
         start == Mark::NONE || self.log().is_none_or(|log| log.last > Mark::NONE)
     }
 
-    /// Makes the choice if it stands.
+    /// Chooses the log to continue, if the votes so far are sufficient.
     pub(super) fn decide(&mut self, now: Time, outputs: &mut SequencerOutputs) {
         if let Phase::Opening { votes } = &mut self.phase {
-            // A replica that has only begun there knows of no record. Others may have joined an empty log since.
+            // An empty log that merely begins at `self.begin` proves no commit. Other replicas may have joined an empty
+            // log since.
             let has_only_begun =
                 |log: &LogSummary| (log.start, log.last) == (self.begin, self.begin);
             for vote in votes.values_mut().filter(|vote| has_only_begun(&vote.log)) {
@@ -91,7 +93,7 @@ impl Sequencer {
             return;
         };
         if let Some(survivors) = &self.survivors {
-            // They become the replica set by a change, which each of them has to take.
+            // The survivors become the replica set through a membership change, which each of them has to accept.
             if survivors.iter().all(|node| votes.contains_key(node)) {
                 self.recover_by_force(outputs);
             }
@@ -125,7 +127,7 @@ impl Sequencer {
         }
     }
 
-    /// Whoever has answered may be able to read more by now.
+    /// Asks all replicas that have voted to vote again, because they may be able to read more records by now.
     pub(super) fn ask_again(&mut self, now: Time, outputs: &mut SequencerOutputs) {
         self.waits_until = Some(now + self.config.rest);
         let Phase::Opening { votes } = &self.phase else {
@@ -138,7 +140,7 @@ impl Sequencer {
         }
     }
 
-    /// The choice that an operator has made: all survivors have answered.
+    /// Chooses the log in a recovery by force, once all survivors have answered.
     fn recover_by_force(&mut self, outputs: &mut SequencerOutputs) {
         let Phase::Opening { votes } = &self.phase else {
             return;
@@ -178,7 +180,7 @@ impl Sequencer {
     /// The fork of a log that is chosen by force, and the first set after it. `None`: a survivor runs a version without
     /// forks, or the fork numbers are exhausted.
     fn fork_after(&self, votes: &Votes, log: &LogSummary) -> Option<(SetVersion, ForkPoint)> {
-        // Greater than all that is known to have been, even if no survivor has it.
+        // The new version must exceed every known version, even one that no survivor has.
         let (before, newest) = (log.set().version, log.set().version.max(self.hint.version));
         let random = stable_hash(self.session.nonce.to_le_bytes()) as u32;
         let forks =
@@ -188,7 +190,7 @@ impl Sequencer {
         Some((forked, ForkPoint { from: before.fork(), to: forked.fork(), at }))
     }
 
-    /// The choice is made, once. Whoever has answered is asked to adopt it.
+    /// Fixes the chosen log, which happens once per session, and asks all replicas that have voted to adopt it.
     fn choose(&mut self, source: NodeId, mut log: LogSummary, outputs: &mut SequencerOutputs) {
         if log.last == Mark::NONE && self.begin > Mark::NONE {
             log.extend(self.session, TransactionId::FIRST, self.begin);
@@ -211,7 +213,7 @@ impl Sequencer {
         }
     }
 
-    /// The replicas that only give records, and up to where.
+    /// The suspect replicas, each with the mark up to which it can supply records.
     fn suspects(&self) -> Suspects {
         let last = |progress: &Progress| match progress.stage {
             Stage::Suspect(last) => Some(last),
@@ -221,7 +223,7 @@ impl Sequencer {
         all.filter_map(|(node, progress)| Some((*node, last(progress)?))).collect()
     }
 
-    /// Takes a node in, and asks to be told when it can be reached.
+    /// Starts tracking a node if it is new, and asks the owner to connect to it.
     pub(super) fn deal_with(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
         if let Entry::Vacant(entry) = self.replicas.entry(node) {
             entry.insert(Box::new(Progress::new()));

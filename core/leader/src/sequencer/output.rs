@@ -28,55 +28,55 @@ pub enum SequencerOutput {
     },
     /// Records asked for with [`Sequencer::read`](super::Sequencer::read).
     Records {
-        /// The number they were asked under.
+        /// The request number that the owner passed.
         asked: u64,
         /// The records.
         run: Run,
         /// Whether nothing more comes.
         done: bool,
     },
-    /// How far the log can be trimmed, by the bytes that are to stay; asked for with
-    /// [`Sequencer::weigh`](super::Sequencer::weigh).
+    /// The answer to [`Sequencer::weigh`](super::Sequencer::weigh): how far the log can be trimmed while keeping the
+    /// requested number of bytes.
     Weighed {
-        /// Everything up to here is more than that, as far as was looked.
+        /// The records up to here exceed that size, as far as the replica has checked.
         surplus: Mark,
     },
-    /// What came of [`Sequencer::search`](super::Sequencer::search).
+    /// The result of [`Sequencer::search`](super::Sequencer::search).
     Searched {
-        /// The number that it was asked under.
+        /// The request number that the owner passed.
         asked: u64,
-        /// The page, verified; or what its client is told.
+        /// The verified page, or the refusal to send to the client.
         result: Result<Page, FetchRefusal>,
     },
     /// No replica could give the records asked for.
     ReadFailed {
-        /// The number they were asked under.
+        /// The request number that the owner passed.
         asked: u64,
-        /// Why, for people.
+        /// A human-readable reason.
         reason: String,
     },
-    /// A replica's node should be reached, if it is not: say so with
+    /// Asks the owner to connect to a replica's node if necessary, and to report the connection with
     /// [`Sequencer::on_reachable`](super::Sequencer::on_reachable).
     Reach { node: NodeId },
     /// A change of the replica set is committed.
     SetCommitted(SetChange),
     /// The log was recovered by force and forked here, with the set that is committed next.
     Forked(ForkPoint),
-    /// Something that an operator should know, in words.
+    /// A message for operators.
     Notice(String),
     /// The session can't go on.
     Over {
         /// The promise that fenced it, if one did.
         promise: Option<SessionId>,
-        /// Why, for people.
+        /// A human-readable reason.
         reason: String,
     },
 }
 
-/// Where a session's outputs go.
+/// The buffer for a session's outbound messages and events.
 pub type SequencerOutputs = Outputs<SequencerOutput>;
 
-/// What a session says to its server.
+/// Describes a session's event in words, for transcripts.
 pub fn output_text(output: &SequencerOutput) -> String {
     match output {
         SequencerOutput::Reach { node } => format!("wants to reach {}", node.short()),

@@ -49,7 +49,7 @@ impl Pipeline {
     pub(super) fn begin(&mut self, encoding: Encoding) {
         assert_eq!(self.building.count(), 0, "the last run was sealed");
         self.building = RunWriter::new(encoding);
-        // A run that grows is copied again and again. Most are about as long as the one before.
+        // Reserve the size of the previous run, which is usually similar, to avoid repeated reallocation.
         self.building.reserve(self.runs.back().map_or(0, |last| last.bytes.len()));
     }
 
@@ -58,7 +58,7 @@ impl Pipeline {
         self.building.count() > 0
     }
 
-    /// Gives a record the next id, and the time if there is one, and adds it to the run being built.
+    /// Assigns a record the next id and, if given, a timestamp, and adds it to the run being built.
     pub(super) fn push(
         &mut self,
         record: &RecordView<'_>,
@@ -79,7 +79,7 @@ impl Pipeline {
         self.runs.back()
     }
 
-    /// Bytes that are on fewer than a quorum, those being built included.
+    /// Bytes that are not yet on a quorum, including the run being built.
     pub(super) fn in_flight_bytes(&self) -> usize {
         self.in_flight_bytes + self.building.plain_bytes()
     }
@@ -89,7 +89,7 @@ impl Pipeline {
         self.building.plain_bytes()
     }
 
-    /// The last id given out.
+    /// The last assigned transaction id.
     pub(super) fn sequenced(&self) -> Mark {
         Mark::before(self.next)
     }
@@ -111,7 +111,7 @@ impl Pipeline {
         run.slice(id, run.last())
     }
 
-    /// Moves the committed mark and hands out what it newly includes, in order.
+    /// Advances the committed mark, and passes the newly committed runs to `each`, in order.
     pub(super) fn commit(&mut self, to: Mark, mut each: impl FnMut(Run)) {
         assert!(to >= self.committed, "a committed mark never goes back");
         assert!(to <= self.sealed(), "only what was sent can be committed");
@@ -130,7 +130,7 @@ impl Pipeline {
         self.bytes - self.in_flight_bytes
     }
 
-    /// Asserts what has to hold after every step. Goes over all runs.
+    /// Asserts the invariants that hold after every step. Scans all runs.
     pub(super) fn assert_sound(&self) {
         let all = self.runs.iter().map(Run::plain_bytes);
         assert_eq!(self.bytes, all.sum::<usize>(), "bytes of all runs");
@@ -143,7 +143,7 @@ impl Pipeline {
         assert_eq!(last, self.sealed(), "the last run is the last one sealed");
     }
 
-    /// Forgets committed runs, the oldest first, until no more than `bytes` of all are left.
+    /// Evicts committed runs, oldest first, until the whole buffer holds at most `bytes` or only runs in flight.
     pub(super) fn keep(&mut self, bytes: usize) {
         while self.bytes > bytes {
             match self.runs.front() {

@@ -8,7 +8,7 @@ use waltz_protocol::id::{IdRange, Mark, Position, SetVersion, StorageId};
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::Version;
 
-/// Where a replica stands.
+/// A replica's stage in the session.
 ///
 /// ```text
 /// Unreachable ─▶ Opening ─▶ Answered ─▶ Adopting ─▶ Repairing ─▶ Copying ─▶ Joining ─▶ Joined
@@ -21,25 +21,25 @@ pub(super) enum Stage {
     Unreachable,
     /// Asked to promise.
     Opening,
-    /// Promised; the choice is not made.
+    /// Has promised, but has not been asked to adopt a log yet.
     Answered,
-    /// Asked to cut what differs from the chosen log.
+    /// Asked to truncate the records that differ from the chosen log.
     Adopting,
-    /// Being given again what it can't read of the chosen log.
+    /// Being sent copies of its unreadable records of the chosen log.
     Repairing,
     /// Being given the rest of the chosen log.
     Copying,
     /// Asked to join.
     Joining,
-    /// Counts.
+    /// Has joined the session. It counts towards quorums if it is a member of the replica set.
     Joined,
-    /// Asked where it stands, over a new connection.
+    /// Asked for its log position, after a reconnect or a backoff.
     Resuming,
-    /// It said something that does not fit; it is asked again at this time.
+    /// In backoff, for example after an unexpected answer. It is contacted again at this time.
     Resting(Time),
-    /// It is no replica of this partition: not with the disk it has on this connection.
+    /// The node has no replica of this partition on the disk that it has on this connection.
     Foreign,
-    /// It can't tell what it had promised; it gives records up to here, if they are valid.
+    /// Its journal lost entries, so its promises are unknown. It can supply records up to this mark, if they are valid.
     Suspect(Mark),
 }
 
@@ -62,7 +62,7 @@ impl Stage {
         }
     }
 
-    /// In a word, for people.
+    /// The stage's name, for status output.
     pub(super) fn word(self) -> &'static str {
         match self {
             Self::Unreachable => "unreachable",
@@ -84,23 +84,22 @@ impl Stage {
 /// One replica in one session.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Progress {
-    /// Where it stands.
     pub(super) stage: Stage,
     /// The version of the protocol agreed on for its connection.
     pub(super) speaks: Version,
     /// Whether it has promised this session.
     pub(super) promised: bool,
-    /// The disk that promised; it is that disk that counts, or does not.
+    /// The disk that made the promise. Membership is checked for this disk, not just for the node.
     pub(super) storage: Option<StorageId>,
-    /// Up to here its log was the chosen one when it promised.
+    /// The mark up to which the replica's log matched the chosen log when it promised.
     pub(super) agreed: Mark,
-    /// The end of the chosen log as it was told.
+    /// The end of the log that the replica was asked to adopt.
     pub(super) goal: Position,
-    /// Its last durable id that the session may count on, once adopted.
+    /// The last id that the replica has acknowledged as durable. Valid once it has adopted the chosen log.
     pub(super) last: Mark,
     /// The newest replica set that it durably has, once adopted.
     pub(super) version: SetVersion,
-    /// What was sent to it.
+    /// The last id that was sent to the replica.
     pub(super) sent: Mark,
     /// The newest replica set that was sent to it.
     pub(super) sent_version: SetVersion,
@@ -108,15 +107,15 @@ pub(super) struct Progress {
     pub(super) told: Mark,
     /// The start mark it was last told.
     pub(super) trimmed: Mark,
-    /// A read for its catching up is in flight.
+    /// Whether a read to catch the replica up is in flight.
     pub(super) reading: bool,
-    /// What it can't read, as it said last.
+    /// The ranges of records that the replica can't read, according to its last report.
     pub(super) damaged: Vec<IdRange>,
     /// A repair is in flight.
     pub(super) repairing: bool,
     /// The replica's disk is full, according to its last report on this connection.
     pub(super) is_full: bool,
-    /// It has as much of the log as it may; as it said last on this connection.
+    /// The replica has reached its quota for this log, according to its last report on this connection.
     pub(super) is_over_quota: bool,
     /// It was told to keep an index, on this connection.
     pub(super) keeps_index: bool,
@@ -126,7 +125,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// A replica nothing is known of.
+    /// The initial state, before anything is known about the replica.
     pub(super) fn new() -> Self {
         Self {
             stage: Stage::Unreachable,
@@ -152,7 +151,7 @@ impl Progress {
         }
     }
 
-    /// Where it stands, for people; also what holds it back.
+    /// The stage as status text, with a note if the replica's disk is full or it is at its quota.
     pub(super) fn words(&self) -> String {
         let stage = self.stage.word();
         match self.stage {
@@ -163,7 +162,7 @@ impl Progress {
         }
     }
 
-    /// It durably has everything up to `at` and nothing is on its way.
+    /// Resets the progress: the replica durably has everything up to `at`, and nothing is in flight to it.
     pub(super) fn stands_at(&mut self, at: Position) {
         (self.last, self.version) = (at.last, at.version);
         (self.sent, self.sent_version) = (at.last, at.version);
@@ -171,7 +170,7 @@ impl Progress {
         self.unacknowledged_bytes = 0;
     }
 
-    /// Something was sent to it.
+    /// Notes that `bytes` bytes of records, up to `to`, were sent to the replica.
     pub(super) fn on_sent(&mut self, to: Mark, bytes: usize) {
         assert!(to > self.sent, "what is sent goes forward");
         self.sent = to;
@@ -179,7 +178,7 @@ impl Progress {
         self.unacknowledged_bytes += bytes;
     }
 
-    /// It durably has everything up to `last`. False: it was never sent that much.
+    /// Notes that the replica durably has everything up to `last`. Returns false if it was never sent that much.
     #[must_use]
     pub(super) fn on_acknowledged(&mut self, last: Mark) -> bool {
         if last > self.sent {
@@ -196,7 +195,7 @@ impl Progress {
         true
     }
 
-    /// Asserts what has to hold after every step. Goes over all that was not acknowledged.
+    /// Asserts the invariants that hold after every step. Scans all unacknowledged runs.
     pub(super) fn assert_sound(&self) {
         let bytes = self.unacknowledged.iter().map(|(_, bytes)| bytes);
         assert_eq!(self.unacknowledged_bytes, bytes.sum::<usize>(), "bytes on their way");
@@ -206,7 +205,7 @@ impl Progress {
         assert!(self.stage != Stage::Joined || self.storage.is_some(), "a disk joins, not a node");
     }
 
-    /// Whether it has answered all that was sent to it, and nothing is read for it.
+    /// Whether the replica has acknowledged everything sent to it, and no catch-up read or repair is in flight.
     pub(super) fn has_nothing_under_way(&self) -> bool {
         self.sent == self.last
             && self.sent_version == self.version
@@ -219,13 +218,13 @@ impl Progress {
         self.is_full && self.stage == Stage::Copying
     }
 
-    /// What is in flight for it is void.
+    /// Forgets that a catch-up read or a repair is in flight for the replica.
     pub(super) fn forget_reads(&mut self) {
         self.reading = false;
         self.repairing = false;
     }
 
-    /// Bytes on their way to it.
+    /// Bytes that were sent to the replica and are not acknowledged yet.
     pub(super) fn unacknowledged_bytes(&self) -> usize {
         self.unacknowledged_bytes
     }

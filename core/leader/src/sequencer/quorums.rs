@@ -33,7 +33,7 @@ impl Sequencer {
         }
     }
 
-    /// Asks a joined replica for its part in the round that is in flight, if one is.
+    /// Asks a joined replica to confirm the current quorum round, if a round is in flight.
     pub(super) fn ask_to_confirm(&self, node: NodeId, outputs: &mut SequencerOutputs) {
         if let Some(round) = &self.round {
             let request = ReplicaRequest::Confirm { round: round.number };
@@ -62,13 +62,13 @@ impl Sequencer {
         }
     }
 
-    /// The replicas that have joined, whether they count or learn.
+    /// The replicas that have joined, both members and learners.
     pub(super) fn joined(&self) -> Vec<NodeId> {
         let joined = self.replicas.iter().filter(|(_, p)| p.stage == Stage::Joined);
         joined.map(|(node, _)| *node).collect()
     }
 
-    /// How many of the newest replica set are needed.
+    /// The quorum size of the newest replica set.
     pub(super) fn quorum(&self) -> usize {
         quorum(&self.set().replicas, self.config.planted)
     }

@@ -9,23 +9,22 @@ use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{Mark, NodeId, TransactionId};
 use waltz_protocol::search::Search;
 
-/// For whom a read is.
+/// The purpose of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) enum ReadPurpose {
     /// A replica is being caught up.
     CatchUp(NodeId),
-    /// A replica can't read them.
+    /// A replica's damaged records are being repaired.
     Repair(NodeId),
-    /// The partition's server asked, under this number.
+    /// The session's owner requested the read, with this request number.
     Asked(u64),
-    /// It asked for a search, under this number.
+    /// The session's owner requested a search, with this request number.
     Search(u64),
 }
 
 /// One read.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Read {
-    /// For whom.
     pub(super) purpose: ReadPurpose,
     /// The next record that should come.
     pub(super) next: TransactionId,
@@ -33,11 +32,11 @@ pub(super) struct Read {
     pub(super) to: Mark,
     /// Bytes still wanted, roughly.
     pub(super) max_bytes: u32,
-    /// Who was asked; none while nobody can be.
+    /// The replica that serves the read. `None` while no replica can.
     pub(super) source: Option<NodeId>,
-    /// Who could not.
+    /// The replicas that have failed this read.
     pub(super) failed: BTreeSet<NodeId>,
-    /// What a search is to find.
+    /// The search, if this read is one.
     pub(super) search: Option<Box<Search>>,
 }
 
@@ -91,14 +90,14 @@ impl ReplicaReads {
         self.under_way.values().any(|read| read.purpose == ReadPurpose::Repair(node))
     }
 
-    /// Ends what was read for a replica.
+    /// Cancels the reads that catch up or repair this replica.
     pub(super) fn end_for(&mut self, node: NodeId) {
         let is_for = |read: &Read| matches!(read.purpose, ReadPurpose::CatchUp(other) | ReadPurpose::Repair(other) if other == node);
         self.under_way.retain(|_, read| !is_for(read));
     }
 
-    /// Takes every read away from a lost source. Who failed before may be asked again: it may be
-    /// the only one left.
+    /// Unassigns all reads from a lost source. Replicas that failed these reads earlier may be asked again, because
+    /// they may be the only sources left.
     pub(super) fn abandon(&mut self, source: NodeId) {
         for read in self.under_way.values_mut().filter(|read| read.source == Some(source)) {
             read.source = None;
@@ -106,7 +105,7 @@ impl ReplicaReads {
         }
     }
 
-    /// The reads that nobody was asked for.
+    /// The reads that have no source.
     pub(super) fn waiting(&self) -> Vec<u64> {
         let waiting = self.under_way.iter().filter(|(_, read)| read.source.is_none());
         waiting.map(|(request, _)| *request).collect()

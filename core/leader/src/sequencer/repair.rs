@@ -36,7 +36,7 @@ impl Sequencer {
         self.assign_waiting_reads(outputs);
     }
 
-    /// A replica says what it can't read.
+    /// Handles a replica's report of the records that it can't read.
     pub(super) fn on_damaged(
         &mut self,
         now: Time,
@@ -53,7 +53,8 @@ impl Sequencer {
             self.rest(now, node);
             return;
         }
-        // What was found out beside a repair does not start another one: its answer comes.
+        // If a repair read is in flight, a damage report must not start a second repair. The replica reports again when
+        // it answers the first.
         progress.repairing = is_reading;
         progress.damaged = ranges;
         if progress.damaged.is_empty() && progress.stage == Stage::Repairing {
@@ -64,7 +65,7 @@ impl Sequencer {
         }
     }
 
-    /// Repairs what a replica can't read, if nothing is in flight for that.
+    /// Starts repairing a replica's first damaged range, unless a repair is already in flight.
     pub(super) fn repair(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
         let max_bytes = self.config.run_bytes as u32;
         let committed = self.committed();
@@ -76,8 +77,8 @@ impl Sequencer {
         let Some(range) = progress.damaged.first().copied().filter(|_| in_turn) else {
             return;
         };
-        // What is not committed yet is in the pipeline of whoever sequences it, not on a disk
-        // that may be read.
+        // Only chosen or committed records can be read from another replica. Uncommitted records are in the leader's
+        // pipeline.
         let to = Mark::at(range.last).min(committed.max(log_end));
         if progress.repairing || progress.is_full || !to.includes(range.first) {
             return;
@@ -87,7 +88,7 @@ impl Sequencer {
         self.assign_read(request, outputs);
     }
 
-    /// Tries again what could not be repaired.
+    /// Retries the outstanding repairs of all replicas.
     pub(super) fn repair_all(&mut self, outputs: &mut SequencerOutputs) {
         if matches!(self.phase, Phase::Open { .. }) {
             let nodes: Vec<_> = self.replicas.keys().copied().collect();
@@ -97,7 +98,7 @@ impl Sequencer {
         }
     }
 
-    /// Gives a replica records that it can't read; it answers with what is left to repair.
+    /// Sends a replica copies of its damaged records. It answers with the ranges that are still damaged.
     pub(super) fn send_repair(&mut self, node: NodeId, run: Run, outputs: &mut SequencerOutputs) {
         let Run { session: origin, first, count, bytes, .. } = run;
         self.ask(node, ReplicaRequest::Repair { origin, first, count }, bytes, outputs);

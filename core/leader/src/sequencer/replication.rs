@@ -13,7 +13,7 @@ use super::choose::quorum;
 use super::{Phase, Progress, ReadPurpose, Sequencer, SequencerOutput, SequencerOutputs, Stage};
 
 impl Sequencer {
-    /// Asks a replica to promise, or, if it has, where it stands.
+    /// Asks a replica to promise this session or, if it already has, for its log position.
     pub(super) fn begin_with(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
         let progress = self.progress(node);
         progress.forget_reads();
@@ -30,8 +30,8 @@ impl Sequencer {
         }
     }
 
-    /// What it said does not fit; after a rest it is asked where it stands, or, if it did not
-    /// know the session even then, to promise it again.
+    /// Backs off from a replica, typically after an unexpected answer. After the backoff it is asked for its log
+    /// position. If that request was the one that failed, it is asked to promise the session again.
     pub(super) fn rest(&mut self, now: Time, node: NodeId) {
         let until = now + self.config.rest;
         let progress = self.progress(node);
@@ -44,8 +44,8 @@ impl Sequencer {
         self.watch_quorum(now);
     }
 
-    /// Before the choice, a replica that is lost does not count: its log may be needed. Any
-    /// majority of answers will do, and it is asked again when it is back.
+    /// Discards the vote of a replica that is lost before a log is chosen, because the session might need to read its
+    /// log. Any majority of answers is sufficient, and the replica is asked again when it returns.
     pub(super) fn withdraw_vote(&mut self, node: NodeId) {
         if let Phase::Opening { votes } = &mut self.phase {
             votes.remove(&node);
@@ -63,7 +63,7 @@ impl Sequencer {
     ) {
         let end = Position { last: self.pipeline.sealed(), version: self.set().version };
         let at = self.resumed_at(node, at);
-        // One that ends before the log's start has to start over, joined or not.
+        // A replica whose log ends before the log's start has to start over, even if it had joined.
         if !joined || !self.is_open() || at.last < self.start() {
             self.adopt(node, outputs);
         } else if at.last > end.last || at.version > end.version {
@@ -88,7 +88,7 @@ impl Sequencer {
         let adopt = ReplicaRequest::Adopt { chosen };
         let progress = self.progress(node);
         if adopt.since() > progress.speaks {
-            // It comes back with a newer version.
+            // The replica's version is too old for this request. Wait until it reconnects with a newer version.
             progress.stage = Stage::Answered;
             return;
         }
@@ -117,7 +117,7 @@ impl Sequencer {
         progress.stage = Stage::Repairing;
         progress.trimmed = Mark::NONE;
         self.on_damaged(now, node, damaged, outputs);
-        // What it has of the chosen log may be read from it.
+        // The replica can now serve reads of its part of the chosen log.
         self.assign_waiting_reads(outputs);
     }
 
@@ -154,14 +154,14 @@ impl Sequencer {
             if self.progress(node).is_full {
                 return self.tell_start(node, outputs);
             }
-            // It may have come to a change that it can't be told: that is as far as it gets.
+            // The replica may have reached a membership change that can't be sent to it. It can't advance past that.
             if to > at.last {
                 self.catch_up(node, to, outputs);
             }
         }
     }
 
-    /// As far as records go before the next change of the replica set.
+    /// Caps `to` at the position of the replica's next membership change.
     fn boundary(&self, node: NodeId, to: Mark) -> Mark {
         self.next_change(node).map_or(to, |change| to.min(change.at))
     }
@@ -197,7 +197,7 @@ impl Sequencer {
         self.drive(outputs);
     }
 
-    /// A replica has joined and durably stands at a point of the log.
+    /// Marks a replica as joined, with its log durable up to `at`.
     fn join(&mut self, now: Time, node: NodeId, at: Position, outputs: &mut SequencerOutputs) {
         let progress = self.progress(node);
         progress.stage = Stage::Joined;
@@ -234,8 +234,7 @@ impl Sequencer {
         self.tell_start(node, outputs);
     }
 
-    /// Commits what a quorum of the joined durably holds: records, and a change of the replica set
-    /// between them.
+    /// Commits the records, and any membership change between them, that a quorum of joined replicas holds durably.
     pub(super) fn advance(&mut self, outputs: &mut SequencerOutputs) {
         loop {
             let held = self.held();
@@ -249,8 +248,8 @@ impl Sequencer {
         self.drive(outputs);
     }
 
-    /// The highest id that may be committed now. What comes before a pending change must be held
-    /// by a quorum of both sets: the change may still be lost.
+    /// The highest id that may be committed now. Records before a pending membership change need a quorum of both the
+    /// old and the new set, because the change may still be lost.
     fn held(&self) -> Mark {
         let held = self.held_by(&self.set().replicas);
         match &self.phase {
@@ -287,7 +286,7 @@ impl Sequencer {
         }
     }
 
-    /// Sends a joined replica what it lacks, as far as its window goes.
+    /// Sends a joined replica the records and membership changes that it lacks, up to its flow-control window.
     pub(super) fn supply(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
         let (sealed, committed) = (self.pipeline.sealed(), self.pipeline.committed());
         let window = self.config.window_bytes;
@@ -301,7 +300,7 @@ impl Sequencer {
             let to = self.boundary(node, sealed);
             let progress = self.progress(node);
             if progress.is_full {
-                // No acknowledgement will come upon which it is told.
+                // The log's start is normally sent after an acknowledgement, but none will come from a full replica.
                 return self.tell_start(node, outputs);
             }
             let is_served = progress.sent >= to || progress.unacknowledged_bytes() >= window;
@@ -340,7 +339,7 @@ impl Sequencer {
         self.ask(node, request, run.bytes, outputs);
     }
 
-    /// Reads, from another replica, what comes next for this one.
+    /// Starts reading the next records that this replica lacks from another replica.
     fn catch_up(&mut self, node: NodeId, to: Mark, outputs: &mut SequencerOutputs) {
         let progress = self.progress(node);
         if progress.reading {

@@ -10,7 +10,7 @@ use waltz_protocol::wire::{FetchRefusal, ReplicaRequest, Version};
 use super::{ReadPurpose, Sequencer, SequencerOutput, SequencerOutputs, Stage};
 
 impl Sequencer {
-    /// Has the first page of a search found in committed records that are not trimmed; `Searched` follows.
+    /// Asks a replica for the first page of a search over committed, untrimmed records. `Searched` follows.
     pub fn search(&mut self, asked: u64, search: Search, outputs: &mut SequencerOutputs) {
         assert!(search.upto <= self.committed(), "only committed records are shown");
         let mut has_older = false;
@@ -30,7 +30,7 @@ impl Sequencer {
         let is_able = |node: &NodeId| self.replicas[node].speaks >= Version::QUERIES;
         let refusal = match has_older && !self.joined().iter().any(is_able) {
             true => FetchRefusal::Failed("no replica's node can search yet; upgrade them".into()),
-            // One of them will have it in a moment.
+            // A replica will have the records shortly. `NotOwner` makes the client retry.
             false => FetchRefusal::NotOwner,
         };
         outputs.push(SequencerOutput::Searched { asked, result: Err(refusal) });
@@ -56,7 +56,7 @@ impl Sequencer {
         let (ReadPurpose::Search(asked), Some(search)) = (read.purpose, &read.search) else {
             return;
         };
-        // This node's own replica has just compared these very bytes.
+        // A page from the local replica needs no verification: it has just matched these same bytes against the query.
         let is_own = node == self.session.server;
         match if is_own { Ok(()) } else { search.verify(self.partition, &page) } {
             Ok(()) => {

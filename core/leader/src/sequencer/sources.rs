@@ -16,16 +16,16 @@ use waltz_protocol::wire::{FetchRefusal, ReplicaRequest, Version};
 use super::reads::Read;
 use super::{Phase, ReadPurpose, Sequencer, SequencerOutput, SequencerOutputs, Stage};
 
-/// How good a source a replica is; the greatest is asked.
+/// A replica's rank as the source of a read. The highest-ranked replica is asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Worth {
-    /// It can't tell what it lacks.
+    /// The replica's journal lost entries, so it can't tell which records it lacks.
     Suspect,
-    /// It has said that it can't read some of it.
+    /// The replica has reported the first wanted record as damaged.
     Damaged,
-    /// It has it.
+    /// The replica can read the records.
     Whole,
-    /// It has it, and is this node's own.
+    /// The replica can read the records, and is on this node.
     Here,
 }
 
@@ -106,7 +106,7 @@ impl Sequencer {
         }
     }
 
-    /// A source could not give the records: another may, or whoever wanted them hears of it.
+    /// Retries a failed read with another source. If there is none, fails the read according to its purpose.
     fn retry_or_fail(
         &mut self,
         now: Time,
@@ -120,7 +120,7 @@ impl Sequencer {
         let Some(read) = self.reads.end(request) else {
             return;
         };
-        // Then nobody needs it any more: whoever lacked it is told where the log starts now.
+        // Trimmed records are no longer needed: a replica that lacks them is told the log's new start.
         let is_trimmed = self.start().includes(read.next);
         match read.purpose {
             ReadPurpose::Asked(asked) => {
@@ -143,7 +143,7 @@ impl Sequencer {
                 let reason = format!("the chosen log could not be read: {reason}");
                 self.end(None, reason, outputs);
             }
-            // It goes on counting for what is new, and is tried again.
+            // A joined replica still counts for new records, and its repair is retried later.
             ReadPurpose::Repair(damaged) if self.progress(damaged).stage == Stage::Joined => {
                 self.progress(damaged).repairing = false;
             }
@@ -157,15 +157,15 @@ impl Sequencer {
         }
     }
 
-    /// Asks the best source for a read: this node's own replica if it can, else any that can.
-    /// With none (false) the read waits for one.
+    /// Sends a read to the best source, preferring the local replica. Returns false if no replica can serve it; the
+    /// read then waits for a source.
     pub(super) fn assign_read(&mut self, request: u64, outputs: &mut SequencerOutputs) -> bool {
         let Some(read) = self.reads.find(request) else {
             return false;
         };
         let wanted = read.clone();
         let nodes = self.replicas.keys().copied().filter(|node| !wanted.failed.contains(node));
-        // Among equals the lowest node.
+        // Ties go to the lowest node.
         let offers = nodes.filter_map(|node| {
             let (worth, to) = self.worth(node, &wanted)?;
             Some((worth, Reverse(node), to))
@@ -184,7 +184,7 @@ impl Sequencer {
         true
     }
 
-    /// How good a source a replica is for the next of the wanted records, and up to where.
+    /// Ranks a replica as the source of a read's next records, and returns the mark up to which it can serve them.
     fn worth(&self, node: NodeId, read: &Read) -> Option<(Worth, Mark)> {
         let progress = &self.replicas[&node];
         let is_unable = read.search.as_ref().is_some_and(|search| !self.can_search(node, search));
@@ -215,7 +215,8 @@ impl Sequencer {
         })
     }
 
-    /// What comes of a suspect or a liar may be of another log.
+    /// Checks that the run was written by the session that the log names for its ids. A suspect or faulty replica may
+    /// return records of a divergent log.
     fn is_of_the_log(&self, run: Run) -> Result<Run, String> {
         let wrote = |id| self.log().and_then(|log| log.session_at(id)) == Some(run.session);
         match wrote(run.first) && run.last().id().is_some_and(wrote) {

@@ -21,7 +21,7 @@ impl Sequencer {
         is_any_full && self.joined().iter().filter(|node| has_room(node)).count() < self.quorum()
     }
 
-    /// A replica has no space for records, or has again.
+    /// Handles a replica's report that its disk is full, or has space again.
     pub(super) fn on_space(
         &mut self,
         now: Time,

@@ -20,12 +20,12 @@ impl Sequencer {
         }
     }
 
-    /// Every replica and how far it is.
+    /// The status of every replica.
     pub fn replicas(&self) -> Vec<ReplicaStatus> {
         self.replicas.iter().map(|(node, progress)| self.replica(*node, progress)).collect()
     }
 
-    /// One of them; before the choice, by what it answered.
+    /// The status of one replica. Before a log is chosen, it is based on the replica's vote.
     fn replica(&self, node: NodeId, progress: &Progress) -> ReplicaStatus {
         let vote = match &self.phase {
             Phase::Opening { votes } => votes.get(&node),
@@ -50,7 +50,7 @@ impl Sequencer {
         }
     }
 
-    /// Every replica's distance from what was numbered.
+    /// Each replica's lag behind the last assigned id.
     pub fn progress_of_replicas(&self) -> Vec<ReplicaProgress> {
         let sequenced = self.sequenced().count();
         let of = |node: NodeId, progress: &Progress| ReplicaProgress {
@@ -62,12 +62,12 @@ impl Sequencer {
         self.replicas.iter().map(|(node, progress)| of(*node, progress)).collect()
     }
 
-    /// Whether appends may come and a quorum of replicas has joined to take them.
+    /// Whether the session is open and a quorum of replicas has joined.
     pub fn has_quorum(&self) -> bool {
         self.is_open() && self.alone_since.is_none()
     }
 
-    /// Bytes of records that are on fewer than a quorum.
+    /// Bytes of records that are not yet on a quorum.
     pub fn in_flight_bytes(&self) -> usize {
         self.pipeline.in_flight_bytes()
     }
@@ -77,12 +77,12 @@ impl Sequencer {
         self.pipeline.kept_bytes()
     }
 
-    /// Forgets them; who lags is served from a replica.
+    /// Evicts the committed records from the pipeline. Lagging replicas then catch up from another replica.
     pub fn forget_kept(&mut self) {
         self.pipeline.keep(0);
     }
 
-    /// Whether some replica has been asked for something that it has to answer before it counts.
+    /// Whether the session is waiting for an answer from a replica that has not joined yet.
     pub fn awaits_answers(&self) -> bool {
         self.replicas.values().any(|progress| progress.stage.awaits_answer())
     }

@@ -21,7 +21,7 @@ impl Sequencer {
         resting.chain(idle).chain(lonely).chain(waits).min()
     }
 
-    /// Some time has passed.
+    /// Handles expired timers.
     pub fn on_timer(&mut self, now: Time, outputs: &mut SequencerOutputs) {
         if self.phase == Phase::Over {
             return;
@@ -53,8 +53,9 @@ impl Sequencer {
         }
     }
 
-    /// Joined replicas that are to hear the committed mark: they were not told, or records wait. Without that a session
-    /// whose records wait for space on a disk would not learn that it was overtaken.
+    /// The joined replicas to send the committed mark to: they have all committed records, and either have not been
+    /// sent the mark or records are waiting for a commit. Without the second case, a session whose records wait for
+    /// disk space would never learn that a higher session has fenced it.
     fn untold(&self) -> impl Iterator<Item = NodeId> + '_ {
         let committed = self.committed();
         let (open, waits) = (self.is_open(), self.pipeline.sealed() > committed);

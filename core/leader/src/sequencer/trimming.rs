@@ -15,22 +15,21 @@ impl Sequencer {
         self.log().map_or(Mark::NONE, |log| log.start)
     }
 
-    /// Whether the session is open and a quorum of its replicas can be told of a new start: they
-    /// have joined.
+    /// Whether the session is open and a quorum of its replicas has joined, so that a trim can reach a quorum.
     pub fn can_trim(&self) -> bool {
         let told = self.joined().into_iter().filter(|node| self.counts(*node)).count();
         self.is_open() && told >= self.quorum()
     }
 
-    /// Moves the log's start, as far as it is committed, if it [can](Self::can_trim) now. Replicas
-    /// forget what comes before.
+    /// Advances the log's start, at most to the committed mark, if the session [can](Self::can_trim) trim now. Replicas
+    /// then discard the records up to the new start.
     pub fn trim(&mut self, start: Mark, outputs: &mut SequencerOutputs) {
         if self.can_trim() {
             self.start_after(start, outputs);
         }
     }
 
-    /// The log starts after what some replica has trimmed, or everyone is to.
+    /// Advances the log's start and notifies the replicas, either for a new trim or for a trim that a replica reports.
     pub(super) fn start_after(&mut self, start: Mark, outputs: &mut SequencerOutputs) {
         let (Phase::Open { log, .. } | Phase::Chosen { log, .. }) = &mut self.phase else {
             return;
@@ -47,9 +46,9 @@ impl Sequencer {
         }
     }
 
-    /// Has a replica begin anew at the log's start, once it has nothing in flight, if what it was sent ends before
-    /// that. Whether it does: no records may be sent to it then, as those it lacks are trimmed, and so may be a change
-    /// of the replica set between them.
+    /// Returns whether the records sent to a replica end before the log's start. If so, it must be sent no records,
+    /// because the records that it lacks are trimmed, possibly along with a membership change. Once it has nothing in
+    /// flight, it is asked to start over at the log's start.
     pub(super) fn start_over(&mut self, node: NodeId, outputs: &mut SequencerOutputs) -> bool {
         let start = self.start();
         let progress = self.progress(node);
@@ -60,8 +59,8 @@ impl Sequencer {
         is_left_behind
     }
 
-    /// Asks a replica how far the log can be trimmed so that about `keep` bytes of it stay. `Weighed`
-    /// follows, unless that replica is lost or none can say.
+    /// Asks a replica how far the log can be trimmed so that about `keep` bytes remain. `Weighed` follows, unless that
+    /// replica is lost or no joined replica supports the request.
     pub fn weigh(&mut self, keep: u64, outputs: &mut SequencerOutputs) {
         let can_say = |node: &NodeId| self.replicas[node].speaks >= Version::HISTORY;
         let (own, able) = (self.config.node, self.joined().into_iter().filter(can_say));
@@ -70,9 +69,10 @@ impl Sequencer {
         }
     }
 
-    /// Tells a joined replica how far the log is trimmed, and before that, if it does not know, that so much is
-    /// committed: it trims no more than it knows to be. One that can't be told now, or lacks some of it, is when it
-    /// comes back or has it. One that waits for space trims by what it knows.
+    /// Sends a joined replica the log's start, preceded by the committed mark if necessary, because a replica trims
+    /// only what it knows to be committed. A replica that is unreachable, or lacks records up to the start, is told
+    /// when it returns or has them. A replica that waits for disk space before it can join trims by its own low-water
+    /// mark.
     pub(super) fn tell_start(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
         let (start, committed) = (self.start(), self.committed());
         let progress = self.progress(node);

@@ -14,13 +14,13 @@ impl Mounts {
         self.config.archive_reads > 0
     }
 
-    /// What waits for the storage to read it waits for the archive where it was trimmed.
+    /// Moves queued storage reads of trimmed records to the archive's queue.
     pub(super) fn look_in_archive(&mut self) {
         let mounts = &self.mounts;
         self.reads.trimmed(self.start, |client| mounts.get(&client).map(|mount| mount.next));
     }
 
-    /// The archive does not have what a read was to begin with: that was trimmed, and is gone.
+    /// Handles an archive read whose first record is not in the archive. Its feed or fetch is refused as trimmed.
     pub fn not_archived(&mut self, request: u64, out: &mut MountsOutputs) {
         let start = self.start;
         match self.reads.end(request) {
@@ -51,14 +51,14 @@ impl Mounts {
         !self.unarchived.is_empty()
     }
 
-    /// Reads once more for the feeds for which the archive could not be read.
+    /// Retries the feeds whose archive reads failed.
     pub fn retry_archive(&mut self, out: &mut MountsOutputs) {
         for client in std::mem::take(&mut self.unarchived) {
             self.feed_again(client, out);
         }
     }
 
-    /// Whether a call is read for once more, as its record was trimmed while the storage was asked.
+    /// Whether a fetch must be retried in the archive, because its record was trimmed during the storage read.
     pub(super) fn moved_to_archive(&self, fetch: super::reads::Fetch, request: u64) -> bool {
         self.has_archive()
             && Keeper::asked(request) == Keeper::Storage

@@ -5,7 +5,7 @@ use super::*;
 
 const ARCHIVED: u64 = 1 << 63;
 
-/// A log of ten records that starts after three of them; memory has the last five.
+/// A log of ten records, of which the first three are trimmed and the last five are in memory.
 fn rig(archive_reads: usize) -> Rig {
     let mut rig = Rig::new(5, MountsConfig { archive_reads, ..MountsConfig::default() });
     rig.mounts.start = mark(3);
@@ -36,7 +36,7 @@ fn a_client_behind_the_start_is_fed_from_the_archive_and_then_from_the_log() {
 }
 
 #[test]
-fn what_the_archive_lacks_ends_a_mount_as_if_there_were_none() {
+fn a_mount_ends_as_trimmed_if_the_archive_lacks_its_records() {
     let mut rig = rig(2);
     rig.mounts.mount(request(name(1, 1), 0, PLENTY), &mut MountsOutputs::new());
     rig.expect(
@@ -52,10 +52,10 @@ fn what_the_archive_lacks_ends_a_mount_as_if_there_were_none() {
 }
 
 #[test]
-fn a_mount_stays_when_the_start_moves_past_it() {
+fn a_mount_survives_a_trim_past_its_position() {
     let mut rig = rig(1);
     rig.mounts.mount(request(name(1, 1), 3, PLENTY), &mut MountsOutputs::new());
-    // The second waits for the archive, the first was asked of the storage.
+    // The first mount has a storage read in flight. The second has no credit, so nothing is read for it.
     rig.expect(|m, out| m.mount(request(name(2, 1), 3, 0), out), ["2: mounted m1"]);
     rig.expect(|m, out| m.trimmed(mark(7), out), []);
     assert_eq!(rig.mounts.mounted(), 2);
@@ -69,14 +69,14 @@ fn a_mount_stays_when_the_start_moves_past_it() {
 }
 
 #[test]
-fn who_waits_for_the_storage_waits_for_the_archive_once_it_is_trimmed() {
+fn queued_storage_reads_move_to_the_archive_after_a_trim() {
     let config = MountsConfig { reads: 1, archive_reads: 1, ..MountsConfig::default() };
     let mut rig = Rig::new(10, config);
     rig.mounts.mount(request(name(1, 1), 0, PLENTY), &mut MountsOutputs::new());
     rig.expect(|m, out| m.mount(request(name(2, 1), 0, PLENTY), out), ["2: mounted m1"]);
     rig.expect(|m, out| m.fetch(conn(2), 1, TransactionId(4), out), []);
     rig.expect(|m, out| m.trimmed(mark(7), out), ["archive read 1: 0 to 6, 1048576 bytes"]);
-    // One read of the archive at a time; that it fails is no reason to wait for the storage.
+    // Only one archive read is in flight at a time. Its failure schedules an archive retry, not a storage retry.
     rig.expect(
         |m, out| m.read_failed(ARCHIVED | 1, "no answer", out),
         ["archive read 2: 4 to 4, 1 bytes"],
@@ -90,7 +90,7 @@ fn who_waits_for_the_storage_waits_for_the_archive_once_it_is_trimmed() {
 }
 
 #[test]
-fn a_call_for_a_trimmed_record_is_answered_from_the_archive() {
+fn a_trimmed_record_is_fetched_from_the_archive() {
     let mut rig = rig(2);
     let fetch = |call, id| {
         move |m: &mut Mounts, out: &mut MountsOutputs| {
@@ -104,7 +104,7 @@ fn a_call_for_a_trimmed_record_is_answered_from_the_archive() {
         |m, out| m.not_archived(ARCHIVED | 2, out),
         ["1: call 2 refused, Trimmed { start: Mark(3) }"],
     );
-    // Asked of the storage, and trimmed meanwhile.
+    // The record is trimmed while its storage read is in flight.
     rig.expect(fetch(3, 3), ["read 1: 3 to 3, 1 bytes"]);
     rig.expect(|m, out| m.trimmed(mark(4), out), []);
     rig.expect(
@@ -114,7 +114,7 @@ fn a_call_for_a_trimmed_record_is_answered_from_the_archive() {
 }
 
 #[test]
-fn what_comes_for_an_ended_mount_is_for_nobody() {
+fn an_archive_result_for_an_ended_mount_is_ignored() {
     let mut rig = rig(2);
     rig.mounts.mount(request(name(1, 1), 0, PLENTY), &mut MountsOutputs::new());
     rig.expect(|m, out| m.unmount(name(1, 1), out), ["1: unmounted m1, Asked"]);

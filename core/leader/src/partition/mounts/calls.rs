@@ -11,7 +11,7 @@ use super::rounds::CurrentCall;
 use super::{Mounts, MountsOutput, MountsOutputs};
 
 impl Mounts {
-    /// A client asks for the high-water mark: answered after a quorum round begun from now on.
+    /// Handles a request for the high-water mark. It is answered after a quorum round that starts after the request.
     pub fn current(&mut self, conn: ConnectionId, call: u64, out: &mut MountsOutputs) {
         if self.rounds.calls() >= self.config.calls {
             out.send(refused(conn, call, FetchRefusal::Failed(TOO_MANY.into())));
@@ -44,7 +44,7 @@ impl Mounts {
         }
     }
 
-    /// Answers a call if its record is in the run.
+    /// Answers a fetch if its record is in the run.
     pub(super) fn fetch_from(
         &mut self,
         fetch: Fetch,
@@ -61,7 +61,7 @@ impl Mounts {
         }
     }
 
-    /// A call for a record came to nothing: the record was trimmed, or else for this reason.
+    /// The reply to a failed fetch: `Trimmed` if the record was trimmed and there is no archive, otherwise `reason`.
     pub(super) fn fetch_failed(&self, fetch: Fetch, reason: &str) -> OutboundMessage {
         let start = self.start;
         let refusal = match start.includes(fetch.id) && !self.has_archive() {
@@ -71,7 +71,7 @@ impl Mounts {
         refused(fetch.conn, fetch.call, refusal)
     }
 
-    /// Answers every call that waits: this session will not.
+    /// Refuses all pending calls with `NotOwner`, because the session has ended.
     pub(super) fn end_calls(self, out: &mut MountsOutputs) {
         let fetches = self.reads.fetches().map(|fetch| (fetch.conn, fetch.call));
         let waiting = self.rounds.into_calls().map(|current| (current.conn, current.call));
@@ -84,7 +84,7 @@ impl Mounts {
 const TOO_MANY: &str = "too many calls wait for an answer; try again later";
 
 impl Fetch {
-    /// What to read for the call.
+    /// The storage or archive read that serves this fetch.
     pub(super) fn read(&self, request: u64) -> MountsOutput {
         let (first, to, max_bytes) = (self.id, self.id.mark(), 1);
         match Keeper::asked(request) {

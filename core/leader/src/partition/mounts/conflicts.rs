@@ -13,11 +13,10 @@ use waltz_protocol::wire::{AppendRefusal, ServerReply};
 use super::{MountName, Mounts, MountsOutputs};
 use crate::locks::LockConflict;
 
-/// The held conflicts, by what caused them.
+/// The delayed conflict responses, by the id of the conflicting record.
 ///
-/// Those of ended mounts stay until their time comes and are then dropped. They do not pile up:
-/// a client's next mount holds none before it is ready, and that is not before everything numbered
-/// earlier is committed.
+/// The conflicts of an ended mount stay until their record commits, and are then dropped. The client's next mount adds
+/// none before it is ready, which requires a quorum round and the commit of the client's own earlier appends.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Conflicts {
     held: BTreeMap<TransactionId, Vec<Held>>,
@@ -45,7 +44,7 @@ impl Conflicts {
 }
 
 impl Mounts {
-    /// An append of a mount conflicts: the client is told once what caused it is committed.
+    /// Handles a conflicting append. The client is notified once the conflicting record is committed.
     pub fn conflict(
         &mut self,
         name: MountName,
@@ -73,7 +72,7 @@ impl Mounts {
         }
     }
 
-    /// Tells the conflicts whose causes are committed by now. Returns their clients.
+    /// Sends the delayed conflicts whose conflicting records are now committed. Returns the notified clients.
     pub(super) fn tell_conflicts(&mut self, out: &mut MountsOutputs) -> Vec<ClientId> {
         let mut told = Vec::new();
         while let Some((id, conflicts)) = self.conflicts.pop_committed(self.committed) {

@@ -17,17 +17,17 @@ use super::recent::Recent;
 use super::{Mounts, MountsOutput, MountsOutputs, receipts};
 
 impl Mounts {
-    /// The next run is committed.
+    /// Feeds the next committed run to the mounted clients.
     ///
     /// # Panics
-    /// When it does not follow the last one.
+    /// When the run does not directly follow the previous run.
     pub fn committed(&mut self, run: &Run, out: &mut MountsOutputs) {
         assert_eq!(self.committed.next(), run.first, "committed runs follow each other");
         self.committed = run.last();
         self.unsettled.committed(self.committed);
         self.recent.push(run);
         self.pacing.committed(run.bytes.len());
-        // Refusals go before the feed: a client takes what the feed passes over for lost.
+        // Conflicts are sent before the feed, because a client considers an append lost once the feed has passed it.
         let refused = self.tell_conflicts(out);
         let defers = self.pacing.is_on && self.mounts.len() > FEW;
         let authors =
@@ -52,7 +52,7 @@ impl Mounts {
         }
     }
 
-    /// A read was answered with committed records, verified; more comes of it unless `done`.
+    /// Handles verified, committed records from a read. More records of the same read follow unless `done` is set.
     pub fn records(&mut self, request: u64, run: &Run, done: bool, out: &mut MountsOutputs) {
         match self.reads.purpose(request).copied() {
             Some(MountReadPurpose::Feed(client)) => self.feed_from(client, request, run, out),
@@ -64,7 +64,7 @@ impl Mounts {
         }
     }
 
-    /// A read came to nothing. Its feed waits for [`retry`](Self::retry).
+    /// Handles a failed read. A feed then waits for [`retry`](Self::retry), and a fetch is refused.
     pub fn read_failed(&mut self, request: u64, reason: &str, out: &mut MountsOutputs) {
         self.finish_read(request, reason, out);
     }
@@ -74,8 +74,8 @@ impl Mounts {
         !self.stuck.is_empty()
     }
 
-    /// Reads once more for the feeds whose reads have failed. When is up to the caller: there is
-    /// no clock here, and at once would be too soon.
+    /// Retries the feeds whose storage reads failed. The caller chooses the delay, because this module has no clock and
+    /// an immediate retry would be too soon.
     pub fn retry(&mut self, out: &mut MountsOutputs) {
         for client in std::mem::take(&mut self.stuck) {
             self.feed_again(client, out);
@@ -89,8 +89,8 @@ impl Mounts {
         }
     }
 
-    /// Feeds a client what its credit allows and memory has, asks the storage for what memory
-    /// lacks, and says `Ready` if that is owed now.
+    /// Sends a client as many cached records as its credit allows, queues a read on a cache miss, and sends `Ready` if
+    /// the mount has become ready.
     pub(super) fn feed(&mut self, client: ClientId, out: &mut MountsOutputs) {
         let Some(mount) = self.mounts.get_mut(&client) else {
             return;
@@ -125,7 +125,7 @@ impl Mounts {
         self.begin_reads(out);
     }
 
-    /// Feeds a client what its credit allows of a run read for it.
+    /// Sends a client the records of a run that was read for it, as far as its credit allows.
     fn feed_from(&mut self, client: ClientId, request: u64, run: &Run, out: &mut MountsOutputs) {
         self.charge(request, run.bytes.len() as i64);
         let awaits = |mount: &&mut Mount| mount.awaits(request);
@@ -139,7 +139,7 @@ impl Mounts {
         }
     }
 
-    /// Nothing more comes of a read: `reason` says why it fell short, if it did.
+    /// Completes a read. `reason` is reported to a fetch that has not received its record.
     fn finish_read(&mut self, request: u64, reason: &str, out: &mut MountsOutputs) {
         match self.reads.end(request) {
             Some(MountReadPurpose::Feed(client)) => self.finish_feed_read(client, request, out),
@@ -191,7 +191,7 @@ impl Mounts {
                 MountReadPurpose::Fetch(fetch) => Some(fetch.read(request)),
                 MountReadPurpose::Nobody => None,
             };
-            // A mount that ends gives up its turn, so there is always something to read.
+            // An ended mount's read is removed from the queue, so every queued read still has a recipient.
             out.push(read.expect("a waiting read is for somebody"));
         }
     }
@@ -203,7 +203,7 @@ impl Mounts {
     }
 
     fn begin_feed_read(&mut self, client: ClientId, request: u64) -> Option<MountsOutput> {
-        // The largest possible size is held until the read ends.
+        // Reserve the largest possible size from the catch-up budget until the read ends.
         self.charge(request, self.config.read_bytes.into());
         let mount = self.mounts.get_mut(&client)?;
         let first = mount.next;
@@ -221,14 +221,14 @@ impl Mounts {
     }
 }
 
-/// The bug [`PlantedBug::FeedGap`]: what memory has next counts as fed.
+/// The bug [`PlantedBug::FeedGap`]: advances the feed past the next cached run without sending it.
 fn skip_run(mount: &mut Mount, recent: &Recent, committed: Mark) {
     if let Some(run) = recent.read(mount.mode, mount.next, committed, usize::MAX) {
         mount.next = run.last().next();
     }
 }
 
-/// Counts a run as sent to a mount, and sends it.
+/// Counts a run as sent to a mount, and returns the message that carries it.
 fn fed(partition: PartitionId, mount: &mut Mount, run: Run) -> OutboundMessage {
     mount.sent(&run);
     let Run { first, count, bytes, .. } = run;

@@ -9,11 +9,11 @@ use super::Mounts;
 use super::mount::{Mount, MountStatus, Source};
 
 impl Mounts {
-    /// Asserts that what is kept beside the mounts follows from them, and that none is forgotten:
-    /// one that is behind waits for credit, for a read or for another try. Goes over all mounts.
+    /// Asserts that the auxiliary indexes agree with the mounts, and that no feed is stalled: a lagging mount must be
+    /// waiting for credit, a read or a retry. Scans all mounts.
     ///
     /// # Panics
-    /// When something does not hold.
+    /// When an invariant is violated.
     pub fn assert_sound(&self) {
         let all = || self.mounts.iter().map(|(client, mount)| (*client, mount));
         let those = |wanted: &dyn Fn(&Mount) -> bool| -> BTreeSet<ClientId> {
@@ -38,7 +38,7 @@ impl Mounts {
             assert_eq!(mount.held, held, "conflicts held for {client:?}");
             let is_at_head = self.at_head.contains(&client);
             assert!(!is_at_head || mount.fed() == self.committed, "{client:?} is not at the head");
-            // One that was ahead of the log goes on, or ends, when the session is confirmed.
+            // A mount that was ahead of the log continues, or ends, only when its quorum round completes.
             let is_behind = mount.fed() < self.committed
                 && !matches!(mount.standing, MountStatus::Unconfirmed { .. });
             let will_be_fed = match mount.is_deferred {

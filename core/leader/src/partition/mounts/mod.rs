@@ -4,16 +4,15 @@
 //! ```text
 //!   mount ──▶ Mounted ──▶ Feed … Feed ──▶ Ready ──▶ Feed …
 //!     │                    ▲               ▲
-//!     └─▶ a quorum round ──│───────────────┤  confirmed since, what this client had numbered
-//!                          │               │  before is decided, and all of it was fed
+//!     └─▶ a quorum round ──│───────────────┤  the round has succeeded, and this client's earlier
+//!                          │               │  appends are decided and were all fed
 //!     credit ──────────────┘
 //! ```
 //!
-//! Invariants: a client has at most one mount, its newest; a feed has no duplicates, no gaps except those of `receipts.rs`,
-//! and never passes the committed mark;
-//! a client whose mark belongs to another log gets no feed; feeds use credit-based flow control, so a
-//! slow client costs only its position; at most one quorum round (leadership check) is in flight; [`MountsConfig`]
-//! bounds everything that is in flight or buffered.
+//! Invariants: a client has at most one mount, its newest; a feed has no duplicates, no gaps except the ranges that
+//! `receipts.rs` skips, and never passes the committed mark; a client whose mark belongs to another log gets no feed;
+//! feeds use credit-based flow control, so the server stores only a position for a slow client; at most one quorum
+//! round (leadership check) is in flight; [`MountsConfig`] bounds everything that is in flight or buffered.
 //!
 //! Of a client's closed mounts, only the last assigned transaction id is remembered (`unsettled.rs`), until it is
 //! committed. That is enough: an append must name a ready mount, so appends of a closed mount are refused, and a late
@@ -68,22 +67,21 @@ use crate::measure::MountMeasurements;
 /// Bounds of one partition's mounts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MountsConfig {
-    /// Most clients mounted at once.
+    /// The maximum number of mounted clients.
     pub mounts: usize,
-    /// Most conflicts of one mount held until what caused them is committed.
+    /// The maximum number of conflict responses per mount that wait for the conflicting record to commit.
     pub held_conflicts: usize,
-    /// Most calls for the current mark that wait for a round, and most for a record that wait for
-    /// their turn to be read.
+    /// The maximum number of high-water mark requests that wait for a quorum round, and separately of queued fetches.
     pub calls: usize,
-    /// Most reads of the storage at a time.
+    /// The maximum number of storage reads in flight.
     pub reads: usize,
-    /// Most reads of the archive at a time; 0: there is none, and what was trimmed is gone.
+    /// The maximum number of archive reads in flight. 0 means that there is no archive, so trimmed records are gone.
     pub archive_reads: usize,
-    /// Most bytes of one read.
+    /// The maximum size of one read.
     pub read_bytes: u32,
     /// Bytes of the newest committed records kept in memory.
     pub tail_bytes: usize,
-    /// Bytes of the newest of them kept without data, while a feed carries headers only.
+    /// Bytes of the newest committed records kept without their data, while any feed carries only headers.
     pub header_tail_bytes: usize,
 }
 
@@ -108,7 +106,7 @@ pub struct MountName {
     pub conn: ConnectionId,
     /// The client at its other end.
     pub client: ClientId,
-    /// The client's number of the mount.
+    /// The id that the client chose for the mount.
     pub mount: MountId,
 }
 
@@ -116,15 +114,15 @@ pub struct MountName {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MountRequest {
     pub name: MountName,
-    /// The assignment the client knows.
+    /// The generation of the partition's assignment, as the client knows it.
     pub generation: Generation,
-    /// What it has applied.
+    /// The mark up to which the client has applied the log.
     pub after: Mark,
-    /// What the feed shall carry.
+    /// Whether the feed carries whole records or only headers.
     pub mode: FeedMode,
-    /// Bytes of payload it may be fed at first.
+    /// The initial flow-control credit, in bytes of payload.
     pub credit: u32,
-    /// Which log it says the mark is of.
+    /// The log that `after` refers to, according to the client.
     pub log: NamedLog,
 }
 
@@ -133,9 +131,9 @@ pub struct MountRequest {
 pub enum NamedLog {
     /// The client's version predates log identities, so none is sent to it.
     Never,
-    /// It does not know yet, and is told.
+    /// The client does not know the log's identity yet, and learns it from the reply.
     Unknown,
-    /// This one.
+    /// The client's mark belongs to this log.
     Known(CreationId),
 }
 
@@ -144,11 +142,11 @@ pub enum NamedLog {
 pub enum MountsOutput {
     /// Read committed records; answered by [`Mounts::records`] or [`Mounts::read_failed`].
     Read {
-        /// Numbers the read.
+        /// The read's request number.
         request: u64,
         /// The first record.
         first: TransactionId,
-        /// The last one.
+        /// The last record.
         to: Mark,
         /// Roughly how many bytes at most; at least one record is wanted.
         max_bytes: u32,
@@ -156,23 +154,23 @@ pub enum MountsOutput {
     /// Read trimmed records from the archive; answered by [`Mounts::records`],
     /// [`Mounts::read_failed`] or [`Mounts::not_archived`].
     ReadArchive {
-        /// Numbers the read.
+        /// The read's request number.
         request: u64,
         /// The first record.
         first: TransactionId,
-        /// The last one.
+        /// The last record.
         to: Mark,
         /// How many bytes at most; at least one record is wanted.
         max_bytes: u32,
     },
     /// Begin a quorum round; [`Mounts::confirmed`] follows unless the session ends.
     Confirm {
-        /// Numbers the round.
+        /// The round's number.
         round: u64,
     },
 }
 
-/// Where the mounts' outputs go.
+/// The buffer for the mounts' outbound messages and events.
 pub type MountsOutputs = Outputs<MountsOutput>;
 
 /// All mounts of one partition in one open session.
@@ -188,11 +186,11 @@ pub struct Mounts {
     committed: Mark,
     mounts: BTreeMap<ClientId, Mount>,
     connections: BTreeSet<(ConnectionId, ClientId)>,
-    /// Those that have been fed everything committed.
+    /// The clients that have been sent every committed record.
     at_head: BTreeSet<ClientId>,
-    /// Those whose read of the storage has failed.
+    /// The clients whose storage read failed.
     stuck: BTreeSet<ClientId>,
-    /// Those whose read of the archive has failed.
+    /// The clients whose archive read failed.
     unarchived: BTreeSet<ClientId>,
     recent: Recent,
     reads: MountReads,
@@ -202,9 +200,9 @@ pub struct Mounts {
     pacing: Pacing,
     /// Whether any client has asked for receipts.
     has_receipts: bool,
-    /// Reads of feeds that memory answered.
+    /// Feed reads served from memory.
     tail_hits: u64,
-    /// Those that went to the storage.
+    /// Feed reads that missed the in-memory cache.
     tail_misses: u64,
     planted: Planted,
 }
@@ -244,30 +242,30 @@ impl Mounts {
         }
     }
 
-    /// Of a log that starts after this mark.
+    /// Sets the mark up to which the log is trimmed.
     #[must_use]
     pub fn with_start(self, start: Mark) -> Self {
         Self { start, ..self }
     }
 
-    /// Of a log that had these names before.
+    /// Sets the log's lineage: its current identity and the identities of its ancestors.
     #[must_use]
     pub fn with_lineage(self, lineage: Lineage) -> Self {
         Self { lineage, ..self }
     }
 
-    /// More is known of the names that the log had before.
+    /// Updates the lineage of the same log, when more of its ancestors have become known.
     pub fn learn(&mut self, lineage: Lineage) {
         assert_eq!(lineage.log(), self.lineage.log(), "a session is of one log");
         self.lineage = lineage;
     }
 
-    /// The names that the log has had.
+    /// The log's current and earlier identities.
     pub fn lineage(&self) -> &Lineage {
         &self.lineage
     }
 
-    /// Breaks a rule.
+    /// Enables a deliberate bug, for simulations.
     #[must_use]
     pub fn with_planted(self, planted: Planted) -> Self {
         Self { planted, ..self }
@@ -278,7 +276,7 @@ impl Mounts {
         self.mounts.len()
     }
 
-    /// How many clients are mounted and how far they are.
+    /// The number of mounted clients and the progress of their feeds.
     pub fn measure(&self) -> MountMeasurements {
         let furthest =
             self.mounts.values().filter(|mount| !mount.is_deferred).map(Mount::fed).min();
@@ -294,17 +292,18 @@ impl Mounts {
         }
     }
 
-    /// Bytes of the newest committed records that are in memory, where the session keeps so many of them, too.
+    /// The memory used by cached committed records, including the `kept` bytes that the sequencer shares with this
+    /// cache.
     pub fn recent_bytes(&self, kept: usize) -> usize {
         self.recent.bytes(kept)
     }
 
-    /// Forgets them; feeds and fetches read from the storage what they want of them.
+    /// Clears the cache of committed records. Feeds and fetches then read those records from storage.
     pub fn forget_recent(&mut self) {
         self.recent.clear();
     }
 
-    /// A client mounts.
+    /// Handles a client's mount request.
     pub fn mount(&mut self, request: MountRequest, out: &mut MountsOutputs) {
         let MountRequest { name, after, mode, credit, log, .. } = request;
         if let Err(reason) = self.make_room(&request, out) {
@@ -348,7 +347,7 @@ impl Mounts {
         self.begin_round(out);
     }
 
-    /// Ends an older mount of the client, or says why the new one can't be.
+    /// Ends the client's older mount, if any, and checks whether the new mount can be accepted.
     fn make_room(
         &mut self,
         &MountRequest { name, generation, after, log, .. }: &MountRequest,
@@ -359,7 +358,7 @@ impl Mounts {
         }
         match self.mounts.get(&name.client).map(|mount| (mount.id, mount.conn)) {
             Some((newest, conn)) if newest >= name.mount => {
-                // The same mount asked for twice is told that it ended, so it has to.
+                // A duplicate request is answered with `Unmounted`, so the mount must really end.
                 if newest == name.mount && conn == name.conn {
                     self.remove(name.client);
                 }
@@ -391,7 +390,7 @@ impl Mounts {
         Ok(())
     }
 
-    /// More feed is welcome. Credit for a mount that has ended is void.
+    /// Adds flow-control credit to a mount. Credit for an ended mount is ignored.
     pub fn credit(&mut self, name: MountName, bytes: u32, out: &mut MountsOutputs) {
         if let Some(mount) = self.mount_named(name) {
             mount.credit = mount.credit.saturating_add(bytes.into());
@@ -407,7 +406,7 @@ impl Mounts {
         out.send(self.unmounted(name.conn, name.mount, MountRefusal::Asked));
     }
 
-    /// A connection has ended, and with it its mounts and calls.
+    /// Drops the mounts and calls of a closed connection.
     pub fn closed(&mut self, conn: ConnectionId) {
         for client in self.clients_of(conn) {
             self.remove(client);
@@ -416,8 +415,8 @@ impl Mounts {
         self.reads.remove_connection(conn);
     }
 
-    /// Whether an append may be numbered: only the client's newest mount over its own connection
-    /// may append, in this session, after it was told that it is ready.
+    /// Whether a mount may append. It must be the client's newest mount, be used over its own connection and in this
+    /// session, and have been sent `Ready`.
     pub fn admits(&self, name: MountName, session: SessionId) -> bool {
         session == self.session
             && self.mounts.get(&name.client).is_some_and(|mount| {
@@ -427,8 +426,8 @@ impl Mounts {
             })
     }
 
-    /// Whether an attempt of an admitted mount is a new one: within a mount sequences ascend, so
-    /// that no ReqId is numbered twice whatever a client sends.
+    /// Whether `sequence` is higher than all earlier sequence numbers of the client's mount, and remembers it if so.
+    /// This ensures that no ReqId is appended twice, whatever a client sends.
     pub fn is_new(&mut self, client: ClientId, sequence: u64) -> bool {
         self.mounts.get_mut(&client).is_some_and(|mount| {
             let new = mount.sequence.is_none_or(|last| last < sequence);
@@ -437,7 +436,7 @@ impl Mounts {
         })
     }
 
-    /// Records of an admitted mount's client were numbered, this one last.
+    /// Notes `last` as the last transaction id assigned to a client with an admitted mount.
     ///
     /// # Panics
     /// When the client is not mounted.
@@ -449,7 +448,7 @@ impl Mounts {
     /// high-water mark then.
     ///
     /// # Panics
-    /// When `mark` is beyond what was said to be [committed](Self::committed).
+    /// When `mark` is beyond the last run passed to [`committed`](Self::committed).
     pub fn confirmed(&mut self, round: u64, mark: Mark, out: &mut MountsOutputs) {
         assert!(mark <= self.committed, "{mark} is confirmed before it is committed");
         let Some((clients, calls)) = self.rounds.succeeded(round) else {
@@ -490,8 +489,7 @@ impl Mounts {
         self.feed(client, out);
     }
 
-    /// The log's start has moved: mounts that were not fed what was trimmed end, unless there is an
-    /// archive.
+    /// Handles a trim. Unless there is an archive, mounts that still need trimmed records are ended.
     pub fn trimmed(&mut self, start: Mark, out: &mut MountsOutputs) {
         if start <= self.start {
             return;
@@ -522,7 +520,7 @@ impl Mounts {
         self.committed.next() == id
     }
 
-    /// The owner wants a quorum round that begins from now on; the answer is its number.
+    /// Requests, for the owner, a quorum round that starts after this call. Returns the round's number.
     pub fn want_round(&mut self, out: &mut MountsOutputs) -> u64 {
         let round = self.rounds.want();
         self.begin_round(out);
@@ -534,8 +532,8 @@ impl Mounts {
         self.rounds.is_under_way()
     }
 
-    /// The session is over: everyone is told, every call is answered. Held conflicts are not told;
-    /// the client's next mount decides them.
+    /// Ends all mounts and refuses all calls, because the session is over. Delayed conflicts are not sent: the client
+    /// learns the outcome of those appends from its next mount.
     pub fn end(self, reason: MountRefusal, out: &mut MountsOutputs) {
         for mount in self.mounts.values() {
             out.send(self.unmounted(mount.conn, mount.id, reason.clone()));
@@ -548,13 +546,13 @@ impl Mounts {
         self.connections.range(range).map(|(_, client)| *client).collect()
     }
 
-    /// The mount of this name, if it is the one that counts.
+    /// Returns the mount with this name, if it is the client's current mount.
     fn mount_named(&mut self, name: MountName) -> Option<&mut Mount> {
         let mount = self.mounts.get_mut(&name.client)?;
         ((mount.id, mount.conn) == (name.mount, name.conn)).then_some(mount)
     }
 
-    /// Takes a client's mount out of everything.
+    /// Removes a client's mount from all indexes and queues.
     fn remove(&mut self, client: ClientId) {
         let Some(mount) = self.mounts.remove(&client) else {
             return;

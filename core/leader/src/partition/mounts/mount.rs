@@ -11,27 +11,27 @@ use waltz_protocol::wire::{FeedMode, Skip};
 pub(super) enum Source {
     /// From memory, if they are there; else from the storage.
     Any,
-    /// From the storage, when it is this feed's turn.
+    /// From a queued read that has not started yet.
     Waiting,
     /// From a read in flight that was to begin at `from`.
     Reading { request: u64, from: TransactionId },
-    /// From nowhere: a read failed.
+    /// A read failed, and the feed waits for a retry.
     Stuck,
 }
 
-/// How much of what `Ready` says holds.
+/// A mount's progress towards `Ready`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum MountStatus {
     /// No quorum has confirmed the session since the mount was made.
     Unconfirmed {
-        /// The round that will.
+        /// The quorum round that the mount waits for.
         round: u64,
         /// What the client says it has applied.
         after: Mark,
     },
     /// Confirmed; ready when everything up to here has been fed.
     Confirmed { target: Mark },
-    /// The client was told so.
+    /// `Ready` was sent to the client.
     Ready,
 }
 
@@ -41,40 +41,41 @@ pub(super) struct Mount {
     pub(super) id: MountId,
     pub(super) conn: ConnectionId,
     pub(super) mode: FeedMode,
-    /// Bytes of records, as long as they are when plain, that may be sent; below zero by less than the last
-    /// record sent.
+    /// The flow-control credit, in bytes of the plain record encoding. It can be negative, by less than the size of the
+    /// last record sent.
     pub(super) credit: i64,
     /// The next record to feed.
     pub(super) next: TransactionId,
     pub(super) source: Source,
     pub(super) standing: MountStatus,
-    /// How many of its conflicts are held.
+    /// The number of its delayed conflict responses.
     pub(super) held: usize,
-    /// The sequence of the last attempt that came.
+    /// The highest ReqId sequence number received over this mount.
     pub(super) sequence: Option<u64>,
-    /// The last id numbered for the client, if it may not be committed.
+    /// The last transaction id assigned to the client, which may be uncommitted.
     pub(super) numbered: Mark,
     /// The records that the client does not need.
     pub(super) skip: Skip,
-    /// Whether it is sent receipts instead of records. None of its committed records is unreported then.
+    /// Whether the client is sent receipts instead of records. If so, all of its committed records have been reported.
     pub(super) gets_receipts: bool,
-    /// Whether commits are held back for it, and whether it has a place in a queue (`pacing.rs`).
+    /// `is_deferred`: committed records are held back from this client. `is_queued`: it is in a queue of `pacing.rs`.
     pub(super) is_deferred: bool,
     pub(super) is_queued: bool,
 }
 
 impl Mount {
-    /// What has been fed, and what the client had before.
+    /// The feed's position: the client was sent, or already had, everything up to here.
     pub(super) fn fed(&self) -> Mark {
         Mark::before(self.next)
     }
 
-    /// Whether a later commit will bring it a receipt, and with that the mark.
+    /// Whether a later commit will send the client a receipt, which also carries the committed mark.
     pub(super) fn awaits_receipt(&self, committed: Mark) -> bool {
         self.gets_receipts && self.numbered > committed
     }
 
-    /// How many bytes may be sent; none when a read has to come first.
+    /// How many bytes may be sent now. `None` if there is no credit, or the feed waits for a read or to skip its
+    /// backlog.
     pub(super) fn room(&self) -> Option<usize> {
         let credit = usize::try_from(self.credit).ok().filter(|credit| *credit > 0)?;
         let will_skip = self.skip == Skip::OthersAndBacklog
@@ -82,7 +83,8 @@ impl Mount {
         (self.source == Source::Any && !will_skip).then_some(credit)
     }
 
-    /// Takes from a run that was read what may be sent next: it must fit right after what was fed.
+    /// Returns the part of `run` that can be sent next. It must start at the feed's position, and credit limits its
+    /// size.
     pub(super) fn part_of(&self, run: &Run, committed: Mark) -> Option<Run> {
         let credit = usize::try_from(self.credit).ok().filter(|credit| *credit > 0)?;
         run.part(self.next, committed, credit).filter(|part| part.first == self.next)
@@ -96,12 +98,13 @@ impl Mount {
         self.credit -= run.plain_bytes() as i64;
     }
 
-    /// Whether the read under this number is for this mount.
+    /// Whether the mount is waiting for the read with this request number.
     pub(super) fn awaits(&self, request: u64) -> bool {
         matches!(self.source, Source::Reading { request: awaited, .. } if awaited == request)
     }
 
-    /// Whether `Ready` is owed now; it is owed once.
+    /// Makes a confirmed mount ready once its feed has reached the target. Returns true only once: `Ready` must be
+    /// sent.
     pub(super) fn becomes_ready(&mut self) -> bool {
         match self.standing {
             MountStatus::Confirmed { target } if self.fed() >= target => {

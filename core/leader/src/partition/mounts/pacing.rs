@@ -1,11 +1,12 @@
-//! Limits the time that a busy partition spends on clients that wait for nothing of their own.
+//! Limits the time that a busy partition spends on clients that are not waiting for an append of their own.
 //!
-//! A commit is sent at once to the clients whose appends it decides. All others are *deferred*, and served at the end of
-//! the turn. After serving many of them the server pauses, so that their next write carries several commits. The first
-//! commit after a quiet time has no such delay. A client with an append in flight is usually served by that commit.
+//! A commit is sent at once to the clients whose appends it decides. All other clients are *deferred*, and served at
+//! the end of the event loop iteration. After serving many deferred clients the server pauses, so that the next write
+//! to them carries several commits. The first commit after an idle period has no such delay. A client with an append in
+//! flight is usually served when that append commits.
 //!
-//! While appends are committed, feeds that catch up from the storage share a budget of bytes. It grows with time and
-//! with the appends, so these feeds always gain on the log.
+//! While appends are being committed, feeds that catch up from storage share a byte budget. The budget grows with time
+//! and with the appended bytes, so these feeds always advance faster than the log grows.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -19,21 +20,21 @@ use super::{Mounts, MountsOutputs};
 
 /// Serving this many clients causes no pause.
 pub(super) const FEW: usize = 2;
-/// The pause for each further client that is sent records, and for all of them at most.
+/// The pause for each client beyond `FEW` that is sent records, and the limit on the total pause.
 const PAUSE_PER_FEED: Duration = Duration::from_micros(100);
 const LONGEST_FEED_PAUSE: Duration = Duration::from_millis(4);
 /// The longest that records wait for the commit of a client's own append.
 const LONGEST_WAIT: Duration = Duration::from_millis(10);
-/// The pause for each further client that is sent only a mark, and how many of those are served at a time.
+/// The pause for each client beyond `FEW` that is sent only a mark, and how many such clients are served at a time.
 const PAUSE_PER_MARK: Duration = Duration::from_millis(1);
 const MARKS_AT_ONCE: usize = 16;
 /// Catching up is limited for this long after a commit.
 const BUSY_FOR: Duration = Duration::from_millis(20);
-/// The budget grows by one byte in so many nanoseconds: 250 MB a second.
+/// The catch-up budget grows by one byte per this many nanoseconds: 250 MB a second.
 const NANOS_PER_BYTE: u64 = 4;
 const LARGEST_BUDGET: i64 = 8 << 20;
 
-/// Deferred clients of one kind, in the order of their turns.
+/// A FIFO queue of deferred clients of one kind.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 struct Queue {
     clients: VecDeque<ClientId>,
@@ -43,15 +44,16 @@ struct Queue {
 /// The queues and the budget of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Pacing {
-    /// Without it, nothing is deferred or limited.
+    /// Whether pacing is enabled. If not, nothing is deferred or limited.
     pub(super) is_on: bool,
     feeds: Queue,
     marks: Queue,
-    /// Clients of `feeds` that had an append in flight at their turn.
+    /// Clients moved here from `feeds` because they had an append in flight when they were due to be served.
     authors: Queue,
     /// Deferred clients that have begun to wait for the feed.
     urgent: Vec<ClientId>,
-    /// The bytes committed since no records were deferred, and since the last turn.
+    /// `deferred_bytes` counts the bytes committed since `feeds` and `authors` were last both empty, and `new_bytes`
+    /// the bytes committed since the last call of `pace`.
     deferred_bytes: usize,
     new_bytes: usize,
     budget: i64,
@@ -92,14 +94,15 @@ impl Pacing {
 }
 
 impl Mounts {
-    /// Turns pacing on. The owner must call [`Self::pace`] at the end of each turn and at [`Self::deadline`].
+    /// Turns pacing on. The owner must call [`Self::pace`] at the end of each event loop iteration and at
+    /// [`Self::deadline`].
     #[must_use]
     pub fn with_pacing(mut self) -> Self {
         self.pacing.is_on = true;
         self
     }
 
-    /// When a pause ends that a client waits for.
+    /// The earliest end of a pause that delays a client.
     pub fn deadline(&self) -> Option<Time> {
         let Pacing { feeds, marks, authors, urgent, budget, refilled_at, .. } = &self.pacing;
         let queues = [feeds, marks, authors].into_iter().filter(|queue| !queue.clients.is_empty());
@@ -111,7 +114,7 @@ impl Mounts {
             .min()
     }
 
-    /// Serves the deferred clients, and starts the reads, whose turn has come.
+    /// Serves the deferred clients whose pause has ended, and starts the reads that the budget allows.
     pub fn pace(&mut self, now: Time, out: &mut MountsOutputs) {
         for client in std::mem::take(&mut self.pacing.urgent) {
             self.feed(client, out);
@@ -167,7 +170,7 @@ impl Mounts {
         served.saturating_sub(FEW) as u32
     }
 
-    /// Leaves a client that was caught up for [`Self::pace`].
+    /// Defers a client that was caught up, so that [`Self::pace`] serves it later.
     pub(super) fn defer(&mut self, client: ClientId) {
         let Some(mount) = self.mounts.get_mut(&client) else { return };
         mount.is_deferred = true;
@@ -182,7 +185,7 @@ impl Mounts {
         }
     }
 
-    /// A client needs the feed to go on, so it is served in this turn.
+    /// Serves a deferred client in this event loop iteration, because it is waiting for its feed to advance.
     pub(super) fn expedite(&mut self, client: ClientId) {
         if self.mounts.get(&client).is_some_and(|mount| mount.is_deferred) {
             self.pacing.urgent.push(client);

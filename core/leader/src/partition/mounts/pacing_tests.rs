@@ -1,4 +1,4 @@
-//! Tests receipts, deferred feeds and the budget for catching up. All records are of client 1.
+//! Tests receipts, deferred feeds and the budget for catching up. Client 1 appends all records.
 
 use waltz_protocol::time::Time;
 
@@ -22,7 +22,7 @@ fn at_deadline(mounts: &mut Mounts, out: &mut MountsOutputs) {
 }
 
 #[test]
-fn an_author_is_fed_at_once_and_readers_share_a_later_write() {
+fn the_appending_client_is_fed_at_once_and_other_clients_are_deferred() {
     let mut rig = rig(0, Skip::Nothing);
     rig.expect(|m, out| m.committed(&run(0..1), out), ["1: feed 0 x1"]);
     rig.expect(|m, out| m.pace(Time::ZERO, out), ["2: feed 0 x1", "3: feed 0 x1", "4: feed 0 x1"]);
@@ -64,7 +64,7 @@ fn a_backlog_is_skipped_only_for_a_client_that_awaits_nothing() {
 }
 
 #[test]
-fn replays_take_turns_while_appends_are_committed() {
+fn catch_up_reads_are_throttled_while_appends_are_committed() {
     let mut rig = rig(9, Skip::Others);
     rig.mounts.committed(&run(9..10), &mut MountsOutputs::new());
     rig.mounts.pace(Time::ZERO, &mut MountsOutputs::new());

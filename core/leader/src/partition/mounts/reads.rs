@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{ClientId, Mark, TransactionId};
 use waltz_protocol::net::ConnectionId;
 
-/// For whom a read is.
+/// The recipient of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum MountReadPurpose {
-    /// The feed of this client's mount. One that has ended meanwhile no longer knows the request.
+    /// The feed of this client's mount. If that mount has ended since, the result is ignored.
     Feed(ClientId),
     /// A call for one record.
     Fetch(Fetch),
-    /// Nobody any more; it is waited for all the same, so that the bound holds.
+    /// No recipient is left. The read still counts as in flight until it ends, so that the limit on reads holds.
     Nobody,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Fetch {
     pub(super) id: TransactionId,
 }
 
-/// Who has a record.
+/// Where a record is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Keeper {
     /// Replicas.
@@ -38,17 +38,17 @@ pub(super) enum Keeper {
 impl Keeper {
     const ARCHIVED: u64 = 1 << 63;
 
-    /// Who has a record of a log that starts after this mark.
+    /// Where the record `id` is stored, if the log is trimmed up to `start`.
     pub(super) fn of(id: TransactionId, start: Mark) -> Self {
         if start.includes(id) { Self::Archive } else { Self::Storage }
     }
 
-    /// Who was asked under this number.
+    /// Where the read with this request number was sent.
     pub(super) fn asked(request: u64) -> Self {
         if request & Self::ARCHIVED == 0 { Self::Storage } else { Self::Archive }
     }
 
-    /// The number of its `n`-th read.
+    /// The request number of this keeper's `n`-th read.
     fn request(self, n: u64) -> u64 {
         match self {
             Self::Storage => n,
@@ -57,7 +57,7 @@ impl Keeper {
     }
 }
 
-/// The reads of one keeper that wait for their turn.
+/// The queued reads of either storage or the archive, with the limit on its reads in flight.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Lane {
     keeper: Keeper,
@@ -90,7 +90,7 @@ impl Lane {
     }
 }
 
-/// The reads that are in flight and those that wait for their turn.
+/// The reads that are in flight or queued.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct MountReads {
     storage: Lane,
@@ -107,12 +107,12 @@ impl MountReads {
         }
     }
 
-    /// A feed waits for its turn.
+    /// Queues a read for a client's feed.
     pub(super) fn add_feed(&mut self, client: ClientId, keeper: Keeper) {
         self.lane(keeper).feeds.push_back(client);
     }
 
-    /// A call waits for its turn.
+    /// Queues a fetch.
     pub(super) fn add_fetch(&mut self, fetch: Fetch, keeper: Keeper) {
         self.lane(keeper).fetches.push_back(fetch);
     }
@@ -122,12 +122,13 @@ impl MountReads {
         self.storage.feeds.len() + self.storage.under_way
     }
 
-    /// How many calls wait for their turn.
+    /// The number of queued fetches.
     pub(super) fn waiting_fetches(&self) -> usize {
         self.storage.fetches.len() + self.archive.fetches.len()
     }
 
-    /// The next one whose turn it is, with its number. Feeds read the storage only if `allows_feeds` is set.
+    /// Starts the next queued read, and returns it with its request number. Feeds read from storage only if
+    /// `allows_feeds` is set.
     pub(super) fn begin(&mut self, allows_feeds: bool) -> Option<(u64, MountReadPurpose)> {
         let (request, purpose) =
             self.storage.begin(allows_feeds).or_else(|| self.archive.begin(true))?;
@@ -135,7 +136,7 @@ impl MountReads {
         Some((request, purpose))
     }
 
-    /// For whom a read in flight is.
+    /// The recipient of a read in flight.
     pub(super) fn purpose(&mut self, request: u64) -> Option<&mut MountReadPurpose> {
         self.under_way.get_mut(&request)
     }
@@ -147,7 +148,7 @@ impl MountReads {
         Some(purpose)
     }
 
-    /// Has those that wait for the storage wait for the archive, if that is who has what they want.
+    /// Moves queued storage reads of trimmed records to the archive's queue. `next` returns a feed's next record.
     pub(super) fn trimmed(
         &mut self,
         start: Mark,
@@ -165,7 +166,7 @@ impl MountReads {
         self.archive.fetches.extend(trimmed);
     }
 
-    /// Gives up the turn of a client's feed.
+    /// Removes a client's feed from the queues.
     pub(super) fn cancel_feed(&mut self, client: ClientId) {
         for lane in [&mut self.storage, &mut self.archive] {
             lane.feeds.retain(|waiting| *waiting != client);
@@ -184,7 +185,7 @@ impl MountReads {
         }
     }
 
-    /// Every call that has no answer.
+    /// All unanswered fetches, in flight or queued.
     pub(super) fn fetches(&self) -> impl Iterator<Item = Fetch> + '_ {
         let under_way = self.under_way.values().filter_map(|purpose| match purpose {
             MountReadPurpose::Fetch(fetch) => Some(*fetch),
@@ -195,7 +196,7 @@ impl MountReads {
             .chain(self.archive.fetches.iter().copied())
     }
 
-    /// Asserts what has to hold after every step. Goes over all reads.
+    /// Asserts the invariants that hold after every step. Scans all reads.
     pub(super) fn assert_sound(&self) {
         for lane in [&self.storage, &self.archive] {
             let keepers = self.under_way.keys().map(|request| Keeper::asked(*request));
@@ -205,7 +206,7 @@ impl MountReads {
         }
     }
 
-    /// The feeds that wait for their turn.
+    /// The clients whose feeds have a queued read.
     pub(super) fn waiting_feeds(&self) -> impl Iterator<Item = ClientId> + '_ {
         self.storage.feeds.iter().chain(&self.archive.feeds).copied()
     }

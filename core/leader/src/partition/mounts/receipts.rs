@@ -1,7 +1,7 @@
 //! Serves clients that only append. They get *receipts* for their own records, and no records.
 //!
-//! A receipt replaces the record as the acknowledgement, and as the proof that the mount's earlier appends are lost. So a
-//! range is skipped only if all of the client's records in it are reported. The server knows that in three cases: the
+//! A receipt replaces the record as the acknowledgement, and as the proof that the mount's earlier appends are lost. So
+//! a range is skipped only if all of the client's records in it are reported. The server knows that in three cases: the
 //! range has just been committed; the mount is ready and its last record was fed; or the client has said that it awaits
 //! nothing from earlier mounts. Until then the mount has an ordinary feed.
 

@@ -7,8 +7,8 @@ use waltz_protocol::wire::FeedMode;
 
 use crate::partition::tail::Tail;
 
-/// The tail, and beside it the same records without their data while anyone wants those: built
-/// once for all.
+/// The cache of whole records and, while any feed wants only headers, a second cache without the records' data. All
+/// header-only feeds share the second cache.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Recent {
     records: Tail,
@@ -46,13 +46,13 @@ impl Recent {
         self.records.push(run.clone());
     }
 
-    /// What it takes together with so many bytes that the session keeps. Both have the newest runs, in the same
-    /// buffers.
+    /// The memory used by this cache and by the `kept` bytes of the sequencer. Both hold the newest runs in the same
+    /// buffers, so shared bytes count once.
     pub(super) fn bytes(&self, kept: usize) -> usize {
         self.records.bytes().max(kept) + self.headers.bytes()
     }
 
-    /// Asserts what has to hold after every step, with so many feeds of headers.
+    /// Asserts the invariants that hold after every step, given the number of header-only feeds.
     pub(super) fn assert_sound(&self, header_feeds: usize) {
         assert_eq!(self.header_feeds, header_feeds, "feeds of headers");
         self.records.assert_sound();
@@ -88,7 +88,7 @@ impl Recent {
         self.records.read(id, id.mark(), 1)
     }
 
-    /// From where on `read` has records for this mode.
+    /// The first record that `read` can return in this mode.
     pub(super) fn first(&self, mode: FeedMode) -> Option<TransactionId> {
         match mode {
             FeedMode::Records => self.records.first(),
@@ -103,7 +103,7 @@ mod tests {
     use crate::partition::testing::run_of;
 
     #[test]
-    fn runs_that_the_session_keeps_too_count_once() {
+    fn runs_shared_with_the_sequencer_are_counted_once() {
         let (mut recent, run) = (Recent::new(usize::MAX, usize::MAX), run_of(0..2, |_| 900));
         recent.push(&run);
         assert_eq!(recent.bytes(run.bytes.len()), recent.bytes(0));

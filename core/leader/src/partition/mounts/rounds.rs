@@ -7,23 +7,23 @@ use serde::{Deserialize, Serialize};
 use waltz_protocol::id::ClientId;
 use waltz_protocol::net::ConnectionId;
 
-/// A call that waits to be told the confirmed mark.
+/// A request for the high-water mark that waits for a quorum round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct CurrentCall {
     pub(super) conn: ConnectionId,
     pub(super) call: u64,
 }
 
-/// The rounds, and who waits for which.
+/// The quorum rounds, and the mounts and calls that wait for each.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Rounds {
     /// The newest round that was begun; rounds count from 1.
     begun: u64,
     under_way: bool,
-    /// The newest one that the mounts' owner waits for.
+    /// The newest round that the mounts' owner waits for.
     wanted: u64,
     mounts: BTreeSet<(u64, ClientId)>,
-    /// Ascending by the round.
+    /// Sorted by round.
     calls: Vec<(u64, CurrentCall)>,
 }
 
@@ -33,7 +33,7 @@ impl Rounds {
         self.begun + 1
     }
 
-    /// A mount waits from now on; the answer is the round it waits for.
+    /// Makes a mount wait for the next round, and returns that round's number.
     pub(super) fn add_mount(&mut self, client: ClientId) -> u64 {
         self.mounts.insert((self.next(), client));
         self.next()
@@ -44,13 +44,13 @@ impl Rounds {
         self.mounts.remove(&(round, client));
     }
 
-    /// The mounts' owner waits from now on; the answer is the round it waits for.
+    /// Requests the next round for the mounts' owner, and returns that round's number.
     pub(super) fn want(&mut self) -> u64 {
         self.wanted = self.next();
         self.wanted
     }
 
-    /// A call waits from now on.
+    /// Makes a call wait for the next round.
     pub(super) fn add_call(&mut self, call: CurrentCall) {
         self.calls.push((self.next(), call));
     }
@@ -82,7 +82,7 @@ impl Rounds {
         Some(self.begun)
     }
 
-    /// Ends a round; the answer is who waited for it, unless it is not the one in flight.
+    /// Completes a round, and returns the mounts and calls that waited for it. `None` if this round is not in flight.
     pub(super) fn succeeded(&mut self, round: u64) -> Option<(Vec<ClientId>, Vec<CurrentCall>)> {
         if !self.under_way || round != self.begun {
             return None;
@@ -95,7 +95,7 @@ impl Rounds {
         Some((mounts.into_iter().map(|(_, client)| client).collect(), calls))
     }
 
-    /// Every call that waits; nobody waits any more.
+    /// Returns all waiting calls.
     pub(super) fn into_calls(self) -> impl Iterator<Item = CurrentCall> {
         self.calls.into_iter().map(|(_, call)| call)
     }

@@ -1,4 +1,4 @@
-//! Tests the rules of mounts, one test a rule.
+//! Tests the rules of mounts, with one test per rule.
 
 use bytes::Bytes;
 use waltz_protocol::id::Fork;
@@ -14,7 +14,7 @@ use crate::partition::testing::{SESSION, run_of};
 const PARTITION: PartitionId = PartitionId(0);
 const LOG: CreationId = CreationId(7);
 const GENERATION: Generation = Generation(5);
-/// A record of an even id with 36 bytes of data; an odd one has a lock and 8 bytes more.
+/// Each record has 36 bytes of data. A record with an odd id also has a lock, which adds 8 bytes.
 const DATA: usize = 36;
 const EVEN: u32 = (HEADER_BYTES + DATA) as u32;
 const PAIR: u32 = 2 * EVEN + 8;
@@ -43,7 +43,7 @@ pub(super) fn request(name: MountName, after: u64, credit: u32) -> MountRequest 
     MountRequest { name, generation: GENERATION, after: mark(after), mode, credit, log }
 }
 
-/// What the mounts want of their owner, in a few characters.
+/// A short text form of an event for the mounts' owner.
 fn brief(output: &MountsOutput) -> String {
     match output {
         MountsOutput::Read { request, first, to, max_bytes } => {
@@ -89,7 +89,7 @@ fn letter_text(letter: &OutboundMessage) -> String {
     }
 }
 
-/// Mounts whose outputs are looked at call by call.
+/// A test fixture that checks the outputs of `Mounts` after each call.
 pub(super) struct Rig {
     pub(super) mounts: Mounts,
     last_outputs: MountsOutputs,
@@ -103,7 +103,7 @@ impl Rig {
         Self { mounts, last_outputs: MountsOutputs::new() }
     }
 
-    /// Makes a call and compares what comes of it: first the outbound messages, then what the owner is to do.
+    /// Makes a call and compares its outputs with `expected`: first the outbound messages, then the events.
     #[track_caller]
     pub(super) fn expect<const N: usize>(
         &mut self,
@@ -117,7 +117,7 @@ impl Rig {
         assert_eq!(briefs, expected);
     }
 
-    /// A client that has everything mounts and becomes ready. Nobody else waits for a round.
+    /// Mounts a caught-up client and makes it ready. Requires that nobody else is waiting for a quorum round.
     pub(super) fn ready(&mut self, name: MountName) {
         let (committed, mut out) = (self.mounts.committed, MountsOutputs::new());
         let wish = request(name, committed.count(), PLENTY);
@@ -153,7 +153,7 @@ fn a_mount_is_answered_at_once_and_ready_after_a_round() {
 }
 
 #[test]
-fn ready_waits_until_what_the_client_had_numbered_is_decided_and_fed() {
+fn ready_waits_until_the_clients_earlier_appends_are_committed_and_fed() {
     let mut rig = rig();
     rig.ready(name(1, 1));
     rig.mounts.numbered(ClientId(1), mark(3));
@@ -167,7 +167,7 @@ fn ready_waits_until_what_the_client_had_numbered_is_decided_and_fed() {
 }
 
 #[test]
-fn ready_waits_for_nothing_that_others_had_numbered() {
+fn ready_does_not_wait_for_appends_of_other_clients() {
     let mut rig = rig();
     rig.ready(name(1, 1));
     rig.mounts.numbered(ClientId(1), mark(3));
@@ -177,7 +177,7 @@ fn ready_waits_for_nothing_that_others_had_numbered() {
 }
 
 #[test]
-fn what_a_client_had_numbered_is_remembered_through_mounts_that_never_get_ready() {
+fn uncommitted_appends_are_remembered_across_mounts_that_never_become_ready() {
     let mut rig = rig();
     rig.ready(name(1, 1));
     rig.mounts.numbered(ClientId(1), mark(2));
@@ -215,7 +215,7 @@ fn ready_waits_for_credit() {
 }
 
 #[test]
-fn one_round_serves_all_who_waited() {
+fn one_quorum_round_serves_all_waiting_requests() {
     let mut rig = rig();
     rig.expect(|m, out| m.current(conn(1), 1, out), ["round 1"]);
     rig.expect(|m, out| m.current(conn(1), 2, out), []);
@@ -229,7 +229,7 @@ fn one_round_serves_all_who_waited() {
 }
 
 #[test]
-fn a_round_is_not_begun_for_those_who_left() {
+fn no_quorum_round_is_started_for_closed_connections() {
     let mut rig = rig();
     rig.expect(|m, out| m.current(conn(1), 1, out), ["round 1"]);
     rig.expect(|m, out| m.mount(request(name(2, 1), 0, 0), out), ["2: mounted m1"]);
@@ -238,7 +238,7 @@ fn a_round_is_not_begun_for_those_who_left() {
 }
 
 #[test]
-fn only_a_round_decides_that_a_client_is_ahead() {
+fn a_client_is_refused_as_ahead_of_the_log_only_after_a_quorum_round() {
     let mut rig = rig();
     let ahead = request(name(1, 1), 3, PLENTY);
     rig.expect(|m, out| m.mount(ahead, out), ["1: mounted m1", "round 1"]);
@@ -252,7 +252,7 @@ fn only_a_round_decides_that_a_client_is_ahead() {
 }
 
 #[test]
-fn another_generation_is_refused() {
+fn a_mount_for_another_generation_is_refused() {
     let mut rig = rig();
     let wish = MountRequest { generation: Generation(4), ..request(name(1, 1), 0, 0) };
     let expected = ["1: unmounted m1, Generation { current: Generation(5) }"];
@@ -261,7 +261,7 @@ fn another_generation_is_refused() {
 }
 
 #[test]
-fn the_newest_mount_counts() {
+fn a_newer_mount_replaces_an_older_mount_and_not_the_reverse() {
     let mut rig = rig();
     rig.ready(name(1, 5));
     let elsewhere = |mount| MountName { conn: conn(2), ..name(1, mount) };
@@ -281,7 +281,7 @@ fn the_newest_mount_counts() {
 }
 
 #[test]
-fn the_same_mount_twice_ends_it() {
+fn a_duplicate_mount_request_ends_the_mount() {
     let mut rig = rig();
     rig.ready(name(1, 1));
     let again = request(name(1, 1), 0, PLENTY);
@@ -290,7 +290,7 @@ fn the_same_mount_twice_ends_it() {
 }
 
 #[test]
-fn appends_are_admitted_from_the_ready_mount_alone() {
+fn only_the_clients_current_ready_mount_may_append() {
     let mut rig = rig();
     rig.ready(name(1, 2));
     let other_session = SessionId { nonce: 1, ..SESSION };
@@ -307,7 +307,7 @@ fn appends_are_admitted_from_the_ready_mount_alone() {
 }
 
 #[test]
-fn mounts_are_bounded() {
+fn mounts_over_the_limit_are_refused_as_busy() {
     let mut rig = Rig::new(0, MountsConfig { mounts: 1, ..MountsConfig::default() });
     rig.ready(name(1, 1));
     rig.expect(|m, out| m.mount(request(name(2, 1), 0, 0), out), ["2: unmounted m1, Busy"]);
@@ -356,7 +356,7 @@ fn credit_is_spent_by_payload_and_overdrawn_by_one_record_at_most() {
 }
 
 #[test]
-fn who_is_behind_reads_up_to_what_memory_has() {
+fn a_lagging_feed_reads_from_storage_until_it_reaches_the_cache() {
     let mut rig = Rig::new(10, MountsConfig::default());
     rig.expect(|m, out| m.committed(&run(10..12), out), []);
     rig.expect(
@@ -379,7 +379,7 @@ fn who_is_behind_reads_up_to_what_memory_has() {
 }
 
 #[test]
-fn a_read_is_sized_by_credit_and_fed_without_data_where_asked() {
+fn a_read_is_sized_by_credit_and_a_header_feed_gets_no_data() {
     let mut rig = Rig::new(10, MountsConfig::default());
     let headers = MountRequest { mode: FeedMode::Headers, ..request(name(1, 1), 0, 2 * EVEN) };
     rig.expect(
@@ -412,7 +412,7 @@ fn a_failed_read_waits_for_a_retry() {
 }
 
 #[test]
-fn reads_under_way_are_bounded_and_feeds_and_calls_take_turns() {
+fn reads_in_flight_are_limited_and_feeds_alternate_with_fetches() {
     let mut rig = Rig::new(4, MountsConfig { reads: 1, ..MountsConfig::default() });
     let wish = |n| request(name(n, 1), 0, EVEN);
     rig.expect(
@@ -457,7 +457,7 @@ fn a_committed_record_is_fetched_from_memory_or_storage() {
 }
 
 #[test]
-fn calls_are_bounded() {
+fn calls_over_the_limit_are_refused() {
     let config = MountsConfig { calls: 1, reads: 1, ..MountsConfig::default() };
     let mut rig = Rig::new(4, config);
     let busy = "1: call 3 refused, Failed(\"too many calls wait for an answer; try again later\")";
@@ -473,7 +473,7 @@ fn conflict_with(id: u64) -> LockConflict {
 }
 
 #[test]
-fn a_conflict_is_told_when_its_cause_is_committed() {
+fn a_conflict_is_reported_once_the_conflicting_record_is_committed() {
     let mut rig = rig();
     rig.ready(name(1, 1));
     rig.expect(|m, out| m.conflict(name(1, 1), 70, conflict_with(1), out), []);
@@ -495,7 +495,7 @@ fn a_conflict_is_told_when_its_cause_is_committed() {
 }
 
 #[test]
-fn held_conflicts_are_bounded_and_end_with_their_mount() {
+fn delayed_conflicts_are_limited_and_dropped_when_their_mount_ends() {
     let mut rig = Rig::new(0, MountsConfig { held_conflicts: 1, ..MountsConfig::default() });
     rig.ready(name(1, 1));
     rig.expect(|m, out| m.conflict(name(1, 1), 70, conflict_with(0), out), []);
@@ -517,7 +517,7 @@ fn held_conflicts_are_bounded_and_end_with_their_mount() {
 }
 
 #[test]
-fn the_end_of_the_session_is_told_to_everyone() {
+fn ending_the_session_unmounts_all_clients_and_refuses_all_calls() {
     let mut rig = Rig::new(4, MountsConfig { reads: 1, ..MountsConfig::default() });
     rig.ready(name(1, 1));
     rig.expect(|m, out| m.conflict(name(1, 1), 70, conflict_with(9), out), []);
@@ -533,7 +533,7 @@ fn the_end_of_the_session_is_told_to_everyone() {
 }
 
 #[test]
-fn an_attempt_is_new_once_and_only_after_those_before_it() {
+fn duplicate_or_out_of_order_request_ids_are_rejected() {
     let mut rig = rig();
     rig.ready(name(1, 1));
     let told = [3, 4, 4, 2, 7].map(|sequence| rig.mounts.is_new(ClientId(1), sequence));
@@ -542,7 +542,7 @@ fn an_attempt_is_new_once_and_only_after_those_before_it() {
 }
 
 #[test]
-fn a_mark_of_another_log_is_refused_however_long_this_one_is() {
+fn a_mark_from_another_log_is_refused_even_if_this_log_is_long_enough() {
     let mut rig = Rig::new(9, MountsConfig::default());
     let of = |number, mount, log| MountRequest { log, ..request(name(number, mount), 3, PLENTY) };
     let foreign = of(1, 2, NamedLog::Known(CreationId(8)));
@@ -558,7 +558,7 @@ fn a_mark_of_another_log_is_refused_however_long_this_one_is() {
 }
 
 #[test]
-fn a_mark_of_what_the_log_was_before_a_fork_is_refused_with_the_fork() {
+fn a_mark_from_before_a_fork_is_refused_with_the_fork_point() {
     let mut rig = Rig::new(9, MountsConfig::default());
     let (creation, mut forks) = (CreationId(8), Forks::default());
     forks.add(ForkPoint { from: Fork::NONE, to: Fork(3), at: mark(5) });
@@ -578,7 +578,7 @@ fn a_mark_of_what_the_log_was_before_a_fork_is_refused_with_the_fork() {
 }
 
 #[test]
-fn who_names_another_log_loses_the_mount_it_had() {
+fn a_mount_request_for_another_log_still_ends_the_previous_mount() {
     let mut rig = rig();
     rig.ready(name(1, 1));
     let log = NamedLog::Known(CreationId(8));

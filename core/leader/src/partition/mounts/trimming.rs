@@ -5,7 +5,7 @@ use waltz_protocol::wire::FetchRefusal;
 use super::tests::{PLENTY, conn, mark, name, request, run};
 use super::*;
 
-/// A log of ten records that starts after three of them; memory has the last five.
+/// A log of ten records, of which the first three are trimmed and the last five are in memory.
 fn rig() -> super::tests::Rig {
     let mut rig = super::tests::Rig::new(5, MountsConfig::default());
     rig.mounts.start = mark(3);
@@ -14,7 +14,7 @@ fn rig() -> super::tests::Rig {
 }
 
 #[test]
-fn a_client_behind_the_start_is_not_mounted() {
+fn a_mount_before_the_start_of_the_log_is_refused() {
     let mut rig = rig();
     let behind = request(name(1, 1), 2, PLENTY);
     rig.expect(|m, out| m.mount(behind, out), ["1: unmounted m1, Trimmed { start: Mark(3) }"]);
@@ -26,9 +26,9 @@ fn a_client_behind_the_start_is_not_mounted() {
 }
 
 #[test]
-fn mounts_that_were_not_fed_what_is_trimmed_end() {
+fn a_trim_ends_the_mounts_that_still_need_trimmed_records() {
     let mut rig = rig();
-    // The first is being read for, the second has no credit, the third was fed everything.
+    // The first mount has a read in flight, the second has no credit, and the third is caught up.
     for (client, after, credit) in [(1, 3, PLENTY), (2, 6, 0), (3, 10, PLENTY)] {
         rig.mounts.mount(request(name(client, 1), after, credit), &mut MountsOutputs::new());
     }
@@ -47,7 +47,7 @@ fn mounts_that_were_not_fed_what_is_trimmed_end() {
 }
 
 #[test]
-fn a_trimmed_record_is_said_to_be_trimmed_also_when_it_was_being_read() {
+fn a_fetch_is_refused_as_trimmed_even_if_the_trim_happens_during_its_read() {
     let mut rig = rig();
     let refused = |call: u64, start: u64| {
         let reason = FetchRefusal::Trimmed { start: mark(start) };

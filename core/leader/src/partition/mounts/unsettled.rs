@@ -15,29 +15,29 @@ pub(super) struct Unsettled {
 }
 
 impl Unsettled {
-    /// A client's mount ends with this id on its way.
+    /// Remembers `last`, the last uncommitted id of a client whose mount ends.
     pub(super) fn leave(&mut self, client: ClientId, last: Mark) {
         self.last.insert(client, last);
         self.clients.insert(last, client);
     }
 
-    /// A client mounts again: the last of its ids, if that is on its way.
+    /// Removes and returns the last uncommitted id of a client that mounts again, or `Mark::NONE`.
     pub(super) fn take(&mut self, client: ClientId) -> Mark {
         let last = self.last.remove(&client);
         last.inspect(|last| _ = self.clients.remove(last)).unwrap_or(Mark::NONE)
     }
 
-    /// Everything up to here is committed.
+    /// Drops the entries that are committed up to `mark`.
     pub(super) fn committed(&mut self, mark: Mark) {
         while let Some(entry) = self.clients.first_entry().filter(|entry| *entry.key() <= mark) {
             self.last.remove(&entry.remove());
         }
     }
 
-    /// Asserts that both maps say the same, of ids that are not committed.
+    /// Asserts that the two maps mirror each other, and contain only uncommitted ids of clients that are not mounted.
     ///
     /// # Panics
-    /// When they don't.
+    /// When an invariant is violated.
     pub(super) fn assert_sound(&self, committed: Mark, is_mounted: impl Fn(ClientId) -> bool) {
         let turned: BTreeMap<_, _> =
             self.last.iter().map(|(client, last)| (*last, *client)).collect();
