@@ -16,18 +16,18 @@ use waltz_protocol::log::{LogSummary, SetChange};
 pub struct Entry {
     /// What happened.
     pub head: EntryHead,
-    /// A run's bytes, or nothing.
+    /// The encoded records or checkpoint part; empty for a control entry.
     pub body: Bytes,
 }
 
 /// The kind and fields of a journal entry. Entries without a body are *control entries*.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum EntryHead {
-    /// This replica of a partition came to be.
+    /// Creates this node's replica of a partition.
     Create {
         partition: PartitionId,
         creation: CreationId,
-        /// The replica set it knows of.
+        /// The replica set that the new replica starts with.
         set: SetChange,
     },
     /// Every session below this one is refused from now on.
@@ -36,56 +36,57 @@ pub enum EntryHead {
         /// The promised session.
         session: SessionId,
     },
-    /// The log was cut: only what is up to `keep` is left.
+    /// Truncates the log's tail: everything after `keep` is removed.
     Cut {
         partition: PartitionId,
         /// The new end.
         keep: Position,
     },
-    /// The log equals the session's chosen prefix.
+    /// The replica joins a session: its log now equals the log that the session chose.
     Join {
         partition: PartitionId,
         /// The joined session.
         session: SessionId,
     },
-    /// A run of records; the entry's body.
+    /// Appends a run of records, which is the entry's body.
     Records {
         partition: PartitionId,
-        /// The session that sequenced them.
+        /// The session that assigned the records' ids.
         session: SessionId,
         /// The first record's id.
         first: TransactionId,
-        /// How many.
+        /// The number of records.
         count: u32,
-        /// The low-water mark when they were written.
+        /// The replica's low-water mark (commit index) when the records were written.
         low_water: Mark,
     },
-    /// The replica set was changed, at the log's end.
+    /// Appends a change of the replica set (membership change) at the log's end.
     Change { partition: PartitionId, change: SetChange },
     /// The oldest records were trimmed.
     Trim {
         partition: PartitionId,
-        /// Everything up to here.
+        /// The last trimmed id.
         start: Mark,
     },
-    /// The log lies before the start of the one it should equal: it starts over there.
+    /// Discards the replica's whole log and restarts it at `base`, for example because it ends before the start of the
+    /// session's chosen log.
     Reset {
         partition: PartitionId,
-        /// The new start, and nothing after it.
+        /// The summary of the new log, which has no records after its start.
         base: LogSummary,
     },
-    /// Records written again, because what was written first can't be read; the entry's body. It
-    /// stands for those of its ids that the log has of this session.
+    /// A new copy of records, in the entry's body. It is written when the old copy is unreadable, or by journal
+    /// compaction. It replaces the old copy only for the ids that the log has from `session`.
     Repair {
         partition: PartitionId,
-        /// The session that sequenced them.
+        /// The session that assigned the records' ids.
         session: SessionId,
         /// The first record's id.
         first: TransactionId,
-        /// How many.
+        /// The number of records.
         count: u32,
     },
-    /// Everything up to here is known to be committed.
+    /// Raises the low-water mark: all records up to `mark` are known to be committed.
     LowWater {
         partition: PartitionId,
         /// The low-water mark.
@@ -93,26 +94,27 @@ pub enum EntryHead {
     },
     /// A change of this node's local notes. Version 0.1.0 (01b2313) also stored the cluster metadata in these entries.
     Coordinator(Change),
-    /// A part of the state that all entries before have led to; the entry's body.
+    /// One part of a checkpoint, in the entry's body. A checkpoint is a snapshot of the state that the earlier entries
+    /// produced.
     Checkpoint {
         /// Which checkpoint.
         number: CheckpointNumber,
-        /// Which part of it, from 0.
+        /// The index of the part, from 0.
         part: u32,
     },
-    /// All parts of a checkpoint came before this.
+    /// Ends a checkpoint. All of its parts precede this entry.
     CheckpointEnd {
         /// Which checkpoint.
         number: CheckpointNumber,
         /// How many parts it has.
         parts: u32,
     },
-    /// The disk belongs to a cluster that was formed: no other one is to be made of it.
+    /// Records that the disk belongs to an existing cluster, so it must not be used to form a new cluster.
     Enroll,
 }
 
 impl EntryHead {
-    /// The partition that it is about, if it is about one.
+    /// The partition that the entry belongs to, if any.
     pub fn partition(&self) -> Option<PartitionId> {
         match self {
             Self::Create { partition, .. }
@@ -132,7 +134,7 @@ impl EntryHead {
         }
     }
 
-    /// Whether the whole entry is its head.
+    /// Whether this is a control entry, which has no body.
     pub fn is_control(&self) -> bool {
         !matches!(self, Self::Records { .. } | Self::Repair { .. } | Self::Checkpoint { .. })
     }

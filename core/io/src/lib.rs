@@ -34,11 +34,11 @@ use crate::journal::{Entry, Place};
 pub enum Caller {
     /// This process.
     Local,
-    /// Whoever is at the other end.
+    /// The process at the other end of a connection.
     Peer(ConnectionId),
 }
 
-/// Numbers the entries given to the journal, and separately the reads asked of it; from 1, by one.
+/// Identifies a journal append or a journal read. Appends and reads are numbered separately, each consecutively from 1.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -51,80 +51,81 @@ pub enum Input {
     Opened {
         /// The connection.
         conn: ConnectionId,
-        /// Whom the other end has proved to be.
+        /// The peer's authenticated identity, if any.
         identity: Option<Identity>,
-        /// Where it is, if it has connected from a network that has such addresses.
+        /// The peer's IP address, for an inbound connection over a network that has IP addresses.
         from: Option<IpAddr>,
     },
-    /// A whole frame came.
+    /// A complete frame was received.
     Received {
         /// The connection.
         conn: ConnectionId,
         /// The frame; its lengths and head checksum were verified.
         frame: Frame,
     },
-    /// A connection ended, or could not be made. Nothing more comes of it.
+    /// A connection ended or could not be established. This is the connection's last input.
     Closed {
         /// The connection.
         conn: ConnectionId,
-        /// Why, for people.
+        /// A human-readable reason.
         reason: String,
     },
-    /// A dial was turned away: the host is there, and no process listens at the address. The
+    /// An outbound connection was refused: the host is up, but no process listens at the address. This is the
     /// connection's last input.
     Refused {
         /// The connection.
         conn: ConnectionId,
-        /// Why, for people.
+        /// A human-readable reason.
         reason: String,
     },
     /// All entries up to a ticket are durable.
     Durable {
         /// The highest durable ticket.
         up_to: Ticket,
-        /// Where the bodies of the newly durable entries that have one are, in ticket order.
+        /// The journal locations of the bodies that became durable, in ticket order.
         places: Vec<(Ticket, Place)>,
     },
-    /// A write or sync failed: this journal is finished and the node must stop.
+    /// A write or sync failed. The journal is unusable, and the node must stop.
     JournalFailed {
-        /// What failed, for people.
+        /// A human-readable description of the failure.
         error: String,
     },
-    /// A read ended.
+    /// A journal read completed.
     Read {
         /// The read's ticket.
         ticket: Ticket,
         /// The bodies read, one for each place asked for, in order. They were not verified.
         result: Result<Vec<Bytes>, String>,
     },
-    /// The time asked for has come.
+    /// The time requested with `Effect::WakeAt` has come.
     Timer,
-    /// All inputs at hand were given: send what was held back to be batched.
+    /// The event loop has delivered all pending inputs. The node now sends what it held back for batching.
     EndOfTurn,
-    /// Stop cleanly: hand over what is served, release the lease.
+    /// Asks the node to stop cleanly: to hand over the partitions that it serves, and to release its lease.
     Shutdown,
-    /// Something came of a coordinator outside of the cluster.
+    /// An event from an external coordinator.
     Coordinator(CoordinatorEvent),
     /// A read of the archive ended.
     ArchiveRead {
         /// The read.
         ticket: ArchiveTicket,
-        /// Records from the first one wanted on, end to end. They were not verified.
+        /// The concatenated records, beginning with the first requested one. They were not verified.
         result: Result<Bytes, ArchiveFailure>,
     },
     /// The journal's disk ran out of space for the next segment, or has space again. Initially it has space.
     Space {
-        /// It has none.
+        /// Whether the disk is now full.
         is_full: bool,
     },
-    /// An operator has changed who may do what.
+    /// An operator has changed the access rules.
     Access {
         /// The rules from now on.
         rules: AccessConfig,
     },
-    /// What the machine's clock shows; told at first and again from time to time, as people set it.
+    /// A reading of the machine's wall clock. It is sent at startup and then periodically, because the clock can be
+    /// adjusted.
     Clock {
-        /// What it shows.
+        /// The wall-clock time.
         time: WallTime,
     },
     /// The flight recorder's replacement for a `Received` whose frame has a client's token. It has the same
@@ -146,33 +147,33 @@ pub enum Input {
 pub struct ArchiveTicket {
     /// The partition.
     pub partition: PartitionId,
-    /// The session that serves it.
+    /// The session that requested the read.
     pub session: SessionId,
-    /// Numbers its reads.
+    /// The number of the read within that session.
     pub request: u64,
 }
 
 /// A request to the archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveRead {
-    /// Which log of the partition.
+    /// The creation id, which identifies the partition's log.
     pub creation: CreationId,
     /// The first record.
     pub first: TransactionId,
     /// The last record to read, if the size limit allows.
     pub to: Mark,
-    /// How many bytes at most; at least one record is wanted.
+    /// The size limit in bytes. At least one record is returned, even if it exceeds the limit.
     pub max_bytes: u32,
 }
 
 /// Why an archive read returned no records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ArchiveFailure {
-    /// It does not have the first record.
+    /// The archive does not have the first requested record.
     Lacks,
-    /// It can't be read now.
+    /// The archive can't be read at the moment.
     Failed {
-        /// Why, for people.
+        /// A human-readable reason.
         reason: String,
     },
 }
@@ -180,13 +181,13 @@ pub enum ArchiveFailure {
 /// An event from an external coordinator, such as etcd or ZooKeeper.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CoordinatorEvent {
-    /// It can be asked. What was asked before and not answered is not answered any more.
+    /// The coordinator is ready for requests. Earlier requests that are still unanswered will get no answer.
     Connected,
-    /// It answered, or a watched key changed.
+    /// The coordinator answered a request, or a watched key changed.
     Message(FromCoordinator),
-    /// It can't be asked for now.
+    /// The coordinator is unreachable for now.
     Lost {
-        /// Why, for people.
+        /// A human-readable reason.
         reason: String,
     },
 }
@@ -196,23 +197,23 @@ pub enum CoordinatorEvent {
 pub enum Effect {
     /// Dial; answered by `Opened`, `Refused` or `Closed`.
     Connect {
-        /// The connection's name from now on.
+        /// The id that identifies the new connection from now on.
         conn: ConnectionId,
         /// Whom to dial.
         address: Address,
     },
     /// Send a frame, in order after earlier ones of the connection.
     Send {
-        /// The connection; a closed one swallows the frame.
+        /// The connection. If it is closed, the frame is dropped silently.
         conn: ConnectionId,
         /// What to send.
         frame: Frame,
     },
-    /// Close once everything sent before was written. No `Closed` comes back.
+    /// Close a connection once all frames sent before are written. No `Closed` input follows.
     Close {
         /// The connection.
         conn: ConnectionId,
-        /// Why, for the log.
+        /// The reason, for the operator's log.
         reason: String,
     },
     /// Add an entry to the journal, after earlier ones; answered by `Durable`.
@@ -226,41 +227,39 @@ pub enum Effect {
     Read {
         /// The read's ticket.
         ticket: Ticket,
-        /// Which bodies.
+        /// The locations of the bodies to read.
         places: Vec<Place>,
     },
     /// Read trimmed records from the archive; answered by `ArchiveRead`.
     ReadArchive {
         /// The read.
         ticket: ArchiveTicket,
-        /// What is wanted.
+        /// The records to read.
         read: ArchiveRead,
     },
-    /// No segment below this one is needed any more, neither its entries nor its bodies.
+    /// Release the journal segments below `below`. Neither replay nor reads need them any more.
     Release {
         /// The lowest segment that is needed.
         below: u32,
     },
-    /// Send `Timer` at this time. A later one replaces an earlier one.
+    /// Deliver `Input::Timer` at this time. Each `WakeAt` replaces the previous one.
     WakeAt(Time),
     /// Something an operator should see in the log.
     Report(Report),
-    /// Stop this node: it must not go on.
+    /// Stop this node, because it must not continue.
     Stop {
-        /// Why, for people.
+        /// A human-readable reason.
         reason: String,
     },
-    /// Ask a coordinator outside of the cluster, in order after what was asked before; answered by
-    /// `Coordinator`.
+    /// Send a request to the external coordinator, in order after earlier requests; answered by `Coordinator`.
     Coordinate(ToCoordinator),
-    /// Bound an accepted connection no longer in what clients' ones are bounded in: a node of the
-    /// cluster is at its other end.
+    /// Exempt an accepted connection from the limits on client connections, because its peer is a node of the cluster.
     LiftBounds {
         /// The connection.
         conn: ConnectionId,
     },
-    /// A later recovery may begin with this segment of the journal: a checkpoint begins in it that is
-    /// complete, durable and was read back.
+    /// A later recovery may start its replay at this journal segment. A checkpoint starts there that is complete,
+    /// durable and verified by reading it back.
     ReplayFrom {
         /// The segment.
         segment: u32,
@@ -272,9 +271,9 @@ pub enum Effect {
     SearchArchive {
         /// The request.
         ticket: ArchiveTicket,
-        /// Which log of the partition.
+        /// The creation id, which identifies the partition's log.
         creation: CreationId,
-        /// What is wanted.
+        /// The search to run.
         search: Box<Search>,
     },
 }
@@ -284,7 +283,7 @@ pub enum Effect {
 pub struct Context<'a> {
     /// The node's clock.
     pub now: Time,
-    /// What time it is in the world, as far as the node can know.
+    /// The node's best estimate of the wall-clock time, if it has one.
     pub time: Option<WallTime>,
     /// Jitter and nonces.
     pub random: &'a mut Random,
@@ -295,7 +294,7 @@ pub struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Gives an entry to the journal.
+    /// Submits an entry to the journal, and returns its ticket.
     pub fn append(&mut self, entry: Entry) -> Ticket {
         self.tickets.appended.0 += 1;
         let ticket = self.tickets.appended;
@@ -303,7 +302,7 @@ impl Context<'_> {
         ticket
     }
 
-    /// Asks for bodies at places of the journal.
+    /// Requests the bodies at these journal locations, and returns the read's ticket.
     pub fn read(&mut self, places: Vec<Place>) -> Ticket {
         self.tickets.read.0 += 1;
         let ticket = self.tickets.read;
@@ -311,7 +310,7 @@ impl Context<'_> {
         ticket
     }
 
-    /// Tells the operator something.
+    /// Emits a line for the operator's log.
     pub fn report(&mut self, level: Level, partition: Option<PartitionId>, text: String) {
         self.effects.push(Effect::Report(Report { level, partition, peer: None, text }));
     }
@@ -320,8 +319,8 @@ impl Context<'_> {
 /// Counters for tickets, which match I/O completions to their requests.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Tickets {
-    /// The last entry's.
+    /// The ticket of the last appended entry.
     pub appended: Ticket,
-    /// The last read's.
+    /// The ticket of the last read.
     pub read: Ticket,
 }

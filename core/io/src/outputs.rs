@@ -10,12 +10,12 @@ use waltz_protocol::wire::{ServerReply, ToReplica};
 
 use crate::{ArchiveRead, ArchiveTicket};
 
-/// A message of one machine to another.
+/// A message that a state machine sends to a replica, a client or the archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OutboundMessage {
     ToReplica {
         node: NodeId,
-        /// What is asked.
+        /// The request to the replica.
         request: ToReplica,
         /// Records, or nothing.
         payload: Bytes,
@@ -23,19 +23,19 @@ pub enum OutboundMessage {
     /// To a client.
     Reply {
         conn: ConnectionId,
-        /// What it is told.
+        /// The reply to the client.
         reply: ServerReply,
         /// Records, or nothing.
         payload: Bytes,
     },
-    /// To the archive, for trimmed records. It answers the partition's server.
+    /// Asks the archive for trimmed records. The result goes to the partition's server.
     ReadArchive {
-        /// Whose read it is.
+        /// Identifies the read and the session that requested it.
         ticket: ArchiveTicket,
-        /// What is wanted.
+        /// The records to read.
         read: ArchiveRead,
     },
-    /// To the archive, for a page of a search. It answers the partition's server.
+    /// Asks the archive for a page of search results. The result goes to the partition's server.
     SearchArchive {
         ticket: ArchiveTicket,
         creation: waltz_protocol::id::CreationId,
@@ -54,12 +54,12 @@ impl OutboundMessage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outputs<Event> {
     pub letters: Vec<OutboundMessage>,
-    /// What its owner has to know or do.
+    /// The events for the component that owns the state machine.
     pub news: Vec<Event>,
 }
 
 impl<Event> Outputs<Event> {
-    /// Nothing yet.
+    /// Creates an empty buffer.
     pub const fn new() -> Self {
         Self { letters: Vec::new(), news: Vec::new() }
     }
@@ -69,7 +69,7 @@ impl<Event> Outputs<Event> {
         self.letters.push(letter);
     }
 
-    /// Tells the owner something.
+    /// Queues an event for the owning component.
     pub fn push(&mut self, news: Event) {
         self.news.push(news);
     }

@@ -7,7 +7,7 @@ use waltz_protocol::wire::{ReplicaAnswer, ReplicaRequest};
 
 use crate::journal::EntryHead;
 
-/// A log: which session begins where, and the end.
+/// Formats a log summary: the first id of each session, and the log's last id.
 pub fn summary_text(log: &LogSummary) -> String {
     let start = match log.start.id() {
         Some(id) => format!("trimmed to {id}, "),
@@ -24,13 +24,13 @@ pub fn summary_text(log: &LogSummary) -> String {
     start + &sessions + &changes.collect::<String>()
 }
 
-/// A replica set and where it came to be: `v2 at 17 = n1 n3 n4`.
+/// Formats a replica set and the log position at which it took effect: `v2 at 17 = n1 n3 n4`.
 pub fn change_text(change: &SetChange) -> String {
     let nodes = change.replicas.nodes().map(|node| format!(" {}", node.short()));
     format!("{} at {} ={}", change.version, change.at, nodes.collect::<String>())
 }
 
-/// The last id, and the replica set's version unless it is the first.
+/// Formats a position: the last id, and the replica set's version unless it is the first version.
 pub fn position_text(at: Position) -> String {
     match at.version {
         SetVersion::FIRST => at.last.to_string(),
@@ -49,7 +49,7 @@ fn damaged_text(ranges: &[IdRange]) -> String {
     }
 }
 
-/// A session by its epoch.
+/// Formats a session by its epoch, such as `s3`.
 pub fn short(session: &SessionId) -> String {
     format!("s{}", session.epoch.0)
 }
@@ -59,7 +59,7 @@ pub fn ids(first: TransactionId, count: u32) -> String {
     format!("{first}..{}", first.0 + u64::from(count) - 1)
 }
 
-/// A journal entry.
+/// Formats a journal entry.
 pub fn entry_text(head: &EntryHead) -> String {
     match head {
         EntryHead::Create { .. } => "create".to_owned(),
@@ -87,7 +87,7 @@ pub fn entry_text(head: &EntryHead) -> String {
     }
 }
 
-/// What a server asks of a replica.
+/// Formats a server's request to a replica.
 pub fn request_text(request: &ReplicaRequest) -> String {
     match request {
         ReplicaRequest::Open { learner: Some(member), .. } => {
@@ -119,7 +119,7 @@ pub fn request_text(request: &ReplicaRequest) -> String {
     }
 }
 
-/// What a replica answers.
+/// Formats a replica's response.
 pub fn answer_text(answer: &ReplicaAnswer) -> String {
     match answer {
         ReplicaAnswer::Opened { normal, log, low_water, damaged, .. } => {

@@ -17,7 +17,7 @@ pub struct Candidates {
     spans: Vec<Range<u64>>,
 }
 
-/// Converts ids to positions, or positions to ids.
+/// Converts ids to positions, or positions to ids. Positions ascend in the order of the search.
 pub fn mirror(order: Order, range: Range<u64>) -> Range<u64> {
     match order {
         Order::OldestFirst => range,
@@ -31,13 +31,13 @@ impl Candidates {
         Self { order, covered, spans }
     }
 
-    /// Covers nothing yet, at the beginning of a search.
+    /// An empty set that covers no ids yet, located at the beginning of the search.
     pub fn none(search: &Search) -> Self {
         let Range { start, .. } = mirror(search.order, search.after.count()..search.upto.count());
         Self { order: search.order, covered: start..start, spans: Vec::new() }
     }
 
-    /// Every id between two marks, for a range that has no table.
+    /// Makes every id between two marks a candidate, for a range that has no table.
     pub fn unindexed(order: Order, (after, upto): (Mark, Mark), planted: Planted) -> Self {
         let covered = mirror(order, after.count()..upto.count());
         let has_ids = after < upto && !planted.has(PlantedBug::SkipUnindexed);

@@ -1,7 +1,7 @@
 //! The work on a node's tables that its state machine hands to the runtime, so that it never blocks the event loop.
 //!
-//! The state machine decides which tables to write, merge, read and remove (`storage/searches/tables.rs`). A runtime
-//! only gives each [`Lane`] a thread and an `IndexWorker`.
+//! The state machine decides which tables to write, merge, read and remove
+//! (`core/replica/src/storage/searches/tables.rs`). A runtime only gives each [`Lane`] a thread and an `IndexWorker`.
 
 mod candidates;
 mod extent;
@@ -28,7 +28,7 @@ pub enum TableError {
     Store(String),
 }
 
-/// The sizes of a table's parts. Readers need not know them.
+/// The sizes of a table's files, blocks and directories. Only the writer needs them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Geometry {
     pub file_bytes: usize,
@@ -59,7 +59,7 @@ pub enum IndexJob {
     Lookup { number: u64, tables: Vec<TableName>, search: Box<Search>, cache_bytes: u64 },
     /// Closes the files of tables and drops them from the cache. It has no answer.
     Forget { tables: Vec<TableName> },
-    /// Removes tables. It has no answer: what is left is listed again after a restart.
+    /// Removes tables. There is no answer: a table that could not be removed is listed again after a restart.
     Remove { tables: Vec<TableName> },
 }
 
@@ -86,7 +86,7 @@ pub enum IndexEvent {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredCandidates {
     pub candidates: Candidates,
-    /// Ascending.
+    /// In ascending order.
     pub extents: Vec<BundleExtent>,
 }
 

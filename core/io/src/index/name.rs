@@ -9,18 +9,19 @@ use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 
 /// A table is merged once the tables after it cover this many times its transactions.
 const GROWTH: u64 = 3;
-/// The most inputs of a merge, which has one file of each in memory.
+/// The maximum number of input tables of a merge. A merge holds one file of each input in memory.
 const FAN_IN: usize = 8;
-/// No merge makes a table of more transactions. This bounds its duration, and the rebuild after damage.
+/// The maximum number of transactions in a merged table. It bounds the duration of a merge, and of a rebuild after
+/// corruption.
 const LONGEST: u64 = 1 << 28;
 
 /// Identifies a table by the transactions that it indexes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TableName {
     pub partition: PartitionId,
-    /// The transactions after this mark.
+    /// The table indexes the transactions after this mark.
     pub after: Mark,
-    /// And up to this one, which is higher.
+    /// The table indexes the transactions up to this mark, which is higher than `after`.
     pub upto: Mark,
     /// Distinguishes logs that have different transactions up to `upto`.
     pub origin: u64,
@@ -32,17 +33,17 @@ impl TableName {
         TableFile { table: self, number: 0 }
     }
 
-    /// Whether it indexes any transaction between two marks.
+    /// Whether the table indexes any transaction between two marks.
     pub fn overlaps(&self, after: Mark, upto: Mark) -> bool {
         self.after.max(after) < self.upto.min(upto)
     }
 
-    /// The table that a merge of these neighbours makes.
+    /// The name of the table that results from merging these adjacent tables.
     pub fn merged(inputs: &[Self]) -> Self {
         Self { after: inputs[0].after, ..inputs[inputs.len() - 1] }
     }
 
-    /// The number of its transactions.
+    /// The number of transactions that the table indexes.
     pub fn count(&self) -> u64 {
         self.upto.count() - self.after.count()
     }
@@ -59,7 +60,7 @@ impl fmt::Display for TableName {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TableFile {
     pub table: TableName,
-    /// The root is 0.
+    /// The file's number within the table. The root is file 0.
     pub number: u32,
 }
 
@@ -101,7 +102,7 @@ pub fn cover(tables: impl IntoIterator<Item = TableName>) -> Vec<TableName> {
     tables
 }
 
-/// Chooses the next neighbours of a [`cover`] to merge. They have no gap between them.
+/// Chooses the adjacent tables of a [`cover`] that are to be merged next. The chosen tables have no gap between them.
 pub fn to_merge(tables: &[TableName]) -> Option<&[TableName]> {
     tables.chunk_by(|one, next| next.after <= one.upto).find_map(|chain| {
         (0..chain.len()).find_map(|first| {

@@ -8,7 +8,7 @@ use waltz_protocol::codec::by_number::ByNumber;
 
 use super::TableName;
 
-/// The memory of an item beside its bytes, roughly.
+/// The approximate memory overhead of a cached item, in bytes.
 const OVERHEAD: u64 = 256;
 
 /// Identifies a root, directory or block.
@@ -28,7 +28,7 @@ impl Hash for BlockKey {
 /// A cache of bounded size.
 #[derive(Debug, Clone, Default)]
 pub struct BlockCache {
-    /// Each with whether it was used since the clock's hand passed it.
+    /// Each item's bytes, and whether the item was used since the clock's hand last passed it.
     items: ByNumber<BlockKey, (Bytes, bool)>,
     round: VecDeque<BlockKey>,
     bytes: u64,
@@ -36,17 +36,17 @@ pub struct BlockCache {
 }
 
 impl BlockCache {
-    /// The memory that it takes.
+    /// The cache's memory use, in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Sets the most memory that it takes after the next insertion. At first that is none.
+    /// Sets the memory limit, which is enforced at the next insertion. The initial limit is 0.
     pub fn set_bound(&mut self, bytes: u64) {
         self.bound = bytes;
     }
 
-    /// Drops everything of the tables that `is_gone` selects.
+    /// Evicts all items of the tables that `is_gone` selects.
     pub fn forget(&mut self, is_gone: impl Fn(&TableName) -> bool) {
         self.round.retain(|key| {
             let removed = is_gone(&key.table).then(|| self.items.remove(key)).flatten();

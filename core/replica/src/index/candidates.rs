@@ -1,8 +1,8 @@
 //! Evaluates a query on tables. The result is the ids that may match, for a prefix of the search.
 //!
-//! Only a bounded number of postings is read for each term. Beyond the last of them, the term's *horizon*, every id
-//! counts as a candidate. An intersection is useful up to its furthest horizon, so a rare lock is not held up by a common
-//! event name. A union is useful up to its nearest one.
+//! Only a bounded number of postings is read for each term. The position after the last posting read is the term's
+//! *horizon*, and every id beyond it counts as a candidate. An intersection is useful up to its furthest horizon, so a
+//! common event name does not slow down the search for a rare lock. A union is useful up to its nearest horizon.
 //!
 //! The code works with *positions*, which ascend in the order of the search: ids are mirrored for a backward search.
 

@@ -1,5 +1,5 @@
-//! Version 1 of the table format: a tree of three levels over entries that ascend by key and then by value. Numbers of a
-//! stated width are little-endian.
+//! Version 1 of the table format: a tree of three levels over entries that ascend by key and then by value. Numbers of
+//! a stated width are little-endian.
 //!
 //! ```text
 //! file 0, the root:
@@ -20,7 +20,7 @@
 //! ```
 //!
 //! Each checksum is stored in the parent, so bytes of another table or another position are detected too. `term.rs`
-//! defines the keys of postings, and `jobs/extent.rs` the other entries that a node's tables have.
+//! defines the keys of postings, and `core/io/src/index/extent.rs` the other entries that a node's tables have.
 
 use std::ops::Range;
 
@@ -34,7 +34,7 @@ use super::{TableEntry, TableError, TableName};
 const MAGIC: &[u8; 8] = b"WALTZIDX";
 const VERSION: u32 = 1;
 const POINTER_BYTES: usize = 32;
-/// With these two, a filter wrongly passes about one key in 800.
+/// With this size and `FILTER_PROBES`, a Bloom filter has about one false positive in 800 keys.
 const FILTER_BITS_PER_KEY: usize = 14;
 const FILTER_PROBES: u64 = 8;
 
@@ -69,7 +69,7 @@ impl Pointer {
         u64::from(self.offset)..u64::from(self.offset) + u64::from(self.length)
     }
 
-    /// Cuts its target out of bytes that were read from `offset` of its file, and verifies it.
+    /// Extracts and verifies the pointer's target from `bytes`, which were read at `offset` of the target's file.
     pub(super) fn verify(
         &self,
         table: TableName,
@@ -146,7 +146,7 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    /// Without `keys` it has no filter.
+    /// Encodes a directory. If `keys` is empty, the directory has no Bloom filter.
     pub(super) fn encode(blocks: &[Pointer], keys: &[u64]) -> Vec<u8> {
         let mut out = (blocks.len() as u32).to_le_bytes().to_vec();
         blocks.iter().for_each(|block| block.encode(&mut out));
@@ -175,7 +175,7 @@ impl Directory {
     }
 }
 
-/// The bits of a key in a filter of so many bytes, by double hashing.
+/// The bits that a key sets in a Bloom filter of `bytes` bytes, computed by double hashing.
 fn probes(key: u64, bytes: usize) -> impl Iterator<Item = (usize, u8)> {
     let hash = stable_hash(key.to_le_bytes());
     (0..FILTER_PROBES).map(move |probe| {

@@ -60,7 +60,7 @@ struct Input {
 }
 
 impl Input {
-    /// Leaves `entries` empty only at the end of the table.
+    /// Decodes more entries if `entries` is empty. It stays empty only at the end of the table.
     async fn refill(&mut self, store: &mut impl TableStore) -> Result<(), TableError> {
         while self.entries.is_empty()
             && let Some(directory) = self.root.get(self.next)

@@ -36,7 +36,7 @@ pub use waltz_io::index::{
 pub use worker::{IndexFiles, IndexWorker};
 pub use writer::write;
 
-/// No file of a table is longer, in bytes.
+/// The maximum length of a table's file, in bytes.
 pub const LONGEST_FILE: u64 = 256 << 20;
 
 /// The files of tables, and a cache for their verified blocks.

@@ -21,7 +21,7 @@ impl<'a, S: TableStore> Table<'a, S> {
     /// Reads the root, unless it is cached.
     ///
     /// # Errors
-    /// When it is damaged, or the store fails.
+    /// When the root is damaged, or the store fails.
     pub async fn open(store: &'a mut S, name: TableName) -> Result<Self, TableError> {
         let key = BlockKey { table: name, at: [0; 3] };
         if let Some(root) = store.with_cache(|cache| cache.get(&key)) {

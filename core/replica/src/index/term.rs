@@ -10,7 +10,7 @@ pub(crate) const KEY_BITS: u32 = 40;
 /// that the rest of the grain may have the event, too.
 pub(crate) const GRAIN: u64 = 64;
 
-/// What records are found by.
+/// A key by which records are indexed: a lock that they change, a lock that they read, or their event name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Term {
     Changed(LockId),
@@ -19,17 +19,17 @@ pub(crate) enum Term {
 }
 
 impl Term {
-    /// The key of its postings. It is stored, so it must never change.
+    /// The key of the term's postings. Keys are stored on disk, so this function must never change.
     pub(crate) fn key(self) -> u64 {
         let hash = match self {
             Self::Changed(lock) | Self::Event(lock) => lock.0,
             Self::Read(lock) => !lock.0,
         };
-        // Clients make the ids of locks, and may take plain numbers.
+        // Clients choose lock ids and may use small consecutive numbers, so mix the bits.
         hash.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - KEY_BITS)
     }
 
-    /// How many ids a posting stands for at most.
+    /// The maximum number of ids that one posting of this term covers.
     pub(crate) fn grain(self) -> u64 {
         if matches!(self, Self::Event(_)) { GRAIN } else { 1 }
     }

@@ -1,4 +1,4 @@
-//! Tests of tables, through the jobs of a node. `core/explorer/searches/` compares whole searches with a scan.
+//! Tests of tables, through the jobs of a node. `core/explorer/src/searches/` compares whole searches with a scan.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -20,7 +20,7 @@ fn name(ids: Range<u64>) -> TableName {
     TableName { partition: PartitionId(3), after, upto, origin: 0xc5 }
 }
 
-/// Writes a table in which each id has the locks of its divisors among these.
+/// Writes a table in which each id has those of `locks` that divide it.
 fn store(files: &mut MemoryFiles, ids: Range<u64>, locks: &[u64], geometry: Geometry) -> TableName {
     let of_lock = |&lock: &u64| {
         ids.clone()
@@ -77,7 +77,7 @@ fn lock(id: u64) -> Query {
 }
 
 #[test]
-fn frequent_terms_are_found_across_pages_and_do_not_hold_up_rare_ones() {
+fn frequent_terms_are_found_across_pages_and_do_not_slow_down_rare_terms() {
     let files = &mut MemoryFiles::default();
     let inputs = [5..9_000, 8_000..20_000]
         .map(|ids| store(files, ids, &[2, 3, 999], Geometry::in_archive(0)));
@@ -96,7 +96,7 @@ fn frequent_terms_are_found_across_pages_and_do_not_hold_up_rare_ones() {
 }
 
 #[test]
-fn no_flipped_bit_changes_a_result_or_passes_a_merge() {
+fn a_flipped_bit_never_changes_a_result_and_always_fails_a_merge() {
     let mut files = MemoryFiles::default();
     let table = store(&mut files, 10..200, &[2, 3], Geometry::in_archive(0));
     let expected = candidates(&mut files, table, lock(3), Order::OldestFirst).unwrap();
@@ -143,7 +143,7 @@ fn a_billion_transactions_have_few_tables_and_few_rewrites() {
 }
 
 #[test]
-fn the_golden_table_is_read_and_written_the_same() {
+fn the_table_format_matches_the_golden_files() {
     let golden: [(_, &[u8]); 2] = [
         ("index-3-10-200-00000000000000c5.0", include_bytes!("golden/1.root")),
         ("index-3-10-200-00000000000000c5.1", include_bytes!("golden/1.blocks")),

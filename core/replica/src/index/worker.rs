@@ -16,7 +16,7 @@ use crate::index::{BlockCache, GRAIN, Table, TableStore, merge, write};
 
 /// The most ranges of candidates that a lookup returns.
 const RANGES: u64 = 1024;
-/// A lookup returns so many more ranges than the search's limit, as some candidates may not match.
+/// How many ranges a lookup returns beyond the search's limit, because some candidates may not match.
 const SPARE_RANGES: u64 = 16;
 
 /// The files of a node's tables. Calls block, and errors are texts for the operator's log.
@@ -29,7 +29,7 @@ pub trait IndexFiles: Send {
     fn write(&mut self, file: TableFile, bytes: Bytes) -> Result<(), String>;
     /// Removes a file, if that is possible.
     fn remove(&mut self, file: TableFile);
-    /// Closes all files that it keeps open for reading.
+    /// Closes all files that are kept open for reading.
     fn close(&mut self);
 }
 

@@ -47,7 +47,7 @@ pub struct Batch {
     body_bytes: usize,
 }
 
-/// A batch as it is to be written, and where.
+/// An encoded batch and its seal, with the offsets at which they are to be written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EncodedBatch {
     /// Where in the segment `slices` go, one after another.
@@ -68,7 +68,7 @@ impl Default for Batch {
 }
 
 impl Batch {
-    /// Adds an entry. The first one is always taken.
+    /// Adds an entry. An empty batch accepts an entry of any size.
     ///
     /// # Errors
     /// Gives the entry back when the batch would become too long for one sync in segments of this
@@ -101,7 +101,7 @@ impl Batch {
         self.bodies.is_empty()
     }
 
-    /// Its length in the segment, in bytes, without what pads it.
+    /// The batch's length in the segment, in bytes, without padding.
     pub fn bytes(&self) -> usize {
         self.table.len() + self.body_bytes
     }
@@ -111,8 +111,8 @@ impl Batch {
         seal_bytes(self.bytes(), self.table.len() - BATCH_HEADER_BYTES)
     }
 
-    /// Fixes the batch to a place in a segment. The caller made sure that it fits there. Also
-    /// returns the checksum of the last entry.
+    /// Encodes the batch for `offset` in a segment. The caller must have checked that it fits there. Also returns the
+    /// checksum of the last entry.
     pub(super) fn encode(
         mut self,
         identity: Identity,
@@ -211,7 +211,8 @@ impl BatchHeader {
         Self::parse(input).filter(|_| is_sound)
     }
 
-    /// The header at the start of `bytes`, whosever it is, if one may be there.
+    /// Parses the header at the start of `bytes` if the magic number matches. Checks neither its segment nor its
+    /// checksum.
     pub(super) fn parse(bytes: &[u8]) -> Option<Self> {
         let mut input = bytes.get(..BATCH_HEADER_BYTES)?;
         if input.get_u32_le() != MAGIC {
@@ -231,7 +232,7 @@ impl BatchHeader {
     }
 }
 
-/// The checksum of an entry: continues that of the entry before it.
+/// Computes an entry's checksum, which is chained to the `previous` entry's checksum.
 pub(super) fn entry_checksum(
     previous: u32,
     batch_offset: u32,

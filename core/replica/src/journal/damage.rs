@@ -6,8 +6,8 @@ use thiserror::Error;
 
 use super::layout::segment_name;
 
-/// A batch at the end of the journal that was being written when the node stopped. It was never
-/// acknowledged, and was cut.
+/// A torn write: a batch at the end of the journal that was being written when the node stopped. It was never
+/// acknowledged, and recovery truncated it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Torn {
     pub segment: u32,
@@ -30,11 +30,11 @@ pub struct Damage {
     pub segment: u32,
     /// Where the damaged batch or header is, or should be.
     pub offset: u32,
-    /// What is wrong with it.
+    /// Which structure is damaged, and how.
     pub fault: Fault,
-    /// Why it can't be a write that was cut short.
+    /// Why the damage can't be a torn write.
     pub evidence: Evidence,
-    /// What is gone.
+    /// The data that was lost.
     pub lost: Lost,
 }
 
@@ -45,9 +45,9 @@ pub enum Fault {
     SegmentHeader,
     #[error("batch {number}: {fault}")]
     Batch {
-        /// The number that it has or should have.
+        /// The batch's actual or expected number.
         number: u64,
-        /// What is wrong with it.
+        /// What is wrong with the batch.
         fault: BatchFault,
     },
 }
@@ -69,9 +69,9 @@ pub enum BatchFault {
     Entry {
         /// Which entry of the batch.
         index: u32,
-        /// As written.
+        /// The stored checksum.
         found: u32,
-        /// As computed.
+        /// The checksum computed from the bytes that were read.
         computed: u32,
     },
     /// An entry has a valid checksum, but its kind is unknown to this version.
@@ -85,16 +85,16 @@ pub enum BatchFault {
 /// The evidence that unreadable data had been durable, and so is not a torn write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Evidence {
-    /// Its seal was written, and what is wrong is not that sectors were never written.
+    /// The batch's seal exists, and sectors that were never written do not explain the damage.
     #[error("its seal exists and rules out a torn write")]
     Seal,
-    /// Something that was only written after it is there.
+    /// A later batch or its seal exists. Those are written only after this batch is durable.
     #[error("batch {number} was written after it")]
     LaterBatch {
         /// The later batch.
         number: u64,
     },
-    /// The next segment counts on it.
+    /// The next segment's header records an end of this segment that includes the batch.
     #[error("the next segment's header refers to it")]
     LaterSegment,
     /// A file has a segment's name only once its header is durable.
@@ -105,16 +105,16 @@ pub enum Evidence {
 /// The data that was lost to corruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lost {
-    /// Nobody can tell what it held. The journal is suspect.
+    /// The contents are unknown, so the journal is suspect (known to have lost entries).
     Unknown,
-    /// Bodies of entries, and nothing else: a copy told the rest.
+    /// Only entry bodies were lost. The rest of the batch was recovered from its seal.
     Bodies {
-        /// How many can't be read.
+        /// The number of unreadable bodies.
         damaged: u32,
-        /// How many entries there are.
+        /// The number of entries in the batch.
         entries: u32,
     },
-    /// Nothing: a copy told everything.
+    /// Nothing was lost, because an intact copy exists.
     Nothing,
 }
 

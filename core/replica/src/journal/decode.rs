@@ -12,7 +12,7 @@ use super::seal::{Seal, Sectors, encode_seal};
 use super::segment::{Identity, SegmentEnd};
 use super::{Place, SegmentHeader};
 
-/// A segment's bytes, and what tells its batches from others.
+/// A segment's bytes, and the identity that distinguishes its batches from stale ones.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Contents<'a> {
     pub(super) layout: Layout,
@@ -21,18 +21,18 @@ pub(super) struct Contents<'a> {
     pub(super) planted: Planted,
 }
 
-/// A batch that was read back, and what follows from it.
+/// A decoded batch.
 #[derive(Debug)]
 pub(super) struct Decoded<'a> {
     pub(super) number: u64,
     pub(super) offset: u32,
     pub(super) length: u32,
     pub(super) entries: Vec<FoundEntry<'a>>,
-    /// The point after it.
+    /// The position after the batch.
     pub(super) end: SegmentEnd,
 }
 
-/// Where a batch is, and its table.
+/// A batch's location and entry table.
 #[derive(Debug, Clone, Copy)]
 struct Extent<'a> {
     number: u64,
@@ -40,12 +40,12 @@ struct Extent<'a> {
     length: u32,
     entries: u32,
     table: &'a [u8],
-    /// The table is from the seal: it is as it was written, whatever the bodies are.
+    /// Whether the table comes from the seal. It is then known to be intact, even if the bodies are not.
     is_sealed: bool,
 }
 
 impl<'a> Contents<'a> {
-    /// What a segment with this header holds.
+    /// Wraps the bytes of a segment that has this header.
     pub(super) fn new(
         header: &SegmentHeader,
         identity: Identity,
@@ -61,8 +61,8 @@ impl<'a> Contents<'a> {
         self.entries(header.previous, self.extent(&header)?)
     }
 
-    /// The batch at `start` by its seal, which is of this batch. Bodies that are not what the seal
-    /// proves are damaged.
+    /// Decodes the batch at `start` from `seal`, which must belong to it. Bodies that don't match the seal's checksums
+    /// are marked as damaged.
     pub(super) fn sealed_batch(
         self,
         start: SegmentEnd,
@@ -73,7 +73,7 @@ impl<'a> Contents<'a> {
         self.entries(start.chain, extent)
     }
 
-    /// Where the seal of a valid batch at `start` goes, and the seal as it was written.
+    /// Re-encodes the seal of the valid batch at `start`. Returns the seal's offset and bytes.
     pub(super) fn seal_again(
         self,
         start: SegmentEnd,
@@ -169,7 +169,7 @@ impl<'a> Contents<'a> {
     }
 }
 
-/// What a batch's table says of one entry.
+/// One row of a batch's entry table.
 #[derive(Debug)]
 struct Row<'a> {
     head: &'a [u8],
@@ -178,7 +178,7 @@ struct Row<'a> {
 }
 
 impl<'a> Row<'a> {
-    /// The first row of a table, which loses it.
+    /// Removes the first row from `table` and returns it.
     fn split_off(table: &mut &'a [u8]) -> Option<Self> {
         let mut fixed = table.split_off(..TABLE_ENTRY_BYTES)?;
         let (head_length, body_length) = (fixed.get_u32_le(), fixed.get_u32_le());

@@ -12,12 +12,12 @@ use super::layout::{BLOCK_BYTES, SEAL_STEP, SECTOR_BYTES, align};
 use super::seal::Seal;
 use super::segment::SegmentEnd;
 
-/// Where the readable seals of a segment are, by the numbers of their batches.
+/// The offsets of a segment's valid seals, by batch number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Seals(BTreeMap<u64, u32>);
 
 impl Seals {
-    /// Looks for all of them.
+    /// Scans both lanes of the segment for valid seals.
     pub(super) fn find(contents: Contents<'_>) -> Self {
         let mut seals = BTreeMap::new();
         for lane in [contents.layout.lane(0), contents.layout.lane(1)] {
@@ -31,15 +31,15 @@ impl Seals {
         Self(seals)
     }
 
-    /// The seal of a batch of this number, and where it is.
+    /// The offset and the seal of the batch with this number.
     pub(super) fn of<'a>(&self, number: u64, contents: Contents<'a>) -> Option<(u32, Seal<'a>)> {
         let &at = self.0.get(&number)?;
         let seal = Seal::decode(&contents.bytes[at as usize..], contents.identity)?;
         Some((at, seal))
     }
 
-    /// Why a bad batch at this point was durable, in a journal's last segment; `None` if it was
-    /// torn.
+    /// Returns the evidence that the invalid batch at `start`, in the journal's last segment, had been durable. Returns
+    /// `None` if it is a torn write.
     pub(super) fn evidence(
         &self,
         start: SegmentEnd,
@@ -54,20 +54,20 @@ impl Seals {
         seal.filter(|seal| !is_torn(seal, contents)).map(|_| Evidence::Seal)
     }
 
-    /// Whether anything is there of a batch that would have been the segment's next and last.
+    /// Whether a partly written batch left anything behind: nonzero bytes from `start` on, or its seal.
     pub(super) fn is_left_over(&self, start: SegmentEnd, contents: Contents<'_>) -> bool {
         let data = &contents.bytes[start.offset as usize..contents.layout.data().end as usize];
         !are_zeros(data) || self.0.contains_key(&start.next_batch)
     }
 }
 
-/// Whether nothing was written here. A node that starts asks this of whole segments, so it compares pages.
+/// Whether all bytes are zero. A starting node checks whole segments, so this compares a page at a time for speed.
 pub fn are_zeros(bytes: &[u8]) -> bool {
     static PAGE: [u8; 4096] = [0; 4096];
     bytes.chunks(PAGE.len()).all(|part| *part == PAGE[..part.len()])
 }
 
-/// The number of a batch that was written after the one that belongs at this point.
+/// The number of a batch that was written after the batch expected at `start`, if there is one.
 fn later_batch(start: SegmentEnd, contents: Contents<'_>) -> Option<u64> {
     let data_end = contents.layout.data().end;
     (start.offset..data_end).step_by(BLOCK_BYTES as usize).find_map(|at| {
@@ -76,7 +76,7 @@ fn later_batch(start: SegmentEnd, contents: Contents<'_>) -> Option<u64> {
     })
 }
 
-/// Whether all that ails a sealed batch is sectors that were never written.
+/// Whether the batch differs from its seal, and only in sectors that were never written and still contain zeros.
 fn is_torn(seal: &Seal<'_>, contents: Contents<'_>) -> bool {
     let start = seal.offset as usize;
     let stretch = align(seal.length as usize, SECTOR_BYTES as u32);

@@ -12,11 +12,11 @@ pub struct FoundEntry<'a> {
     pub place: Option<Place>,
     /// Its body, verified; empty when there is none, and when it is damaged.
     pub body: &'a [u8],
-    /// Whether the body is not what was written. The head is.
+    /// Whether the body is corrupt. The head is always intact.
     pub is_damaged: bool,
 }
 
-/// A batch that recovery found, every entry of it.
+/// A batch that recovery found, with all of its entries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundBatch<'a> {
     /// Its number in the incarnation.
@@ -27,7 +27,7 @@ pub struct FoundBatch<'a> {
     pub length: u32,
     /// Its entries, in order.
     pub entries: Vec<FoundEntry<'a>>,
-    /// What is wrong with it: its entries are told by its seal then.
+    /// The corruption in the batch, if any. Its entries were then decoded from its seal.
     pub damage: Option<Damage>,
 }
 
@@ -37,39 +37,38 @@ pub struct FoundBatch<'a> {
 /// Recovery first replays from the checkpoint that the newest segment header points to. If that is not enough, it
 /// restarts from the oldest entry, and the implementation must discard the state of the first pass.
 pub trait Fold {
-    /// Before the first entry, each time that recovery begins; what came before is to be forgotten.
-    /// When a `checkpoint` is needed, what comes is the end of a longer history, whose beginning was
-    /// released or is passed over.
+    /// Called before the first entry of each replay pass. The implementation must discard its state. If `checkpoint` is
+    /// true, the journal's beginning was released or is skipped, so the state must be loaded from a checkpoint.
     ///
     /// # Errors
-    /// In words, when this fold can't do without the beginning.
+    /// Returns a description if this fold can't work without the journal's beginning.
     fn begin(&mut self, checkpoint: bool) -> Result<(), String>;
 
-    /// Before the entries of a segment that takes so many bytes, however few they are.
+    /// Called before the entries of each segment, with the segment's file size, however few entries it has.
     fn segment(&mut self, _bytes: u32) {}
 
     /// The next entry.
     ///
     /// # Errors
-    /// In words, when the entry can't follow those before it.
+    /// Returns a description if the entry contradicts the earlier ones.
     fn entry(&mut self, entry: FoundEntry<'_>) -> Result<(), String>;
 
-    /// Whether a complete and valid checkpoint came since recovery began, so that no entry before it is missed. Asked
-    /// before the end, when entries were passed over. A fold that knows of no checkpoints is always shown the whole
+    /// Whether this pass has replayed a complete and valid checkpoint, which makes the skipped entries unnecessary.
+    /// Called before `end` if entries were skipped. A fold that does not support checkpoints is always given the whole
     /// journal.
     fn has_checkpoint(&self) -> bool {
         false
     }
 
-    /// After the last entry. With damage, the journal is suspect: it holds more, nobody can tell
-    /// what, and nothing will ever be written to it again.
+    /// Called after the last entry. If `suspect` is set, the journal has lost unknown later entries, and will never be
+    /// written to again.
     ///
     /// # Errors
-    /// In words, when what came is not enough.
+    /// Returns a description if the replayed entries do not suffice to rebuild the state.
     fn end(&mut self, suspect: Option<&Damage>) -> Result<(), String>;
 
-    /// After the end: the segment with whose first entry a later recovery may begin, as a checkpoint begins in it that
-    /// was found complete and valid; `None` if only the oldest one will do.
+    /// Called after `end`. Returns the segment at which a later recovery may start, because a complete and valid
+    /// checkpoint starts in it. `None` means that recovery must start at the oldest segment.
     fn replay_from(&self) -> Option<u32> {
         None
     }

@@ -17,9 +17,9 @@ use waltz_protocol::limits::Limits;
 use super::batch::{BATCH_HEADER_BYTES, TABLE_ENTRY_BYTES};
 use super::seal::SEAL_HEADER_BYTES;
 
-/// Batches start at multiples of this; the header and its copy have one each for themselves.
+/// Batches start at multiples of this size. The segment header and its copy each occupy one block.
 pub const BLOCK_BYTES: u32 = 4096;
-/// The least that a disk writes whole: a lost write leaves each sector old or new.
+/// The unit that a disk writes atomically: after an interrupted write, each sector has its old or its new contents.
 pub const SECTOR_BYTES: usize = 512;
 /// Seals start at multiples of this.
 pub(super) const SEAL_STEP: u32 = 64;
@@ -39,8 +39,8 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// The division of a segment of this size; `None` when a segment can't have that size: it is
-    /// a multiple of 4 KiB from 64 KiB to 1 GiB.
+    /// The layout of a segment of this size. Returns `None` unless the size is a multiple of 4 KiB from 64 KiB to 1
+    /// GiB.
     pub fn new(segment_bytes: u32) -> Option<Self> {
         let sound = segment_bytes.is_multiple_of(BLOCK_BYTES)
             && (MIN_SEGMENT_BYTES..=MAX_SEGMENT_BYTES).contains(&segment_bytes);
@@ -61,7 +61,7 @@ impl Layout {
         for_data.max(for_lane).max(u64::from(MIN_SEGMENT_BYTES)).next_multiple_of(block)
     }
 
-    /// The division of a segment half as long, if one can be that short.
+    /// The layout of a segment of half the size, unless that is below the minimum.
     pub fn halved(self) -> Option<Self> {
         Self::new(self.segment_bytes / 2 / BLOCK_BYTES * BLOCK_BYTES)
     }
@@ -76,13 +76,13 @@ impl Layout {
         self.segment_bytes - BLOCK_BYTES
     }
 
-    /// Where the seal of the batch of this number may be.
+    /// The byte range (lane) that holds the seal of the batch with this number.
     pub fn lane(self, number: u64) -> Range<u32> {
         let start = BLOCK_BYTES + (number % 2) as u32 * self.lane_bytes;
         start..start + self.lane_bytes
     }
 
-    /// Where batches are.
+    /// The byte range that holds the batches.
     pub fn data(self) -> Range<u32> {
         BLOCK_BYTES + 2 * self.lane_bytes..self.copy_offset()
     }
@@ -105,7 +105,7 @@ pub fn segment_name(segment: u32) -> String {
     format!("journal-{segment:08}.wal")
 }
 
-/// The segment that a file of this name is.
+/// Parses a segment's number from its file name.
 pub fn parse_segment_name(name: &str) -> Option<u32> {
     let segment = name.strip_prefix("journal-")?.strip_suffix(".wal")?.parse().ok()?;
     (segment_name(segment) == name).then_some(segment)
@@ -116,7 +116,7 @@ pub fn spare_name(spare: u64) -> String {
     format!("spare-{spare}.wal")
 }
 
-/// The number of the spare that a file of this name is.
+/// Parses a spare's number from its file name.
 pub fn parse_spare_name(name: &str) -> Option<u64> {
     let spare = name.strip_prefix("spare-")?.strip_suffix(".wal")?.parse().ok()?;
     (spare_name(spare) == name).then_some(spare)
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_that_no_segment_has_are_refused() {
+    fn invalid_segment_sizes_are_refused() {
         for segment_bytes in [0, 4096, 60 << 10, (128 << 10) + 512, (1 << 30) + 4096, u32::MAX] {
             assert_eq!(Layout::new(segment_bytes), None, "{segment_bytes}");
         }
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_parsed_only_as_they_are_written() {
+    fn only_canonical_file_names_are_parsed() {
         assert_eq!(segment_name(7), "journal-00000007.wal");
         assert_eq!(parse_segment_name(&segment_name(u32::MAX)), Some(u32::MAX));
         assert_eq!(parse_spare_name(&spare_name(12)), Some(12));

@@ -29,11 +29,11 @@ pub struct SegmentScan {
     header: SegmentHeader,
     identity: Identity,
     bytes: Bytes,
-    /// Where the next segment says that this one ends.
+    /// The end of this segment according to the next segment's header.
     known_end: Option<SegmentEnd>,
     end: SegmentEnd,
     last: Option<Last>,
-    /// Looked for when the first batch is bad.
+    /// The segment's seals. They are searched for only when an invalid batch is first found.
     seals: Option<Seals>,
     torn: Option<Torn>,
     suspect: Option<Damage>,
@@ -43,7 +43,7 @@ pub struct SegmentScan {
 /// The last batch found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Last {
-    /// The point before it.
+    /// The position before the batch.
     start: SegmentEnd,
     length: u32,
     is_damaged: bool,
@@ -54,7 +54,7 @@ struct Last {
 pub struct Rewrite {
     /// Where in the segment the batch goes.
     pub offset: u32,
-    /// The batch, with what is damaged in it.
+    /// The batch's bytes as they were read, including any corruption.
     pub batch: Bytes,
     /// Where in the segment its seal goes.
     pub seal_offset: u32,
@@ -77,8 +77,8 @@ pub struct UnknownEntry {
 }
 
 impl SegmentScan {
-    /// A scan of a whole segment with this header. `end` is what the next segment says of this
-    /// one; the last segment has none.
+    /// Starts a scan of a whole segment. `end` is the segment's end according to the next segment's header, or `None`
+    /// for the last segment.
     pub fn new(header: SegmentHeader, bytes: Bytes, end: Option<SegmentEnd>) -> Self {
         assert_eq!(bytes.len(), header.layout.segment_bytes() as usize, "a whole segment");
         let start = header.start();
@@ -96,17 +96,17 @@ impl SegmentScan {
         }
     }
 
-    /// A scan that breaks a rule.
+    /// Enables planted bugs, for tests.
     #[must_use]
     pub fn with_planted(self, planted: Planted) -> Self {
         Self { planted, ..self }
     }
 
-    /// The next batch; `None` at the end, which [`Self::torn`] and [`Self::suspect`] may say more
-    /// of.
+    /// Returns the next batch, or `None` at the end. [`Self::torn`] and [`Self::suspect`] then tell whether the scan
+    /// ended at an invalid batch.
     ///
     /// # Errors
-    /// When another program has to read this journal.
+    /// When an entry is of a kind that this version does not know.
     pub fn next_batch(&mut self) -> Result<Option<FoundBatch<'_>>, UnknownEntry> {
         if self.torn.is_some() || self.suspect.is_some() || self.known_end == Some(self.end) {
             return Ok(None);
@@ -142,17 +142,17 @@ impl SegmentScan {
         self.end
     }
 
-    /// What was cut at the end, if there was anything.
+    /// The torn batch at the segment's end, if there is one.
     pub fn torn(&self) -> Option<Torn> {
         self.torn
     }
 
-    /// Why nothing can be said of the rest of the segment, if that is so.
+    /// The corruption that makes the rest of the segment unknown, if there is any.
     pub fn suspect(&self) -> Option<Damage> {
         self.suspect
     }
 
-    /// What to write again before anyone is answered: the last batch found, if any.
+    /// The last batch found, if any. Recovery must write it again before the node answers any request.
     pub fn rewrite(&self) -> Option<Rewrite> {
         let Last { start, length, is_damaged } = self.last?;
         let contents = Contents::new(&self.header, self.identity, &self.bytes, self.planted);
@@ -174,19 +174,19 @@ impl SegmentScan {
     }
 }
 
-/// What a bad batch is.
+/// The classification of an invalid batch.
 enum Judgement<'a> {
-    /// Durable, damaged, and known from its seal.
+    /// The batch had been durable and is corrupt, but its entries are known from its seal.
     Sealed(Decoded<'a>, Damage),
-    /// Durable, and not known.
+    /// The batch had been durable, and its contents are unknown.
     Suspect(Damage),
-    /// No batch, but perhaps the beginnings of one.
+    /// The journal ends here, possibly with a partly written batch.
     Torn(Option<Torn>),
     /// The checksum is valid, but the entry's kind is unknown.
     Unknown(UnknownEntry),
 }
 
-/// Judges what is bad at `start`.
+/// Classifies the invalid batch at `start`.
 fn judge<'a>(
     contents: Contents<'a>,
     seals: &Seals,
@@ -224,7 +224,7 @@ fn judge<'a>(
     }
 }
 
-/// Whether a segment may go on to here.
+/// Whether `end` lies within the segment: not beyond its known end, or else not beyond its data region.
 fn is_before(end: SegmentEnd, known_end: Option<SegmentEnd>, contents: Contents<'_>) -> bool {
     match known_end {
         Some(known) => end.offset <= known.offset && end.next_batch <= known.next_batch,

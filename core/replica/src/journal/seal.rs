@@ -47,7 +47,7 @@ pub(super) struct Seal<'a> {
     pub(super) entries: u32,
     /// The batch's table.
     pub(super) table: &'a [u8],
-    /// All of the seal.
+    /// The whole encoded seal.
     pub(super) bytes: &'a [u8],
     sectors: &'a [u8],
 }
@@ -115,7 +115,7 @@ pub(super) fn encode_seal(
     Bytes::from(seal)
 }
 
-/// Checksums of the sectors of a batch that is given in pieces.
+/// Computes the sector checksums of a batch incrementally, from consecutive slices.
 #[derive(Debug, Default)]
 pub(super) struct Sectors {
     checksums: Vec<u8>,
@@ -124,7 +124,7 @@ pub(super) struct Sectors {
 }
 
 impl Sectors {
-    /// Adds what follows.
+    /// Adds the next bytes of the batch.
     pub(super) fn add(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             let (now, rest) = bytes.split_at(bytes.len().min(SECTOR_BYTES - self.filled));

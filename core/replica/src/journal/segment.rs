@@ -10,12 +10,12 @@
 //! 28  segment      u32  from 1
 //! 32  storage      u64
 //! 40  incarnation  u64
-//! 48  nonce        u64  drawn at random by the opening
+//! 48  nonce        u64  drawn at random when the journal is opened
 //! 56  first_batch  u64  the number of this segment's first batch in the incarnation
 //! 64  previous     u32 segment (0: none), u32 end, u32 chain
 //! 76  first_segment u32  the oldest one still needed
 //! 80  previous     u64 next batch
-//! 88  replay_from  u32  where a fold may begin; 0: at the oldest segment only
+//! 88  replay_from  u32  where replay may start; 0: at the oldest segment only
 //! 92  checksum     u32  CRC32C of everything before
 //! ```
 //!
@@ -56,11 +56,11 @@ const CHECKSUM_BYTES: usize = 4;
 pub enum HeaderVersion {
     /// Records have no timestamps. Written while an older version may still have to read the segment.
     Three,
-    /// Records have no labels: written for the same reason.
+    /// Records have no labels. Written while an older version may still have to read the segment.
     Four,
-    /// Records are plain: written for the same reason.
+    /// Records are not bundled. Written while an older version may still have to read the segment.
     Five,
-    /// The one that new segments get.
+    /// The current version.
     #[default]
     Six,
 }
@@ -102,45 +102,45 @@ impl HeaderVersion {
 /// A segment's header, which identifies its owner and links it to the previous segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentHeader {
-    /// How it is encoded.
+    /// The segment's format version.
     pub version: HeaderVersion,
-    /// How it is divided.
+    /// The segment's size and regions.
     pub layout: Layout,
     /// The cluster.
     pub cluster: ClusterKey,
     /// The node.
     pub node: NodeId,
-    /// The journal.
+    /// The identity of the disk that holds the journal.
     pub storage: StorageId,
-    /// Its place among the journal's segments, from 1.
+    /// The segment's sequence number, from 1.
     pub segment: u32,
-    /// The opening that wrote it.
+    /// The incarnation that wrote the segment. Each opening of the journal starts a new incarnation.
     pub incarnation: Incarnation,
-    /// Drawn at random by that opening.
+    /// A random number, drawn when that incarnation opened the journal.
     pub nonce: u64,
     /// The number of its first batch in the incarnation.
     pub first_batch: u64,
     /// The oldest segment that was still needed when this one began; those before were released.
     pub first_segment: u32,
-    /// The segment that it follows, though that one may have been released.
+    /// The previous segment, which may have been released since.
     pub previous: Option<Previous>,
-    /// The segment in which a checkpoint begins that a fold may begin with, if there is one.
+    /// The segment at which replay may start, because a checkpoint starts there.
     pub replay_from: Option<u32>,
 }
 
 /// The previous segment, and the end of its valid data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Previous {
-    /// Which one.
+    /// The previous segment's number.
     pub segment: u32,
-    /// Where it ends. Whatever it holds beyond was cut, and nothing before may be missing.
+    /// The end of its valid data. Later bytes were truncated, and all earlier batches must exist.
     pub end: SegmentEnd,
 }
 
 /// The point after a segment's last batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentEnd {
-    /// The first byte of the segment that no batch has.
+    /// The offset of the first byte after the last batch.
     pub offset: u32,
     /// The checksum of the last entry.
     pub chain: u32,
@@ -149,7 +149,7 @@ pub struct SegmentEnd {
 }
 
 impl SegmentHeader {
-    /// The block as it is written.
+    /// Encodes the header as a whole block.
     pub fn encode(&self) -> Bytes {
         let mut block = Vec::with_capacity(BLOCK_BYTES as usize);
         block.put_slice(&MAGIC);
@@ -179,7 +179,7 @@ impl SegmentHeader {
     /// Reads a segment's first block, or the copy of it.
     ///
     /// # Errors
-    /// When it is no header that this program understands, or is damaged.
+    /// When the block is damaged, or is not a header that this version understands.
     pub fn decode(block: &[u8]) -> Result<Self, HeaderError> {
         let longest = CHECKED_BYTES + CHECKSUM_BYTES;
         if block.len() < longest || block[..8] != MAGIC {
@@ -219,8 +219,8 @@ impl SegmentHeader {
         })
     }
 
-    /// Checks that the segment belongs where it was found; `storage` is `None` for the one that
-    /// tells it.
+    /// Checks that the header has the expected cluster, node, disk and segment number. `storage` is `None` if the
+    /// disk's identity is being taken from this segment.
     ///
     /// # Errors
     /// [`HeaderError::Foreign`], with what differs.
@@ -250,7 +250,7 @@ impl SegmentHeader {
         Ok(())
     }
 
-    /// What the checksums of the segment's contents rest on.
+    /// The identity that the segment's batches and seals carry, with the seed of their checksums.
     pub(super) fn identity(&self) -> Identity {
         let seed = crc32c(&self.encode()[..CHECKED_BYTES]);
         Identity { segment: self.segment, incarnation: self.incarnation, seed }
@@ -263,14 +263,14 @@ impl SegmentHeader {
     }
 }
 
-/// Names one segment of one incarnation in everything written to it.
+/// Identifies one segment of one incarnation. Every batch and seal in the segment is bound to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Identity {
     /// The segment.
     pub(super) segment: u32,
     /// The incarnation.
     pub(super) incarnation: Incarnation,
-    /// The header's checksum, from which all others start.
+    /// The header's checksum, which seeds all other checksums in the segment.
     pub(super) seed: u32,
 }
 
@@ -299,7 +299,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_header_reads_as_written() {
+    fn a_header_round_trips() {
         for previous in [header().previous, None] {
             for replay_from in [header().replay_from, None] {
                 let header = SegmentHeader { previous, replay_from, ..header() };
@@ -309,7 +309,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn no_damaged_header_is_read() {
+    fn a_corrupt_header_is_rejected() {
         let block = header().encode();
         for at in 0..CHECKED_BYTES + CHECKSUM_BYTES {
             for flipped in [0x10, 0x01] {
@@ -323,7 +323,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_foreign_segment_is_named() {
+    fn the_error_for_a_foreign_segment_names_the_field_that_differs() {
         let check = |cluster, node, storage, segment| {
             let storage = Some(StorageId(storage));
             match header().check(ClusterKey(cluster), NodeId(node), storage, segment) {

@@ -83,7 +83,7 @@ fn write(segment: &mut [u8], header: &SegmentHeader, batches: Vec<Batch>) {
     }
 }
 
-/// Everything that is not zero, as offsets and hexadecimal bytes, 16 a line.
+/// A hex dump with 16 bytes per line that omits all-zero lines.
 fn dump(bytes: &[u8]) -> String {
     let lines = bytes.chunks(16).enumerate().filter(|(_, line)| line.iter().any(|&b| b != 0));
     let line = |(index, line): (usize, &[u8])| {
@@ -93,7 +93,7 @@ fn dump(bytes: &[u8]) -> String {
     lines.map(line).collect()
 }
 
-/// What a segment of that version holds after these two batches.
+/// A segment of this format version with two fixed batches, for comparison with the golden files.
 fn pinned(version: HeaderVersion) -> (SegmentHeader, Vec<u8>) {
     let header = SegmentHeader { version, replay_from: Some(0x0201), ..header() };
     let batches = vec![batch([create(), records(0, b"first")]), batch([records(1, b"second")])];
@@ -102,10 +102,10 @@ fn pinned(version: HeaderVersion) -> (SegmentHeader, Vec<u8>) {
     (header, segment)
 }
 
-/// Changing any of this changes the format: journals written before can't be read any more, so
-/// the version in the segment's header has to change too.
+/// A difference from the golden files is a format change. Existing journals would become unreadable, so it needs a new
+/// version in the segment header.
 #[test]
-fn the_format_is_what_it_was() {
+fn every_format_version_matches_its_golden_file() {
     assert_eq!(dump(&pinned(HeaderVersion::Three).1), include_str!("golden/version-3.txt"));
     assert_eq!(dump(&pinned(HeaderVersion::Four).1), include_str!("golden/version-4.txt"));
     assert_eq!(dump(&pinned(HeaderVersion::Five).1), include_str!("golden/version-5.txt"));
@@ -113,7 +113,7 @@ fn the_format_is_what_it_was() {
 }
 
 #[test]
-fn a_segment_is_read_by_the_version_of_its_header() {
+fn segments_of_every_supported_version_are_readable() {
     for version in
         [HeaderVersion::Three, HeaderVersion::Four, HeaderVersion::Five, HeaderVersion::Six]
     {
@@ -160,7 +160,7 @@ fn scan(
 }
 
 #[test]
-fn batches_read_as_written() {
+fn batches_round_trip() {
     let bytes =
         segment(vec![batch([create(), records(0, b"first")]), batch([records(1, b"last")])]);
     let (batches, damaged, scan) = scan(&bytes, None);
@@ -184,7 +184,7 @@ fn batches_read_as_written() {
 }
 
 #[test]
-fn a_damaged_batch_is_told_by_its_seal_and_written_again_as_it_is() {
+fn a_corrupt_batch_is_decoded_from_its_seal_and_rewritten_unchanged() {
     let entries = || batch([create(), records(0, b"first"), records(1, b"second")]);
     let sound = segment(vec![entries(), entries()]);
     let (written, _, whole) = scan(&sound, None);
@@ -208,7 +208,7 @@ fn a_damaged_batch_is_told_by_its_seal_and_written_again_as_it_is() {
 }
 
 #[test]
-fn a_segment_that_ends_elsewhere_than_the_next_one_says_is_suspect() {
+fn a_segment_whose_end_contradicts_the_next_header_is_suspect() {
     let bytes = segment(vec![batch([create()]), batch([records(1, b"second")])]);
     let (_, _, whole) = scan(&bytes, None);
     let ends = [
@@ -239,13 +239,13 @@ fn recycled() -> Bytes {
 }
 
 #[test]
-fn batches_of_a_former_life_do_not_count() {
+fn stale_batches_of_an_earlier_incarnation_are_ignored() {
     let (batches, _, _) = scan(&recycled(), None);
     assert_eq!(batches.len(), 1);
 }
 
 #[test]
-fn a_batch_takes_no_more_than_one_sync_should() {
+fn a_batch_refuses_entries_beyond_its_size_limit_except_the_first() {
     let layout = header().layout;
     let mut batch = Batch::default();
     let entry = || records(7, &[1; 5000]);
@@ -258,10 +258,10 @@ fn a_batch_takes_no_more_than_one_sync_should() {
 }
 
 proptest! {
-    /// Whatever is done to a segment, the entries before it are found as they were, and none that
-    /// was not written.
+    /// Whichever bytes of a segment are overwritten, the scan finds the earlier entries unchanged, and never finds an
+    /// entry that was not written.
     #[test]
-    fn overwritten_bytes_hide_bodies_or_make_suspect(
+    fn overwritten_bytes_never_yield_a_wrong_entry(
         at in 4096..SEGMENT_BYTES as usize,
         bytes in proptest::collection::vec(any::<u8>(), 1..6000),
     ) {
@@ -273,7 +273,7 @@ proptest! {
         let end = changed.len().min(at + bytes.len());
         changed[at..end].copy_from_slice(&bytes[..end - at]);
         let (found, damaged, scan) = scan(&changed, None);
-        // A last batch without a trace of what it was counts as torn.
+        // If the last batch is destroyed without a trace, it counts as torn.
         let is_cut = scan.torn().is_some_and(|torn| torn.number == 16);
         prop_assert!(found.len() == 8 || scan.suspect().is_some() || is_cut);
         for (found, written) in found.iter().flatten().zip(written.iter().flatten()) {
@@ -290,7 +290,7 @@ proptest! {
 
     /// Wrong lengths are refused, even with valid checksums.
     #[test]
-    fn lying_lengths_are_refused(
+    fn wrong_lengths_are_refused_despite_a_valid_checksum(
         length in any::<u32>(),
         entries in prop_oneof![0..4_u32, any::<u32>()],
         table in prop_oneof![0..200_u32, any::<u32>()],

@@ -4,8 +4,8 @@ use super::batch::{Batch, EncodedBatch};
 use super::layout::{BLOCK_BYTES, Layout, SEAL_STEP, align};
 use super::segment::{Identity, SegmentEnd, SegmentHeader};
 
-/// The writing end of one segment. Batches go after one another, seals into their lanes; when either has no space left,
-/// the segment is full.
+/// Tracks the write position in one segment. Batches are placed consecutively, and seals in their lanes. The segment is
+/// full when either region has no space left.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SegmentWriter {
     layout: Layout,
@@ -26,7 +26,7 @@ impl SegmentWriter {
         }
     }
 
-    /// Encodes a batch to go after the ones before. It may be written once those are durable.
+    /// Encodes a batch for the next position. It may be written only once the earlier batches are durable.
     ///
     /// # Errors
     /// Gives the batch back when the segment has no space for it.

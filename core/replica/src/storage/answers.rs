@@ -12,18 +12,18 @@ use waltz_protocol::wire::ReplicaAnswer;
 
 use super::{Asker, StorageReply};
 
-/// What becomes of an answer that waited, once all that it speaks of is durable.
+/// What to do with a queued response once the writes that it depends on are durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// It leaves, for this asker.
+    /// Send the response to this requester.
     Leaves(Asker),
-    /// Its session was overtaken by this one.
+    /// Send `Fenced` instead, because this higher session was promised meanwhile.
     Fenced(SessionId),
-    /// It waits for what comes next: the bug `StaleCompletion`.
+    /// Keep the response queued for a later write. Only the planted bug `StaleCompletion` does this.
     Late,
 }
 
-/// The queue.
+/// The FIFO queue of responses that wait for durability.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub(super) struct Answers {
     waiting: VecDeque<(Ticket, Asker, ReplicaAnswer)>,
@@ -32,7 +32,7 @@ pub(super) struct Answers {
 }
 
 impl Answers {
-    /// An entry was given to the journal: later answers wait for it.
+    /// Notes that an entry was submitted to the journal. Later responses wait until it is durable.
     pub(super) fn appended(&mut self, ticket: Ticket) {
         assert!(ticket > self.newest, "tickets grow");
         self.newest = ticket;
@@ -52,7 +52,8 @@ impl Answers {
         }
     }
 
-    /// Everything up to a ticket is durable: sends what waited for it, as `judge` says of each.
+    /// Releases the responses that waited for tickets up to `up_to`, which are now durable. `judge` decides the fate of
+    /// each response.
     pub(super) fn release(
         &mut self,
         up_to: Ticket,
@@ -79,13 +80,13 @@ impl Answers {
         self.waiting.extend(late);
     }
 
-    /// Drops what waits for a caller that is gone.
+    /// Drops the queued responses for a caller that has disconnected.
     pub(super) fn forget(&mut self, caller: Caller) {
         self.waiting.retain(|(_, asker, _)| asker.to != caller);
     }
 }
 
-/// Whether a reply says all that an earlier one does: one sync acknowledges many appends at once.
+/// Whether `later` makes the `earlier` reply redundant. This lets one reply acknowledge all appends of a sync.
 fn supersedes(later: &StorageReply, earlier: &StorageReply) -> bool {
     use ReplicaAnswer::{Acked, Fenced};
     let same_kind = match (&later.message.answer, &earlier.message.answer) {

@@ -11,13 +11,13 @@ use crate::journal::DEFAULT_SEGMENT_BYTES;
 pub struct StorageConfig {
     /// The background scan for corruption.
     pub scrub: ScrubConfig,
-    /// What bounds a restart, and gives space back.
+    /// Checkpoints, which bound the duration of a restart and allow old segments to be released.
     pub checkpoints: CheckpointConfig,
-    /// What bounds the journal.
+    /// The limits on disk space.
     pub space: SpaceConfig,
     /// The memory that the indexes of locks and events take together.
     pub index_bytes: u64,
-    /// The memory for histories that were read lately.
+    /// The memory for the cache of recent query results (histories).
     pub history_bytes: u64,
 }
 
@@ -28,19 +28,19 @@ impl Default for StorageConfig {
     }
 }
 
-/// How much space the journal and each partition may take. Records of its oldest segments are written again at its end
-/// where it takes more than twice their bytes and some slack.
+/// The limits on the space of the journal and of each partition. When the journal exceeds twice the size of its live
+/// records plus a slack, compaction rewrites the records of the oldest segments at its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SpaceConfig {
-    /// The journal's segments.
+    /// The size of a journal segment.
     pub segment_bytes: u32,
-    /// Beside twice the records' bytes; several segments, or there is nothing that writing again
-    /// could gain.
+    /// The space allowed in addition to twice the size of the live records. It should be several segments, or
+    /// compaction can't gain anything.
     pub slack_bytes: u64,
-    /// Records are written again at this rate, and faster only where others write that fast; not 0.
+    /// The rate of compaction, which is exceeded only to keep up with other writes. Must not be 0.
     pub bytes_per_second: u32,
-    /// A partition with more bytes than this takes no more appends; what other replicas have of it
-    /// is taken all the same.
+    /// A partition with more bytes than this accepts no more appends. A replica still accepts records that other
+    /// replicas already have.
     pub quota_bytes: u64,
 }
 
@@ -58,13 +58,13 @@ impl Default for SpaceConfig {
 /// When checkpoints are written, and in what parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CheckpointConfig {
-    /// One begins when the journal has grown by so many bytes since the last one; 0: there are
-    /// none, and no space is given back.
+    /// A checkpoint starts when the journal has grown by this many bytes since the last one. 0 disables checkpoints, so
+    /// no space is reclaimed.
     pub every_bytes: u64,
-    /// How many runs of records one part tells of at most; not 0.
+    /// The maximum number of runs that one part indexes. Must not be 0.
     pub runs_per_part: usize,
-    /// Parts are on their way to the disk, or read back, together as long as they have fewer bytes
-    /// than this; 0: one at a time.
+    /// More parts are written, or read back, concurrently while those in flight have fewer bytes than this. 0 means one
+    /// part at a time.
     pub bytes_at_once: u64,
 }
 
@@ -81,9 +81,9 @@ impl Default for CheckpointConfig {
 /// Settings of the scrub, which reads stored records in the background to detect corruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ScrubConfig {
-    /// At most so many bytes a second; 0: none.
+    /// The maximum read rate. 0 disables the scrub.
     pub bytes_per_second: u32,
-    /// From the end of one round over all records to the beginning of the next.
+    /// The pause between two passes over all records.
     pub interval: Duration,
 }
 

@@ -25,30 +25,30 @@ use super::{Asker, ReplayError, Replica, named};
 /// The inputs of every decision, apart from the replica itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct DecisionContext {
-    /// This disk.
+    /// The identity of this disk.
     pub(super) storage: StorageId,
     /// There is no space for records.
     pub(super) is_full: bool,
-    /// The rule that is broken, if one is.
+    /// The planted bug that a test has enabled, if any.
     pub(super) planted: Planted,
 }
 
-/// A replica, and what the promised session told it so far.
+/// A replica, with its volatile state for the promised session.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Hosted {
     /// The durable state.
     pub(super) replica: Replica,
-    /// Once a server has asked for one.
+    /// The index of locks and events, once a server has asked for one.
     pub(super) search_index: Option<Box<SearchIndex>>,
-    /// The log chosen by the promised session, from `Adopt` until `Join`. Lost in a crash: the
-    /// session then adopts again. While it is set the log is a prefix of it, unless the session was
-    /// joined before and has gone on since.
+    /// The log that the promised session chose, kept from `Adopt` until `Join`. A crash loses it, and the session then
+    /// sends `Adopt` again. While it is set, the replica's log is a prefix of it, unless the replica had already joined
+    /// the session and has appended since.
     adopted: Option<Box<LogSummary>>,
-    /// Where the promised session asked from last, while that connection lives.
+    /// The connection of the promised session's latest request, while that connection is open.
     server: Option<Caller>,
-    /// It keeps as many bytes as it may; as it was when this was last looked at.
+    /// Whether the replica was over its quota at the last check.
     is_over_quota: bool,
-    /// Since the node started, it once had all that its session had committed.
+    /// Whether, at some time since the node started, the replica had all records that its session had committed.
     has_caught_up: bool,
 }
 
@@ -57,7 +57,7 @@ pub(super) struct Hosted {
 pub(super) enum Decision {
     /// The answer is known from memory alone.
     AtOnce(ReplicaAnswer),
-    /// An entry, if anything changes, and what to say once all that is in memory is durable.
+    /// Journal the entry, if any, and send the answer, if any, once all entries submitted so far are durable.
     Durably { entry: Option<Entry>, answer: Option<ReplicaAnswer> },
 }
 
@@ -84,39 +84,40 @@ impl Hosted {
         }
     }
 
-    /// Folds in a promise: what a lower session chose is void.
+    /// Applies a `Promise` entry, and forgets the chosen log and the connection of the lower session.
     pub(super) fn promise(&mut self, session: SessionId) -> Result<(), ReplayError> {
         (self.adopted, self.server) = (None, None);
         self.replica.promise_session(session)
     }
 
-    /// Folds in a join: the log now is the session's own.
+    /// Applies a `Join` entry. The replica's log is now the session's log.
     pub(super) fn join(&mut self, session: SessionId) -> Result<(), ReplayError> {
         self.adopted = None;
         self.replica.join(session)
     }
 
-    /// Who is to hear of the disk: the promised session.
+    /// The recipient of notices about disk space and quotas: the promised session, if it is connected.
     pub(super) fn told(&self) -> Option<Asker> {
         let (to, session) = (self.server?, self.replica.promise()?);
         Some(Asker { to, partition: self.replica.partition(), session })
     }
 
-    /// Who is to hear of damage: the promised session, once the log at hand is its own.
+    /// The recipient of damage reports: the promised session, once the replica has adopted its log or joined it.
     pub(super) fn concerned(&self) -> Option<Asker> {
         let asker = self.told()?;
         let is_its_own = self.adopted.is_some() || self.replica.joined(asker.session);
         is_its_own.then_some(asker)
     }
 
-    /// The bug [`PlantedBug::StaleCompletion`]: who hears what completes of a lower session, as soon
-    /// as the promised one has written here.
+    /// For the planted bug [`PlantedBug::StaleCompletion`]: the promised session, once it has written to this replica.
+    /// It wrongly receives the responses that were meant for a lower session.
     pub(super) fn successor(&self) -> Option<Asker> {
         let has_written = |asker: &Asker| self.replica.last_session() == Some(asker.session);
         self.concerned().filter(has_written)
     }
 
-    /// What can't be read of what is kept; where a chosen log was adopted, of what that keeps.
+    /// The unreadable ids for which no repair is in flight. Excludes ids that the replica's log or the adopted log has
+    /// trimmed.
     pub(super) fn unrepaired(&self) -> RangeMap<()> {
         let own = self.replica.summary().start;
         let start = self.adopted.as_ref().map_or(own, |chosen| own.max(chosen.start));
@@ -125,13 +126,13 @@ impl Hosted {
         left
     }
 
-    /// Whether it keeps as many bytes as it may.
+    /// Whether the replica was over its quota at the last check.
     pub(super) fn is_over_quota(&self) -> bool {
         self.is_over_quota
     }
 
-    /// Looks whether it keeps more than `quota_bytes`, or is well below that again. Whether this has
-    /// changed.
+    /// Compares the replica's size with `quota_bytes`, and returns whether `is_over_quota` changed. The flag is cleared
+    /// only at 15/16 of the quota (hysteresis).
     pub(super) fn weigh(&mut self, quota_bytes: u64) -> bool {
         let before = self.is_over_quota;
         let most = if before { quota_bytes - quota_bytes / 16 } else { quota_bytes };
@@ -139,38 +140,38 @@ impl Hosted {
         before != self.is_over_quota
     }
 
-    /// Whether it once had all that its session had committed, since the node started.
+    /// Whether, at some time since the node started, the replica had all records that its session had committed.
     pub(super) fn has_caught_up(&self) -> bool {
-        // Of an empty log no session says what is committed.
+        // A session never sends a commit mark for an empty log.
         let is_empty = self.replica.last() == Mark::NONE && self.server.is_some();
         self.has_caught_up || is_empty && self.has_joined()
     }
 
-    /// Notes, once what a session asked is folded in, whether the log has all that is committed. A
-    /// session says that with records, and soon after a replica has them all.
+    /// Notes whether the log has caught up with `committed`. Called after a request is applied. A session sends its
+    /// commit mark with each append, and soon after a replica has all records.
     pub(super) fn compare(&mut self, session: SessionId, committed: Mark) {
         let is_promised = self.replica.promise() == Some(session);
         self.has_caught_up |= committed <= self.replica.last() && is_promised && self.has_joined();
     }
 
-    /// Whether it has joined the promised session.
+    /// Whether the replica has joined the promised session.
     fn has_joined(&self) -> bool {
         self.replica.promise().is_some_and(|session| self.replica.joined(session))
     }
 
-    /// Notes where a session asks from.
+    /// Remembers the connection of a request, if it came from the promised session.
     pub(super) fn asked_from(&mut self, session: SessionId, caller: Caller) {
         if self.replica.promise() == Some(session) {
             self.server = Some(caller);
         }
     }
 
-    /// A connection is gone.
+    /// Forgets a connection that has closed.
     pub(super) fn on_closed(&mut self, caller: Caller) {
         self.server.take_if(|server| *server == caller);
     }
 
-    /// Decides about any request but a read.
+    /// Decides how to handle a request. Reads, searches and index requests don't come here.
     pub(super) fn decide(
         &mut self,
         session: SessionId,
@@ -224,7 +225,7 @@ impl Hosted {
         }
     }
 
-    /// Which session a request is served as: its own, if that is the promised one.
+    /// The fencing check. Returns the request's session if it is the promised one, and refuses any other session.
     fn served_as(&self, session: SessionId, planted: Planted) -> Result<SessionId, Refusal> {
         let promise = match self.replica.promise() {
             Some(promise) if session <= promise => promise,
@@ -233,8 +234,8 @@ impl Hosted {
         if session == promise {
             return Ok(session);
         }
-        // The planted bug serves a lower session as the one joined last, as far as the log's
-        // sessions still ascend: nothing but the missing fence must give it away.
+        // The planted bug treats a lower session as the last joined session, provided that the log's sessions still
+        // ascend. That way only the missing fencing can reveal the bug.
         let normal = self.replica.normal().filter(|n| self.replica.last_session() <= Some(*n));
         match normal.filter(|_| planted.has(PlantedBug::SkipPromiseCheck)) {
             Some(normal) => Ok(normal),
@@ -247,8 +248,8 @@ impl Hosted {
         Decision::control(Some(head), Some(self.opened(terms)))
     }
 
-    /// The log as it is now, in memory. It is sent when all of it is durable, and what changes it
-    /// meanwhile can only come of the session that asked.
+    /// Builds the `Opened` response from the log in memory. It is sent once that state is durable. Until then, only the
+    /// requesting session can change the log.
     fn opened(&self, terms: DecisionContext) -> ReplicaAnswer {
         let replica = &self.replica;
         let mut log = replica.summary().clone();
@@ -277,7 +278,7 @@ impl Hosted {
         }
     }
 
-    /// Records must start within the log or right after it; checked before their bytes are.
+    /// Checks that records starting at `first` leave no gap after the log. This runs before their bytes are verified.
     fn check_reaches(&self, first: TransactionId) -> Result<(), Refusal> {
         let last = self.replica.last();
         match first <= last.next() {
@@ -286,7 +287,7 @@ impl Hosted {
         }
     }
 
-    /// The entry for the part of a run that the log does not have; it shares the run's bytes.
+    /// Builds the entry for the suffix of `run` that the log does not have yet, without copying its bytes.
     fn unknown_part(&self, run: &Run, low_water: Mark) -> Option<Entry> {
         let part = run.slice(self.replica.last().next(), run.last())?;
         let head = EntryHead::Records {

@@ -1,9 +1,9 @@
 //! Garbage-collects local replicas whose log was deleted or that were moved to another disk.
 //!
-//! | replica | is removed | what remains |
-//! |---|---|---|
-//! | of a deleted log | once no operation on it is in flight | nothing, because log ids are never reused |
-//! | moved to another disk | once the cluster metadata has the newer set, and no request has come for a while | the newer set and the promise, so that a server with the outdated set gets no vote for it |
+//! - The replica of a deleted log is removed once no operation on it is in flight. Nothing remains, because log ids are
+//!   never reused.
+//! - A replica that moved to another disk is emptied once the cluster metadata has the newer set, and no request has
+//!   come for a while. The newer set and the promise remain, so that a server with the outdated set gets no vote.
 //!
 //! No journal entry records that a replica is gone; the next checkpoint just omits it. A replay from before that
 //! checkpoint recreates the replica without records, and it is removed again.
@@ -27,31 +27,32 @@ use super::{Owner, Replica, Storage, StorageReply};
 /// stale by up to one lease, and a server that wants the replica back will have contacted it within that time.
 const QUIET: Duration = Duration::from_secs(10);
 
-/// The replicas that are about to go.
+/// The replicas that are waiting to be removed or emptied.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub(super) struct Departures {
-    /// Of deleted logs.
+    /// The replicas of deleted logs.
     deleted: BTreeSet<PartitionId>,
-    /// Those whose partitions are on other disks: on which, and since when nobody has asked.
+    /// The replicas whose partitions moved to other disks, each with the new replica set and the start of its quiet
+    /// period.
     elsewhere: BTreeMap<PartitionId, (SetChange, Time)>,
 }
 
 impl Departures {
-    /// A session asks for something.
+    /// Restarts the quiet period of a moved replica, because a request for it has arrived.
     pub(super) fn on_request(&mut self, now: Time, partition: PartitionId) {
         if let Some((_, since)) = self.elsewhere.get_mut(&partition) {
             *since = now;
         }
     }
 
-    /// When the next one may be emptied.
+    /// The earliest time at which a moved replica may be emptied.
     pub(super) fn deadline(&self) -> Option<Time> {
         self.elsewhere.values().map(|(_, since)| *since + QUIET).min()
     }
 }
 
 impl Storage {
-    /// Forgets the replicas of partitions that are no more.
+    /// Empties and removes the replicas of the deleted partitions that `is_gone` selects.
     pub fn discard(&mut self, cx: &mut Context<'_>, is_gone: impl Fn(PartitionId) -> bool) {
         if self.suspect {
             return;
@@ -69,8 +70,8 @@ impl Storage {
         self.forget_deleted();
     }
 
-    /// Forgets replicas of deleted logs, but for those that something in flight concerns. A checkpoint that is being
-    /// written has to tell of all that it has begun with.
+    /// Removes the replicas of deleted logs that have no I/O in flight. Does nothing while a checkpoint is being
+    /// written, because a checkpoint must include every replica that its first part lists.
     pub(super) fn forget_deleted(&mut self) {
         if self.departures.deleted.is_empty() || self.checkpoints.is_writing() {
             return;
@@ -89,8 +90,8 @@ impl Storage {
         }
     }
 
-    /// Hears the newest set of each partition that the cluster metadata places elsewhere: `None` where it names this
-    /// disk, or wants a replica on it.
+    /// Finds the replicas that have moved away. `elsewhere` returns a partition's newest replica set in the cluster
+    /// metadata, or `None` if that set includes this disk or a replica is planned on it.
     pub fn compare_sets(
         &mut self,
         now: Time,
@@ -112,7 +113,8 @@ impl Storage {
         }
     }
 
-    /// Empties replicas that went to other disks, if what the cluster metadata says of them `is_current`.
+    /// Empties the moved replicas whose quiet period has ended. If the view of the cluster metadata is not
+    /// `is_current`, or the journal is suspect, restarts their quiet period instead.
     pub fn empty_departed(
         &mut self,
         cx: &mut Context<'_>,
@@ -131,8 +133,8 @@ impl Storage {
         }
     }
 
-    /// Whether a replica on this disk was emptied, as its partition went elsewhere with a set of this
-    /// version or a later one. It has no vote then.
+    /// Whether this disk's replica was emptied because its partition moved to a set of `version` or later. Such a
+    /// replica has no vote.
     pub(super) fn has_left(&self, partition: PartitionId, version: SetVersion) -> bool {
         let member = self.member();
         let replica = self.hosted.get(&partition).map(|hosted| &hosted.replica);
@@ -149,8 +151,8 @@ impl Storage {
     }
 }
 
-/// Whether a replica has no records, and knows that its partition is on other disks. One that learns an
-/// empty log looks the same; it can begin anew.
+/// Whether a replica is empty, has joined a session before, and is not in its own replica set. A learner of an empty
+/// log also matches, which is harmless because it can be created again.
 pub(super) fn has_departed(replica: &Replica, member: Member) -> bool {
     let summary = replica.summary();
     summary.last.id().is_none()

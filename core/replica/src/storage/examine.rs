@@ -15,7 +15,7 @@ use super::salvage::Contents;
 use super::{Storage, StorageReply};
 
 impl Storage {
-    /// Begins after the replay: says what is wrong with what was found, and starts to look for corruption.
+    /// Starts the node after the replay: reports the damage that recovery found, and starts the scrub.
     pub fn start(&mut self, cx: &mut Context<'_>) {
         if self.suspect {
             let text = "the journal lost entries, and nobody can tell which: the replicas of this \
@@ -42,14 +42,14 @@ impl Storage {
         deadlines.into_iter().flatten().chain(self.searches.deadline()).min()
     }
 
-    /// Goes on looking for corruption, moving records, and searching.
+    /// Resumes the searches, the compaction and the scrub that are due.
     pub fn on_timer(&mut self, cx: &mut Context<'_>, replies: &mut Vec<StorageReply>) {
         self.resume_searches(cx, replies);
         self.go_on_moving(cx);
         self.scrub.advance(cx, &self.hosted);
     }
 
-    /// A read ended. Tickets of others are ignored.
+    /// Handles a completed journal read. Tickets of other components are ignored.
     pub fn on_read(
         &mut self,
         cx: &mut Context<'_>,
@@ -71,7 +71,7 @@ impl Storage {
                 Err(error) => replies.push(read.query.failed(error)),
             }
         } else if self.on_search_read(cx, ticket, result, replies) {
-            // It may have left something for the scrub to look at.
+            // The search may have queued a probe, which the scrub starts below.
         } else if self.on_part_read(cx, ticket, result)
             || self.on_moved_read(cx, ticket, result, replies)
         {
@@ -89,7 +89,8 @@ impl Storage {
         self.scrub.advance(cx, &self.hosted);
     }
 
-    /// The bodies that a read brought. If it brought none, it is found out whose fault that is.
+    /// Returns the bodies of a completed read, or its error. After an error, a single extent is marked as damaged.
+    /// Several extents are probed one by one, to find the unreadable ones.
     pub(super) fn bodies<'a>(
         &mut self,
         cx: &mut Context<'_>,
@@ -116,7 +117,8 @@ impl Storage {
         Err(error)
     }
 
-    /// A body was read, for whatever reason: what it lacks is damage.
+    /// Updates the replica's known damage from a body that was read for any purpose. A change is logged and sent to the
+    /// server.
     pub(super) fn examined(
         &mut self,
         cx: &mut Context<'_>,
@@ -143,7 +145,7 @@ impl Storage {
         self.tell_server(partition, replies);
     }
 
-    /// Tells the server concerned what can't be read here.
+    /// Sends the replica's unreadable ranges to the partition's server, even if there are none.
     fn tell_server(&mut self, partition: PartitionId, replies: &mut Vec<StorageReply>) {
         let hosted = &self.hosted[&partition];
         if let Some(server) = hosted.concerned() {
@@ -152,7 +154,7 @@ impl Storage {
         }
     }
 
-    /// Tells the server concerned of damage, if there is any.
+    /// Sends the replica's unreadable ranges to the partition's server, if the replica has damage.
     pub(super) fn tell_damage(&mut self, partition: PartitionId, replies: &mut Vec<StorageReply>) {
         if self.hosted.get(&partition).is_some_and(|hosted| !hosted.replica.is_whole()) {
             self.tell_server(partition, replies);

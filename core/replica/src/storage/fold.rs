@@ -13,7 +13,8 @@ use super::salvage::Contents;
 use super::{ReplayError, Replica, Storage};
 
 impl Storage {
-    /// After the replay: finds out which records of which logs recovery could not read.
+    /// After the replay, maps the bodies that recovery could not read to the records of each replica, and queues probes
+    /// for them.
     pub(super) fn find_damage(&mut self) {
         let places: BTreeSet<Place> = std::mem::take(&mut self.damaged_places);
         if places.is_empty() {
@@ -35,7 +36,7 @@ impl Storage {
     pub(super) fn fold(&mut self, head: &EntryHead, body: Body) -> Result<(), ReplayError> {
         match head {
             EntryHead::Create { partition, creation, set } => {
-                // One that has no records may have been forgotten since, or have gone elsewhere.
+                // A replica without records may be created again, because it may have been removed or moved away since.
                 let is_kept = |replica: &Replica| replica.summary().start < replica.last();
                 if self.hosted.get(partition).is_some_and(|hosted| is_kept(&hosted.replica)) {
                     return Err(Inconsistency::Created.at(*partition));

@@ -9,7 +9,7 @@ use waltz_protocol::id::{Mark, PartitionId, Position, SessionId, TransactionId};
 #[error("the journal's entries for partition {partition} contradict each other: {reason}")]
 pub struct ReplayError {
     pub partition: PartitionId,
-    /// What does not fit.
+    /// How the entry contradicts the earlier ones.
     pub reason: Inconsistency,
 }
 
@@ -19,7 +19,7 @@ pub enum Inconsistency {
     /// Created twice.
     #[error("it is created a second time")]
     Created,
-    /// Something about a partition that was never created.
+    /// An entry refers to a partition that was never created.
     #[error("nothing created it before")]
     NotCreated,
     /// Promised a session that is not higher.
@@ -28,58 +28,58 @@ pub enum Inconsistency {
     /// Joined a session that is not the promised one, or a second time.
     #[error("session {0} is joined while {1} is promised")]
     Join(SessionId, String),
-    /// Cut what is known to be committed, or nothing at all.
+    /// A truncation is invalid, for example because it removes committed records or removes nothing.
     #[error("it is cut to {keep} while low-water mark and end are {low_water} and {own}")]
     Cut {
-        /// What the cut leaves.
+        /// The end of the log after the truncation.
         keep: Position,
         low_water: Mark,
         /// The log's end.
         own: Position,
     },
-    /// A replica set that does not follow.
+    /// A change of the replica set does not continue the log.
     #[error("the replica set is changed at {at} in a log that ends at {own}")]
     Change {
-        /// After the change.
+        /// The log's position after the change.
         at: Position,
         /// The log's end.
         own: Position,
     },
-    /// Trimmed back, or what is not known to be committed.
+    /// A trim does not advance the log's start, or removes records that are not known to be committed.
     #[error("it is trimmed to {start} with low-water mark {low_water}")]
     Trim {
         /// The start asked for.
         start: Mark,
         low_water: Mark,
     },
-    /// Started over from what is no start.
+    /// A reset has a base that is not a valid start of a log.
     #[error("it starts over at {start}, which is not a valid start of a log")]
     Reset {
         /// The new start.
         start: Mark,
     },
-    /// No records where some were written again.
+    /// A repair has no records.
     #[error("a repair of {count} records from {first} is invalid")]
     Repair {
         /// The first record.
         first: TransactionId,
-        /// How many.
+        /// The number of records.
         count: u32,
     },
-    /// A checkpoint that does not agree with itself or what came after it.
+    /// A checkpoint contradicts itself or the entries written between its parts.
     #[error("its checkpoint does not describe a valid log")]
     Checkpoint,
-    /// Records that do not start right after the last id, or none at all.
+    /// A run is empty, or does not start right after the log's last id.
     #[error("{count} records from {first} follow {last}")]
     Records {
         /// The first record.
         first: TransactionId,
-        /// How many.
+        /// The number of records.
         count: u32,
-        /// The last id before.
+        /// The log's last id before this run.
         last: Mark,
     },
-    /// Records of a session that could not write then.
+    /// A run's session is above the promised session, or below the log's latest session.
     #[error("session {session} wrote {first} out of turn")]
     Session {
         session: SessionId,
@@ -92,7 +92,7 @@ pub enum Inconsistency {
 }
 
 impl Inconsistency {
-    /// Names the partition.
+    /// Makes a `ReplayError` for this partition.
     pub(super) fn at(self, partition: PartitionId) -> ReplayError {
         ReplayError { partition, reason: self }
     }

@@ -2,7 +2,7 @@
 //! in id order, and extra entries for records that were rewritten because the first copy is unreadable.
 //!
 //! ```text
-//!            stored (places known: durable)    awaited (on the way to the disk)
+//!            stored (places known: durable)    awaited (write in flight)
 //! first ids  0 ······· 40 ······· 64 ········ │ 70 ········ 75 ·········· last
 //! repaired         ▔▔▔▔▔▔▔
 //! ```
@@ -27,11 +27,11 @@ use crate::journal::BLOCK_BYTES;
 /// The place of an entry's body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Body {
-    /// There is none.
+    /// The entry has no body.
     Missing,
-    /// On its way to the disk; the place comes with this ticket.
+    /// The write is in flight. Its location is reported with this ticket.
     Awaited(Ticket),
-    /// Here.
+    /// The body is durable at this location.
     At(Place),
 }
 
@@ -44,7 +44,7 @@ pub(super) struct StoredRun {
 }
 
 impl StoredRun {
-    /// How long its body is.
+    /// The length of the run's body.
     fn bytes(&self) -> u64 {
         u64::from(self.place.length)
     }
@@ -57,19 +57,19 @@ struct AwaitedRun {
     count: u32,
 }
 
-/// Records on their way to the disk a second time, and which of them are wanted.
+/// A new copy of a run whose write is in flight, and the ids that are to be read from that copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct AwaitedRepair {
     run: AwaitedRun,
     wanted: IdRange,
 }
 
-/// Records of a log that are in one body.
+/// Consecutive records of a log that are stored in the same body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Extent {
-    /// Which records are to be read there.
+    /// The ids that are to be read from `run`.
     pub(super) ids: IdRange,
-    /// All that was written there.
+    /// The whole run as it was written.
     pub(super) run: StoredRun,
 }
 
@@ -83,7 +83,7 @@ pub(super) struct RunIndex {
 }
 
 impl RunIndex {
-    /// Notes a run right after what is there.
+    /// Appends a run to the index.
     pub(super) fn push(&mut self, first: TransactionId, count: u32, body: Body) {
         match body {
             Body::At(place) => {
@@ -95,7 +95,7 @@ impl RunIndex {
         }
     }
 
-    /// Notes that a run was written again, and is to be read there as far as it is `wanted`.
+    /// Registers a new copy of a run. Once it is durable, the ids in `wanted` are read from it.
     pub(super) fn repair(&mut self, first: TransactionId, count: u32, body: Body, wanted: IdRange) {
         match body {
             Body::At(place) => self.replace(wanted, StoredRun { first, count, place }),
@@ -107,7 +107,8 @@ impl RunIndex {
         }
     }
 
-    /// A body is durable. Those cut meanwhile are unknown here. If it is a repair: of these ids.
+    /// Records the location of a body that has become durable. Bodies that were truncated meanwhile are ignored. For a
+    /// repair, returns the repaired ids.
     pub(super) fn placed(&mut self, ticket: Ticket, place: Place) -> Option<IdRange> {
         if let Some(run) = self.awaited.pop_front_if(|run| run.ticket == ticket) {
             self.stored.push_back(StoredRun { first: run.first, count: run.count, place });
@@ -119,8 +120,8 @@ impl RunIndex {
         Some(repair.wanted)
     }
 
-    /// The ids wanted are read from another run from now on. Where it is as long as the first copy,
-    /// it takes its place.
+    /// Redirects the `wanted` ids to `run`. If they cover exactly one stored run, the new copy replaces that run in the
+    /// index.
     fn replace(&mut self, wanted: IdRange, run: StoredRun) {
         let mut runs = self.stored.beginning_from(wanted.first);
         let (stored, next) = (runs.next(), runs.next().map(|next| next.first));
@@ -140,7 +141,7 @@ impl RunIndex {
         }
     }
 
-    /// The ids of repairs on their way to the disk.
+    /// The ids of the repairs whose writes are in flight.
     pub(super) fn awaited_repairs(&self) -> impl Iterator<Item = IdRange> {
         self.awaited_repairs.iter().map(|repair| repair.wanted)
     }
@@ -159,7 +160,7 @@ impl RunIndex {
     /// Forgets runs that end at or before `start`, which lies before the log's end.
     pub(super) fn trim(&mut self, start: Mark) {
         let kept = start.next();
-        // Of the runs that begin up to there, the last one has the first record kept.
+        // Keep the last run that starts at or before `kept`, because it contains the first retained record.
         let awaited = self.awaited.partition_point(|run| run.first <= kept);
         self.awaited.drain(..awaited.saturating_sub(1));
         match awaited {
@@ -173,7 +174,7 @@ impl RunIndex {
         });
     }
 
-    /// How many bytes of durable runs there are, but for what was written again in parts.
+    /// The total size of the durable runs, excluding copies that repair only part of a run.
     pub(super) fn stored_bytes(&self) -> u64 {
         self.stored.stored_bytes()
     }
@@ -212,8 +213,8 @@ impl RunIndex {
         })
     }
 
-    /// Where the first ids wanted are; of the first copies, `run`, which reaches up to `end`, has
-    /// the first one.
+    /// The extent at the beginning of `wanted`: a repaired copy if there is one, or else the original `run`, which
+    /// contains the first wanted id and reaches up to `end`.
     fn piece(&self, run: StoredRun, end: Mark, wanted: IdRange) -> Extent {
         let repaired = self.repaired.next_from(wanted.first);
         let (end, run) = match repaired {
@@ -227,8 +228,8 @@ impl RunIndex {
         Extent { ids: IdRange { first: wanted.first, last }, run }
     }
 
-    /// What a checkpoint tells of runs that begin from `from` on and before `end`, as far as their
-    /// places are known and within `max_runs`; none if that is nothing yet.
+    /// Builds a checkpoint part from at most `max_runs` runs that start in `from..end`. The part stops at the first
+    /// write in flight. Returns `None` if that leaves nothing.
     pub(super) fn part(
         &self,
         from: TransactionId,
@@ -262,7 +263,7 @@ impl RunIndex {
         Some(IndexPart { from, to, runs, repaired })
     }
 
-    /// Takes in what a checkpoint tells, in the place of what was known of those ids.
+    /// Loads a checkpoint part, which replaces the index entries for its ids.
     pub(super) fn load(&mut self, part: IndexPart) {
         let IndexPart { from, to, runs, repaired } = part;
         let rest: Vec<_> = self.stored.beginning_from(to).collect();
@@ -306,7 +307,7 @@ impl RunIndex {
         })
     }
 
-    /// Asserts what has to hold after every step. Goes over all runs.
+    /// Asserts the invariants. Iterates over all runs.
     pub(super) fn assert_sound(&self) {
         assert!(self.is_gapless(), "every run reaches up to the next one: {self:?}");
         self.stored.assert_sound();
@@ -329,7 +330,7 @@ mod tests {
         IdRange { first: TransactionId(first), last: TransactionId(last) }
     }
 
-    /// Runs 0..=3 and 4..=7 are stored, 8..=9 is on its way.
+    /// Runs 0..=3 and 4..=7 are durable, and the write of 8..=9 is in flight.
     fn index() -> RunIndex {
         let mut index = RunIndex::default();
         index.push(TransactionId(0), 4, Body::At(place(0)));
@@ -362,7 +363,7 @@ mod tests {
         assert!(index.spans(Mark::NONE, mark(5)) && index.is_gapless());
         assert_eq!(pieces(&index, 4, mark(5)), [(4, 5, 100)]);
 
-        // What replaces the cut tail starts inside the old run's ids.
+        // The run that replaces the truncated tail starts within the old run's ids.
         index.push(TransactionId(6), 3, Body::Awaited(Ticket(5)));
         index.placed(Ticket(3), place(200)); // of the run that was cut
         assert_eq!(pieces(&index, 4, mark(8)), [(4, 5, 100)]);
@@ -372,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_inside_a_run_on_its_way_keeps_what_is_left_of_it() {
+    fn truncating_inside_a_run_in_flight_keeps_its_prefix() {
         let mut index = index();
         index.cut(mark(8));
         index.placed(Ticket(3), place(200));
@@ -380,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trim_forgets_whole_runs() {
+    fn a_trim_drops_only_fully_trimmed_runs() {
         let mut trimmed = index();
         trimmed.trim(mark(2));
         assert_eq!(trimmed.runs().len(), 3);
@@ -394,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn repaired_records_are_read_where_they_were_written_again() {
+    fn repaired_records_are_read_from_their_new_copy() {
         let mut index = index();
         index.repair(TransactionId(2), 4, Body::Awaited(Ticket(4)), ids(2, 5));
         assert_eq!(pieces(&index, 0, mark(9)), [(0, 3, 0), (4, 7, 100)]);
@@ -404,7 +405,7 @@ mod tests {
         assert_eq!(pieces(&index, 0, mark(9)), repaired);
         assert_eq!(pieces(&index, 4, mark(9))[0], (4, 5, 900));
 
-        // A part of it is repaired once more; both ends stay where they are.
+        // Repairing the middle of the repaired range again leaves both of its ends in the earlier copy.
         index.repair(TransactionId(3), 1, Body::At(place(950)), ids(3, 3));
         let parts = [(0, 1, 0), (2, 2, 900), (3, 3, 950), (4, 5, 900), (6, 7, 100), (8, 9, 200)];
         assert_eq!(pieces(&index, 0, mark(9)), parts);
@@ -414,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repair_on_its_way_brings_back_nothing_that_was_cut_or_trimmed_meanwhile() {
+    fn a_repair_in_flight_does_not_restore_truncated_or_trimmed_records() {
         let mut index = index();
         index.placed(Ticket(3), place(200));
         index.repair(TransactionId(2), 6, Body::Awaited(Ticket(4)), ids(2, 7));

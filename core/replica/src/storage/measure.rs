@@ -7,44 +7,44 @@ use super::Storage;
 use super::decide::Hosted;
 use super::departures::has_departed;
 
-/// A replica that a node keeps.
+/// The metrics of one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredReplica {
-    /// Of which partition.
+    /// The replica's partition.
     pub partition: PartitionId,
     /// The last id of its log.
     pub last: Mark,
-    /// Up to here it knows its log to be committed.
+    /// The mark up to which the replica knows its log to be committed.
     pub low_water: Mark,
-    /// Records that it can't read.
+    /// The number of unreadable records.
     pub damaged: u64,
-    /// Bytes of durable records that it keeps.
+    /// The size of the replica's durable records.
     pub bytes: u64,
-    /// It has as many as it may have.
+    /// Whether the replica is over its quota.
     pub is_over_quota: bool,
 }
 
 /// The metrics of a node's storage role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct StorageMeasurements {
-    /// The number of the last checkpoint that was begun.
+    /// The number of checkpoints that were started.
     pub checkpoints: u64,
-    /// Rounds of the scrub that were finished by this life of the node.
+    /// The scrub passes completed since the node started.
     pub scrub_rounds: u64,
     /// Bytes that the scrub has read.
     pub scrub_bytes: u64,
-    /// Bytes of records that were written again, so that old segments could be given up.
+    /// The bytes of records that compaction has rewritten.
     pub moved_bytes: u64,
     /// The memory that the indexes of locks and events take.
     pub index_bytes: u64,
-    /// The memory that histories take which were read lately.
+    /// The memory of the cache of recent query results (histories).
     pub history_bytes: u64,
     /// The disk has no space for records.
     pub is_full: bool,
 }
 
 impl Storage {
-    /// What is done for all replicas.
+    /// Returns the node-wide storage metrics.
     pub fn measure(&self) -> StorageMeasurements {
         let (scrub_rounds, scrub_bytes) = self.scrub.progress();
         StorageMeasurements {
@@ -58,7 +58,8 @@ impl Storage {
         }
     }
 
-    /// Every replica of a partition, ascending.
+    /// Returns the metrics of each replica, by ascending partition. Omits the metadata replica and replicas that have
+    /// moved away.
     pub fn measure_replicas(&self) -> Vec<StoredReplica> {
         let partitions = self.hosted.iter().filter(|(one, _)| **one != PartitionId::RECORD);
         let has_left = |hosted: &Hosted| {

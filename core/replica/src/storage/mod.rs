@@ -71,7 +71,7 @@ use waltz_protocol::wire::{FromReplica, ReplicaAnswer, ReplicaRequest, ToReplica
 /// A replica's response, with its recipient.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StorageReply {
-    /// Who asked.
+    /// The caller that sent the request.
     pub to: Caller,
     /// The answer.
     pub message: FromReplica,
@@ -79,7 +79,7 @@ pub struct StorageReply {
     pub payload: Bytes,
 }
 
-/// Whom an answer is for.
+/// The recipient of a response: the caller, partition and session of the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Asker {
     to: Caller,
@@ -98,7 +98,7 @@ impl Asker {
     }
 }
 
-/// The owner of a body that is on its way to the disk.
+/// The owner of a body whose write is in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 enum Owner {
     Replica(PartitionId),
@@ -124,18 +124,18 @@ pub struct Storage {
     quotas: BTreeMap<LogId, u64>,
     checkpoints: Checkpoints,
     replay: Replay,
-    /// The journal lost entries: what these replicas promised is not known.
+    /// The journal lost entries, so the promises of these replicas are unknown.
     suspect: bool,
-    /// The disk was set back to an older state: what these replicas promised since is not known.
+    /// The disk was rolled back to an older state, so the later promises of these replicas are unknown.
     is_set_back: bool,
-    /// A replica of a partition has kept something since [`Self::take_kept`] was asked.
+    /// A replica other than the metadata replica has journaled an entry since the last [`Self::take_kept`].
     has_kept: bool,
-    /// The journal says that it belongs to a cluster.
+    /// The journal has an `Enroll` entry, so the disk belongs to a cluster.
     enrolled: bool,
-    /// The disk has no space for the journal's next segment: what is left of it is kept for entries that trims,
-    /// sessions and checkpoints need.
+    /// The disk has no space for the journal's next segment. The remaining space is reserved for the entries of trims,
+    /// sessions and checkpoints.
     is_full: bool,
-    /// Bodies that recovery could not read; until the replay is over.
+    /// The bodies that recovery could not read. Used only until the replay has ended.
     damaged_places: BTreeSet<Place>,
 }
 
@@ -166,8 +166,8 @@ impl Storage {
         }
     }
 
-    /// The journal lost entries, nobody can tell which: from now on these replicas give valid records and nothing else,
-    /// and write nothing.
+    /// Notes that the journal lost unknown entries. From now on, replicas only serve reads of valid records, and write
+    /// nothing.
     pub fn mark_suspect(&mut self) {
         self.suspect = true;
     }
@@ -183,12 +183,12 @@ impl Storage {
         self.suspect || self.is_set_back
     }
 
-    /// Whether a replica of a partition has kept something since this was asked last.
+    /// Whether a replica other than the metadata replica has journaled an entry since the last call.
     pub fn take_kept(&mut self) -> bool {
         std::mem::take(&mut self.has_kept)
     }
 
-    /// Says who this node is. Once, after replay and before requests.
+    /// Sets the node's identity and settings. Call it once, after the replay and before any request.
     pub fn identify(&mut self, member: Member, config: StorageConfig) {
         assert!(self.member.is_none(), "a storage node is identified once");
         self.member = Some(member);
@@ -202,7 +202,7 @@ impl Storage {
         self.find_damage();
     }
 
-    /// A server asks something; `payload` is the frame's.
+    /// Handles a request from a partition's server. `payload` is the payload of the request's frame.
     pub fn on_request(
         &mut self,
         cx: &mut Context<'_>,
@@ -287,7 +287,7 @@ impl Storage {
             }
         }
         if resumes {
-            // It may have been found out while there was no connection.
+            // Damage may have been found while the server was disconnected.
             self.tell_damage(partition, replies);
         }
         if begins {
@@ -297,7 +297,7 @@ impl Storage {
         self.check(partition);
     }
 
-    /// All entries up to a ticket are durable; `places` are those of bodies among them, in order.
+    /// Notes that all entries up to `up_to` are durable. `places` has the locations of their bodies, in ticket order.
     pub fn on_durable(
         &mut self,
         cx: &mut Context<'_>,
@@ -320,7 +320,7 @@ impl Storage {
         self.answers.release(up_to, |asker| judge(hosted, planted, asker), replies);
     }
 
-    /// Forgets the answers and reads of a caller that is gone.
+    /// Drops the queued responses, reads and searches of a caller that has disconnected.
     pub fn on_closed(&mut self, from: Caller) {
         self.answers.forget(from);
         self.reads.forget(from);
@@ -328,16 +328,15 @@ impl Storage {
         self.hosted.values_mut().for_each(|hosted| hosted.on_closed(from));
     }
 
-    /// The node's cluster was formed. The journal says so from now on, though it may never get a
-    /// replica: whoever knows nothing of that cluster must not take the disk for a new one.
+    /// Records in the journal that the node's cluster has been formed. Even if the disk never gets a replica, a node
+    /// that does not know the cluster then can't mistake it for a new disk.
     pub fn enroll(&mut self, cx: &mut Context<'_>) {
         if !self.enrolled && !self.suspect {
             self.record_enrolment(cx);
         }
     }
 
-    /// Whether the disk belongs to a cluster, or may: it keeps replicas, says so, or lost what it
-    /// said.
+    /// Whether the disk belongs to a cluster, or might: it has replicas, is enrolled, or has lost journal entries.
     pub fn is_used(&self) -> bool {
         // The metadata replica exists before the cluster does.
         let has_partitions = self.hosted.keys().any(|one| *one != PartitionId::RECORD);
@@ -358,15 +357,14 @@ impl Storage {
         self.hosted.get(&partition).map(|hosted| &hosted.replica)
     }
 
-    /// Whether a partition's replica here once had all that its session had committed, since the node
-    /// started.
+    /// Whether, at some time since the node started, the partition's replica had all records that its session had
+    /// committed.
     pub fn has_caught_up(&self, partition: PartitionId) -> bool {
         self.hosted.get(&partition).is_some_and(|hosted| hosted.has_caught_up())
     }
 
-    /// A partition that this node does not have comes to be here when its replica set, or the server that
-    /// wants it to catch up, names exactly this node with exactly this disk. If it was here before and went
-    /// elsewhere, only as one that catches up.
+    /// Creates a missing replica if `set` or `learner` names both this node and this disk. A replica that has moved
+    /// away is created again only as a learner.
     fn create_if_named(
         &mut self,
         cx: &mut Context<'_>,
@@ -389,7 +387,7 @@ impl Storage {
         self.record(cx, Entry { head, body: Bytes::new() });
     }
 
-    /// Which disk this is, once it was told.
+    /// This node's id and disk, once `identify` has been called.
     pub fn identity(&self) -> Option<Member> {
         self.member
     }
@@ -398,7 +396,7 @@ impl Storage {
         self.member.expect("a storage node is identified before it is asked anything")
     }
 
-    /// Gives an entry to the journal and folds it in.
+    /// Submits an entry to the journal, and applies it to the state in memory.
     fn record(&mut self, cx: &mut Context<'_>, entry: Entry) {
         let Entry { head, body } = entry.clone();
         self.has_kept |= head.partition().is_some_and(|one| one != PartitionId::RECORD);
@@ -433,7 +431,7 @@ impl Storage {
         }
     }
 
-    /// A body has its place. Which replica's it is, if it is one's.
+    /// Passes the location of a durable body to its owner. Returns the partition if the owner is a replica.
     fn place(&mut self, ticket: Ticket, place: Place) -> Option<PartitionId> {
         let (awaited, owner) = *self.unplaced.front()?;
         if awaited != ticket {
@@ -454,17 +452,18 @@ impl Storage {
         }
     }
 
-    /// Asserts what has to hold after every step. Goes over the index of every replica.
+    /// Asserts the invariants. Iterates over the index of every replica.
     ///
     /// # Panics
-    /// When something does not.
+    /// When an invariant is violated.
     pub fn assert_sound(&self) {
         self.hosted.values().for_each(|hosted| hosted.replica.assert_sound());
         self.checkpoints.assert_sound();
         self.assert_indexes_sound();
     }
 
-    /// Only in tests and simulations, as it goes over all sessions of a log.
+    /// Asserts that a replica is consistent. Runs only in tests and simulations, because it iterates over all sessions
+    /// of the log.
     fn check(&self, partition: PartitionId) {
         if cfg!(feature = "planted-bugs")
             && let Some(hosted) = self.hosted.get(&partition)
@@ -474,8 +473,8 @@ impl Storage {
     }
 }
 
-/// Decides about an answer that waited for the disk. From the moment a session is promised in
-/// memory, nothing of a lower one leaves: it is fenced by the higher one.
+/// Decides the fate of a response that waited for the disk. Once a session is promised in memory, the responses to
+/// lower sessions are replaced by `Fenced`.
 fn judge(hosted: &BTreeMap<PartitionId, Box<Hosted>>, planted: Planted, asker: &Asker) -> Fate {
     let unfenced =
         planted.has(PlantedBug::SkipPromiseCheck) || planted.has(PlantedBug::OpenBeforeInFlight);
@@ -504,7 +503,7 @@ fn refuse_unknown(asker: Asker, request: &ReplicaRequest) -> Option<StorageReply
     }
 }
 
-/// The session's name for people; there may be none.
+/// Formats an optional session for a message.
 fn named(session: Option<SessionId>) -> String {
     session.map_or_else(|| "none".to_owned(), |session| session.to_string())
 }

@@ -29,49 +29,49 @@ use super::{Replica, SpaceConfig, Storage, StorageReply};
 
 /// How many bytes are moved at once, unless a single run is longer.
 const READ_BYTES: u64 = 256 << 10;
-/// How many extents of logs are looked at in one step.
+/// The maximum number of extents that one step inspects.
 const LOOKS: usize = 4096;
 
-/// The records that are being moved.
+/// The state of journal compaction.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub(super) struct Moves {
     config: SpaceConfig,
     round: Option<Round>,
     under_way: Option<(Ticket, PartitionId, Vec<Wanted>)>,
     pace: Pace,
-    /// While the disk is full: so many bytes can still be written again.
+    /// While the disk is full, the number of bytes that compaction may still write.
     reserve: Option<u64>,
-    /// Bytes of records that were written again.
+    /// The total bytes of records that compaction has rewritten.
     bytes: u64,
 }
 
-/// Segments are being emptied.
+/// A compaction round in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Round {
-    /// Those below this one.
+    /// The round empties the segments below this number.
     below: u32,
-    /// Where it goes on.
+    /// The partition and id at which the round continues.
     next: (PartitionId, TransactionId),
     has_moved: bool,
 }
 
-/// The speed at which records are moved: so many bytes a second, and besides as many as others
-/// write. So the space that is taken meanwhile is bounded, however fast that is.
+/// Paces compaction at the configured rate plus the rate of other writes. So the journal's growth during a round is
+/// bounded, however fast the other writes are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 struct Pace {
     /// When the last move began.
     began: Time,
-    /// What has to be waited for before the next one.
+    /// The bytes of the last move, less other writes since. They determine the delay before the next move.
     bytes: u64,
 }
 
-/// The result of a look at logs.
+/// The result of one step of the search for records to move.
 enum Look {
     /// There is something to move.
     Found(PartitionId, Vec<Wanted>),
-    /// Nothing so far.
+    /// Nothing was found within this step's limit, and the search continues.
     Nothing,
-    /// Nothing more.
+    /// The round has no more records to move.
     Over,
 }
 
@@ -86,7 +86,7 @@ impl Moves {
         self.config.quota_bytes
     }
 
-    /// Whose records are being moved.
+    /// The partition whose records are being read for compaction.
     pub(super) fn partition(&self) -> Option<PartitionId> {
         self.under_way.as_ref().map(|(_, partition, _)| *partition)
     }
@@ -101,18 +101,19 @@ impl Moves {
         self.bytes
     }
 
-    /// The disk is full, or has space again. A round that was begun before may need more than the reserve.
+    /// Notes that the disk is full, or has space again. A full disk cancels the current round, which might need more
+    /// than the reserve.
     pub(super) fn on_space(&mut self, is_full: bool) {
         self.reserve = is_full.then_some(u64::from(self.config.segment_bytes) / 4 * 3);
         self.round = self.round.take().filter(|_| !is_full);
     }
 
-    /// Whether segments are being emptied.
+    /// Whether a compaction round is in progress.
     pub(super) fn is_under_way(&self) -> bool {
         self.round.is_some()
     }
 
-    /// Others gave the journal so many bytes.
+    /// Notes `bytes` of other journal writes, which shorten the delay before the next move.
     pub(super) fn written(&mut self, bytes: u64) {
         self.pace.bytes = self.pace.bytes.saturating_sub(bytes);
     }
@@ -127,8 +128,9 @@ impl Moves {
 }
 
 impl SpaceConfig {
-    /// While the disk is full: below which segment records should be moved, so that as many segments as
-    /// possible are given up for so many bytes, and more than these and a new segment take.
+    /// The compaction goal on a full disk: the segment below which records are to be moved. It frees as many segments
+    /// as possible by moving at most `reserve` bytes, and only if that frees more than the copies and a new segment
+    /// take.
     fn goal_within(&self, live: &BTreeMap<u32, u64>, newest: u32, reserve: u64) -> Option<u32> {
         let (&lowest, _) = live.first_key_value()?;
         let (mut moved, mut goal) = (0, None);
@@ -146,8 +148,8 @@ impl SpaceConfig {
         goal
     }
 
-    /// Below which segment records should be moved, so that the journal up to its `newest` segment
-    /// takes what it may; `live` has the bytes of records in each.
+    /// The compaction goal: the segment below which records are to be moved, so that the journal up to segment `newest`
+    /// fits its allowed size. `live` has the bytes of live records per segment.
     fn goal(&self, live: &BTreeMap<u32, u64>, newest: u32) -> Option<u32> {
         let total: u64 = live.values().sum();
         let allowed = total.saturating_mul(2).saturating_add(self.slack_bytes);
@@ -165,8 +167,8 @@ impl SpaceConfig {
 }
 
 impl Storage {
-    /// A checkpoint counts that began in the `newest` segment, and that told of so many bytes of
-    /// records in each: the oldest ones are emptied if the journal takes too much space.
+    /// Starts a compaction round if the journal is too large. Called when a checkpoint has become valid, with the
+    /// segment in which it starts (`newest`) and its bytes of live records per segment.
     pub(super) fn begin_moving(
         &mut self,
         cx: &mut Context<'_>,
@@ -203,7 +205,7 @@ impl Storage {
         }
     }
 
-    /// Looks for what the round comes to next.
+    /// Finds the next records that the round has to move.
     fn look_for_old(&mut self) -> Look {
         let Some(round) = &mut self.moves.round else { return Look::Over };
         let mut looks = LOOKS;
@@ -222,7 +224,7 @@ impl Storage {
         Look::Over
     }
 
-    /// The round is over. What it moved is given up with the next checkpoint.
+    /// Ends the round. If it moved records, triggers a checkpoint so that their old segments can be released.
     fn end_moving(&mut self) {
         if self.moves.round.take().is_some_and(|round| round.has_moved) {
             match self.is_full {
@@ -232,7 +234,7 @@ impl Storage {
         }
     }
 
-    /// A read ended, of what is to be moved perhaps. Whether it was.
+    /// Handles a completed journal read if it belongs to compaction. Returns whether it did.
     pub(super) fn on_moved_read(
         &mut self,
         cx: &mut Context<'_>,
@@ -257,7 +259,7 @@ impl Storage {
         true
     }
 
-    /// Appends what is valid of an extent once more, if the log still has it, and has it there.
+    /// Appends a new copy of the valid records of an extent, if the log still has them at that location.
     fn write_again(
         &mut self,
         cx: &mut Context<'_>,
@@ -281,8 +283,8 @@ impl Storage {
     }
 }
 
-/// The first extents from an id on that lie below a segment, as many as are moved at once, and where to go on. So many
-/// extents are looked at, at most.
+/// Returns the next extents from `first` on that are in segments below `below`, as many as one move takes, and the id
+/// at which to continue. Inspects at most `looks` extents, and reduces `looks` accordingly.
 fn old_pieces(
     replica: &Replica,
     first: TransactionId,
@@ -308,7 +310,7 @@ fn old_pieces(
     (old, next)
 }
 
-/// What of a run that was read from an extent the log still has there, of the same session.
+/// The slice of `run` that the log still has in the extent from which it was read, and from the same session.
 fn still_there(replica: &Replica, wanted: Wanted, run: &Run) -> Option<Run> {
     let Wanted { session, piece } = wanted;
     let first = piece.ids.first.max(run.first).max(replica.summary().start.next());
@@ -332,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn while_the_disk_is_full_segments_are_emptied_that_give_back_more_than_they_take() {
+    fn on_a_full_disk_compaction_stays_in_the_reserve_and_frees_more_than_it_writes() {
         let live = BTreeMap::from([(1, 10), (2, 10), (5, 10), (9, 80), (10, 50)]);
         let goal = |live, reserve| config(1000).goal_within(live, 10, reserve);
         assert_eq!(goal(&live, 110), Some(10), "everything but what is in the newest one");
@@ -346,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn as_few_segments_are_emptied_as_bring_the_span_down() {
+    fn compaction_empties_the_fewest_segments_that_meet_the_size_limit() {
         // Ten segments with little in the old ones: 160 bytes of records.
         let live = BTreeMap::from([(1, 10), (2, 10), (5, 10), (9, 80), (10, 50)]);
         assert_eq!(config(1000).goal(&live, 10), None, "1000 bytes are allowed and more");

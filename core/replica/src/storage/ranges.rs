@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{IdRange, Mark, TransactionId};
 use waltz_protocol::wire::MAX_RANGES;
 
-/// Disjoint ranges, ascending. Neighbours of one value are one range, so that two maps that say the
-/// same are equal.
+/// Disjoint, ascending id ranges with a value each. Adjacent ranges with equal values are merged, so equivalent maps
+/// compare equal.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct RangeMap<V> {
-    /// By first id: the last one, and the value.
+    /// Maps the first id of each range to its last id and its value.
     ranges: BTreeMap<TransactionId, (TransactionId, V)>,
 }
 
@@ -77,7 +77,7 @@ impl<V: Copy + PartialEq> RangeMap<V> {
         }
     }
 
-    /// The first range that has ids from `first` on: as much of it.
+    /// The first range that has ids at or after `first`, clipped to those ids.
     pub(super) fn next_from(&self, first: TransactionId) -> Option<(IdRange, V)> {
         let reaching =
             self.ranges.range(..=first).next_back().filter(|(_, (end, _))| *end >= first);
@@ -95,7 +95,7 @@ impl<V: Copy + PartialEq> RangeMap<V> {
     }
 }
 
-/// As many of the ranges as a message names.
+/// The first ranges, as many as fit in a message (`MAX_RANGES`).
 pub(super) fn named_ranges(ranges: &RangeMap<()>) -> Vec<IdRange> {
     ranges.iter().map(|(range, ())| range).take(MAX_RANGES).collect()
 }
@@ -129,7 +129,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_like_a_value_for_each_id(ops in prop::collection::vec(op(), 1..20)) {
+        fn a_range_map_behaves_like_an_array(ops in prop::collection::vec(op(), 1..20)) {
             let (mut map, mut model) = (RangeMap::default(), [None; 40]);
             for op in ops {
                 match op {

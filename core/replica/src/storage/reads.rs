@@ -36,7 +36,7 @@ pub(super) struct Query {
 }
 
 impl Query {
-    /// The answer that nothing comes.
+    /// Builds the `ReadFailed` response.
     pub(super) fn failed(&self, reason: String) -> StorageReply {
         self.asker.reply(ReplicaAnswer::ReadFailed { request: self.request, reason })
     }
@@ -79,7 +79,7 @@ impl Wanted {
         Self::within(Self::all(replica, first, to), max_bytes)
     }
 
-    /// The first of these if there is any, then as many as fit in `max_bytes` and a bounded number of runs.
+    /// Takes as many extents as fit in `max_bytes` and `RUNS_PER_READ`, but always the first one.
     pub(super) fn within(all: impl Iterator<Item = Self>, max_bytes: u32) -> Vec<Self> {
         let mut bytes = 0_u64;
         let fits = |wanted: &Self| {
@@ -90,27 +90,27 @@ impl Wanted {
         all.take(RUNS_PER_READ).take_while(fits).collect()
     }
 
-    /// How long the body is that it is read from.
+    /// The length of the body that contains the extent.
     pub(super) fn bytes(&self) -> u64 {
         u64::from(self.piece.run.place.length)
     }
 
-    /// Where it is, in the order of asking for it.
+    /// The journal locations of these extents, in the same order.
     pub(super) fn places(wanted: &[Self]) -> Vec<Place> {
         wanted.iter().map(|wanted| wanted.piece.run.place).collect()
     }
 }
 
-/// A read on its way.
+/// A read in flight.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Read {
-    /// What is wanted.
+    /// The read request.
     pub(super) query: Query,
-    /// Where it is.
+    /// The extents that are being read.
     pub(super) wanted: Vec<Wanted>,
 }
 
-/// All reads on their way, by ticket.
+/// All reads in flight, by ticket.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub(super) struct JournalReads {
     under_way: BTreeMap<Ticket, Read>,
@@ -152,12 +152,12 @@ impl JournalReads {
         Ok(())
     }
 
-    /// The read of this ticket, if it is one of these.
+    /// Removes and returns the read with this ticket, if there is one.
     pub(super) fn take(&mut self, ticket: Ticket) -> Option<Read> {
         self.under_way.remove(&ticket)
     }
 
-    /// Whose records are being read.
+    /// The partitions that have reads in flight.
     pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
         self.under_way.values().map(|read| read.query.asker.partition)
     }
@@ -206,7 +206,7 @@ impl Read {
         for (wanted, body) in self.wanted.iter().zip(bodies) {
             let Wanted { session, piece } = *wanted;
             let contents = Contents::of(session, piece.run, body);
-            // What was cut meanwhile, and perhaps written anew by another session, is left out.
+            // Omit records that were truncated during the read, and possibly replaced by another session.
             let still = |id| replica.summary().session_at(id) == Some(session);
             let goes_on = still(piece.ids.first)
                 && still(piece.ids.last)
@@ -221,7 +221,7 @@ impl Read {
         rotten
     }
 
-    /// Answers with what is valid and wanted of one extent. Whether that was all of it.
+    /// Sends the valid, requested records of one extent. Returns whether none of the requested records was left out.
     fn serve_piece(
         &self,
         piece: Extent,
@@ -233,7 +233,7 @@ impl Read {
         for run in &contents.sound {
             let part = run.part(left.next, end, left.bytes);
             let Some(part) = part.filter(|part| part.first == left.next) else { continue };
-            // One record or group always comes, however long it is.
+            // The first record or atomic group is always sent, even if it exceeds the size limit.
             if part.plain_bytes() > left.bytes && left.next != self.query.first {
                 return false;
             }
@@ -249,7 +249,7 @@ impl Read {
     }
 }
 
-/// The rest of a read's answer.
+/// The next id to send, and the remaining byte budget of a read.
 struct Left {
     next: TransactionId,
     bytes: usize,

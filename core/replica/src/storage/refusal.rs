@@ -59,7 +59,7 @@ pub(super) enum Refusal {
 }
 
 impl Refusal {
-    /// What the server hears.
+    /// The response that the server gets.
     pub(super) fn answer(&self) -> ReplicaAnswer {
         match self {
             Self::Fenced { promise } => ReplicaAnswer::Fenced { promise: *promise },
@@ -67,7 +67,7 @@ impl Refusal {
         }
     }
 
-    /// How grave it is for the operator. What a lost race or connection explains is not told.
+    /// The level at which the refusal is logged. `None` for refusals that a race or a lost connection can explain.
     pub(super) fn level(&self) -> Option<Level> {
         match self {
             Self::Payload(_) => Some(Level::Warning),

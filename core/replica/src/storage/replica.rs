@@ -15,8 +15,8 @@ use super::index::{Body, Extent, RunIndex, StoredRun};
 use super::named;
 use super::ranges::RangeMap;
 
-/// One storage node's replica of a partition. Everything here but the damage comes from journal
-/// entries; in a running node it is ahead of the disk by what is in flight.
+/// One storage node's replica of a partition. All fields except `damage` are derived from journal entries. In a running
+/// node they include the entries that are still in flight.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Replica {
     partition: PartitionId,
@@ -26,8 +26,7 @@ pub struct Replica {
     summary: LogSummary,
     low_water: Mark,
     index: RunIndex,
-    /// Records of the log that were found out to be unreadable: durable ones, and not repaired as
-    /// far as is durable.
+    /// The durable records that are known to be unreadable. A record stays here until its repair is durable.
     damage: RangeMap<()>,
 }
 
@@ -46,7 +45,7 @@ impl Replica {
         }
     }
 
-    /// All of it but the index, for a checkpoint.
+    /// The replica's state without its index, for a checkpoint.
     pub(super) fn state(&self) -> ReplicaState {
         ReplicaState {
             partition: self.partition,
@@ -58,21 +57,21 @@ impl Replica {
         }
     }
 
-    /// As a checkpoint tells, but for the index.
+    /// Restores a replica from a checkpoint. Its index is loaded separately.
     pub(super) fn restored(state: ReplicaState) -> Self {
         let ReplicaState { partition, creation, promise, normal, summary, low_water } = state;
         let (index, damage) = (RunIndex::default(), RangeMap::default());
         Self { partition, creation, promise, normal, summary, low_water, index, damage }
     }
 
-    /// Takes in a part of the index that a checkpoint tells.
+    /// Loads a part of the index from a checkpoint.
     pub(super) fn load(&mut self, part: IndexPart) {
         self.index.load(part);
     }
 
-    /// All parts of the index were told.
+    /// Validates the replica once all parts of its index are loaded.
     pub(super) fn loaded(&mut self) -> Result<(), ReplayError> {
-        // While parts were missing, a trim may not have seen where a run ends.
+        // Repeat the trim: one that was replayed while parts were missing may not have known where a run ends.
         self.index.trim(self.summary.start);
         self.forget_runs_of_no_record();
         match self.is_consistent() {
@@ -85,7 +84,7 @@ impl Replica {
         self.partition
     }
 
-    /// The partition's creation: the only one this replica answers for.
+    /// The creation id of the partition's log. The replica serves only requests with this id.
     pub fn creation(&self) -> CreationId {
         self.creation
     }
@@ -125,27 +124,25 @@ impl Replica {
         self.summary.latest_session()
     }
 
-    /// Returns the place of each durable record, in order of their ids: those that one body holds
-    /// at a time.
+    /// The journal locations of all durable records in id order, one item for each range of ids that share a body.
     pub fn places(&self) -> impl Iterator<Item = (IdRange, Place)> {
         let pieces = self.index.pieces(self.summary.start.next(), self.last(), self.last());
         pieces.map(|piece| (piece.ids, piece.run.place))
     }
 
-    /// How many bytes of durable records it keeps, roughly: what was trimmed or cut out of a run
-    /// counts as long as the rest of it is kept.
+    /// The approximate size of the durable records. A partly trimmed or truncated run counts in full.
     pub fn stored_bytes(&self) -> u64 {
         self.index.stored_bytes()
     }
 
-    /// How many bytes its durable records take in the journal, roughly and at most: a run may share its
-    /// batch with others.
+    /// An approximate upper bound on the journal space of the durable records. It assumes a separate batch for each
+    /// run.
     pub(super) fn journal_bytes(&self) -> u64 {
         self.index.journal_bytes()
     }
 
-    /// How far the log can be trimmed so that about `keep` bytes of it stay. Of a log of very many runs
-    /// the oldest tell; there is more when those are gone.
+    /// The mark up to which the log can be trimmed so that about `keep` bytes remain. Only the oldest `MOST_RUNS` runs
+    /// are considered, so a very long log may have more surplus after that trim.
     pub(super) fn surplus(&self, keep: u64) -> Mark {
         const MOST_RUNS: usize = 1 << 16;
         let (mut kept, mut surplus) = (self.stored_bytes(), self.summary.start);
@@ -159,12 +156,12 @@ impl Replica {
         surplus.min(self.low_water)
     }
 
-    /// Where the records are.
+    /// The index from ids to journal locations.
     pub(super) fn index(&self) -> &RunIndex {
         &self.index
     }
 
-    /// A body on its way to the disk has arrived.
+    /// Records the location of a body that has become durable. A repair clears the damage that it covers.
     pub(super) fn placed(&mut self, ticket: Ticket, place: Place) {
         if let Some(repaired) = self.index.placed(ticket, place) {
             self.damage.remove(repaired);
@@ -181,7 +178,7 @@ impl Replica {
         self.damage.iter().map(|(range, ())| range.last.0 - range.first.0 + 1).sum()
     }
 
-    /// The first records from `first` on that can't be read.
+    /// The first range of unreadable records at or after `first`.
     pub(super) fn damage_from(&self, first: TransactionId) -> Option<IdRange> {
         self.damage.next_from(first).map(|(range, ())| range)
     }
@@ -191,18 +188,20 @@ impl Replica {
         self.damage_from(first).map_or(self.last(), |damaged| Mark::before(damaged.first))
     }
 
-    /// What can't be read even when all that is on its way to the disk is there.
+    /// The unreadable ids for which no repair is in flight.
     pub(super) fn unrepaired(&self) -> RangeMap<()> {
         let mut left = self.damage.clone();
         self.index.awaited_repairs().for_each(|repaired| left.remove(repaired));
         left
     }
 
-    /// A body was read: `lost` is what can't be, of all that was written there. If that was not known, what of it the
-    /// log needs: records that were cut or repaired meanwhile don't matter.
+    /// Updates the known damage after `run` was read; `lost` has its unreadable ids. If the known damage changed,
+    /// returns the lost ids that the log still reads from this run, which excludes records that were truncated or
+    /// repaired meanwhile.
     pub(super) fn examined(&mut self, run: StoredRun, lost: &[IdRange]) -> Option<Vec<IdRange>> {
         if lost.is_empty() && self.damage.is_empty() {
-            // The scrub comes here with every run, and finding one in the index takes longer than checking it.
+            // A fast path for the scrub, which calls this for every run. The index lookup costs more than verifying the
+            // run.
             return None;
         }
         let before = self.damage.clone();
@@ -292,8 +291,8 @@ impl Replica {
     }
 
     pub(super) fn reset(&mut self, base: LogSummary) -> Result<(), ReplayError> {
-        // It may start before what was committed in a log that was given up: whoever decides that knows the log
-        // which goes on, and the base does not tell of its fork.
+        // The base may be below the low-water mark if a recovery by force abandoned this log. That can't be checked
+        // here, because the base does not show the fork. `on_adopt`, which knows the chosen log, checks it.
         let is_base = base.is_sound() && base.start == base.last;
         if !is_base || base.latest_session() > self.promise {
             return Err(self.inconsistent(Inconsistency::Reset { start: base.start }));
@@ -304,7 +303,8 @@ impl Replica {
         Ok(())
     }
 
-    /// A log without records may still have had a run that reached beyond its start or its end.
+    /// Clears the index and the damage of an empty log. A run that extended beyond the log's start or end may have been
+    /// left over.
     fn forget_runs_of_no_record(&mut self) {
         if self.summary.start == self.last() {
             self.index = RunIndex::default();
@@ -312,7 +312,7 @@ impl Replica {
         }
     }
 
-    /// Takes the repaired run for those of its ids that the log has of this session.
+    /// Applies a `Repair` entry: the new copy replaces those of its ids that the log has from `session`.
     pub(super) fn repair(
         &mut self,
         session: SessionId,
@@ -377,7 +377,7 @@ impl Replica {
             && self.index.spans(self.summary.start, self.last())
     }
 
-    /// Asserts what has to hold after every step. Goes over the whole index.
+    /// Asserts the invariants. Iterates over the whole index.
     pub(super) fn assert_sound(&self) {
         assert!(self.is_consistent(), "{self:?}");
         self.index.assert_sound();

@@ -14,14 +14,14 @@ use super::index::StoredRun;
 /// Selects the part of some valid records that counts as readable.
 type Keep = fn(&Run) -> Option<Run>;
 
-/// What came of reading a body.
+/// The result of verifying a body: its valid and its lost records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Contents {
-    /// What can be read, in order.
+    /// The valid records, in id order.
     pub(super) sound: Vec<Run>,
-    /// The other records, in order.
+    /// The unreadable ids, in order.
     pub(super) lost: Vec<IdRange>,
-    /// What is wrong with the first of those, for people.
+    /// A human-readable description of the first fault.
     pub(super) fault: Option<String>,
 }
 
@@ -33,7 +33,7 @@ impl Contents {
         Self { sound: Vec::new(), lost, fault: Some(error.to_owned()) }
     }
 
-    /// A body that came from the disk; `session` sequenced what was written there.
+    /// Verifies a body that was read from the disk. `session` is the session that wrote its records.
     pub(super) fn of(session: SessionId, run: StoredRun, body: &Bytes) -> Self {
         Self::keeping(Run::whole_groups, session, run, body)
     }
@@ -54,7 +54,7 @@ impl Contents {
         }
     }
 
-    /// Valid records that include all of these.
+    /// The valid run that contains all of `ids`, if there is one.
     pub(super) fn holding(&self, ids: IdRange) -> Option<&Run> {
         self.sound.iter().find(|run| run.first <= ids.first && run.last().includes(ids.last))
     }
@@ -81,7 +81,7 @@ impl Contents {
     }
 }
 
-/// Valid records side by side: bytes `start..end` of the body.
+/// Consecutive valid records, in bytes `start..end` of the body.
 struct Stretch {
     first: TransactionId,
     start: usize,
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_after_a_bad_record_is_trusted_when_the_end_does_not_fit() {
+    fn records_after_a_corrupt_one_are_lost_unless_the_lengths_add_up_to_the_body() {
         let whole = run(1, 3, 6);
         let mut body = BytesMut::from(&whole[..whole.len() - 1]);
         body[70] ^= 1;
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn sound_records_of_another_place_are_not_taken() {
+    fn valid_records_with_unexpected_ids_are_rejected() {
         let other = contents(BytesMut::from(&run(1, 4, 6)[..]));
         assert_eq!(other.sound, []);
         assert_eq!(contents(BytesMut::new()).sound, []);

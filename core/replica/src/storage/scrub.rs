@@ -19,14 +19,14 @@ use super::reads::Wanted;
 /// How many bytes the scrub reads at once, unless a single run is longer.
 const READ_BYTES: u32 = 256 << 10;
 
-/// What is read.
+/// One read of the scrub, or one probe.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Examination {
-    /// Whose records.
+    /// The partition whose records are read.
     pub(super) partition: PartitionId,
-    /// Where they are.
+    /// The extents that are read.
     pub(super) wanted: Vec<Wanted>,
-    /// It is a part of a round, and the next one waits so that the rate is kept.
+    /// Whether the read is part of a scrub round, and so counts towards the rate limit. Probes are not paced.
     is_paced: bool,
 }
 
@@ -37,11 +37,11 @@ impl Examination {
     }
 }
 
-/// What is to be read, and when.
+/// The scrub's position and schedule, and the queue of probes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub(super) struct Scrub {
     config: ScrubConfig,
-    /// Where the round goes on.
+    /// The partition and id at which the round continues.
     next: Option<(PartitionId, TransactionId)>,
     due: Option<Time>,
     probes: VecDeque<(PartitionId, Wanted)>,
@@ -68,7 +68,7 @@ impl Scrub {
         self.due = (self.config.bytes_per_second > 0).then_some(now);
     }
 
-    /// An extent is to be looked at closer.
+    /// Queues a probe, which reads an extent again to find out which of its records are lost.
     pub(super) fn probe(&mut self, partition: PartitionId, wanted: Wanted) {
         let same = |(of, probe): &(PartitionId, Wanted)| {
             (*of, probe.piece.run) == (partition, wanted.piece.run)
@@ -78,7 +78,7 @@ impl Scrub {
         }
     }
 
-    /// Whose records are being examined, or are to be.
+    /// The partitions that have a read in flight or a probe queued.
     pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
         let probed = self.probes.iter().map(|(partition, _)| *partition);
         probed.chain(self.under_way.iter().map(|(_, read)| read.partition))
@@ -110,7 +110,7 @@ impl Scrub {
         }
     }
 
-    /// The next part of the round; none when it is over.
+    /// Plans the round's next read. Returns `None` and schedules the next round if this round is complete.
     fn go_on(
         &mut self,
         now: Time,
@@ -133,8 +133,8 @@ impl Scrub {
         None
     }
 
-    /// The read of this ticket, if it is one of these. The round goes on when its bytes are worth
-    /// the time that has passed.
+    /// Removes and returns the read with this ticket, if there is one. After a paced read, delays the next read to keep
+    /// the configured rate.
     pub(super) fn take(&mut self, ticket: Ticket, now: Time) -> Option<Examination> {
         let (_, read) = self.under_way.take_if(|(under_way, _)| *under_way == ticket)?;
         if read.is_paced {

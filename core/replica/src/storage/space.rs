@@ -18,7 +18,7 @@ use waltz_protocol::wire::ReplicaAnswer;
 use super::{Asker, Storage, StorageReply};
 
 impl Storage {
-    /// The disk has no space for the journal's next segment, or has again.
+    /// Handles a change in whether the disk has space for the journal's next segment.
     pub fn on_space(
         &mut self,
         cx: &mut Context<'_>,
@@ -40,7 +40,7 @@ impl Storage {
         self.moves.on_space(is_full);
         self.resume_tables(cx);
         if is_full {
-            // There may be segments that nothing needs, or little.
+            // Reclaim the segments that have few or no live records.
             self.checkpoints.give_back();
         }
         let told = self.hosted.values().filter_map(|hosted| hosted.told());
@@ -53,7 +53,8 @@ impl Storage {
         self.is_full && partition != PartitionId::RECORD
     }
 
-    /// Tells a session that begins to ask that there is no space, if there is none.
+    /// Tells a session that opens or resumes that the disk is full or the partition is over its quota, if either is
+    /// true.
     pub(super) fn tell_space(&self, asker: Asker, replies: &mut Vec<StorageReply>) {
         let hosted = self.hosted.get(&asker.partition);
         let promised = hosted.filter(|hosted| hosted.replica.promise() == Some(asker.session));
@@ -66,7 +67,7 @@ impl Storage {
         }
     }
 
-    /// From now on these logs have quotas of their own, and others that of this node.
+    /// Sets the per-log quotas. All other logs use the node's default quota.
     pub fn set_quotas(
         &mut self,
         cx: &mut Context<'_>,
@@ -83,8 +84,8 @@ impl Storage {
         }
     }
 
-    /// A partition has more records than before, or fewer: its session hears whether it may have
-    /// more.
+    /// Checks a partition against its quota after its size has changed, and notifies its session if it crossed the
+    /// limit.
     pub(super) fn weigh(
         &mut self,
         cx: &mut Context<'_>,

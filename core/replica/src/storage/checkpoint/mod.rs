@@ -28,12 +28,13 @@ pub(super) use write::Checkpoints;
 
 use crate::journal::BLOCK_BYTES;
 
-/// What an entry takes beside its body, roughly.
+/// The approximate journal overhead of an entry, excluding its body.
 const HEAD_BYTES: u64 = 64;
-/// What a batch takes beside its entries, roughly: it begins with a block of its own.
+/// The approximate journal overhead of a batch, which always starts a new block.
 const BATCH_BYTES: u64 = BLOCK_BYTES as u64;
 
-/// What entries with bodies take in the journal, roughly. Bodies of one batch lie end to end.
+/// Estimates the journal space of entries that have bodies. Bodies of one batch are contiguous, so a gap means a new
+/// batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 struct Taken {
     bytes: u64,
@@ -42,7 +43,7 @@ struct Taken {
 }
 
 impl Taken {
-    /// Adds the next entry; returns what it takes.
+    /// Adds the next entry, and returns its estimated size.
     fn add(&mut self, place: Place) -> u64 {
         let Place { segment, offset, length } = place;
         let is_next = self.end == Some((segment, offset));
@@ -53,11 +54,11 @@ impl Taken {
     }
 }
 
-/// A checkpoint that counts, and the segment where it begins.
+/// A valid checkpoint, and the segment in which it starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Complete {
     number: CheckpointNumber,
     segment: u32,
-    /// What its parts take in the journal.
+    /// The estimated journal space of its parts.
     bytes: u64,
 }

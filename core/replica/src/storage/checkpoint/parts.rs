@@ -10,27 +10,27 @@ use waltz_protocol::log::LogSummary;
 
 use crate::storage::index::StoredRun;
 
-/// A part; what it says is as of its place in the journal.
+/// One part of a checkpoint. It describes the state as of its own position in the journal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::storage) enum Part {
-    /// The first one: whose parts follow. Replicas that are created later are not among them.
+    /// The first part. It lists the replicas whose parts follow, which excludes replicas that are created later.
     Begin { partitions: BTreeSet<PartitionId> },
-    /// The coordinator's state; empty where there is none.
+    /// The coordinator's state; empty if the node has none.
     Coordinator(Snapshot),
-    /// A replica, but for where its records are: that is in the parts that follow, for all records
-    /// before `end`. Later ones come to the log later.
+    /// A replica's state without its run index. The following `Runs` parts index all records before `end`. Records from
+    /// `end` on are appended by later journal entries.
     Replica { state: ReplicaState, end: TransactionId },
-    /// Where some of a replica's records are.
+    /// A part of a replica's run index.
     Runs { partition: PartitionId, part: IndexPart },
 }
 
 impl Part {
-    /// As an entry's body.
+    /// Encodes the part as the body of a journal entry.
     pub(super) fn encode(&self) -> Vec<u8> {
         encoding::encoded(self)
     }
 
-    /// From an entry's body; `None` if it says nothing that this program understands.
+    /// Decodes the body of a journal entry. Returns `None` if this version does not understand it.
     pub(super) fn decode(body: &[u8]) -> Option<Self> {
         postcard::from_bytes(body).ok()
     }
@@ -47,8 +47,7 @@ pub(in crate::storage) struct ReplicaState {
     pub(in crate::storage) low_water: Mark,
 }
 
-/// Where the records of runs are that begin from `from` on and before `to`, and what was repaired
-/// of those ids.
+/// The locations of the runs whose first ids are in `from..to`, and of the repaired copies of those ids.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::storage) struct IndexPart {
     pub(in crate::storage) from: TransactionId,

@@ -19,9 +19,9 @@ use crate::storage::{ReplayError, Replica, Storage};
 /// What a replayed entry means for the node's other components.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Replayed {
-    /// Nothing.
+    /// The entry does not concern other components.
     Taken,
-    /// A checkpoint begins, and what came before it counts no more.
+    /// Replay restarts from a checkpoint, so the state from earlier entries must be discarded.
     Restarted,
     /// The coordinator's state at this point.
     Coordinator(Snapshot),
@@ -29,7 +29,7 @@ pub enum Replayed {
     Change(Change),
 }
 
-/// A journal whose beginning was released has to have a checkpoint.
+/// The replay started after the journal's beginning, and found no complete and valid checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error(
     "the journal's oldest segments were released, and no complete and valid checkpoint is in \
@@ -37,77 +37,77 @@ pub enum Replayed {
 )]
 pub struct NoCheckpoint;
 
-/// From where on entries count.
+/// Which entries the replay applies.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 enum Mode {
-    /// All of them do, and checkpoints say nothing new.
+    /// The state is complete, so all entries are applied and checkpoints are ignored.
     #[default]
     Whole,
-    /// A checkpoint has to begin first.
+    /// Entries are skipped until a checkpoint starts.
     Waiting,
-    /// One has begun.
+    /// A checkpoint is being loaded.
     Loading(Loading),
 }
 
-/// What is still to come of a checkpoint.
+/// The progress of loading a checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Loading {
     number: CheckpointNumber,
     parts: u32,
     lacks_coordinator: bool,
-    /// Replicas of which nothing came yet.
+    /// The replicas whose state has not been loaded yet.
     lacks: BTreeSet<PartitionId>,
-    /// The replica whose runs are coming: from which id on, and up to which.
+    /// The replica whose run index is being loaded, the next expected id, and the end of the index.
     index: Option<(PartitionId, TransactionId, TransactionId)>,
 }
 
-/// A checkpoint that recovery comes by, whether it is needed or not.
+/// A checkpoint that the replay is passing through, whether or not it loads it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Seen {
     begun: Complete,
     parts: u32,
-    /// What came since.
+    /// The journal bytes replayed since the checkpoint started.
     bytes: u64,
     taken: Taken,
 }
 
-/// How far a replay is.
+/// The state of a replay in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub(in crate::storage) struct Replay {
     mode: Mode,
     seen: Option<Seen>,
     taken: Taken,
-    /// What the entries so far have left of their segment, in bytes.
+    /// The bytes of the current segment that the entries replayed so far do not use.
     room: u64,
 }
 
 impl Storage {
-    /// Before the first entry. If a `checkpoint` is needed, as the journal's beginning was released
-    /// or is passed over, nothing counts before one. What was replayed before is forgotten.
+    /// Starts a replay pass and discards all earlier state. If `checkpoint` is true, the journal's beginning was
+    /// released or is skipped, and entries are ignored until a checkpoint starts.
     pub fn begin_replay(&mut self, checkpoint: bool) {
         *self = Self::new(self.limits, self.planted);
         self.replay.mode = if checkpoint { Mode::Waiting } else { Mode::Whole };
     }
 
-    /// Whether what was replayed so far rests on nothing that did not come: it began with the journal's first entry, or
-    /// a checkpoint has come since, complete and valid.
+    /// Whether the replayed state is complete: the replay started at the journal's first entry, or has loaded a
+    /// complete and valid checkpoint.
     pub fn is_replay_founded(&self) -> bool {
         self.replay.mode == Mode::Whole
     }
 
-    /// The segment with which a later replay may begin: in it begins the older one of the two newest
-    /// checkpoints that count, or the only one. `None` if there is none.
+    /// The segment at which a later replay may start: where the second newest valid checkpoint starts, or the only one.
+    /// `None` if there is no valid checkpoint.
     pub fn replay_from(&self) -> Option<u32> {
         self.checkpoints.replay_from()
     }
 
-    /// The next entries are of another segment, which takes so many bytes.
+    /// Notes that the following entries are from a new segment with a file size of `bytes`.
     pub fn replay_segment(&mut self, bytes: u32) {
         self.count_room();
         self.replay.room = bytes.into();
     }
 
-    /// Takes in an entry that recovery found.
+    /// Applies an entry that recovery found.
     ///
     /// # Errors
     /// When the entry does not follow from those before it.
@@ -128,7 +128,7 @@ impl Storage {
             }
             _ => {}
         }
-        // What a checkpoint says later may rest on it, even if the entry itself counts no more.
+        // Remember the damage even if the entry is skipped, because a later checkpoint may refer to its body.
         if is_damaged {
             self.damaged_places.extend(place);
         }
@@ -142,11 +142,11 @@ impl Storage {
         Ok(Replayed::Taken)
     }
 
-    /// After the last entry.
+    /// Finishes the replay after the last entry.
     ///
     /// # Errors
-    /// When what came began nowhere. Of a suspect journal nothing is expected: what can't be told is
-    /// not there.
+    /// When a checkpoint was needed and none was loaded. For a suspect journal this is no error: the node then has no
+    /// replicas.
     pub fn end_replay(&mut self) -> Result<(), NoCheckpoint> {
         self.count_room();
         match std::mem::take(&mut self.replay).mode {
@@ -159,8 +159,8 @@ impl Storage {
         }
     }
 
-    /// Each start begins a segment, and the rest of the last one stays empty. That counts as written, or a node that
-    /// starts often and writes little would fill its disk before a checkpoint is due.
+    /// Counts the unused rest of a segment as written. Every restart begins a new segment, so a node that restarts
+    /// often and writes little would otherwise fill its disk before a checkpoint is due.
     fn count_room(&mut self) {
         self.count_replayed(self.replay.room);
     }
@@ -173,7 +173,7 @@ impl Storage {
         }
     }
 
-    /// Notes where checkpoints are that count.
+    /// Tracks the parts of a checkpoint, to learn where valid checkpoints start. `sound` is `None` for a damaged part.
     fn see_part(&mut self, number: CheckpointNumber, part: u32, sound: Option<Place>) {
         self.checkpoints.found(number);
         self.replay.seen = match (self.replay.seen, sound) {
@@ -199,8 +199,8 @@ impl Storage {
         }
     }
 
-    /// Takes in a part, if a checkpoint is wanted. One that lacks a part is of no use: the next
-    /// one is waited for.
+    /// Loads a checkpoint part, if the replay needs a checkpoint. If a part is missing or damaged, the checkpoint is
+    /// abandoned and the replay waits for the next checkpoint.
     fn take_part(
         &mut self,
         number: CheckpointNumber,
@@ -244,7 +244,7 @@ impl Storage {
         }
     }
 
-    /// Takes in what a part says; none if it is not its turn.
+    /// Applies a checkpoint part. Returns `None` if the part is out of order.
     fn load(&mut self, loading: &mut Loading, part: Part) -> Result<Option<Replayed>, ReplayError> {
         match part {
             Part::Begin { .. } => Ok(None),
@@ -296,7 +296,7 @@ impl Storage {
 }
 
 impl Mode {
-    /// Whether an entry is to be folded in.
+    /// Whether the entry is to be applied in this mode.
     fn counts(&self, head: &EntryHead) -> bool {
         match self {
             Self::Whole => true,

@@ -17,7 +17,7 @@ use super::{BATCH_BYTES, Complete, HEAD_BYTES, Taken};
 use crate::storage::reads::Wanted;
 use crate::storage::{CheckpointConfig, Owner, Replica, Storage};
 
-/// A part on its way to the disk, or there.
+/// A checkpoint part that was submitted to the journal. It has a `place` once it is durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct WrittenPart {
     ticket: Ticket,
@@ -27,18 +27,18 @@ struct WrittenPart {
 }
 
 impl WrittenPart {
-    /// What it costs to write or to read it, roughly.
+    /// The approximate number of bytes that writing or reading the part takes.
     fn cost(&self) -> u64 {
         HEAD_BYTES + u64::from(self.bytes)
     }
 }
 
-/// The bytes of records in each segment, of those that a checkpoint told of. Whatever was written
-/// since it began lies in later segments, and what was moved or given up since only makes them
-/// fewer: the lowest segment here bounds those that are needed from below.
+/// The bytes of live records per segment, among the records that a checkpoint has indexed. Records written since the
+/// checkpoint started are in later segments, and compaction or trimming only removes live records from a segment. So
+/// the lowest segment here is a lower bound for the segments that are still needed.
 type Live = BTreeMap<u32, u64>;
 
-/// A replica's index, as far as it was told.
+/// How far a replica's run index has been written to the checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Cursor {
     partition: PartitionId,
@@ -51,10 +51,11 @@ struct Cursor {
 struct Writing {
     number: CheckpointNumber,
     parts: Vec<WrittenPart>,
-    /// How many of the parts have places, and what the others cost.
+    /// The number of parts that are durable. `awaited_bytes` is the cost of the other parts.
     placed: usize,
     awaited_bytes: u64,
-    /// It was due by itself, and no records were being moved: what it tells of is where they stay.
+    /// Whether this checkpoint may start a compaction round. It may if no round triggered it or was running when it
+    /// started, so the record locations in it are current.
     may_begin_moving: bool,
     is_coordinator_told: bool,
     replicas: BTreeSet<PartitionId>,
@@ -62,17 +63,17 @@ struct Writing {
     live: Live,
 }
 
-/// A checkpoint that is written, until every part was read back.
+/// A fully written checkpoint that is being verified by reading its parts back.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Reading {
     number: CheckpointNumber,
     parts: Vec<WrittenPart>,
     may_begin_moving: bool,
     live: Live,
-    /// Its end; nothing is read before that is durable.
+    /// The ticket of the `CheckpointEnd` entry. Reading starts once that entry is durable.
     end: Ticket,
     next: usize,
-    /// The read that is in flight, and of how many parts from the next one on.
+    /// The read in flight, and the number of parts that it covers, starting at `next`.
     under_way: Option<(Ticket, usize)>,
 }
 
@@ -84,36 +85,36 @@ enum Stage {
     Reading(Reading),
 }
 
-/// What there is of checkpoints, and when the next one is due.
+/// The node's valid checkpoints, the checkpoint in progress, and the counters that decide when the next is due.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub(in crate::storage) struct Checkpoints {
     config: CheckpointConfig,
-    /// What was given to the journal since the last checkpoint began.
+    /// The bytes submitted to the journal since the last checkpoint started.
     bytes: u64,
-    /// What the newest complete one took.
+    /// The size of the newest valid checkpoint.
     last_bytes: u64,
-    /// The number of the last one that began.
+    /// The number of the last checkpoint that started.
     last: Option<CheckpointNumber>,
     stage: Stage,
-    /// So many are due, however little was written.
+    /// The number of checkpoints that are due regardless of how much was written.
     hastened: u32,
-    /// The next one is due because records were moved: it begins no other round.
+    /// Whether a compaction round triggered the next checkpoint, which then must not start another round.
     follows_round: bool,
-    /// What records took in the journal that were given up since one was hastened for their sake.
+    /// The journal bytes of records that were discarded since discarded records last triggered checkpoints.
     given_up: u64,
-    /// The bytes of records that were trimmed since the last one began that may begin a round.
+    /// The bytes of records trimmed since the start of the last checkpoint that could start a compaction round.
     trimmed: u64,
-    /// The newest ones that count, oldest first.
+    /// The two newest valid checkpoints, oldest first.
     complete: VecDeque<Complete>,
     durable: Ticket,
-    /// Segments below this one are given up once everything up to the ticket is durable.
+    /// A pending release: once the ticket is durable, the segments below this number are released.
     release: Option<(Ticket, u32)>,
-    /// Segments below this one are given up.
+    /// The segments below this number have been released.
     released: u32,
 }
 
 impl Checkpoints {
-    /// Asserts what has to hold after every step. Goes over all parts.
+    /// Asserts the invariants. Iterates over all parts.
     pub(in crate::storage) fn assert_sound(&self) {
         let Stage::Writing(writing) = &self.stage else { return };
         let awaited = writing.parts.iter().filter(|part| part.place.is_none());
@@ -122,38 +123,38 @@ impl Checkpoints {
         assert_eq!(writing.awaited_bytes, bytes.sum::<u64>(), "what the others cost");
     }
 
-    /// Whether one is being written.
+    /// Whether a checkpoint is being written.
     pub(in crate::storage) fn is_writing(&self) -> bool {
         matches!(self.stage, Stage::Writing(_))
     }
 
-    /// How many were begun, ever.
+    /// The total number of checkpoints that were ever started.
     pub(in crate::storage) fn begun(&self) -> u64 {
         self.last.map_or(0, |last| last.0 + 1)
     }
 
-    /// Sets when one is due.
+    /// Sets the checkpoint settings.
     pub(in crate::storage) fn configure(&mut self, config: CheckpointConfig) {
         self.config = config;
     }
 
-    /// The journal has grown by so many bytes.
+    /// Notes that the journal has grown by `bytes`.
     pub(super) fn count(&mut self, bytes: u64) {
         self.bytes += bytes;
     }
 
-    /// An entry was given to the journal.
+    /// Counts an entry that was submitted to the journal.
     pub(in crate::storage) fn appended(&mut self, body_bytes: usize) {
         self.count(HEAD_BYTES + body_bytes as u64);
     }
 
-    /// Everything up to a ticket is durable, and the last of it with a batch of its own.
+    /// Notes that all entries up to `up_to` are durable, and counts the overhead of one batch.
     pub(in crate::storage) fn on_durable(&mut self, up_to: Ticket) {
         self.durable = up_to;
         self.count(BATCH_BYTES);
     }
 
-    /// A part's place is known.
+    /// Records the location of a part that has become durable.
     pub(in crate::storage) fn placed(&mut self, ticket: Ticket, place: Place) {
         let Stage::Writing(writing) = &mut self.stage else {
             unreachable!("parts are awaited before a checkpoint ends");
@@ -165,12 +166,12 @@ impl Checkpoints {
         writing.placed += 1;
     }
 
-    /// The number of the last checkpoint that began was found by recovery.
+    /// Notes a checkpoint number that recovery found, so that new checkpoints get higher numbers.
     pub(super) fn found(&mut self, number: CheckpointNumber) {
         self.last = self.last.max(Some(number));
     }
 
-    /// A checkpoint counts, `bytes` ago.
+    /// Registers a valid checkpoint. The journal has grown by `bytes` since it started.
     pub(super) fn completed(&mut self, complete: Complete, bytes: u64) {
         self.bytes = bytes;
         self.last_bytes = complete.bytes;
@@ -180,25 +181,25 @@ impl Checkpoints {
         }
     }
 
-    /// The segment in which the oldest one begins that is kept to fall back on.
+    /// The segment in which the older of the retained checkpoints starts.
     pub(super) fn replay_from(&self) -> Option<u32> {
         self.complete.front().map(|complete| complete.segment)
     }
 
-    /// Records were moved, and their old places can be given up.
+    /// Makes a checkpoint due after a compaction round, so that the old copies of the records can be released.
     pub(in crate::storage) fn follow_round(&mut self) {
         if self.hastened == 0 {
             (self.hastened, self.follows_round) = (1, true);
         }
     }
 
-    /// All that nothing needs is to be given up: two checkpoints have to tell so.
+    /// Makes two checkpoints due, which is what it takes to release all unneeded segments.
     pub(in crate::storage) fn give_back(&mut self) {
         (self.hastened, self.follows_round) = (2, false);
     }
 
-    /// Records were given up that took so many bytes of the journal, whose segments are so long. Their
-    /// space is given back once that is worth it.
+    /// Notes that records with `bytes` of journal space were discarded. Triggers checkpoints to reclaim the space once
+    /// the total reaches both the size of a segment and that of the last checkpoint.
     pub(in crate::storage) fn gave_up(&mut self, bytes: u64, segment_bytes: u32) {
         self.given_up += bytes;
         if self.given_up >= self.last_bytes.max(segment_bytes.into()) {
@@ -207,13 +208,14 @@ impl Checkpoints {
         }
     }
 
-    /// So many bytes of records were trimmed. That makes one due as writing as many does, or a
-    /// quiet node would keep their space.
+    /// Notes that `bytes` of records were trimmed. Trimmed bytes make a checkpoint due just as written bytes do,
+    /// because an idle node would otherwise never reclaim their space.
     pub(in crate::storage) fn trimmed(&mut self, bytes: u64) {
         self.trimmed += bytes;
     }
 
-    /// What was trimmed waits while records are being moved, as no further round can begin.
+    /// Whether a checkpoint is due. Trimmed bytes don't count during a compaction round, because no other round can
+    /// start.
     fn is_due(&self, is_moving: bool) -> bool {
         let bytes = if is_moving { self.bytes } else { self.bytes.max(self.trimmed) };
         // A node with a large index must not write more for its checkpoints than for its records.
@@ -223,8 +225,8 @@ impl Checkpoints {
 }
 
 impl Storage {
-    /// Goes on with a checkpoint, or begins one if it is time; called whenever entries became
-    /// durable and reads ended. `coordinator` has the coordinator's state, if there ever was one on this node.
+    /// Continues the checkpoint in progress, or starts one if it is due. Called whenever entries become durable or
+    /// reads complete. `coordinator` supplies the coordinator's state, if this node ever had any.
     pub fn checkpoint(&mut self, cx: &mut Context<'_>, coordinator: &dyn SnapshotSource) {
         if self.suspect {
             return;
@@ -234,7 +236,8 @@ impl Storage {
         let durable = self.checkpoints.durable;
         match &mut self.checkpoints.stage {
             Stage::Idle => {
-                // While the disk is full, what a round moves is given up with what there is already.
+                // On a full disk, wait for the compaction round to end, so that the same checkpoints also release the
+                // segments that it empties.
                 let is_moving = self.moves.is_under_way();
                 let waits = self.is_full && is_moving;
                 if !waits && self.checkpoints.is_due(is_moving) {
@@ -250,7 +253,7 @@ impl Storage {
         }
     }
 
-    /// Writes as many parts as may be on their way together; ends the checkpoint once all are there.
+    /// Writes as many parts as may be in flight together. Ends the checkpoint once all parts are durable.
     fn write_more(&mut self, cx: &mut Context<'_>, coordinator: &dyn SnapshotSource) {
         while let Stage::Writing(writing) = &mut self.checkpoints.stage {
             let is_idle = writing.placed == writing.parts.len();
@@ -296,7 +299,7 @@ impl Storage {
         }
     }
 
-    /// What is to be told next, unless it is not settled yet.
+    /// Returns the next part to write, or `None` if it would refer to records that are not durable yet.
     fn next_part(&mut self, coordinator: &dyn SnapshotSource) -> Option<Part> {
         let runs_per_part = self.checkpoints.config.runs_per_part;
         let Stage::Writing(writing) = &mut self.checkpoints.stage else { return None };
@@ -344,7 +347,7 @@ impl Storage {
         self.checkpoints.stage = Stage::Reading(reading);
     }
 
-    /// A read ended, of a part perhaps. Whether it was one.
+    /// Handles a completed journal read if it belongs to the checkpoint's verification. Returns whether it did.
     pub(in crate::storage) fn on_part_read(
         &mut self,
         cx: &mut Context<'_>,
@@ -383,8 +386,8 @@ impl Storage {
         let replay_from = self.checkpoints.replay_from();
         cx.effects.extend(replay_from.map(|segment| Effect::ReplayFrom { segment }));
         if let [older, _] = self.checkpoints.complete.make_contiguous() {
-            // Neither the two checkpoints that count need what is below, nor any record of a log;
-            // but a crash may bring back a log as it was before what is on its way to the disk.
+            // Neither the two valid checkpoints nor any live record needs the segments below `below`. The release waits
+            // for the writes in flight, because a crash could lose them and bring back an older state of a log.
             let records = live.keys().next().map_or(segment, |lowest| segment.min(*lowest));
             let below = match self.planted.has(PlantedBug::GiveUpHeld) {
                 true => older.segment,
@@ -399,7 +402,7 @@ impl Storage {
         true
     }
 
-    /// Gives up the segments that nothing needs.
+    /// Releases the unneeded segments, once the writes that the release waits for are durable.
     fn release(&mut self, cx: &mut Context<'_>) {
         let durable = self.checkpoints.durable;
         let ready = self.checkpoints.release.take_if(|(after, _)| *after <= durable);
@@ -410,13 +413,13 @@ impl Storage {
     }
 }
 
-/// Counts a replica's records from an id on and before another one, whose places are known.
+/// Adds the replica's durable records with ids in `from..to` to `live`.
 fn count_live(live: &mut Live, replica: &Replica, from: TransactionId, to: TransactionId) {
     let first = from.max(replica.summary().start.next());
     let mut last = None;
     for Wanted { piece, .. } in Wanted::all(replica, first, Mark::before(to)) {
         let place = piece.run.place;
-        // What was cut out of a run is there as long as the rest of it.
+        // A run's whole body stays in the journal while any of its records is live. Count it once.
         if last.replace(place) != Some(place) {
             *live.entry(place.segment).or_default() += u64::from(place.length);
         }
@@ -447,7 +450,7 @@ impl Reading {
         self.under_way = Some((cx.read(places), count));
     }
 
-    /// What is wrong with the next `count` parts as they were read, and in which one.
+    /// Verifies the next `count` parts as they were read. Returns the index and the error of the first bad part.
     fn fault<'a>(
         &self,
         count: usize,

@@ -12,10 +12,13 @@ use super::{Decision, Hosted, Refusal};
 use crate::storage::ranges::named_ranges;
 
 impl Hosted {
-    /// Cuts exactly what differs from the chosen log; starts over where the chosen log starts if
-    /// this one ends before, or has more that was committed and given up when the log was recovered by force. A joined replica has nothing to cut: it says how much of the chosen
-    /// log it has, and goes on from there. A chosen log may be told again, or told longer.
-    /// One told shorter was on its way before.
+    /// Handles `Adopt`: truncates exactly the suffix that differs from the chosen log.
+    ///
+    /// The replica instead discards its log and restarts at the chosen log's start if it ends before that start, or if
+    /// it has committed records that a recovery by force abandoned. A replica that has already joined truncates
+    /// nothing: it reports how much of the chosen log it has, and continues from there.
+    ///
+    /// A session may send its chosen log again, possibly extended. A shorter one is a delayed message, and is refused.
     pub(super) fn on_adopt(
         &mut self,
         session: SessionId,
@@ -70,9 +73,8 @@ impl Hosted {
         }
     }
 
-    /// The log and the chosen one have nothing in common that both still keep: this one ends before
-    /// the chosen one's start, and so holds nothing that was not trimmed there, but for records
-    /// that were never committed.
+    /// Handles a chosen log that shares no retained position with the replica's log. The replica's log then ends before
+    /// the chosen log's start, so each of its records was either trimmed from the chosen log or never committed.
     fn on_other_start(
         &mut self,
         session: SessionId,
@@ -92,20 +94,20 @@ impl Hosted {
         Ok(self.start_over(chosen))
     }
 
-    /// Whether the chosen log was recovered by force since it was what this replica has.
+    /// Whether a recovery by force has superseded this replica's log, which means that `chosen` has a higher fork.
     fn is_given_up(&self, chosen: &LogSummary) -> bool {
         chosen.set().version.fork() > self.replica.summary().set().version.fork()
     }
 
-    /// Whether this replica has joined a log that was recovered by force since it was the chosen one. Lost nodes
-    /// that come back may open higher sessions among themselves, and know nothing of what was committed here.
+    /// Whether this replica has joined a log with a higher fork than `chosen`. Nodes that a recovery by force abandoned
+    /// may return and open higher sessions among themselves, unaware of what was committed here.
     fn has_given_up(&self, chosen: &LogSummary) -> bool {
         let (fork, normal) = (chosen.set().version.fork(), self.replica.normal());
         let later = self.replica.summary().sets.iter().find(|set| set.version.fork() > fork);
         later.is_some_and(|set| set.session.is_some() && set.session <= normal)
     }
 
-    /// Keeps nothing, and begins where the chosen log does.
+    /// Discards the replica's log, and restarts it at the start of the chosen log.
     fn start_over(&mut self, chosen: LogSummary) -> Decision {
         let (partition, base) = (self.replica.partition(), chosen.base());
         let at = base.position();
@@ -114,7 +116,8 @@ impl Hosted {
         Decision::control(Some(EntryHead::Reset { partition, base }), Some(adopted))
     }
 
-    /// A session chooses once: what it tells later is the same log, perhaps longer, perhaps trimmed.
+    /// Checks that a repeated `Adopt` has the same log as before, possibly extended or trimmed. A session chooses only
+    /// once.
     fn check_choice(&self, chosen: &LogSummary) -> Result<(), Refusal> {
         let Some(before) = &self.adopted else { return Ok(()) };
         let is_told_again = match before.common(chosen) {
@@ -131,7 +134,8 @@ impl Hosted {
         Decision::control(change, Some(ReplicaAnswer::Adopted { at, damaged }))
     }
 
-    /// Takes what is new of a part of the chosen log, as its own session's.
+    /// Handles `Copy`: appends the records of the chosen log that the replica lacks, under the session that first wrote
+    /// them.
     pub(super) fn on_copy(
         &self,
         session: SessionId,
@@ -145,7 +149,7 @@ impl Hosted {
             return Err(Refusal::ChangeFirst { version: change.version, at: change.at });
         }
         let wrote = |id| chosen.session_at(id) == Some(run.session);
-        // A session that went on after it had joined has a log that is no part of the choice.
+        // If the replica has joined and appended since, its log has gone beyond the chosen log.
         let follows = Some(run.session) >= own.latest_session();
         if !wrote(run.first) || !run.last().id().is_some_and(wrote) || !follows {
             return Err(Refusal::NotChosen { first: run.first });
@@ -159,7 +163,8 @@ impl Hosted {
         Ok(Decision::Durably { entry, answer: Some(copied) })
     }
 
-    /// Joins a log that equals the chosen one and can be read; a repeat changes nothing.
+    /// Handles `Join`: joins the session if the replica's log equals the chosen log and has no unrepaired damage.
+    /// Idempotent.
     pub(super) fn on_join(
         &mut self,
         session: SessionId,

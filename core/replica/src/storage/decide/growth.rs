@@ -12,7 +12,7 @@ use super::{Decision, Hosted, Refusal};
 use crate::storage::ranges::{RangeMap, named_ranges};
 
 impl Hosted {
-    /// Takes the next change of the replica set; a repeat changes nothing.
+    /// Handles `Change`: appends the next change of the replica set. Idempotent.
     pub(super) fn on_change(
         &self,
         session: SessionId,
@@ -40,8 +40,9 @@ impl Hosted {
         Ok(Decision::control(Some(head), Some(ReplicaAnswer::Changed { at })))
     }
 
-    /// Takes what is new of a run. The answer names the run's end, even where the log already
-    /// reaches further: what a lost connection still delivers late must not surprise the server.
+    /// Handles `Append`: stores the records of `run` that the log lacks. The acknowledgement names the run's end even
+    /// if the log is longer, so that a delayed request from a lost connection does not give the server an unexpected
+    /// answer.
     pub(super) fn on_append(&self, run: &Run, committed: Mark) -> Result<Decision, Refusal> {
         let before = self.replica.last();
         if before.includes(run.first)
@@ -66,7 +67,8 @@ impl Hosted {
         Ok(Decision::Durably { entry, answer: None })
     }
 
-    /// Trims as far as this replica knows its log to be committed, once that log is a part of the session's.
+    /// Handles `Trim`, but never beyond the low-water mark. The replica must have adopted the session's log or joined
+    /// the session.
     pub(super) fn on_trim(
         &self,
         session: SessionId,
@@ -82,8 +84,8 @@ impl Hosted {
         Ok(Decision::control(entry, None))
     }
 
-    /// Takes records again that can't be read here. Those that the log no longer has don't matter,
-    /// and of the others only what is between the first and the last unreadable one is written.
+    /// Handles `Repair`: stores a new copy of unreadable records. Ids that the log no longer has are ignored. Only the
+    /// span from the first to the last unreadable record is written.
     pub(super) fn on_repair(
         &self,
         session: SessionId,
@@ -121,7 +123,7 @@ impl Hosted {
         Ok(Decision::Durably { entry, answer: Some(ReplicaAnswer::Damaged { ranges }) })
     }
 
-    /// The part of a run from the first of its records that can't be read here to the last one.
+    /// The slice of `run` from its first to its last record in `lost`.
     fn lost_part(&self, run: &Run, lost: &RangeMap<()>) -> Option<Run> {
         let mut within = lost.clone();
         within.cut(run.last());

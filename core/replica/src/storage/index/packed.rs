@@ -18,7 +18,7 @@ use waltz_protocol::id::TransactionId;
 
 use super::StoredRun;
 
-/// How many runs a block has at most: what a search may have to go over.
+/// The maximum number of runs in a block, which bounds the linear scan of a lookup.
 const BLOCK_RUNS: u8 = 64;
 
 /// Runs by their first ids.
@@ -27,14 +27,14 @@ const BLOCK_RUNS: u8 = 64;
 pub(super) struct PackedRuns {
     blocks: VecDeque<Block>,
     last: Option<StoredRun>,
-    /// Of all bodies together.
+    /// The total size of all bodies.
     stored_bytes: u64,
 }
 
-/// Neighbouring runs.
+/// A delta-encoded sequence of consecutive runs.
 #[derive(Debug, Clone)]
 struct Block {
-    /// Where the first one begins.
+    /// The first id of the block's first run.
     first: TransactionId,
     runs: u8,
     bytes: Vec<u8>,
@@ -48,7 +48,7 @@ impl Block {
         block
     }
 
-    /// What the first run is told by.
+    /// The dummy predecessor against which the block's first run is delta-encoded.
     fn before(&self) -> StoredRun {
         let place = Place { segment: 0, offset: 0, length: 0 };
         StoredRun { first: self.first, count: 0, place }
@@ -71,7 +71,7 @@ impl Block {
         })
     }
 
-    /// Writes the block anew; at least one run has to be left.
+    /// Re-encodes the block with each run changed or dropped by `edit`. At least one run must remain.
     fn edit(&mut self, edit: impl FnMut(StoredRun) -> Option<StoredRun>) {
         let mut runs = self.iter().filter_map(edit);
         let mut last = runs.next().expect("a block that is kept has a run");
@@ -110,7 +110,7 @@ impl PackedRuns {
         self.stored_bytes
     }
 
-    /// How many runs there are, or somewhat more.
+    /// An upper bound on the number of runs, which assumes that all blocks but the last are full.
     pub(super) fn count(&self) -> u64 {
         match self.blocks.back() {
             Some(last) => {
@@ -125,7 +125,7 @@ impl PackedRuns {
         self.blocks.iter().flat_map(Block::iter)
     }
 
-    /// Runs up to the last one, from some run on that begins at or before `id` if there is one.
+    /// Iterates to the end from the block that contains `id`. The first run starts at or before `id`, if any run does.
     pub(super) fn near(&self, id: TransactionId) -> impl Iterator<Item = StoredRun> {
         let block = self.blocks.partition_point(|block| block.first <= id).saturating_sub(1);
         self.blocks.range(block..).flat_map(Block::iter)
@@ -168,7 +168,7 @@ impl PackedRuns {
         }
     }
 
-    /// Puts a run in the place of the one that begins with the same id, if there is one.
+    /// Replaces the run that has the same first id as `run`, if there is one.
     pub(super) fn replace(&mut self, run: StoredRun) {
         let block = self.blocks.partition_point(|block| block.first <= run.first).checked_sub(1);
         let Some(block) = block.and_then(|block| self.blocks.get_mut(block)) else { return };
@@ -179,7 +179,7 @@ impl PackedRuns {
         self.last = self.last.map(|last| if last.first == run.first { run } else { last });
     }
 
-    /// Asserts what has to hold after every step. Goes over all runs.
+    /// Asserts the invariants. Iterates over all runs.
     pub(super) fn assert_sound(&self) {
         let bytes = self.iter().map(|run| run.bytes());
         assert_eq!(self.stored_bytes, bytes.sum::<u64>(), "bytes of all bodies");
@@ -188,7 +188,7 @@ impl PackedRuns {
         assert!(self.blocks.iter().all(|block| block.runs > 0), "no block is empty");
     }
 
-    /// How much memory it takes beside its own fields.
+    /// The heap memory in use, in bytes.
     #[cfg(test)]
     fn memory_bytes(&self) -> usize {
         let encoded: usize = self.blocks.iter().map(|block| block.bytes.capacity()).sum();

@@ -1,8 +1,8 @@
 //! Builds the search indexes of a node's replicas, and bounds their total memory.
 //!
 //! One read is in flight at a time, and the indexes that are behind take turns. An index stops at an unreadable record
-//! and continues once it is repaired. Memory is freed by writing tables (`tables.rs`). If that fails or falls behind, the
-//! largest indexes evict their oldest parts, and searches scan those records until they are indexed again.
+//! and continues once it is repaired. Memory is freed by writing tables (`tables.rs`). If that fails or falls behind,
+//! the largest indexes evict their oldest parts, and searches scan those records until they are indexed again.
 //!
 //! While other logs have foreground work (`scheduler.rs`), the result of a read is held for a while before it is
 //! indexed. That paces index building like searches.
@@ -24,39 +24,40 @@ use crate::storage::{Replica, Storage, StorageReply};
 
 /// How many bytes are read at once, unless a single run is longer.
 const READ_BYTES: u32 = 512 << 10;
-/// A search that has waited for so many reads gets an empty page, so that its client knows of progress.
+/// A search that has waited for this many index reads gets an empty page, which shows its client that there is
+/// progress.
 const PATIENCE: u32 = 256;
-/// The memory is summed up whenever the indexes may have grown by this share of the bound.
+/// The total memory is recomputed whenever the indexes may have grown by `1 / SHARE` of the limit.
 const SHARE: u64 = 16;
 
-/// A read for an index.
+/// A journal read that supplies records to an index.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct IndexRead {
     ticket: Ticket,
     partition: PartitionId,
-    /// [`SearchIndex::cuts`] when it began.
+    /// The value of [`SearchIndex::cuts`] when the read started.
     cuts: u64,
     wanted: Vec<Wanted>,
 }
 
-/// What is being built.
+/// The state of index building.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub(super) struct Building {
-    /// Whose indexes may lack durable records.
+    /// The partitions whose indexes may lack durable records.
     behind: VecDeque<PartitionId>,
     under_way: Option<IndexRead>,
-    /// The result of that read while it is held, and when it is to be indexed.
+    /// The result of the read in `under_way` while pacing delays it, and the time at which it is to be indexed.
     held: Option<(Time, Result<Vec<Bytes>, String>)>,
     /// Bytes appended to replicas whose indexes are behind. As many are indexed without a pause, so that a paced
     /// index still gains on its log.
     unpaced_bytes: u64,
-    /// Searches that wait for an index, and for how many reads they have.
+    /// The searches that wait for an index to catch up, each with the number of index reads that it has waited for.
     pub(super) early: Vec<(Asked, u32)>,
-    /// The most bytes that all indexes take.
+    /// The memory limit for all indexes together, in bytes.
     pub(super) bound: u64,
-    /// By how much they may have grown since they were summed up.
+    /// An upper bound on the growth of the indexes since their total memory was last computed.
     grown: u64,
-    /// Whether the operator was told that they came to the bound.
+    /// Whether the warning that the indexes reached the memory limit was logged.
     has_warned: bool,
 }
 
@@ -74,7 +75,7 @@ impl Storage {
         hosted.filter_map(|hosted| Some((&hosted.replica, hosted.search_index.as_deref()?)))
     }
 
-    /// What each index takes in memory.
+    /// The memory of each index, in bytes.
     pub(super) fn index_sizes(&self) -> impl Iterator<Item = u64> {
         self.indexes().map(|(_, index)| index.bytes() as u64)
     }
@@ -84,7 +85,7 @@ impl Storage {
         self.index_sizes().sum::<u64>() + self.searches.tables.cache_bytes
     }
 
-    /// Has a replica keep an index from now on.
+    /// Creates a replica's search index if it has none, and starts to build it.
     pub(in crate::storage) fn keep_index(&mut self, cx: &mut Context<'_>, partition: PartitionId) {
         if self.create_index(partition) {
             self.catch_up(cx, partition);
@@ -102,7 +103,7 @@ impl Storage {
         true
     }
 
-    /// A replica has given an entry to the journal.
+    /// Updates a replica's search index for an entry that was submitted to the journal.
     pub(in crate::storage) fn index_entry(
         &mut self,
         cx: &mut Context<'_>,
@@ -124,7 +125,7 @@ impl Storage {
         }
     }
 
-    /// A replica's body is durable.
+    /// Updates a replica's search index for a body that has become durable.
     pub(in crate::storage) fn index_placed(
         &mut self,
         cx: &mut Context<'_>,
@@ -149,7 +150,8 @@ impl Storage {
         self.hosted.get_mut(&partition)?.search_index.as_deref_mut()
     }
 
-    /// Has a search wait for its replica's index, unless that can't go on.
+    /// Makes a search wait until its replica's index has caught up. Fails the search if damaged records block the
+    /// index.
     pub(super) fn await_index(
         &mut self,
         cx: &mut Context<'_>,
@@ -175,7 +177,7 @@ impl Storage {
         })
     }
 
-    /// Has an index read what it lacks, when its turn comes.
+    /// Queues the partition if its index lacks records, and starts the next index read unless one is in flight.
     pub(super) fn catch_up(&mut self, cx: &mut Context<'_>, partition: PartitionId) {
         let is_behind = self.lacking(partition).next().is_some();
         let behind = &mut self.searches.building.behind;
@@ -194,7 +196,7 @@ impl Storage {
         }
     }
 
-    /// A read ended, for an index perhaps. Whether it was one.
+    /// Handles a completed journal read if it belongs to index building. Returns whether it did.
     pub(super) fn on_index_read(
         &mut self,
         cx: &mut Context<'_>,
@@ -251,7 +253,7 @@ impl Storage {
                 _ => self.searches.building.early.push((asked, reads + 1)),
             }
         }
-        // After a fault this index goes on with the next search or the next durable record, and not at once.
+        // After a fault, don't retry this index at once. The next search or durable record resumes it.
         let next = self.searches.building.behind.front().copied();
         if let Some(partition) = if fault.is_none() { Some(partition) } else { next } {
             self.catch_up(cx, partition);
@@ -261,7 +263,7 @@ impl Storage {
         }
     }
 
-    /// Takes what a read brought into its index.
+    /// Adds the records of a completed read to their index. Ignores the read if the log was truncated meanwhile.
     fn index_bodies(
         &mut self,
         cx: &mut Context<'_>,
@@ -289,8 +291,9 @@ impl Storage {
         Ok(())
     }
 
-    /// So many bytes of records were indexed, whose postings are no longer. A table is written if one is due. If all
-    /// indexes still take too much, the largest ones shrink to one size.
+    /// Enforces the memory limit after `indexed` bytes of records were indexed, which bounds the size of their
+    /// postings. Writes a table if one is due. If the indexes still exceed the limit, shrinks the largest ones to a
+    /// common size.
     fn bound_memory(&mut self, cx: &mut Context<'_>, partition: PartitionId, indexed: u64) {
         let index = self.hosted.get(&partition).and_then(|hosted| hosted.search_index.as_ref());
         if index.is_some_and(|index| self.is_table_due(index)) {
@@ -331,7 +334,7 @@ impl Storage {
         }
     }
 
-    /// Asserts what has to hold after every step. Goes over all indexes.
+    /// Asserts the invariants. Iterates over all indexes.
     pub(in crate::storage) fn assert_indexes_sound(&self) {
         for (partition, hosted) in &self.hosted {
             let Some(index) = &hosted.search_index else { continue };

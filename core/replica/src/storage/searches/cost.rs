@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use super::page::CountedPage;
 
-/// Any page, in nanoseconds like the following.
+/// The fixed cost of a page. All these constants are in nanoseconds.
 const PAGE: u64 = 5_000;
 /// One lookup of a term in one part of the index.
 const LOOKUP: u64 = 50;
-/// The same in a stored table.
+/// One lookup of a term in a stored table.
 const TABLE_LOOKUP: u64 = 1_000;
 /// Locating one stretch of records, and the system call that reads it.
 const STRETCH: u64 = 2_000;
@@ -38,7 +38,7 @@ pub(super) struct PageWork {
 }
 
 impl PageWork {
-    /// It is never zero.
+    /// The estimated processor time, which is never zero.
     pub(super) fn cost(self) -> Duration {
         let reading = self.stretches * STRETCH + self.bytes * READ_BYTE;
         let comparing = self.records * (RECORD + self.query_parts * COMPARISON);
@@ -46,7 +46,7 @@ impl PageWork {
     }
 }
 
-/// The cost of looking up a query of so many parts in so many tables. It is never zero.
+/// The cost of looking up a query of `parts` parts in `tables` tables. It is never zero.
 pub(super) fn of_lookup(parts: usize, tables: usize) -> Duration {
     Duration::from_nanos(PAGE + (parts * tables) as u64 * TABLE_LOOKUP)
 }
@@ -56,7 +56,7 @@ pub(super) fn of_answer(found: &CountedPage) -> Duration {
     Duration::from_nanos(found.page.records.len() as u64 * ANSWER_BYTE + found.matches * MATCH)
 }
 
-/// The cost of adding so many bytes of records to an index.
+/// The cost of adding `bytes` of records to an index.
 pub(super) fn of_indexing(bytes: u64) -> Duration {
     Duration::from_nanos(bytes * INDEXED_BYTE)
 }

@@ -18,13 +18,14 @@ use super::postings::Postings;
 use crate::storage::Replica;
 use crate::storage::index::StoredRun;
 
-/// A verified body on its way to the disk.
+/// A verified body whose write is in flight.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct AwaitedBody {
     ticket: Ticket,
     first: TransactionId,
     count: u32,
-    /// Up to here its records are new ones of the log.
+    /// The body's records up to this mark are new to the log. It is `Mark::NONE` for a repair, and a truncation lowers
+    /// it.
     new_upto: Mark,
     body: Bytes,
 }
@@ -35,7 +36,7 @@ pub(in crate::storage) struct SearchIndex {
     pub(super) postings: Postings,
     pub(super) layouts: Layouts,
     awaited: VecDeque<AwaitedBody>,
-    /// How often ids were given up for other records. What was read before is void then.
+    /// The number of truncations and resets. A read that started before the latest of them is stale.
     pub(super) cuts: u64,
     /// The valid tables, as a [`cover`].
     pub(super) tables: Vec<TableName>,
@@ -46,19 +47,19 @@ pub(in crate::storage) struct SearchIndex {
 }
 
 impl SearchIndex {
-    /// Of a log that starts after this mark. It knows nothing yet.
+    /// Creates an empty index for a log that starts after `start`.
     pub(super) fn new(start: Mark) -> Self {
         let mut index = Self { stored: start, ..Self::default() };
         index.trim(start);
         index
     }
 
-    /// What it takes in memory.
+    /// The index's memory use, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.postings.bytes() + self.layouts.bytes()
     }
 
-    /// The replica has given an entry to the journal.
+    /// Updates the index for an entry that the replica has submitted to the journal.
     pub(super) fn follow(
         &mut self,
         head: &EntryHead,
@@ -92,7 +93,7 @@ impl SearchIndex {
         }
     }
 
-    /// A body is durable.
+    /// Indexes a body that has become durable.
     pub(super) fn placed(&mut self, ticket: Ticket, place: Place) {
         if let Some(awaited) = self.awaited.pop_front_if(|awaited| awaited.ticket == ticket) {
             let AwaitedBody { first, count, new_upto, body, .. } = awaited;
@@ -100,7 +101,7 @@ impl SearchIndex {
         }
     }
 
-    /// Takes in a verified body whose records are the log's up to a mark, as far as they come next.
+    /// Indexes a verified body: its layout, and its records up to `upto` if they continue the indexed range.
     pub(super) fn add(&mut self, run: StoredRun, upto: Mark, body: &[u8]) {
         let is_kept = run.first.0 + u64::from(run.count) > self.postings.floor().count();
         if is_kept && run.first <= self.postings.covered().next() {
@@ -109,7 +110,8 @@ impl SearchIndex {
         self.post(run.first, upto, body);
     }
 
-    /// The same of verified records that are only a part of their body.
+    /// Adds the postings of verified records up to `upto`, if they continue the indexed range. The records may be only
+    /// part of a body.
     pub(super) fn post(&mut self, first: TransactionId, upto: Mark, records: &[u8]) {
         let next = self.postings.covered().next();
         if first <= next && upto.includes(next) {
@@ -119,7 +121,7 @@ impl SearchIndex {
         }
     }
 
-    /// Gives up its oldest knowledge until it takes no more than so many bytes.
+    /// Evicts the oldest postings and layouts until the index takes at most `bytes` of memory.
     pub(super) fn shrink(&mut self, bytes: usize, planted: Planted) {
         while self.bytes() > bytes && self.postings.shed() {
             self.layouts.trim(self.postings.floor());

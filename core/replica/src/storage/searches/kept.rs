@@ -16,9 +16,9 @@ use waltz_protocol::search::{Order, Search};
 use super::page::CountedPage;
 use crate::storage::Asker;
 
-/// What a history takes beside its records and the parts of its query, roughly.
+/// The approximate overhead of a cached result, excluding its records and the parts of its query.
 const OWN_BYTES: usize = 400;
-/// What an alternative, an event or a lock of a query takes, beside a name.
+/// The memory of one alternative, event or lock of a query, excluding its name.
 const PART_BYTES: usize = 48;
 
 /// The matches of one query.
@@ -30,7 +30,7 @@ struct CachedMatches {
     with_readers: bool,
     after: Mark,
     found: CountedPage,
-    /// Whether somebody has asked for it since the last round.
+    /// Whether the result was used since the clock's hand last passed it.
     is_wanted: bool,
 }
 
@@ -47,25 +47,25 @@ impl CachedMatches {
     }
 }
 
-/// The kept histories of all replicas of a node.
+/// The cache of query results (histories) for all replicas of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub(super) struct Kept {
-    /// Two with the same [`digest`] take each other's place.
+    /// The results by [`digest`]. On a collision, the newer result replaces the older.
     histories: BTreeMap<u64, Box<CachedMatches>>,
-    /// Each digest once, in the order of the round.
+    /// Each digest once, in the order in which the clock's hand visits them.
     round: VecDeque<u64>,
     bytes: u64,
-    /// The most bytes that all of them take.
+    /// The memory limit, in bytes.
     pub(super) bound: u64,
 }
 
 impl Kept {
-    /// What they take in memory.
+    /// The cache's memory use, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// What is known of the first page of a search.
+    /// Returns the cached beginning of a search's first page, or an empty page.
     pub(super) fn recall(
         &mut self,
         asker: Asker,
@@ -86,7 +86,7 @@ impl Kept {
         history.found.clone()
     }
 
-    /// Keeps the first page of a search in a log that starts after a mark, if that is a whole history.
+    /// Caches the first page of a search if it has the complete result from the log's `start` on.
     pub(super) fn keep(&mut self, asker: Asker, search: Search, start: Mark, found: &CountedPage) {
         let covered = (search.order, search.after, search.upto);
         if covered != (Order::OldestFirst, start, found.page.reached) || found.matches == 0 {
@@ -133,7 +133,7 @@ impl Kept {
         }
     }
 
-    /// Asserts what has to hold after every step. Goes over all histories.
+    /// Asserts the invariants. Iterates over all cached results.
     pub(super) fn assert_sound(&self) {
         let bytes: u64 = self.histories.values().map(|history| history.bytes()).sum();
         assert_eq!(self.bytes, bytes, "the bytes of all kept histories");
@@ -142,7 +142,7 @@ impl Kept {
     }
 }
 
-/// What a history is looked up by.
+/// The cache key of a search.
 fn digest(partition: PartitionId, search: &Search) -> u64 {
     let mut digest = u64::from(partition.0) << 1 | u64::from(search.with_readers);
     for alternative in search.query.alternatives() {

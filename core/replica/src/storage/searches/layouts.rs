@@ -18,7 +18,7 @@ const SHORT_BYTES: u32 = 4 << 10;
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Layout {
     run: StoredRun,
-    /// After each bundle or plain record: how many records there were, and how many bytes.
+    /// The cumulative number of records and of bytes at the end of each bundle or plain record.
     ends: Vec<(u32, u32)>,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct Layouts {
 }
 
 impl Layouts {
-    /// What they take in memory.
+    /// The memory of all layouts, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -61,7 +61,8 @@ impl Layouts {
         }
     }
 
-    /// The shortest part of a body that has a record and can be verified by itself.
+    /// The smallest separately verifiable part of `run` that contains record `id`. Without a layout, that is the whole
+    /// run.
     pub(super) fn narrow(&self, run: StoredRun, id: TransactionId) -> StoredRun {
         let layout = self.position(run).ok().map(|index| &self.all[index]);
         let Some(Layout { ends, .. }) = layout.filter(|layout| layout.run == run) else {
@@ -75,7 +76,7 @@ impl Layouts {
         StoredRun { first, count: records - before, place }
     }
 
-    /// The entries that a table needs for all of them.
+    /// Encodes all layouts as table entries.
     pub(super) fn entries(&self) -> impl Iterator<Item = TableEntry> {
         self.all.iter().flat_map(|Layout { run, ends }| {
             let (first, run) = (run.first, fingerprint(*run));
@@ -88,7 +89,7 @@ impl Layouts {
         })
     }
 
-    /// Forgets those of runs that end at or before a mark.
+    /// Drops the layouts of runs that end at or before `start`.
     pub(super) fn trim(&mut self, start: Mark) {
         let is_gone =
             |one: &mut Layout| one.run.first.0 + u64::from(one.run.count) <= start.count();

@@ -2,9 +2,9 @@
 //!
 //! A replica builds its index when a server first requests it, so a log that is never searched costs nothing. The index
 //! is built from the stored log (`building.rs`), updated in memory as records become durable (`index.rs`,
-//! `postings.rs`), and written to disk (`tables.rs`). Its candidates are read and matched against the query (`page.rs`).
-//! Complete results are cached (`kept.rs`). Logs share the node's search time fairly, and appends have priority
-//! (`scheduler.rs`).
+//! `postings.rs`), and written to disk (`tables.rs`). Its candidates are read and matched against the query
+//! (`page.rs`). Complete results are cached (`kept.rs`). Logs share the node's search time fairly, and appends have
+//! priority (`scheduler.rs`).
 //!
 //! Invariant: a replica serves a search only if it has joined the requesting session and promised no other since. So a
 //! record that the replica does not find is not in the session's log either.
@@ -39,11 +39,11 @@ use waltz_protocol::wire::ReplicaAnswer;
 
 use super::{Asker, Replica, Storage, StorageConfig, StorageReply};
 
-/// Once so many searches wait, further ones are refused.
+/// Once this many searches wait, further searches are refused.
 const WAITING: usize = 1 << 14;
-/// Each log may have so many waiting searches even then, so that one log can't lock out the others.
+/// Each log may have this many waiting searches even beyond `WAITING`, so that one log can't lock out the others.
 const RESERVED_PER_LOG: usize = 64;
-/// A search reads so many records that the index has not come to. For more it waits.
+/// The maximum number of records not yet indexed that a search scans. If there are more, it waits for the index.
 const UNINDEXED: u64 = 4096;
 
 /// A search that has no answer yet.
@@ -65,7 +65,7 @@ impl Asked {
         self.asker.reply_with(ReplicaAnswer::Found { request: self.request, reached }, records)
     }
 
-    /// Why a replica does not answer it, if it does not.
+    /// The error response if `replica` can't serve this search.
     fn refusal(&self, replica: &Replica) -> Option<StorageReply> {
         let (session, Search { after, upto, .. }) = (self.asker.session, &self.search);
         if let Some(promise) = replica.promise().filter(|promise| *promise > session) {
@@ -101,17 +101,18 @@ pub(super) struct Searches {
 }
 
 impl Searches {
-    /// Sets how much memory the indexes and the kept histories may take.
+    /// Sets the memory limits of the indexes and of the result cache.
     pub(super) fn bound(&mut self, config: &StorageConfig) {
         (self.building.bound, self.kept.bound) = (config.index_bytes, config.history_bytes);
     }
 
-    /// What the kept histories take in memory.
+    /// The memory of the result cache, in bytes.
     pub(super) fn history_bytes(&self) -> u64 {
         self.kept.bytes()
     }
 
-    /// Drops the searches of a caller that is gone. Those that are read go on to count.
+    /// Drops the waiting searches of a caller that has disconnected. Searches with a read in flight still count as
+    /// load.
     pub(super) fn forget(&mut self, caller: Caller) {
         self.scheduler.forget(caller);
         self.building.early.retain(|(asked, _)| asked.asker.to != caller);
@@ -119,7 +120,7 @@ impl Searches {
 
     /// Notes an append, which the searches of other logs give way to.
     pub(super) fn note_append(&mut self, partition: PartitionId, now: Time) {
-        // The cluster metadata is written all the time, and is nobody's workload.
+        // The cluster metadata is written constantly, and does not count as foreground work.
         if !self.indexed.is_empty() && partition != PartitionId::RECORD {
             self.scheduler.note_foreground(partition.log(), now);
         }
@@ -148,7 +149,7 @@ impl Searches {
 }
 
 impl Storage {
-    /// A server asks for the first page of a search.
+    /// Handles a server's request for the first page of a search.
     pub(super) fn search(
         &mut self,
         cx: &mut Context<'_>,
@@ -165,7 +166,7 @@ impl Storage {
         self.begin_searches(cx, replies);
     }
 
-    /// Goes on with the searches and the index whose pause has ended.
+    /// Resumes the searches, index building and table writes whose pause has ended.
     pub(super) fn resume_searches(
         &mut self,
         cx: &mut Context<'_>,
@@ -226,7 +227,7 @@ impl Storage {
         }
     }
 
-    /// Continues a search with the candidates from its tables. Without them it starts again.
+    /// Continues a search with the candidates from its tables. If the lookup failed, queues the search again.
     fn on_looked_up(
         &mut self,
         cx: &mut Context<'_>,
@@ -271,7 +272,7 @@ impl Storage {
         }
     }
 
-    /// The replica that answers a search and its index, or else the answer.
+    /// Returns the replica and the index that serve a search, or else the error response.
     fn searchable(&self, asked: &Asked) -> Result<(&Replica, &SearchIndex), Box<StorageReply>> {
         let hosted = self.hosted.get(&asked.asker.partition);
         let indexed = hosted.and_then(|one| Some((&one.replica, one.search_index.as_deref()?)));
@@ -280,7 +281,7 @@ impl Storage {
         asked.refusal(replica).map_or(Ok((replica, index)), |refusal| Err(refusal.into()))
     }
 
-    /// A read ended, of a page or for an index perhaps. Whether it was one.
+    /// Handles a completed journal read if it belongs to a search or to index building. Returns whether it did.
     pub(super) fn on_search_read(
         &mut self,
         cx: &mut Context<'_>,
@@ -340,7 +341,7 @@ impl Storage {
     }
 }
 
-/// Whether a search would have to read too much that the index has not come to.
+/// Whether the search covers more than `UNINDEXED` records that are not indexed yet.
 fn is_early(search: &Search, index: &SearchIndex) -> bool {
     search.upto.count().saturating_sub(index.postings.covered().max(search.after).count())
         > UNINDEXED

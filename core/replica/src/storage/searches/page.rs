@@ -20,19 +20,19 @@ use crate::storage::index::StoredRun;
 use crate::storage::reads::Wanted;
 use crate::storage::salvage::Contents;
 
-/// A page reads no further stretch once it has so many bytes to read.
+/// No further stretch is added to a page's plan once the plan reads this many bytes.
 const READ_BYTES: u64 = 512 << 10;
-/// Nor more stretches than this.
+/// The maximum number of stretches that a page reads.
 const STRETCHES: usize = 1024;
 
 /// Records that are read together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Stretch {
-    /// Those that are compared.
+    /// The ids that are matched against the query.
     ids: IdRange,
     /// The bytes that are read.
     part: StoredRun,
-    /// The body that those are in.
+    /// The extent whose body contains `part`.
     body: Wanted,
 }
 
@@ -46,14 +46,14 @@ pub(super) struct CountedPage {
     pub(super) matches: u64,
 }
 
-/// What is read for a page.
+/// The plan of the journal reads for one page.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Plan {
-    /// How the page begins. Only the rest is read.
+    /// The beginning of the page, from the result cache. Only the rest is read.
     known: CountedPage,
-    /// In the order of the search.
+    /// The stretches to read, in the order of the search.
     stretches: Vec<Stretch>,
-    /// Up to here nothing else can match.
+    /// Up to this mark, no record outside `known` and `stretches` can match.
     reached: Mark,
     /// How often the index was consulted.
     lookups: u64,
@@ -152,12 +152,12 @@ impl Plan {
         self.stretches.iter().map(|stretch| stretch.part.place).collect()
     }
 
-    /// The bodies that it reads in.
+    /// The extents whose bodies the plan reads from.
     pub(super) fn bodies(&self) -> impl Iterator<Item = Wanted> {
         self.stretches.iter().map(|stretch| stretch.body)
     }
 
-    /// The page, from the bytes at its places.
+    /// Builds the page from `parts`, the bytes that were read at the plan's places.
     pub(super) fn page(
         &self,
         search: &Search,
@@ -178,7 +178,7 @@ impl Plan {
             }
             while let Some((head, body)) = found.get(taken) {
                 let record = RecordView::new(*head, body);
-                // What matches next is left to the next page.
+                // The page is full, so this match is left to the next page.
                 if left == 0 || bytes > 0 && bytes + record.plain_bytes() > Page::BYTES {
                     reached = match search.order {
                         Order::OldestFirst => Mark::before(record.id()),
@@ -204,7 +204,7 @@ impl Plan {
 }
 
 impl Stretch {
-    /// A candidate, and the records beyond it and between two marks that are read along with it.
+    /// The stretch that starts at candidate `id` and continues in the order of the search, within `after` and `upto`.
     fn beyond(
         id: TransactionId,
         order: Order,
@@ -228,7 +228,7 @@ impl Stretch {
                 IdRange { first: id, last: within.map_or(last, |ids| ids.last.min(last)) }
             }
             Order::NewestFirst => {
-                // What comes before it in the same bytes may have been written again elsewhere.
+                // Earlier records in the same bytes may have been replaced by a copy elsewhere.
                 let first = part.first.max(after.next());
                 let is_there = |former: Wanted| {
                     former.piece.run == body.piece.run && former.piece.ids.contains(id)
@@ -242,11 +242,11 @@ impl Stretch {
         Self { ids, part, body }
     }
 
-    /// Adds its records that match, in the log's order.
+    /// Appends the stretch's matching records to `found`, in log order.
     fn matches(&self, search: &Search, bytes: &Bytes, found: &mut Matches) -> Result<(), String> {
         let before = found.len();
         self.compare(search, self.part.first, bytes, found).or_else(|fault| {
-            // Other records of these bytes may be corrupt, and have been written again elsewhere.
+            // The corruption may affect only records outside the stretch, which may have been repaired elsewhere.
             found.truncate(before);
             let contents = Contents::of_part(self.body.session, self.part, bytes);
             let run = contents.holding(self.ids).ok_or(fault)?;
@@ -254,7 +254,7 @@ impl Stretch {
         })
     }
 
-    /// The same of bytes that begin with the record `next`.
+    /// Parses `bytes`, which begin with record `next`, and appends the stretch's matching records to `found`.
     fn compare(
         &self,
         search: &Search,

@@ -23,13 +23,13 @@ use waltz_protocol::search::{Order, Search};
 
 use crate::index::{GRAIN, KEY_BITS, Term, Terms};
 
-/// The most postings that are merged.
+/// The maximum number of postings in a merged part.
 const PART_POSTINGS: usize = 1 << 18;
 /// The width of an id within its part.
 const ID_BITS: u32 = u64::BITS - KEY_BITS;
-/// The most ids of a part.
+/// The maximum number of ids that a part covers.
 const PART_IDS: u64 = 1 << ID_BITS;
-/// How often one page looks into a part, roughly and at most.
+/// The approximate limit on the lookups in parts for one page.
 const LOOKS: usize = 1 << 14;
 
 /// The postings of the ids from `first` on and before `end`, ascending.
@@ -45,7 +45,8 @@ impl Part {
         self.first + posting % PART_IDS
     }
 
-    /// The id of a key's nearest posting at or beyond an id, which is not beyond the part.
+    /// The id of the nearest posting of `key` at or beyond `from`, in the order of the search. `from` must not be
+    /// beyond the part.
     fn nearest(&self, key: u64, from: u64, order: Order) -> Option<u64> {
         let wanted = key | (from.clamp(self.first, self.end - 1) - self.first);
         let index = match order {
@@ -56,8 +57,8 @@ impl Part {
         ((posting ^ key) >> ID_BITS == 0).then(|| self.id(posting))
     }
 
-    /// How many postings come before a point near a key. Keys are spread evenly, so the search begins where this
-    /// one should be, and widens from there: it touches a few lines of memory, and not twenty.
+    /// Like `partition_point`, for a point near `key`. Keys are evenly distributed, so this interpolates the position
+    /// and gallops from there. That touches a few cache lines, where a binary search would touch twenty.
     fn count_while(&self, key: u64, is_before: impl Fn(u64) -> bool) -> usize {
         let postings = &self.postings[..];
         let guess = (((key >> 32) * postings.len() as u64) >> 32) as usize;
@@ -71,7 +72,7 @@ impl Part {
         low + postings[low..high].partition_point(|one| is_before(*one))
     }
 
-    /// Whether it is worth merging the next one into this.
+    /// Whether `next` should be merged into this part.
     fn takes(&self, next: &Self) -> bool {
         let (own, other) = (self.postings.len(), next.postings.len());
         own < 2 * other && own + other <= PART_POSTINGS && next.end - self.first <= PART_IDS
@@ -81,7 +82,7 @@ impl Part {
         let (shift, mut own) = (next.first - self.first, self.postings.len());
         self.postings.reserve_exact(next.postings.len());
         self.postings.resize(own + next.postings.len(), 0);
-        // From the end, into the new space. Which side comes next can't be guessed, so nothing branches on it.
+        // Merge backwards into the new space. The comparison is unpredictable, so the loop is branchless.
         let (postings, mut other) = (&mut self.postings[..], next.postings.len());
         while own > 0 && other > 0 {
             let (ours, theirs) = (postings[own - 1], next.postings[other - 1] + shift);
@@ -110,22 +111,22 @@ pub(super) struct Postings {
 }
 
 impl Postings {
-    /// Records up to here are unknown.
+    /// The records up to this mark are not indexed in memory.
     pub(super) fn floor(&self) -> Mark {
         self.floor
     }
 
-    /// So are those after this.
+    /// The records after this mark are not indexed yet.
     pub(super) fn covered(&self) -> Mark {
         self.covered
     }
 
-    /// What they take in memory.
+    /// The memory of all postings, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.parts.iter().map(Part::bytes).sum()
     }
 
-    /// Takes in the next records, all of one run, as far as they fit into a part.
+    /// Indexes the next records, which are all from one run, as far as they fit into one part.
     pub(super) fn add<'a>(&mut self, records: impl Iterator<Item = RecordView<'a>>) {
         let (first, mut postings) = (self.covered.count(), Vec::new());
         for record in records.take(PART_IDS as usize) {
@@ -147,7 +148,7 @@ impl Postings {
         self.parts.push_back(part);
     }
 
-    /// Other records will have the ids after a mark.
+    /// Drops the postings after `keep`, because the log was truncated there.
     pub(super) fn cut(&mut self, keep: Mark) {
         (self.floor, self.covered) = (self.floor.min(keep), self.covered.min(keep));
         self.terms = Terms::default();
@@ -159,7 +160,7 @@ impl Postings {
         }
     }
 
-    /// Nobody asks for the records up to a mark any more.
+    /// Drops the parts that only cover records up to `start`, which will not be searched again.
     pub(super) fn trim(&mut self, start: Mark) {
         let is_gone = |part: &mut Part| part.end.next_multiple_of(GRAIN) <= start.count();
         while self.parts.pop_front_if(is_gone).is_some() {}
@@ -168,7 +169,8 @@ impl Postings {
         }
     }
 
-    /// The postings that a table of the records after a mark needs. Some of events precede the mark.
+    /// The postings for a table of the records after `after`. Some event postings precede that mark, because they cover
+    /// a whole grain.
     pub(super) fn entries(&self, after: Mark) -> Vec<TableEntry> {
         let first = after.count() - after.count() % GRAIN;
         let mut entries = Vec::with_capacity(self.bytes() / size_of::<u64>());
@@ -196,10 +198,10 @@ impl Postings {
         }
     }
 
-    /// Gives up the oldest part. Whether there was one.
+    /// Evicts the oldest part. Returns false if there is none.
     pub(super) fn shed(&mut self) -> bool {
         let Some(part) = self.parts.pop_front() else { return false };
-        // Its last postings of events stood for the whole grain.
+        // The part's last event postings covered their whole grain, so the rest of that grain is no longer indexed.
         self.floor = Mark::before(TransactionId(part.end.next_multiple_of(GRAIN)));
         true
     }
@@ -209,7 +211,7 @@ impl Postings {
         self.floor = Mark::NONE;
     }
 
-    /// Asserts what has to hold after every step. Goes over all postings.
+    /// Asserts the invariants. Iterates over all postings.
     pub(super) fn assert_sound(&self) {
         let ends = self.parts.iter().flat_map(|part| [part.first, part.end]);
         assert!(ends.chain([self.covered.count()]).is_sorted(), "parts follow each other");
@@ -225,7 +227,7 @@ pub(super) struct Candidates<'a> {
     seeker: Seeker<'a>,
     /// Each alternative that may match again, and its next candidate once that is known.
     alternatives: Vec<(HashedAlternative, Option<u64>)>,
-    /// How many more the page wants from the index.
+    /// How many more candidates the page wants from the index.
     wanted: u64,
 }
 
@@ -243,12 +245,12 @@ impl<'a> Candidates<'a> {
         self.wanted == 0 || self.seeker.looks >= LOOKS
     }
 
-    /// How often it has looked into a part of the index.
+    /// The number of lookups in parts of the index so far.
     pub(super) fn lookups(&self) -> u64 {
         self.seeker.looks as u64
     }
 
-    /// The nearest id at or beyond this one that may match. It may be beyond what is searched.
+    /// The nearest candidate at or beyond `from`, in the order of the search. It may be outside the searched range.
     pub(super) fn next(&mut self, from: TransactionId) -> Option<TransactionId> {
         let seeker = &mut self.seeker;
         let Postings { floor, covered, .. } = *seeker.postings;
@@ -273,7 +275,7 @@ impl<'a> Candidates<'a> {
     }
 }
 
-/// The id that a search comes to first.
+/// Of two ids, the one that a search in this order reaches first.
 fn nearer(order: Order, one: u64, other: u64) -> u64 {
     match order {
         Order::OldestFirst => one.min(other),
@@ -289,8 +291,8 @@ struct Seeker<'a> {
 }
 
 impl Seeker<'_> {
-    /// The nearest id that may have all locks and one of the events: each of them moves on to its next id, until
-    /// none has to. Every id on the way will do as a candidate when the time is over.
+    /// The nearest id that may have all locks and one of the events, found by a leapfrog join: each term advances to
+    /// its next id until all agree. If the lookup budget runs out, the id reached so far is returned as a candidate.
     fn alternative(&mut self, alternative: &HashedAlternative, mut from: u64) -> Option<u64> {
         let HashedAlternative { events, locks } = alternative;
         let wanted = locks.len() + usize::from(!events.is_empty());

@@ -22,11 +22,12 @@ use waltz_protocol::time::Time;
 
 use super::Asked;
 
-/// Paced searches of all logs together get one part in so many of the time.
+/// The paced searches of all logs together get `1 / PACING` of the time.
 const PACING: u32 = 4;
 /// A log that has been idle for this long may use its share of that time at once.
 const BURST: Duration = Duration::from_millis(16);
-/// No further page starts while pages of this cost are in flight: in its log, or, for a log over its share, on the node.
+/// A log starts no further page while its pages in flight have this total cost. For a log over its share, the pages of
+/// all logs count.
 const WINDOW: Duration = Duration::from_millis(2);
 /// How many pages are in flight at most.
 const MAX_IN_FLIGHT: usize = 64;
@@ -46,15 +47,15 @@ const PRUNE_EVERY: Duration = Duration::from_secs(1);
 /// What the searches of one log have used lately.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 struct Account {
-    /// Its virtual time in the fair queue: the sum of its costs.
+    /// The log's virtual time in the fair queue: the sum of its costs.
     used: Duration,
     /// The cost of its pages in flight.
     in_flight: Duration,
     /// The leaky bucket: from this time on the log is within its share.
     drained_at: Time,
-    /// Until this time its own work is not foreground work.
+    /// Until this time, the log's own work does not count as foreground work.
     over_share_until: Time,
-    /// Until this time it is paced as a log with large pages.
+    /// Until this time, the log is paced as a log with large pages.
     large_until: Time,
     /// When its last page started.
     started_at: Option<Time>,
@@ -66,7 +67,8 @@ pub(super) struct Started {
     log: LogId,
     at: Time,
     cost: Duration,
-    /// It is small and the only search of its log, so its caller waits for nothing else. It is not charged.
+    /// The page is small and is its log's only search, so its caller waits for nothing else. Such a page is not
+    /// charged.
     is_free: bool,
 }
 
@@ -203,7 +205,7 @@ impl Scheduler {
         self.foreground[0] = Some((log, now));
     }
 
-    /// When work of this cost for a log's index may be done, if that is not now.
+    /// The time until which indexing work of this cost must be delayed, or `None` if it may run now.
     pub(super) fn delay_indexing(&self, log: LogId, now: Time, cost: Duration) -> Option<Time> {
         let until = self.foreground_beside(log, now)? + PACE_LARGE_FOR;
         let pause = cost * (PACING * (self.queues.len() as u32 + 1) - 1);
@@ -221,7 +223,7 @@ impl Scheduler {
         let account = self.accounts.entry(log).or_default();
         account.used += cost;
         let empty = Time(now.0.saturating_sub(BURST.as_nanos() as u64));
-        // Time that no other log wanted leaves no debt.
+        // If the log is not being paced, no other log wanted the time that it used, so its debt is forgiven.
         let level = if is_paced { account.drained_at } else { account.drained_at.min(now) };
         account.drained_at = level.max(empty) + cost * PACING * sharers as u32;
         if account.drained_at > now {
@@ -244,7 +246,7 @@ impl Scheduler {
         Some(at)
     }
 
-    /// Until when a log is held to its share, if it is now.
+    /// The time until which the log is limited to its share, or `None` if it is not being paced.
     fn paced_until(&self, log: LogId, now: Time) -> Option<Time> {
         let is_large = self.accounts.get(&log).is_some_and(|account| account.large_until > now);
         let paced_for = if is_large { PACE_LARGE_FOR } else { PACE_SMALL_FOR };
@@ -264,7 +266,7 @@ impl Scheduler {
         });
     }
 
-    /// Asserts what has to hold after every step.
+    /// Asserts the invariants.
     pub(super) fn assert_sound(&self, pages_in_flight: usize) {
         assert_eq!(self.pages_in_flight, pages_in_flight, "every started page is being read");
         let cost: Duration = self.accounts.values().map(|account| account.in_flight).sum();

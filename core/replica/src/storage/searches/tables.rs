@@ -25,17 +25,17 @@ use waltz_protocol::time::Time;
 use super::SearchIndex;
 use crate::storage::{Storage, StorageReply};
 
-/// An index is written once it takes this much memory,
+/// An index is written to a table once it takes this much memory.
 const FLUSH_MEMORY: u64 = 1 << 20;
-/// or once a restart would have to read this many bytes of records for it.
+/// An index is also written once a restart would have to read this many bytes of records to rebuild it.
 const FLUSH_RECORDS: u64 = 16 << 20;
-/// After a failure no table is written for a time, which doubles from the first of these to the second.
+/// The shortest and the longest pause of table writes after a failure. The pause doubles with each further failure.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(60));
 
 /// The state of the jobs on a node's tables.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub(super) struct Tables {
-    /// A runtime that can't store tables never lists any.
+    /// Whether the runtime has answered `List`. A runtime that can't store tables never does.
     is_listed: bool,
     is_writing: bool,
     is_merging: bool,

@@ -31,12 +31,12 @@ pub fn empty_log() -> LogSummary {
     LogSummary::new(SetChange::initial(SetVersion::FIRST, replicas()))
 }
 
-/// A request to append so many records.
+/// A request to append `count` records.
 pub fn append(first: u64, count: u64, committed: Mark) -> ReplicaRequest {
     ReplicaRequest::Append { first: TransactionId(first), count: count as u32, committed }
 }
 
-/// In the first replica set.
+/// The position at `last` in the first replica set.
 pub fn position(last: Mark) -> Position {
     Position { last, version: SetVersion::FIRST }
 }
@@ -53,7 +53,7 @@ pub fn caller(n: u64) -> Caller {
     Caller::Peer(ConnectionId::accepted(n))
 }
 
-/// `count` records from `first` on; what they hold names the session.
+/// Encodes `count` records from `first` on. Their client id is `epoch`, so different sessions write different bytes.
 pub fn run(epoch: u64, first: u64, count: u64) -> Bytes {
     let mut bytes = BytesMut::new();
     for id in first..first + count {

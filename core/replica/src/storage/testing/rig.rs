@@ -30,24 +30,24 @@ pub struct Rig {
     pub storage: Storage,
     pub member: Member,
     planted: Planted,
-    /// No scrub, unless a test wants one.
+    /// The node's settings. The scrub and checkpoints are off by default.
     pub config: StorageConfig,
     pub now: Time,
     tickets: Tickets,
-    /// Everything appended, in order; the first `durable` of it is on the disk.
+    /// All appended entries, in order. The first `durable` of them are on the disk.
     pub journal: Vec<Written>,
     pub durable: usize,
     /// The coordinator's state, which this node's checkpoints include.
     pub coordinator: Snapshot,
     /// How many entries a segment has.
     pub segment_entries: usize,
-    /// How far apart the bodies of entries lie. Parts of bodies can be read if none is longer.
+    /// The distance between the offsets of consecutive entries. Partial reads work only if no body is longer.
     pub spacing: u32,
-    /// Segments below this one are given up.
+    /// The segments below this number have been released.
     pub released: u32,
     /// The segment that a replay may begin with.
     pub replay_from: Option<u32>,
-    /// How many of the journal's entries an earlier life of the process wrote.
+    /// The number of journal entries that were written before the last restart.
     inherited: usize,
     /// The journal lost entries, and every recovery finds that out.
     is_suspect: bool,
@@ -57,7 +57,7 @@ pub struct Rig {
     pub reports: Vec<Report>,
 }
 
-/// What nodes of one configuration differ by.
+/// Hashes only the state in which nodes with the same configuration can differ.
 impl Hash for Rig {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (&self.storage, &self.journal, self.durable, self.inherited, &self.reads).hash(state);
@@ -97,8 +97,7 @@ impl Rig {
         }
     }
 
-    /// The session of that epoch opens and joins an empty log and appends a run of each of the
-    /// counts, all of it durably.
+    /// Opens and joins the session of `epoch` on an empty log, appends one run for each of `counts`, and syncs.
     pub fn begin(&mut self, epoch: u64, counts: &[u64], committed: Mark) {
         self.ask(epoch, open(), Bytes::new());
         self.ask(epoch, ReplicaRequest::Adopt { chosen: empty_log() }, Bytes::new());
@@ -118,7 +117,7 @@ impl Rig {
         self.storage.replicas().next().map(|(_, replica)| replica)
     }
 
-    /// Asks as the session of that epoch.
+    /// Sends a request from the session of `epoch`.
     pub fn ask(
         &mut self,
         epoch: u64,
@@ -169,7 +168,7 @@ impl Rig {
         self.sync(usize::MAX)
     }
 
-    /// Ends the oldest read with what the journal holds.
+    /// Completes the oldest read with the journal's current contents.
     pub fn finish_read(&mut self) -> Vec<StorageReply> {
         let (ticket, places) = self.reads.pop_front().expect("a read is in flight");
         let body = |place: &Place| {
@@ -191,7 +190,7 @@ impl Rig {
         })
     }
 
-    /// Ends all reads, those included that come of others.
+    /// Completes all reads, including the reads that they trigger.
     pub fn finish_reads(&mut self) -> Vec<StorageReply> {
         let mut replies = Vec::new();
         while !self.reads.is_empty() {
@@ -212,28 +211,28 @@ impl Rig {
         self.step(|storage, cx, replies| storage.on_read(cx, ticket, &result, replies))
     }
 
-    /// The node's cluster is there.
+    /// Tells the node that its cluster has been formed.
     pub fn enroll(&mut self) {
         self.step(|storage, cx, _| storage.enroll(cx));
     }
 
-    /// The disk has no space for records, or has again.
+    /// Tells the node that the disk is full, or has space again.
     pub fn fill(&mut self, is_full: bool) -> Vec<StorageReply> {
         self.step(|storage, cx, replies| storage.on_space(cx, is_full, replies))
     }
 
-    /// The log of all that is here has a quota of its own, or none any more.
+    /// Sets or removes the quota of the test partition's log.
     pub fn limit_log(&mut self, quota_bytes: Option<u64>) -> Vec<StorageReply> {
         let quotas = quota_bytes.map(|bytes| (PARTITION.log(), bytes)).into_iter().collect();
         self.step(|storage, cx, replies| storage.set_quotas(cx, quotas, replies))
     }
 
-    /// Whoever asked is gone.
+    /// Closes a caller's connection.
     pub fn close(&mut self, from: Caller) {
         self.storage.on_closed(from);
     }
 
-    /// A crash: what is not durable is lost, the rest is replayed.
+    /// Crashes and restarts the node. Entries that are not durable are lost, and the rest are replayed.
     pub fn restart(&mut self) {
         self.journal.truncate(self.durable);
         self.storage = self.replayed(self.durable);
@@ -247,8 +246,7 @@ impl Rig {
         self.identify();
     }
 
-    /// A crash that takes all but the first `count` entries, and the next start knows only that
-    /// there were more.
+    /// Crashes and restarts the node with only the first `count` entries. Recovery knows that later entries were lost.
     pub fn restart_suspect(&mut self, count: usize) {
         self.durable = self.durable.min(count);
         self.is_suspect = true;
@@ -277,7 +275,7 @@ impl Rig {
         self.step(|storage, cx, replies| storage.empty_departed(cx, is_current, replies))
     }
 
-    /// The time that the node asked for comes, if it asked.
+    /// Advances the clock to the node's deadline, if it has one, and fires its timer.
     pub fn wake(&mut self) -> Vec<StorageReply> {
         self.now = self.storage.deadline().map_or(self.now, |time| time.max(self.now));
         let coordinator = self.coordinator.clone();
@@ -287,8 +285,8 @@ impl Rig {
         })
     }
 
-    /// What the first `count` entries of the journal fold to, as far as they are still there: from
-    /// where a replay may begin, if that suffices.
+    /// Recovers a node from the first `count` entries, without the released segments. Starts at the `replay_from` hint
+    /// if that yields a complete state.
     pub fn replayed(&self, count: usize) -> Storage {
         let before =
             |segment| (0..count).take_while(|index| self.segment(*index) < segment).count();
@@ -302,12 +300,12 @@ impl Rig {
         storage
     }
 
-    /// What recovery does with entries `from..to`, but for its end.
+    /// Replays the entries `from..to`, without calling `end_replay`.
     pub fn replayed_from(&self, from: usize, to: usize) -> Storage {
         self.replay(from, to, |_| ())
     }
 
-    /// What the entries from `from` on mean beyond the storage.
+    /// Replays the entries from `from` on, and returns what each means for the node's other components.
     pub fn meanings(&self, from: usize) -> Vec<Replayed> {
         let mut meanings = Vec::new();
         self.replay(from, self.journal.len(), |replayed| meanings.push(replayed));

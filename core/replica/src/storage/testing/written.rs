@@ -5,7 +5,7 @@ use waltz_io::journal::{Entry, EntryHead, Place};
 use waltz_protocol::id::{SessionId, TransactionId};
 use waltz_protocol::record::said_extent;
 
-/// An entry, where its body went, and what is there.
+/// A journal entry, with the location and the current, possibly corrupt, bytes of its body.
 #[derive(Debug, Clone, Hash)]
 pub struct Written {
     pub head: EntryHead,
@@ -40,7 +40,7 @@ impl Written {
         &self.sound
     }
 
-    /// The body becomes another one.
+    /// Corrupts the whole body.
     pub fn spoil(&mut self) {
         self.body = Bytes::from_static(b"rotten");
     }
@@ -61,7 +61,7 @@ impl Written {
         self.body = body.freeze();
     }
 
-    /// Whether a record is one of those in its body.
+    /// Whether the body contains the record `id`.
     pub(super) fn holds(&self, id: u64) -> bool {
         let ids = |(_, first, count): (_, TransactionId, u32)| first.0..first.0 + u64::from(count);
         self.run().is_some_and(|run| ids(run).contains(&id))

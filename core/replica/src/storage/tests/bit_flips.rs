@@ -14,8 +14,8 @@ fn rig() -> Rig {
     rig
 }
 
-/// Reads the whole log as its server does: what can't be read is repaired, and read then.
-/// How many repairs it took.
+/// Reads the whole log as a server would, repairing unreadable records and reading them again. Returns the number of
+/// repairs.
 fn read_and_repair(rig: &mut Rig) -> usize {
     let (mut next, mut repairs) = (0, 0);
     while next < RECORDS {
@@ -51,7 +51,7 @@ fn read_and_repair(rig: &mut Rig) -> usize {
 }
 
 #[test]
-fn every_read_is_right_and_every_record_repaired() {
+fn a_flipped_bit_in_any_record_is_never_served_and_takes_one_repair() {
     let mut rig = rig();
     for id in 0..RECORDS {
         for bit in [0, 7, 31, 40, 64, 130, 200, 300, 420, 511] {

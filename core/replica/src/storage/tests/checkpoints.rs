@@ -21,7 +21,7 @@ fn rig() -> Rig {
     rig
 }
 
-/// Appends and commits so many runs of two records, a sync each; reads end at once.
+/// Appends and commits `runs` runs of two records, with one sync each. Reads complete at once.
 fn append(rig: &mut Rig, runs: u64) {
     for _ in 0..runs {
         append_only(rig);
@@ -114,11 +114,11 @@ fn is_part(head: &EntryHead) -> bool {
     matches!(head, EntryHead::Checkpoint { .. })
 }
 
-/// What an entry is taken to cost beside its body, where each has a batch of its own.
+/// The estimated overhead of an entry that has a batch of its own.
 const BATCH_BYTES: usize = 64 + 4096;
 
 #[test]
-fn no_more_is_written_for_checkpoints_than_for_all_else() {
+fn checkpoints_write_no_more_bytes_than_all_other_entries() {
     let mut rig = rig();
     rig.config.checkpoints = CheckpointConfig { every_bytes: 1, ..CheckpointConfig::default() };
     for _ in 0..3 {
@@ -135,7 +135,7 @@ fn no_more_is_written_for_checkpoints_than_for_all_else() {
 }
 
 #[test]
-fn short_records_count_as_the_batches_that_they_take() {
+fn batch_overhead_counts_towards_the_checkpoint_interval() {
     for restarts in [false, true] {
         let mut rig = rig();
         append(&mut rig, 5);
@@ -149,7 +149,7 @@ fn short_records_count_as_the_batches_that_they_take() {
 }
 
 #[test]
-fn segments_are_released_as_far_as_neither_checkpoints_nor_records_need_them() {
+fn segments_are_released_once_no_checkpoint_or_record_needs_them() {
     let mut rig = rig();
     append(&mut rig, 80);
     assert_eq!(rig.released, 1, "the first records are in the first segment");
@@ -171,7 +171,7 @@ fn segments_are_released_as_far_as_neither_checkpoints_nor_records_need_them() {
 }
 
 #[test]
-fn a_part_that_can_not_be_read_back_gives_nothing_back() {
+fn a_checkpoint_that_fails_verification_releases_no_segments() {
     let mut rig = rig();
     append(&mut rig, 20);
     let last = rig.replica().unwrap().last().count() - 2;
@@ -202,8 +202,8 @@ fn append_only(rig: &mut Rig) {
     rig.sync_all();
 }
 
-/// Replays from the first checkpoint's beginning, with one entry damaged; how it ends, and whether
-/// the replica is what it is.
+/// Replays from the first checkpoint with the entry at `rotten` corrupted. Returns the result, and whether the replayed
+/// replica equals the live one.
 fn replayed_with_rot(rig: &mut Rig, rotten: usize) -> (Result<(), NoCheckpoint>, bool) {
     let sound = rig.journal[rotten].clone();
     rig.journal[rotten].spoil();
@@ -215,7 +215,7 @@ fn replayed_with_rot(rig: &mut Rig, rotten: usize) -> (Result<(), NoCheckpoint>,
 }
 
 #[test]
-fn a_damaged_checkpoint_leaves_the_next_one() {
+fn replay_skips_a_corrupt_checkpoint_and_loads_the_next() {
     let mut rig = rig();
     append(&mut rig, 60);
     let (begins, ends) = bounds(&rig);
@@ -228,7 +228,7 @@ fn a_damaged_checkpoint_leaves_the_next_one() {
 }
 
 #[test]
-fn without_a_checkpoint_a_released_beginning_is_an_error_unless_the_journal_is_suspect() {
+fn a_partial_replay_without_a_checkpoint_fails_unless_the_journal_is_suspect() {
     let mut rig = rig();
     append(&mut rig, 10);
     let (_, ends) = bounds(&rig);
@@ -242,7 +242,7 @@ fn without_a_checkpoint_a_released_beginning_is_an_error_unless_the_journal_is_s
 }
 
 #[test]
-fn the_coordinators_state_comes_with_the_checkpoint() {
+fn a_checkpoint_restores_the_coordinator_state() {
     let mut rig = rig();
     let entry =
         Versioned { value: Bytes::from_static(b"here"), revision: Revision(1), lease: None };
@@ -260,7 +260,7 @@ fn the_coordinators_state_comes_with_the_checkpoint() {
 }
 
 #[test]
-fn that_a_disk_belongs_to_a_cluster_outlives_restarts_and_released_segments() {
+fn cluster_enrollment_survives_restarts_and_released_segments() {
     let mut rig = Rig::new();
     assert!(!rig.storage.is_used());
     rig.enroll();

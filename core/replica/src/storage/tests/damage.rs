@@ -4,7 +4,7 @@
 use super::script::check;
 
 #[test]
-fn a_read_finds_damage_and_tells_the_server() {
+fn corruption_found_by_a_read_is_reported_to_the_server() {
     check(
         "> s1 begins with 0..5 6..8 committed none
          > rot 4
@@ -52,7 +52,7 @@ fn a_read_finds_damage_and_tells_the_server() {
 }
 
 #[test]
-fn what_recovery_could_not_read_is_looked_at_closer() {
+fn a_body_that_recovery_found_corrupt_is_probed_for_the_exact_lost_records() {
     check(
         "> s1 begins with 0..5 committed 5
          > rot 4
@@ -100,7 +100,7 @@ fn a_failed_read_of_many_runs_is_tried_run_by_run() {
 }
 
 #[test]
-fn repairs_are_of_the_logs_own_session_and_of_nothing_else() {
+fn a_repair_must_match_the_session_that_wrote_the_records() {
     check(
         "> s1 begins with 0..5 committed 2
          > s1 read 4..4 max 10000
@@ -144,7 +144,7 @@ fn repairs_are_of_the_logs_own_session_and_of_nothing_else() {
 }
 
 #[test]
-fn cuts_trims_and_new_beginnings_forget_damage() {
+fn truncations_trims_and_resets_clear_the_damage_of_removed_records() {
     check(
         "> s1 begins with 0..2 3..8 committed 5
          > s1 read 0..0 max 10000
@@ -186,7 +186,7 @@ fn cuts_trims_and_new_beginnings_forget_damage() {
 }
 
 #[test]
-fn a_repair_on_its_way_does_not_outlive_a_cut() {
+fn a_repair_in_flight_does_not_restore_truncated_records() {
     check(
         "> s1 begins with 0..5 committed 2
          > s1 read 3..5 max 10000
@@ -220,7 +220,7 @@ fn a_repair_on_its_way_does_not_outlive_a_cut() {
 }
 
 #[test]
-fn who_lost_the_connection_is_told_at_the_next_opening() {
+fn damage_found_while_disconnected_is_reported_on_resume_and_open() {
     check(
         "> s1 begins with 0..2 committed 2
          > rot 1
@@ -240,7 +240,7 @@ fn who_lost_the_connection_is_told_at_the_next_opening() {
 }
 
 #[test]
-fn a_suspect_replica_gives_records_and_nothing_else() {
+fn a_suspect_replica_serves_reads_and_refuses_all_other_requests() {
     check(
         "> s1 begins with 0..2 3..4 committed 2
          > lose 4

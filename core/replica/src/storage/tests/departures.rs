@@ -29,7 +29,7 @@ fn settle(rig: &mut Rig) {
     }
 }
 
-/// The set on these nodes.
+/// A replica set of this version on these nodes.
 fn set(version: u64, nodes: &[u32]) -> SetChange {
     let replicas = ReplicaSet(nodes.iter().copied().map(member).collect());
     SetChange::initial(SetVersion(version), replicas)
@@ -41,7 +41,7 @@ fn open_in(set: &SetChange, learns: bool) -> ReplicaRequest {
 }
 
 #[test]
-fn a_deleted_logs_replica_goes_with_all_its_records() {
+fn deleting_a_log_removes_its_replica_and_reclaims_its_space() {
     let mut rig = rig();
     rig.discard(|partition| partition == PartitionId(1));
     assert!(rig.replica().is_some(), "another one was deleted");
@@ -53,7 +53,7 @@ fn a_deleted_logs_replica_goes_with_all_its_records() {
     rig.restart();
     assert!(rig.replica().is_none(), "no checkpoint tells of it");
 
-    // Before there is one, it comes back empty, and goes again.
+    // A crash before the checkpoint brings the replica back empty, and it is removed again.
     crashed.sync_all();
     crashed.restart();
     assert_eq!(crashed.replica().map(|replica| replica.places().count()), Some(0));
@@ -62,7 +62,7 @@ fn a_deleted_logs_replica_goes_with_all_its_records() {
 }
 
 #[test]
-fn what_is_under_way_when_a_log_is_deleted_ends() {
+fn a_deleted_replica_is_removed_only_after_its_reads_and_writes_complete() {
     let mut rig = rig();
     let (first, to) = (TransactionId(0), Mark::at(TransactionId(5)));
     rig.ask(1, ReplicaRequest::Read { request: 1, first, to, max_bytes: 1000 }, Bytes::new());
@@ -76,7 +76,7 @@ fn what_is_under_way_when_a_log_is_deleted_ends() {
 }
 
 #[test]
-fn a_replica_that_went_elsewhere_is_emptied_once_nobody_asks_for_it() {
+fn a_moved_replica_is_emptied_after_a_period_without_requests() {
     let mut rig = rig();
     let elsewhere = set(3, &[2, 3, 4]);
     rig.compare_sets(|_| Some((CREATION, set(3, &[2, 3, 4]))));
@@ -103,7 +103,7 @@ fn a_replica_that_went_elsewhere_is_emptied_once_nobody_asks_for_it() {
         assert_eq!(rig.storage.measure_replicas(), []);
         rig.restart();
     }
-    // Whoever still believes in the older set gets no vote; who adds it anew begins with nothing.
+    // A server with the outdated set gets no vote. A server that adds the replica again finds it empty.
     let answer = |rig: &mut Rig, request| {
         let mut replies = rig.ask(2, request, Bytes::new());
         replies.extend(rig.sync_all());
@@ -141,7 +141,7 @@ fn replicas_that_may_be_needed_keep_their_records() {
     }
 }
 
-/// The next set, by the session that is joined.
+/// The next change of the replica set, made by the joined session.
 fn changed(rig: &Rig) -> SetChange {
     let own = rig.replica().unwrap().summary();
     let session = Some(crate::storage::testing::session(1));

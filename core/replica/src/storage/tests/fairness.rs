@@ -15,10 +15,10 @@ use crate::storage::testing::{
     CREATION, PARTITION, Rig, append, caller, empty_log, open, position, run, session,
 };
 
-/// The records that a large page reads, and a small one.
+/// The number of records that a large page and a small page read.
 const LARGE: u64 = 400;
 const SMALL: u64 = 5;
-/// Records of about 200 KB. One read for an index takes two such runs.
+/// The number of records in a run of about 200 KB. One read for an index takes two such runs.
 const RUN: u64 = 2000;
 const MS: Duration = Duration::from_millis(1);
 
@@ -94,7 +94,7 @@ impl Node {
         self.hear(replies);
     }
 
-    /// Sends `count` searches for the first so many records.
+    /// Sends `count` searches, each over the log's first `records` records.
     fn search(&mut self, log: usize, count: u64, records: u64) {
         let upto = Mark::before(TransactionId(records));
         for request in 0..count {
@@ -112,7 +112,7 @@ impl Node {
         }
     }
 
-    /// Lets so many milliseconds pass. `each` is called at the start of each.
+    /// Advances the clock by `milliseconds`, and calls `each` at the start of every millisecond.
     fn run(&mut self, milliseconds: u32, mut each: impl FnMut(&mut Self)) {
         for _ in 0..milliseconds {
             each(self);

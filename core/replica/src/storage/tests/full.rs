@@ -8,7 +8,7 @@ use crate::storage::testing::{CREATION, Rig, append, caller, open, run, session}
 use crate::storage::{CheckpointConfig, SpaceConfig, StorageReply};
 
 const OTHER: PartitionId = PartitionId(9);
-/// About what the records of a segment have.
+/// The approximate size of the records in one segment.
 const SEGMENT_BYTES: u32 = 2_500;
 
 fn ask(
@@ -28,8 +28,8 @@ fn begin(rig: &mut Rig, partition: PartitionId) {
     ask(rig, partition, ReplicaRequest::Join { at: position(Mark::NONE) }, Bytes::new());
 }
 
-/// A node whose disk is full of a log of 400 runs; every fortieth one is followed by one of another log.
-/// No checkpoint was due so far, and there is much slack.
+/// A node whose disk was filled by a log of 400 runs. Every fortieth run is followed by a run of partition `other`. No
+/// checkpoint was due before the disk filled, and the slack is large.
 fn rig(other: PartitionId) -> Rig {
     let mut rig = Rig::new();
     rig.segment_entries = 20;
@@ -74,7 +74,7 @@ fn segments(rig: &Rig) -> usize {
 }
 
 #[test]
-fn a_trim_gives_space_back_although_other_logs_have_old_records() {
+fn a_trim_reclaims_space_even_if_other_logs_have_old_records() {
     let mut rig = rig(OTHER);
     assert!(segments(&rig) >= 20, "{}", segments(&rig));
     let start = Mark::at(TransactionId(399));
@@ -90,9 +90,9 @@ fn a_trim_gives_space_back_although_other_logs_have_old_records() {
 }
 
 #[test]
-fn no_more_than_the_reserve_is_written_for_it() {
+fn compaction_on_a_full_disk_writes_no_more_than_the_reserve() {
     let mut rig = rig(OTHER);
-    // Every other record is needed.
+    // Add live records to the other partition.
     rig.fill(false);
     for id in 10..200 {
         ask(&mut rig, OTHER, append(id, 1, Mark::at(TransactionId(id))), run(1, id, 1));
@@ -109,7 +109,7 @@ fn no_more_than_the_reserve_is_written_for_it() {
 }
 
 #[test]
-fn the_clusters_record_is_written_all_the_same() {
+fn cluster_metadata_is_still_written_on_a_full_disk() {
     let mut rig = rig(PartitionId::RECORD);
     let appended = |replies: Vec<StorageReply>| {
         replies.iter().any(|reply| matches!(reply.message.answer, ReplicaAnswer::Acked { .. }))

@@ -9,7 +9,7 @@ use waltz_protocol::log::{LogSummary, SetChange};
 use crate::storage::Replica;
 use crate::storage::testing::{Written, empty_log};
 
-/// One record: who sequenced it, and where its newest copy is.
+/// One record: the session that wrote it, and the location of its newest copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Kept {
     pub(super) session: SessionId,
@@ -22,7 +22,7 @@ pub(super) struct Model {
     pub(super) log: BTreeMap<u64, Kept>,
     pub(super) start: Mark,
     pub(super) last: Mark,
-    /// Who sequenced the last record trimmed.
+    /// The session that wrote the last trimmed record.
     before: Option<SessionId>,
     pub(super) sets: Vec<SetChange>,
     pub(super) promise: Option<SessionId>,
@@ -98,7 +98,7 @@ impl Model {
         }
     }
 
-    /// What a replica is, as far as its records are durable where it says they are.
+    /// Builds the model of a real replica. Only durable records get a location.
     pub(super) fn of(replica: &Replica) -> Self {
         let (log, start, last) = (replica.summary(), replica.summary().start, replica.last());
         let session = |id| log.session_at(TransactionId(id)).unwrap();
@@ -122,7 +122,7 @@ impl Model {
         }
     }
 
-    /// The same without the places: those of what is not durable are not known.
+    /// Clears all locations, because a replica does not know those of records that are not durable yet.
     pub(super) fn without_places(mut self) -> Self {
         self.log.values_mut().for_each(|kept| kept.place = None);
         self

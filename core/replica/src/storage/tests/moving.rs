@@ -11,7 +11,7 @@ use crate::storage::testing::{
 };
 use crate::storage::{CheckpointConfig, SpaceConfig, testing};
 
-/// Busy, and trimmed behind; the other one is idle.
+/// A partition that is constantly appended to and trimmed. `PARTITION` stays idle.
 const BUSY: PartitionId = PartitionId(9);
 const SEGMENT_ENTRIES: usize = 4;
 
@@ -45,7 +45,7 @@ fn rig_with(slack_segments: u64, planted: Planted) -> Rig {
     rig
 }
 
-/// Appends to the busy log and trims it, and lets everything else happen.
+/// Appends to the busy log and trims it `rounds` times, and runs all background work after each time.
 fn churn(rig: &mut Rig, from: u64, rounds: u64, mut each: impl FnMut(&Rig)) {
     for id in from..from + rounds {
         let committed = Mark::before(TransactionId(id));
@@ -98,7 +98,7 @@ fn the_journal_stays_short_although_old_records_are_kept() {
     let mut rig = rig(8);
     let (before, mut longest) = (idle_records(&mut rig), 0);
     churn(&mut rig, 0, 600, |rig| longest = longest.max(span(rig)));
-    // What two checkpoints wait for comes on top.
+    // The bound allows for the segments that are retained until two more checkpoints complete.
     assert!(longest < 50, "{longest} segments");
     assert!(rig.storage.moves.bytes() > 0 && rig.released > 100, "{}", rig.released);
     assert_eq!(idle_records(&mut rig), before);
@@ -111,7 +111,7 @@ fn the_journal_stays_short_although_old_records_are_kept() {
 }
 
 #[test]
-fn logs_that_are_made_and_deleted_leave_a_short_journal() {
+fn the_journal_stays_short_when_logs_are_created_and_deleted() {
     let (mut rig, mut longest) = (rig(8), 0);
     let before = idle_records(&mut rig);
     for partition in (100..200).map(PartitionId) {
@@ -132,17 +132,17 @@ fn logs_that_are_made_and_deleted_leave_a_short_journal() {
 }
 
 #[test]
-fn without_that_one_old_record_pins_everything_since() {
+fn without_compaction_an_old_record_pins_all_later_segments() {
     let mut rig = rig(1 << 40);
     churn(&mut rig, 0, 600, |_| ());
     assert_eq!((rig.storage.moves.bytes(), rig.released), (0, 1));
 }
 
-/// What is given up before it was moved is lost.
+/// The planted bug releases segments before their live records are moved, which loses those records.
 #[cfg(feature = "planted-bugs")]
 #[test]
 #[should_panic(expected = "nothing is read that was given up")]
-fn giving_up_what_is_held_shows() {
+fn planted_bug_releases_segments_that_have_live_records() {
     use waltz_protocol::planted::PlantedBug;
 
     let mut rig = rig_with(1 << 40, Planted::bug(PlantedBug::GiveUpHeld));
@@ -152,7 +152,7 @@ fn giving_up_what_is_held_shows() {
 }
 
 #[test]
-fn a_long_trim_gives_space_back_although_nothing_is_written_after_it() {
+fn a_large_trim_reclaims_space_without_further_writes() {
     const RECORDS: u64 = 10_000;
     let mut rig = rig(4);
     for id in (0..RECORDS).step_by(100) {
@@ -167,7 +167,7 @@ fn a_long_trim_gives_space_back_although_nothing_is_written_after_it() {
 }
 
 #[test]
-fn an_idle_node_comes_to_rest() {
+fn an_idle_node_stops_compacting_and_checkpointing() {
     let mut rig = rig(0);
     churn(&mut rig, 0, 100, |_| ());
     let before = rig.journal.len();
@@ -177,7 +177,7 @@ fn an_idle_node_comes_to_rest() {
 }
 
 #[test]
-fn what_can_not_be_read_is_reported_and_the_rest_is_moved() {
+fn compaction_marks_corrupt_records_as_damaged_and_moves_the_rest() {
     let mut rig = rig(0);
     rig.rot(3);
     let mut reports = Vec::new();
@@ -192,7 +192,7 @@ fn what_can_not_be_read_is_reported_and_the_rest_is_moved() {
 }
 
 #[test]
-fn what_was_trimmed_meanwhile_is_not_written_again() {
+fn compaction_skips_records_that_were_trimmed_during_its_read() {
     let mut rig = rig(0);
     let mut id = 0;
     while rig.storage.moves.deadline().is_some() || rig.storage.moves.bytes() == 0 {
@@ -200,7 +200,7 @@ fn what_was_trimmed_meanwhile_is_not_written_again() {
         ask(&mut rig, BUSY, testing::append(id, 1, committed), run(1, id, 1));
         rig.sync_all();
         id += 1;
-        // The idle log's records are on their way from the disk: now they go.
+        // Trim the idle log's records while compaction is reading them.
         if rig.reads.front().is_some_and(|(_, places)| places.len() > 1) {
             let start = Mark::at(TransactionId(5));
             ask(&mut rig, PARTITION, ReplicaRequest::Trim { start }, Bytes::new());

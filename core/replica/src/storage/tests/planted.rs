@@ -9,7 +9,7 @@ fn check(bug: PlantedBug, transcript: &str) {
 }
 
 #[test]
-fn acknowledging_before_the_sync_shows() {
+fn planted_bug_acknowledges_an_append_before_the_sync() {
     check(
         PlantedBug::AcknowledgeBeforeSync,
         "> s1 open
@@ -25,7 +25,7 @@ fn acknowledging_before_the_sync_shows() {
 }
 
 #[test]
-fn promising_before_the_sync_shows() {
+fn planted_bug_answers_open_before_the_sync() {
     check(
         PlantedBug::PromiseBeforeSync,
         "> s1 open
@@ -36,7 +36,7 @@ fn promising_before_the_sync_shows() {
 }
 
 #[test]
-fn joining_before_the_sync_shows() {
+fn planted_bug_answers_join_before_the_sync() {
     check(
         PlantedBug::JoinBeforeSync,
         "> s1 open
@@ -53,7 +53,7 @@ fn joining_before_the_sync_shows() {
 }
 
 #[test]
-fn skipping_the_promise_check_shows() {
+fn planted_bug_accepts_requests_of_a_fenced_session() {
     check(
         PlantedBug::SkipPromiseCheck,
         "> s1 begins
@@ -69,9 +69,9 @@ fn skipping_the_promise_check_shows() {
     );
 }
 
-/// What was on its way when the higher session was opened is acknowledged, and not told of.
+/// A write that was in flight when the higher session opened is acknowledged, but missing from the `Opened` response.
 #[test]
-fn opening_before_what_is_in_flight_shows() {
+fn planted_bug_omits_writes_in_flight_from_the_open_response() {
     check(
         PlantedBug::OpenBeforeInFlight,
         "> s1 begins with 0..1 committed none
@@ -85,9 +85,9 @@ fn opening_before_what_is_in_flight_shows() {
     );
 }
 
-/// The lower session's acknowledgement counts for the higher one, which has not as much there.
+/// The lower session's acknowledgement goes to the higher session, which has written fewer records to this replica.
 #[test]
-fn a_stale_completion_shows() {
+fn planted_bug_sends_a_stale_acknowledgement_to_the_new_session() {
     check(
         PlantedBug::StaleCompletion,
         "> s1 begins
@@ -112,7 +112,7 @@ fn a_stale_completion_shows() {
 }
 
 #[test]
-fn keeping_a_longer_tail_shows() {
+fn planted_bug_keeps_records_beyond_the_chosen_log() {
     check(
         PlantedBug::KeepLongerTail,
         "> s1 begins with 0..4 committed none
@@ -129,7 +129,7 @@ fn keeping_a_longer_tail_shows() {
 }
 
 #[test]
-fn cutting_to_the_low_water_mark_shows() {
+fn planted_bug_truncates_to_the_low_water_mark() {
     check(
         PlantedBug::CutToLowWater,
         "> s1 begins with 0..4 committed 1
@@ -144,7 +144,7 @@ fn cutting_to_the_low_water_mark_shows() {
 }
 
 #[test]
-fn joining_anywhere_shows() {
+fn planted_bug_joins_without_having_the_chosen_log() {
     check(
         PlantedBug::JoinAnywhere,
         "> s2 open
@@ -161,7 +161,7 @@ fn joining_anywhere_shows() {
 }
 
 #[test]
-fn copying_as_own_shows() {
+fn planted_bug_stores_copied_records_under_the_new_session() {
     check(
         PlantedBug::CopyAsOwn,
         "> s2 open
@@ -181,7 +181,7 @@ fn copying_as_own_shows() {
 }
 
 #[test]
-fn a_suspect_that_votes_shows() {
+fn planted_bug_lets_a_suspect_replica_vote() {
     check(
         PlantedBug::SuspectVotes,
         "> s1 begins with 0..2 3..4 committed 2
@@ -194,9 +194,9 @@ fn a_suspect_that_votes_shows() {
     );
 }
 
-/// Records of session 2 are taken for those of session 1.
+/// Records of session 2 are accepted as a repair of records of session 1.
 #[test]
-fn a_repair_that_is_not_checked_shows() {
+fn planted_bug_accepts_a_repair_with_records_of_another_session() {
     check(
         PlantedBug::RepairUnchecked,
         "> s1 begins with 0..2 committed none
@@ -213,7 +213,7 @@ fn a_repair_that_is_not_checked_shows() {
 }
 
 #[test]
-fn trimming_what_is_not_committed_shows() {
+fn planted_bug_trims_uncommitted_records() {
     check(
         PlantedBug::TrimUncommitted,
         "> s1 open

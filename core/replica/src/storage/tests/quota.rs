@@ -1,4 +1,4 @@
-//! Tests a partition at its quota: the replica says so, and still takes every record.
+//! Tests a partition that exceeds its quota: the replica notifies the server, but still accepts every record.
 
 use bytes::Bytes;
 use waltz_protocol::id::{Mark, TransactionId};
@@ -7,7 +7,7 @@ use waltz_protocol::wire::{ReplicaAnswer, ReplicaRequest};
 use crate::storage::StorageReply;
 use crate::storage::testing::{Rig, append, open, run};
 
-/// A replica that may have three records and a half.
+/// A replica whose quota is the size of three and a half records.
 fn rig() -> Rig {
     let mut rig = Rig::new();
     rig.config.space.quota_bytes = 7 * run(1, 0, 1).len() as u64 / 2;
@@ -16,7 +16,7 @@ fn rig() -> Rig {
     rig
 }
 
-/// Appends one record and makes it durable; what is said of the quota then.
+/// Appends one record and makes it durable. Returns the `is_over` values of the resulting quota notices.
 fn append_one(rig: &mut Rig, id: u64) -> Vec<bool> {
     let committed = Mark::before(TransactionId(id));
     let mut replies = rig.ask(1, append(id, 1, committed), run(1, id, 1));
@@ -42,7 +42,7 @@ fn said(replies: &[StorageReply]) -> Vec<bool> {
 }
 
 #[test]
-fn the_session_hears_of_it_once_and_again_when_it_is_over() {
+fn the_session_is_notified_once_each_time_the_quota_is_crossed() {
     let mut rig = rig();
     assert_eq!(append_one(&mut rig, 1), []);
     assert_eq!(append_one(&mut rig, 2), []);
@@ -57,7 +57,7 @@ fn the_session_hears_of_it_once_and_again_when_it_is_over() {
 }
 
 #[test]
-fn a_logs_own_quota_counts_instead_of_the_nodes() {
+fn a_per_log_quota_overrides_the_node_quota() {
     let mut rig = rig();
     for id in 1..=3 {
         append_one(&mut rig, id);
@@ -68,7 +68,7 @@ fn a_logs_own_quota_counts_instead_of_the_nodes() {
 }
 
 #[test]
-fn a_session_that_begins_hears_of_it_after_a_restart_too() {
+fn a_new_session_is_notified_of_an_exceeded_quota_after_a_restart() {
     let mut rig = rig();
     for id in 1..=3 {
         append_one(&mut rig, id);

@@ -21,16 +21,15 @@ fn is_refusal(reply: &StorageReply) -> bool {
     matches!(reply.message.answer, ReplicaAnswer::OutOfPlace { .. } | ReplicaAnswer::Unknown)
 }
 
-/// One thing that happens. Offsets are relative to where the log ends, so that most of it fits.
+/// One random operation. Offsets are relative to the log's end, so that most operations are valid.
 #[derive(Debug, Clone)]
 enum Op {
     Open {
         epoch: u64,
     },
-    /// A session's first choice is the replica's log without its last `drop` ids; `extend` ids of
-    /// a session in between follow, and a change of the replica set if `changes`. All but its last
-    /// `keep` ids are trimmed. Later it tells its choice again, perhaps longer, or a shorter one
-    /// arrives that was told before.
+    /// A session first chooses the replica's log without its last `drop` ids. It adds `extend` ids of an intermediate
+    /// session, and a change of the replica set if `changes`, and trims all but the last `keep` ids. A later `Adopt` of
+    /// the same session repeats or extends that choice, or is a delayed, shorter one.
     Adopt {
         drop: u64,
         extend: u64,
@@ -103,13 +102,13 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// The node, the model of all it wrote, and what its servers remember.
+/// The node under test, the model of everything that it wrote, and the state of its servers.
 struct Play {
     rig: Rig,
     model: Model,
-    /// The log that each session has chosen, as far as it told.
+    /// The longest chosen log that each session has sent, by epoch.
     choices: BTreeMap<u64, LogSummary>,
-    /// The chosen log that was told last, perhaps late.
+    /// The chosen log in the latest `Adopt`, which may have been a delayed one.
     told: LogSummary,
 }
 
@@ -122,8 +121,8 @@ impl Play {
         self.rig.replica().map_or_else(empty_log, |replica| replica.summary().clone())
     }
 
-    /// A session writes in one place: no two logs disagree about where that is. So sessions that
-    /// are opened have even epochs, and the odd one before wrote only what its successor chose.
+    /// Makes a chosen log. All logs must agree on which ids a session wrote. So only even epochs are opened, and the
+    /// odd epoch before each wrote only the records that its successor chose.
     fn choose(&self, epoch: u64, drop: u64, extend: u64, changes: bool, keep: u64) -> LogSummary {
         let before = self.choices.get(&epoch);
         let (mut chosen, drop) = match before {
@@ -167,7 +166,7 @@ impl Play {
             }
             Op::Crash => {
                 self.rig.restart();
-                // Who was not promised durably has chosen nothing: it never heard of a log.
+                // A session whose promise was not durable never got `Opened`, so it has not chosen a log.
                 let promise = self.rig.replica().and_then(|replica| replica.promise());
                 let promised = promise.map_or(0, |session| session.epoch.0);
                 self.choices.retain(|epoch, _| *epoch <= promised);
@@ -265,7 +264,7 @@ impl Play {
         self.rig.ask(epoch, request, payload)
     }
 
-    /// Repairs with what the session of the first record wrote, however far.
+    /// Sends a repair of `count` records from the session that wrote `first`, even if that session wrote fewer.
     fn repair(&mut self, first: u64, count: u64) -> Vec<StorageReply> {
         let Some(kept) = self.model.log.get(&first) else { return Vec::new() };
         let (origin, first_id) = (kept.session, TransactionId(first));
@@ -278,7 +277,7 @@ impl Play {
         replies
     }
 
-    /// Reads from an id on, as far as can be, and checks what comes.
+    /// Reads from `first` towards the log's end, and checks the returned records against the model.
     fn read(&mut self, first: u64) -> Vec<StorageReply> {
         let (first, to) = (TransactionId(first), self.model.last);
         let read = ReplicaRequest::Read { request: 1, first, to, max_bytes: 500 };
@@ -298,7 +297,7 @@ impl Play {
         replies
     }
 
-    /// What was written follows the rules, as far as the model can tell.
+    /// Applies the journal entries from index `written` on to the model, and checks that they obey the protocol.
     fn check_written(&mut self, written: usize) {
         if self.rig.journal.len() < written {
             self.model = Model::fold(&self.rig.journal);
@@ -335,7 +334,7 @@ impl Play {
         }
     }
 
-    /// Whatever is answered is durable, and of the promised session.
+    /// Checks that the responses report only durable state, and go only to the promised session.
     fn check_answers(&self, replies: &[StorageReply]) {
         let disk = Model::fold(&self.rig.journal[..self.rig.durable]);
         for reply in replies {
@@ -364,7 +363,7 @@ impl Play {
                     true
                 }
                 ReplicaAnswer::Resumed { joined, at, .. } => {
-                    // Before it joins, an impatient session may have had its own answer cut.
+                    // A session that has not joined may have truncated the log without waiting for this response.
                     assert!(!joined || disk.joined(session) && disk.position() >= *at);
                     true
                 }
@@ -402,8 +401,8 @@ impl Play {
         assert!(self.rig.replica().is_none_or(|replica| replica.is_whole()));
     }
 
-    /// Any crash leaves what the durable entries say, whether the replay begins with the first
-    /// entry or with any checkpoint; and the whole journal leaves what is here.
+    /// Checks that replaying any prefix of the journal matches the model, from the first entry and from every
+    /// checkpoint. Also checks that the whole journal matches the live state.
     fn check_replay(&self) {
         let of = |storage: &Storage| {
             storage.replicas().next().map_or_else(Model::new, |(_, replica)| Model::of(replica))
@@ -445,7 +444,7 @@ fn rig() -> Rig {
     let mut rig = Rig::new();
     rig.config.checkpoints =
         CheckpointConfig { every_bytes: 300, runs_per_part: 2, bytes_at_once: 200 };
-    // Whatever is old is too much.
+    // With no slack, compaction moves every record in an old segment.
     rig.config.space = SpaceConfig {
         segment_bytes: 1 << 20,
         slack_bytes: 0,

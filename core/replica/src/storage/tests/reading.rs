@@ -9,7 +9,7 @@ use super::script::check;
 use crate::storage::testing::{Rig, caller};
 
 #[test]
-fn only_what_is_durable_is_read() {
+fn only_durable_records_are_read() {
     check(
         "> s1 open
            journal create
@@ -44,7 +44,7 @@ fn only_what_is_durable_is_read() {
 
 /// Records 0 to 6 take 64, 72, 80, 88, 96, 104 and 112 bytes.
 #[test]
-fn a_read_is_cut_to_its_bytes_but_never_to_nothing() {
+fn a_read_obeys_its_byte_limit_but_returns_at_least_one_record() {
     check(
         "> s1 begins with 0..2 3..6 committed none
          > s1 read 1..6 max 0
@@ -64,7 +64,7 @@ fn a_read_is_cut_to_its_bytes_but_never_to_nothing() {
 }
 
 #[test]
-fn rot_is_never_served() {
+fn corrupt_records_are_never_served() {
     check(
         "> s1 begins with 0..2 3..5 committed none
          > rot 4
@@ -86,7 +86,7 @@ fn rot_is_never_served() {
 }
 
 #[test]
-fn what_was_cut_during_a_read_is_not_served() {
+fn records_truncated_during_a_read_are_not_served() {
     check(
         "> s1 begins with 0..4 committed none
          > s1 read 1..4 max 10000
@@ -110,7 +110,7 @@ fn read(request: u64) -> ReplicaRequest {
 }
 
 #[test]
-fn reads_under_way_are_bounded_for_each_caller_and_end_with_it() {
+fn reads_in_flight_are_limited_per_caller_and_dropped_when_it_disconnects() {
     let mut rig = Rig::new();
     rig.begin(1, &[1], Mark::NONE);
 

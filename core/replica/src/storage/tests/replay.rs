@@ -136,7 +136,7 @@ fn entries_that_contradict_those_before_are_refused() {
 }
 
 #[test]
-fn records_without_a_place_are_refused() {
+fn a_records_entry_without_a_body_is_refused() {
     let mut storage = replay(&sound()).unwrap();
     let error = storage.replay(&found(records(2, 5, 1, mark(2)), None)).unwrap_err();
     let last = mark(4);
@@ -145,7 +145,7 @@ fn records_without_a_place_are_refused() {
 }
 
 #[test]
-fn the_coordinators_entries_are_not_the_storages() {
+fn coordinator_entries_are_passed_on_and_change_no_replica() {
     let mut storage = replay(&sound()).unwrap();
     let before = storage.clone();
     let change = Change { revision: Revision(1), key: "nodes/1".to_owned(), value: None };

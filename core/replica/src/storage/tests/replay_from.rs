@@ -30,7 +30,7 @@ fn write(rig: &mut Rig) {
     rig.sync_all();
 }
 
-/// The index of the first entry of every part and end of the journal's checkpoints.
+/// For each checkpoint, the journal indexes of its parts.
 fn parts(rig: &Rig) -> Vec<Vec<usize>> {
     let mut checkpoints: Vec<Vec<usize>> = Vec::new();
     for (index, written) in rig.journal.iter().enumerate() {
@@ -65,7 +65,7 @@ fn agrees(rig: &Rig, mut storage: Storage) -> bool {
 }
 
 #[test]
-fn the_first_complete_checkpoint_serves_until_there_are_two() {
+fn replay_starts_at_the_second_newest_checkpoint_or_the_only_one() {
     let mut rig = rig(0);
     let mut told = Vec::new();
     for _ in 0..60 {
@@ -75,15 +75,15 @@ fn the_first_complete_checkpoint_serves_until_there_are_two() {
     }
     let segments = |parts: &Vec<usize>| (parts[0] / rig.segment_entries) as u32 + 1;
     let begun: Vec<_> = parts(&rig).iter().map(segments).collect();
-    // The second one to be complete changes nothing: the first is now what is fallen back on.
+    // The second valid checkpoint does not move the hint, because the first is kept as the fallback.
     assert!(told.len() >= 2, "{told:?}");
     assert_eq!(told, begun[..told.len()]);
     assert!(agrees(&rig, replayed(&rig)));
 }
 
 #[test]
-fn recovery_finds_out_by_itself_where_the_next_one_may_begin() {
-    // A checkpoint that is there and was not read back yet, recovery has read by the way.
+fn recovery_recomputes_the_segment_at_which_the_next_replay_may_start() {
+    // Recovery also verifies a checkpoint that the node had not read back yet, so its hint may be newer.
     let (mut same, mut newer) = (0, 0);
     for rig in (60..90).map(rig) {
         for from in [0, beginning(&rig)] {
@@ -109,7 +109,7 @@ fn a_checkpoint_that_was_not_read_back_is_never_relied_on() {
 }
 
 #[test]
-fn rot_in_one_checkpoint_leaves_the_next_one_and_rot_in_all_of_them_leaves_the_beginning() {
+fn corrupt_checkpoints_fall_back_to_the_next_checkpoint_or_a_full_replay() {
     let mut rig = rig(60);
     let recent = recent(&rig);
     assert!(recent.len() >= 2, "{recent:?}");
@@ -127,7 +127,7 @@ fn rot_in_one_checkpoint_leaves_the_next_one_and_rot_in_all_of_them_leaves_the_b
 }
 
 #[test]
-fn a_journal_that_ends_within_its_checkpoints_is_not_founded() {
+fn a_replay_from_a_checkpoint_is_incomplete_without_its_end_entry() {
     let rig = rig(60);
     let is_end =
         |index: &usize| matches!(rig.journal[*index].head, EntryHead::CheckpointEnd { .. });
@@ -139,7 +139,7 @@ fn a_journal_that_ends_within_its_checkpoints_is_not_founded() {
 }
 
 #[test]
-fn a_second_replay_forgets_the_first() {
+fn a_second_replay_discards_the_state_of_the_first() {
     let rig = rig(60);
     let mut storage = replayed(&rig);
     storage.mark_suspect();
@@ -153,7 +153,7 @@ fn a_second_replay_forgets_the_first() {
 }
 
 #[test]
-fn rot_in_what_is_passed_over_is_found_by_reading_and_never_served() {
+fn corruption_that_replay_skipped_is_found_by_a_read_and_never_served() {
     let mut rig = rig(60);
     rig.rot(3);
     rig.restart();

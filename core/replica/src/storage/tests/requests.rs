@@ -12,7 +12,7 @@ use crate::storage::testing::{
 };
 
 #[test]
-fn only_this_creation_and_this_very_disk_are_answered_for() {
+fn requests_for_another_creation_id_or_disk_are_answered_with_unknown() {
     let mut rig = Rig::new();
     let ReplicaSet(mut others) = replicas();
     others[0].storage.0 += 1;
@@ -67,7 +67,7 @@ fn bad_payloads_are_refused_and_reported() {
 }
 
 #[test]
-fn absurd_ids_are_refused() {
+fn ids_far_beyond_the_log_are_refused() {
     let mut rig = joined();
     let far = TransactionId(u64::MAX);
     let requests = [
@@ -95,7 +95,7 @@ fn absurd_ids_are_refused() {
 }
 
 #[test]
-fn a_closed_connection_is_answered_no_more() {
+fn queued_responses_for_a_closed_connection_are_dropped() {
     let mut rig = joined();
     rig.ask_as(caller(1), 1, append(4, 1, Mark::NONE), run(1, 4, 1));
     rig.ask_as(caller(2), 1, append(4, 1, Mark::NONE), run(1, 4, 1));
@@ -104,8 +104,8 @@ fn a_closed_connection_is_answered_no_more() {
     assert_eq!(replies.iter().map(|reply| reply.to).collect::<Vec<_>>(), [caller(2)]);
 }
 
-/// However many records a run has, appending it is one entry that shares the payload's buffer and
-/// one entry of the index.
+/// However many records a run has, an append makes one journal entry, which shares the payload's buffer, and one index
+/// entry.
 #[test]
 fn the_cost_of_an_append_does_not_grow_with_its_records() {
     let mut rig = joined();

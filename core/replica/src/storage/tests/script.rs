@@ -3,14 +3,14 @@
 //!
 //! ```text
 //! > s1 begins with 0..2 committed 1 opens, joins an empty log and appends, all of it durably;
-//!                                   what comes of that is for the tests of sessions to say
+//!                                   its effects are not shown, as `sessions.rs` tests them
 //! > s2 append 4..6 committed 3      a request of session 2; the payload is made to fit
 //! > sync 1                          one more entry (or all of them) becomes durable
 //! > read                            the oldest read ends
 //! > rot 5                           a bit of a stored record flips
 //! > restart                         a crash
-//! > lose 3                          a crash after which only so many entries can be told
-//! > wake                            the time comes that the node asked for
+//! > lose 3                          a crash that leaves 3 entries and a suspect journal
+//! > wake                            the node's timer fires
 //! > close                           the server's connection is lost
 //! > s2 change v1 of s2 at 6 = n1 n2 n4
 //! > s2 adopt trimmed to 4, s1@0 s2@5 to 7, v1 of s1 at 6 = n1 n2 n4
@@ -28,7 +28,7 @@ use waltz_protocol::wire::{ReplicaAnswer, ReplicaRequest};
 use crate::storage::StorageReply;
 use crate::storage::testing::{Rig, append, caller, empty_log, member, open, run, session};
 
-/// Plays a transcript's commands and compares what comes of them with what it says.
+/// Runs a transcript's commands, and asserts that their effects match its other lines.
 pub(super) fn check(transcript: &str) {
     check_planted(Planted::NONE, transcript);
 }
@@ -59,7 +59,7 @@ pub(super) fn check_planted(planted: Planted, transcript: &str) {
     assert_eq!(played, expected, "\nplayed:\n{played}");
 }
 
-/// A session begins with runs written as ` with 0..2 3..5 committed 4`, or with none.
+/// Runs the `begins` command. `runs` is empty or has the form ` with 0..2 3..5 committed 4`.
 fn begin(rig: &mut Rig, epoch: u64, runs: &str) {
     let (runs, committed) = match runs.strip_prefix(" with ") {
         Some(with) => with.split_once(" committed ").expect("what is committed"),

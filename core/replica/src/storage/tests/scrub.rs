@@ -58,7 +58,7 @@ fn a_round_reads_everything_once_and_the_next_begins_after_the_interval() {
 }
 
 #[test]
-fn the_rate_is_kept() {
+fn the_scrub_obeys_its_rate_limit() {
     let counts = [3000; 8];
     let all = bytes(&counts);
     let rate = all as u32 / 10;
@@ -71,7 +71,7 @@ fn the_rate_is_kept() {
 }
 
 #[test]
-fn without_a_rate_nothing_is_read() {
+fn a_rate_of_zero_disables_the_scrub() {
     let mut rig = rig(0, &[3]);
     assert_eq!((rig.storage.deadline(), rig.reads.len()), (None, 0));
     rig.wake();
@@ -79,7 +79,7 @@ fn without_a_rate_nothing_is_read() {
 }
 
 #[test]
-fn rot_is_found_and_told_to_the_server_and_not_twice() {
+fn the_scrub_reports_corruption_to_the_server_only_once() {
     let mut rig = rig(1 << 20, &[3, 4]);
     rig.rot(5);
     let replies = rig.finish_read();

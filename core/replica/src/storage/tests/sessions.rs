@@ -3,7 +3,7 @@
 use super::script::check;
 
 #[test]
-fn the_first_session_of_a_partition() {
+fn the_first_session_creates_the_replica_and_is_acknowledged_after_each_sync() {
     check(
         "> s1 open
            journal create
@@ -79,7 +79,7 @@ fn a_promise_fences_lower_sessions_before_it_is_durable() {
 }
 
 #[test]
-fn opening_again_is_answered_once_all_before_is_durable() {
+fn a_repeated_open_is_answered_once_earlier_entries_are_durable() {
     check(
         "> s1 open
            journal create
@@ -93,10 +93,10 @@ fn opening_again_is_answered_once_all_before_is_durable() {
     );
 }
 
-/// What two replicas hold of the same sessions is equal; only what differs is cut, and what a
-/// quorum may count on stays where it is.
+/// Records with the same id and session are equal on all replicas. Only the differing suffix is truncated, so records
+/// that a quorum may rely on stay in place.
 #[test]
-fn a_cut_takes_exactly_what_differs() {
+fn adopting_a_log_truncates_exactly_the_suffix_that_differs() {
     check(
         "> s1 begins with 0..4 5..8 committed 2
          > s4 open
@@ -132,9 +132,9 @@ fn a_cut_takes_exactly_what_differs() {
     );
 }
 
-/// A longer log is not cut where it agrees: only beyond the chosen one's end.
+/// A log that extends the chosen log is truncated at the chosen log's end, and no earlier.
 #[test]
-fn a_log_that_goes_on_longer_is_cut_at_the_chosen_end() {
+fn a_longer_log_is_truncated_at_the_end_of_the_chosen_log() {
     check(
         "> s1 begins with 0..5 committed none
          > s2 open
@@ -160,7 +160,7 @@ fn a_log_that_goes_on_longer_is_cut_at_the_chosen_end() {
 }
 
 #[test]
-fn nothing_known_to_be_committed_is_cut() {
+fn records_known_to_be_committed_are_never_truncated() {
     check(
         "> s1 open
            journal create
@@ -181,7 +181,7 @@ fn nothing_known_to_be_committed_is_cut() {
 }
 
 #[test]
-fn an_open_promise_and_an_adopted_log_come_before_copies_and_joins() {
+fn copy_and_join_are_refused_before_open_and_adopt() {
     check(
         "> s1 resume
            -> s1 unknown
@@ -208,7 +208,7 @@ fn an_open_promise_and_an_adopted_log_come_before_copies_and_joins() {
 }
 
 #[test]
-fn copies_are_of_the_chosen_log_and_joins_at_its_end() {
+fn copies_must_match_the_chosen_log_and_a_join_must_be_at_its_end() {
     check(
         "> s3 open
            journal create
@@ -241,7 +241,7 @@ fn copies_are_of_the_chosen_log_and_joins_at_its_end() {
 }
 
 #[test]
-fn repeats_of_appends_are_harmless() {
+fn repeated_appends_are_idempotent() {
     check(
         "> s1 open
            journal create
@@ -271,7 +271,7 @@ fn repeats_of_appends_are_harmless() {
 }
 
 #[test]
-fn a_resumed_session_goes_on_where_the_disk_is() {
+fn a_resumed_session_continues_from_the_durable_end_of_the_log() {
     check(
         "> s1 begins
          > s1 append 0..1 committed none
@@ -293,7 +293,7 @@ fn a_resumed_session_goes_on_where_the_disk_is() {
 }
 
 #[test]
-fn a_crash_loses_what_was_adopted_but_not_the_promise() {
+fn a_crash_loses_the_adopted_log_but_not_the_promise() {
     check(
         "> s2 open
            journal create

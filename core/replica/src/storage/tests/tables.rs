@@ -1,4 +1,4 @@
-//! Tests that a stored index saves reading the log. `core/explorer/searches/` tests that its results are complete.
+//! Tests that a stored index saves reading the log. `core/explorer/src/searches/` tests that its results are complete.
 
 use bytes::Bytes;
 use waltz_protocol::id::Mark;
@@ -36,7 +36,7 @@ fn reads_after_restart(rig: &mut Rig) -> usize {
 #[test]
 fn a_restart_reads_the_log_again_only_if_a_table_is_damaged() {
     let mut rig = Rig::new();
-    // Without memory, every record makes a table due.
+    // With a memory limit of 0, every record makes a table due.
     (rig.spacing, rig.config.index_bytes) = (1 << 20, 0);
     rig.begin(1, &[500; 4], Mark::NONE);
     assert!(reads_after_restart(&mut rig) > 0);

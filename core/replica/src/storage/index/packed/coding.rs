@@ -10,16 +10,16 @@ use waltz_protocol::id::TransactionId;
 
 use super::StoredRun;
 
-/// It begins elsewhere than where the one before it ends.
+/// Flag: the run does not start at the id after the previous run.
 const FIRST: u8 = 1;
-/// It has another number of records.
+/// Flag: the record count differs from the previous run's.
 const COUNT: u8 = 2;
-/// It is in another segment.
+/// Flag: the segment differs from the previous run's.
 const SEGMENT: u8 = 4;
-/// Its body has another length.
+/// Flag: the body length differs from the previous run's.
 const LENGTH: u8 = 8;
 
-/// Adds a run after another one.
+/// Appends `run` to `bytes`, encoded as its difference from `before`.
 pub(super) fn write(bytes: &mut Vec<u8>, before: &StoredRun, run: &StoredRun) {
     let (place, place_before) = (run.place, before.place);
     let values = [
@@ -34,7 +34,7 @@ pub(super) fn write(bytes: &mut Vec<u8>, before: &StoredRun, run: &StoredRun) {
     varint::write(bytes, zigzag(i64::from(place.offset) - offset(before, place.segment)));
 }
 
-/// Takes the next run; none after the last one.
+/// Decodes the run that follows `before`. Returns `None` at the end of `bytes`.
 pub(super) fn read(bytes: &mut &[u8], before: &StoredRun) -> Option<StoredRun> {
     let tag = bytes.split_off_first()?;
     let mut value = |flag| match tag & flag {
@@ -66,7 +66,7 @@ fn number(bytes: &mut &[u8]) -> u64 {
     varint::read(bytes).expect("a run is written whole")
 }
 
-/// Both came from numbers of that size.
+/// Applies a delta. The result fits, because the delta is the difference of two `u32` values.
 fn sum(before: u32, difference: i64) -> u32 {
     (i64::from(before) + difference) as u32
 }

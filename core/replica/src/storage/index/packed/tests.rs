@@ -6,7 +6,7 @@ use super::*;
 
 #[derive(Debug, Clone)]
 enum Op {
-    /// Ids between the last run's first id and this one's, count and place.
+    /// The distance from the previous run's first id, the record count, and the location.
     Push(u64, u32, Place),
     Truncate(usize),
     Trim(usize),
@@ -63,7 +63,7 @@ fn apply(op: &Op, packed: &mut PackedRuns, plain: &mut Vec<StoredRun>) {
 
 proptest! {
     #[test]
-    fn packed_runs_are_what_plain_ones_would_be(
+    fn packed_runs_behave_like_a_vector_of_runs(
         ops in prop::collection::vec(ops(), 0..500),
         sought in 0..500usize,
     ) {
@@ -84,7 +84,7 @@ proptest! {
             prop_assert!(near.first() == plain.first() || near[0].first <= id);
         }
 
-        // Other blocks, and the same runs.
+        // Equality ignores block boundaries.
         prop_assert_eq!(&PackedRuns::from(plain.clone()), &packed);
         let bytes = postcard::to_extend(&packed, Vec::new()).unwrap();
         prop_assert_eq!(&bytes, &postcard::to_extend(&plain, Vec::new()).unwrap());
@@ -92,8 +92,8 @@ proptest! {
     }
 }
 
-/// Memory a run of one record, of many; `bytes` has a body's length, and bodies of other logs lie
-/// between.
+/// The average memory per run, over many runs of one record. `bytes` gives each body's length, and `between` the bytes
+/// of other logs between two bodies.
 fn bytes_a_run(bytes: impl Fn(u32) -> u32, between: u32) -> f64 {
     const RUNS: u32 = 100_000;
     let mut packed = PackedRuns::default();
