@@ -22,6 +22,8 @@ pub mod journal;
 mod mailbox;
 pub mod net;
 #[cfg(feature = "node")]
+pub mod platform;
+#[cfg(feature = "node")]
 pub mod priority;
 pub mod runtime;
 #[cfg(feature = "node")]

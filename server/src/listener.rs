@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::serve::Listener;
-use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 use waltz_runtime_tokio::Tls;
+use waltz_runtime_tokio::platform::set_unacknowledged_timeout;
 
 use crate::endpoint::Placed;
 
@@ -72,7 +72,7 @@ async fn welcome(
         // Events are small, and wanted at once. Without this they only come later.
         let _ = stream.set_nodelay(true);
         // A feed is never silent: without this, a reader that is gone keeps its place for a quarter of an hour.
-        let _ = sockopt::set_tcp_user_timeout(&stream, (silence * 2 / 5).as_millis() as u32);
+        let _ = set_unacknowledged_timeout(&stream, silence * 2 / 5);
         let (tls, let_in) = (tls.clone(), let_in.clone());
         tokio::spawn(async move {
             if let Some(stream) = greet(stream, tls, from).await {

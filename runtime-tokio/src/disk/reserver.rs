@@ -9,15 +9,14 @@ use std::io::{self, ErrorKind, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::fs::{FallocateFlags, FsWord, fallocate, fstatfs};
+use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
+use crate::platform::is_in_memory;
 use crate::priority::lower_priority;
 
 const ZEROS_PER_WRITE: usize = 1 << 20;
-/// What Linux calls a file system in memory.
-const TMPFS: FsWord = 0x0102_1994;
-/// So many bytes of one are taken at a time. With fewer, spares are late for a busy journal, which then waits.
+/// How much of an in-memory file is allocated at a time. With less, spares are late for a busy journal.
 const CLEARED_AT_ONCE: u64 = 256 << 10;
 /// A thread of this niceness gives way to appends. It still ends its step soon on a machine without idle time.
 const NICENESS: i32 = 10;
@@ -54,7 +53,8 @@ impl Reserver {
     }
 
     fn allocate(&mut self, file: &File, length: u64) -> Result<(), Errno> {
-        if !fstatfs(file).is_ok_and(|it| it.f_type == TMPFS) {
+        if !is_in_memory(file) {
+            // On macOS, rustix implements this with `F_PREALLOCATE` and `ftruncate`.
             return fallocate(file, FallocateFlags::empty(), 0, length);
         }
         let now = Instant::now();

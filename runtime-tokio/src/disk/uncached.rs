@@ -6,12 +6,12 @@
 use std::fs::File;
 use std::io::IoSlice;
 
-use rustix::io::{Errno, ReadWriteFlags, pwritev, pwritev2};
+use rustix::io::{Errno, pwritev};
+
+use crate::platform::write_uncached;
 
 /// Writes that are as long leave nothing in the cache. Shorter ones gain nothing by it.
 const LONG_BYTES: usize = 256 << 10;
-/// `RWF_DONTCACHE`, since Linux 6.14.
-const DONT_CACHE: ReadWriteFlags = ReadWriteFlags::from_bits_retain(0x80);
 
 /// Whether the system can do that, as far as it was tried.
 #[derive(Debug, Clone, Default)]
@@ -29,7 +29,7 @@ impl Uncached {
         whole_bytes: usize,
     ) -> Result<usize, Errno> {
         if whole_bytes >= LONG_BYTES && !self.is_refused {
-            match pwritev2(file, slices, at, DONT_CACHE) {
+            match write_uncached(file, slices, at) {
                 // The kernel or the file system does not know the flag.
                 Err(Errno::OPNOTSUPP | Errno::INVAL | Errno::NOSYS) => self.is_refused = true,
                 written => return written,

@@ -3,8 +3,8 @@
 //! Descriptors for the disk and for other nodes are reserved first. Clients get the rest, so they can't starve the
 //! journal or replication.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use waltz_admin::values::Coordinator;
+use waltz_runtime_tokio::platform::raise_open_files_limit;
 
 use crate::config::Settings;
 
@@ -41,7 +41,7 @@ pub(super) struct Shares {
 impl Shares {
     /// Raises the limit to what the system allows this process, and divides it.
     pub(super) fn claim(settings: &Settings, shards: u32) -> Self {
-        let limit = raised_limit();
+        let limit = raise_open_files_limit();
         let shares = Self::of(limit, settings, shards);
         let wanted = settings.limits.connections.get();
         if shares.clients < wanted {
@@ -80,16 +80,6 @@ impl Shares {
                 .map(|share| u32::try_from(share).unwrap_or(u32::MAX));
         Self { clients, nodes, arriving, health, http, kafka }
     }
-}
-
-fn raised_limit() -> u64 {
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    if current == maximum
-        || setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).is_err()
-    {
-        return current.unwrap_or(u64::MAX);
-    }
-    maximum.unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -4,10 +4,6 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 
-use rustix::net::{
-    AddressFamily, SocketFlags, SocketType, bind, getsockname, socket_with, sockopt,
-};
-
 use crate::error::ServerError;
 use crate::place::Place;
 
@@ -44,10 +40,12 @@ impl Port {
 /// A socket that is bound to it and never listens keeps the system from choosing it for anybody
 /// else, a connection to somewhere else among them. Who asks for this very port, and allows reuse
 /// as servers do, may listen on it.
+///
+/// Only Linux allows that. On other systems the port was free when it was chosen, but nothing reserves it.
 #[derive(Debug)]
 pub struct Held {
     number: u16,
-    _held: OwnedFd,
+    _held: Option<OwnedFd>,
 }
 
 impl Held {
@@ -56,12 +54,8 @@ impl Held {
     /// # Errors
     /// When the address is none of this machine's, or has no port left.
     pub fn new(host: IpAddr) -> io::Result<Self> {
-        let family = if host.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-        let held = socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-        sockopt::set_socket_reuseaddr(&held, true)?;
-        bind(&held, &SocketAddr::new(host, 0))?;
-        let address = SocketAddr::try_from(getsockname(&held)?)?;
-        Ok(Self { number: address.port(), _held: held })
+        let (number, held) = reserve(host)?;
+        Ok(Self { number, _held: held })
     }
 
     /// The port.
@@ -70,9 +64,28 @@ impl Held {
     }
 }
 
+#[cfg(target_os = "linux")]
+fn reserve(host: IpAddr) -> io::Result<(u16, Option<OwnedFd>)> {
+    use rustix::net::{
+        AddressFamily, SocketFlags, SocketType, bind, getsockname, socket_with, sockopt,
+    };
+
+    let family = if host.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let held = socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    sockopt::set_socket_reuseaddr(&held, true)?;
+    bind(&held, &SocketAddr::new(host, 0))?;
+    let address = SocketAddr::try_from(getsockname(&held)?)?;
+    Ok((address.port(), Some(held)))
+}
+
+/// On macOS and the BSDs, a bound socket would keep the server from binding the same address, even with `SO_REUSEADDR`.
+#[cfg(not(target_os = "linux"))]
+fn reserve(host: IpAddr) -> io::Result<(u16, Option<OwnedFd>)> {
+    Ok((std::net::TcpListener::bind((host, 0))?.local_addr()?.port(), None))
+}
+
 #[cfg(test)]
 mod tests {
-    use std::collections::HashSet;
     use std::net::{TcpListener, TcpStream};
 
     use super::*;
@@ -91,10 +104,11 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn nobody_else_is_given_a_held_port() {
         let hold = |_| Port::at(&Place::default(), 1).expect("a port");
         let held: Vec<Port> = (0..100).map(hold).collect();
-        let numbers: HashSet<u16> = held.iter().map(Port::number).collect();
+        let numbers: std::collections::HashSet<u16> = held.iter().map(Port::number).collect();
         assert_eq!(numbers.len(), held.len());
     }
 }

@@ -20,9 +20,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use waltz_admin::command::connect::CredentialArgs;
 use waltz_core::text::duration::parse_duration;
+use waltz_runtime_tokio::platform::raise_open_files_limit;
 
 use crate::Running;
 
@@ -59,8 +59,7 @@ impl BenchCommand {
 /// When it can't be carried out.
 pub fn run(command: BenchCommand) -> Running {
     // Each client needs a descriptor. If the limit stays too low, connecting says so.
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    raise_open_files_limit();
     match command {
         BenchCommand::Append(args) => Box::pin(append::run(args)),
         BenchCommand::Check(args) => Box::pin(check::run(args)),
