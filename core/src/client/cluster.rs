@@ -1,5 +1,11 @@
 //! The client's routing table of nodes and partitions, merged from the views that nodes send. For each partition the
 //! newer generation wins, so a lagging node can't revert an assignment.
+//!
+//! Nodes are dialled at the addresses that they advertise, with one exception. While the whole cluster is one process,
+//! the client keeps the host and port at which it has reached that process, such as a container's mapped port. The
+//! advertised address is then no fallback either: on the client's machine it may lead to another cluster, and the
+//! handshake can't tell clusters with the same name apart. With several processes, the address that was reached may be
+//! a load balancer, so it does not identify a node.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +19,10 @@ pub(super) struct Cluster {
     known: bool,
     partitions: BTreeMap<PartitionId, PartitionView>,
     nodes: BTreeMap<NodeId, NodeView>,
+    /// The node of the latest handshake, and the address that was dialled for it.
+    reached: Option<(NodeId, Address)>,
+    /// The address to dial for each node.
+    routes: BTreeMap<NodeId, Address>,
 }
 
 impl Cluster {
@@ -41,6 +51,7 @@ impl Cluster {
         for node in view.nodes {
             self.nodes.insert(node.node, node);
         }
+        self.update_routes();
         for new in view.partitions {
             match self.partitions.get(&new.partition) {
                 Some(old) if (old.generation, old.version) > (new.generation, new.version) => {}
@@ -49,6 +60,29 @@ impl Cluster {
                 }
             }
         }
+    }
+
+    /// Records that `node` has answered a handshake at `address`.
+    pub(super) fn on_reached(&mut self, node: NodeId, address: Address) {
+        self.reached = Some((node, address));
+        self.update_routes();
+    }
+
+    fn update_routes(&mut self) {
+        let sole_process = self.sole_process();
+        let route = |node: &NodeView| match sole_process {
+            Some(reached) => reached.of_shard(node.address.process_and_shard().1),
+            None => node.address.clone(),
+        };
+        self.routes = self.nodes.iter().map(|(id, node)| (*id, route(node))).collect();
+    }
+
+    /// Returns the address that was reached last, if all nodes are shards of the process that answered there.
+    fn sole_process(&self) -> Option<&Address> {
+        let (node, address) = self.reached.as_ref()?;
+        let (process, _) = self.nodes.get(node)?.address.process_and_shard();
+        let is_shard = |node: &NodeView| node.address.process_and_shard().0 == process;
+        self.nodes.values().all(is_shard).then_some(address)
     }
 
     pub(super) fn view(&self) -> ClusterView {
@@ -92,12 +126,13 @@ impl Cluster {
         view.into_iter().flat_map(|view| view.replicas.nodes())
     }
 
+    /// The address to dial for a node.
     pub(super) fn address(&self, node: NodeId) -> Option<&Address> {
-        Some(&self.nodes.get(&node)?.address)
+        self.routes.get(&node)
     }
 
     pub(super) fn addresses(&self) -> impl Iterator<Item = &Address> + '_ {
-        self.nodes.values().map(|node| &node.address)
+        self.routes.values()
     }
 }
 

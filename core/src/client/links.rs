@@ -81,8 +81,8 @@ struct Pause {
 #[derive(Debug)]
 pub(super) enum Incoming {
     Nothing,
-    /// The connection can be used.
-    Up,
+    /// The connection can be used: this node has answered at this address.
+    Up(NodeId, Address),
     /// A server says something.
     Reply(ServerReply, bytes::Bytes),
     /// The connection is given up.
@@ -365,7 +365,8 @@ impl Links {
         if is_sought {
             self.home = Some(conn);
         }
-        self.pauses.remove(&link.address);
+        let address = link.address.clone();
+        self.pauses.remove(&address);
         base.cluster = Some(welcome.cluster);
         if let Some(Token(token)) = base.config.token.clone() {
             base.ask(conn, ClientRequest::Authenticate { token });
@@ -385,7 +386,7 @@ impl Links {
             }
         }
         base.ask(conn, ClientRequest::Describe);
-        Incoming::Up
+        Incoming::Up(welcome.node, address)
     }
 
     /// Asks silent peers whether they are there; the connections given up.

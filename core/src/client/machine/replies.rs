@@ -15,7 +15,10 @@ impl ClientMachine {
     pub(super) fn on_received(&mut self, conn: ConnectionId, frame: Frame) {
         match self.links.on_received(&mut self.base, conn, frame) {
             Incoming::Nothing => {}
-            Incoming::Up => self.stirred = true,
+            Incoming::Up(node, address) => {
+                self.cluster.on_reached(node, address);
+                self.stirred = true;
+            }
             Incoming::Lost(refusal) => {
                 self.lost(conn);
                 self.spent |=

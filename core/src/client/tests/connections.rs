@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::rig::{Rig, conn, seconds, view};
+use super::rig::{Rig, began, conn, seconds, view};
 use crate::access::AccessRefusal;
 use crate::client::{ClientConfig, ClientEffect, ClientInput};
 use crate::cluster::LogRefusal;
-use crate::id::{ClusterKey, LogId};
+use crate::id::{ClusterKey, LogId, Mark, NodeId};
 use crate::io::Address;
-use crate::wire::{Frame, Message, Refusal, ServerReply, Version};
+use crate::wire::{ClusterView, Frame, Message, Refusal, ServerReply, Version};
 
 #[test]
 fn addresses_are_dialled_in_turn_with_pauses() {
@@ -220,4 +220,64 @@ fn a_home_that_knows_no_living_server_is_left_for_another() {
     rig.reply(1, ServerReply::Cluster(wider));
     let told = rig.after(seconds(1));
     assert!(told.contains(&"dial #4 n3".to_owned()), "another may know better: {told:?}");
+}
+
+/// Returns the view of a cluster whose only process advertises `n1`. Its last shard serves the partition.
+fn one_process(shards: u32) -> ClusterView {
+    let mut view = view(1, NodeId(1).of_shard(shards - 1).0);
+    view.nodes = vec![view.nodes[0].clone(); shards as usize];
+    for (shard, node) in (0..).zip(&mut view.nodes) {
+        (node.node, node.address) = (node.node.of_shard(shard), node.address.of_shard(shard));
+    }
+    view
+}
+
+/// Returns a client that has reached `node` at its only configured address, `mapped`, and mounts the partition.
+fn reached_at_mapped(node: u32, view: ClusterView) -> (Rig, Vec<String>) {
+    let mut rig = Rig::with(ClientConfig::new(["mapped"]));
+    assert_eq!(rig.turn([]), ["dial #1 mapped"]);
+    rig.welcome(1, node);
+    let mut effects = rig.reply(1, ServerReply::Cluster(view));
+    effects.extend(rig.turn([began(1, Ok(Mark::NONE))]));
+    (rig, effects)
+}
+
+fn dialled(effects: &[String]) -> Vec<&str> {
+    let dials = effects.iter().filter(|effect| effect.starts_with("dial "));
+    dials.filter_map(|dial| dial.rsplit(' ').next()).collect()
+}
+
+#[test]
+fn a_single_node_is_redialled_only_at_the_address_where_it_was_reached() {
+    let (mut rig, _) = reached_at_mapped(1, one_process(1));
+    let mut effects = rig.closed(1);
+    for _ in 0..20 {
+        effects.extend(rig.after(seconds(1)));
+    }
+    let addresses = dialled(&effects);
+    assert!(addresses.len() > 2, "{effects:?}");
+    assert!(addresses.iter().all(|address| *address == "mapped"), "{effects:?}");
+}
+
+#[test]
+fn the_shards_of_a_single_process_are_dialled_at_the_address_where_it_was_reached() {
+    let (mut rig, effects) = reached_at_mapped(1, one_process(2));
+    assert_eq!(dialled(&effects), ["mapped/1"]);
+    let effects = rig.welcome(2, 1001);
+    assert!(effects.iter().any(|effect| effect.starts_with("#2 mount")), "{effects:?}");
+}
+
+#[test]
+fn advertised_addresses_are_dialled_once_a_second_process_has_joined() {
+    let (mut rig, _) = reached_at_mapped(1, one_process(1));
+    rig.reply(1, ServerReply::Cluster(view(1, 1)));
+    // `mapped` may be a load balancer, which could lead to node 2 next time.
+    let effects = rig.closed(1);
+    assert!(dialled(&effects).contains(&"n1"), "{effects:?}");
+}
+
+#[test]
+fn the_address_of_a_node_that_is_still_joining_is_not_used_for_the_only_registered_node() {
+    let (_, effects) = reached_at_mapped(2, one_process(1));
+    assert_eq!(dialled(&effects), ["n1"]);
 }
