@@ -27,5 +27,6 @@ EXPOSE 7400 7490
 ENTRYPOINT ["/usr/bin/waltz"]
 # A trial node without authentication, open to anyone who reaches the container:
 #   docker run --publish 127.0.0.1:7400:7400 waltz
+# Any other port of the host works too: the clients of a single node keep the address at which they have reached it.
 CMD ["serve", "--data", "/var/lib/waltz", "--listen", "0.0.0.0:7400", \
      "--advertise", "127.0.0.1:7400", "--health", "0.0.0.0:7490", "--insecure"]

@@ -12,6 +12,8 @@ use waltz_admin::command::output::Table;
 use waltz_client::tools::survey::describe;
 use waltz_client::{ClusterView, NoDatabase, NodeId, NodeStatus, NodeView};
 
+use super::is_one_process;
+
 /// How many answers the round-trip time is the least of.
 const ROUNDS: usize = 5;
 
@@ -47,9 +49,14 @@ struct Reach {
 pub(super) async fn run(args: ConnectivityArgs) -> anyhow::Result<Exit> {
     let mut operator = args.server.operator().await?;
     let view = describe(&operator.client).await?;
+    let is_one_process = is_one_process(view.nodes.iter().map(|node| (node.node, &node.address)));
     let mut asked = JoinSet::new();
     for node in view.nodes.clone() {
-        asked.spawn(reach(args.server.clone(), node));
+        let mut server = args.server.clone();
+        if !is_one_process {
+            server.server = vec![node.address.to_string()];
+        }
+        asked.spawn(reach(server, node));
     }
     let mut reached = asked.join_all().await;
     reached.sort_by_key(|reach| reach.node);
@@ -62,7 +69,7 @@ pub(super) async fn run(args: ConnectivityArgs) -> anyhow::Result<Exit> {
 }
 
 /// Connects to one node alone, and asks it.
-async fn reach(mut args: ServerArgs, node: NodeView) -> Reach {
+async fn reach(args: ServerArgs, node: NodeView) -> Reach {
     let mut reach = Reach {
         node: node.node.0,
         address: node.address.to_string(),
@@ -74,7 +81,6 @@ async fn reach(mut args: ServerArgs, node: NodeView) -> Reach {
         unreachable: Vec::new(),
         error: None,
     };
-    args.server = vec![reach.address.clone()];
     match measure(&args, node.node).await {
         Ok((connect, round_trip, status)) => {
             reach.connect_ms = Some(milliseconds(connect));

@@ -21,6 +21,8 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use waltz_admin::command::exit::Exit;
+use waltz_client::{Address, NodeId};
+use waltz_core::cluster::Processes;
 
 /// How often a command looks whether its change has come about.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -55,4 +57,10 @@ pub async fn run(command: AdminCommand) -> anyhow::Result<Exit> {
         AdminCommand::Partition(command) => partition::run(command).await,
         AdminCommand::Connectivity(args) => connectivity::run(args).await,
     }
+}
+
+/// Whether these nodes are the shards of one process. A command then keeps to `--server`, as the client does: behind a
+/// mapped port, the advertised address may be unreachable or lead to another cluster.
+fn is_one_process<'a>(nodes: impl Iterator<Item = (NodeId, &'a Address)> + Clone) -> bool {
+    Processes::at(nodes.clone()).count(nodes.map(|(node, _)| node)) == 1
 }

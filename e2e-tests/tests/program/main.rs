@@ -39,6 +39,7 @@ mod labels;
 mod load;
 mod logs;
 mod many;
+mod mapped_port;
 mod memory_limit;
 mod metadata_copy;
 mod metadata_quorum;
@@ -47,6 +48,8 @@ mod old_data;
 mod other_clusters;
 mod other_log;
 mod overload;
+#[path = "../../../integrations/coordinators/tests/conformance/proxy.rs"]
+mod proxy;
 #[path = "../../../client/tests/client/purses.rs"]
 mod purses;
 mod quota;

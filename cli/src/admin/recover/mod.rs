@@ -17,13 +17,13 @@ use waltz_client::{ClientError, NoDatabase, NodeId, NodeInspection};
 use waltz_core::cluster::Processes;
 use waltz_core::text::lists::LogNames;
 
-use super::LOOK_EVERY;
 use super::cluster::opening::fresh_survey;
 use super::cluster::recover::recover_metadata;
 use super::cluster::restore::{self, RestoreArgs};
 use super::operator::ChangeArgs;
 use super::partition::recover::recover_all;
 use super::recall::recall;
+use super::{LOOK_EVERY, is_one_process};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Pass the addresses of all running nodes to --server. Without --apply \
@@ -52,6 +52,19 @@ struct Answer {
     address: String,
     inspection: NodeInspection,
     voters: BTreeSet<NodeId>,
+}
+
+impl Answer {
+    /// Returns the advertised addresses of the voters, or none if the cluster is only the process that has answered.
+    fn voter_addresses(&self) -> Vec<String> {
+        let NodeInspection { node, nodes, .. } = &self.inspection;
+        let registered = nodes.iter().filter_map(|one| Some((one.node, one.address.as_ref()?)));
+        if self.voters.contains(node) && is_one_process(registered.clone()) {
+            return Vec::new();
+        }
+        let voters = registered.filter(|(node, _)| self.voters.contains(node));
+        voters.map(|(_, address)| address.to_string()).collect()
+    }
 }
 
 #[derive(Debug)]
@@ -210,9 +223,7 @@ async fn ask_each(server: &ServerArgs) -> anyhow::Result<Vec<Answer>> {
         }
         match pending.join_next().await.transpose()? {
             Some(Ok(answer)) => {
-                let voters =
-                    answer.inspection.nodes.iter().filter(|one| answer.voters.contains(&one.node));
-                addresses.extend(voters.filter_map(|one| Some(one.address.clone()?.0)));
+                addresses.extend(answer.voter_addresses());
                 answers.push(answer);
             }
             Some(Err(error)) => failure = Some(error),

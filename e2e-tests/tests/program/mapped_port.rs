@@ -1,0 +1,130 @@
+//! Tests clients that reach a single node through a mapped port, and can't reach the address that it advertises.
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
+use waltz_client::{AppendRequest, Client, ClientConfig, Limits, Mark, NoDatabase, PartitionId};
+use waltz_core::wire::{Hello, Message, PREFACE_BYTES, Who, may_be_preface, split_frame};
+use waltz_databases::Held;
+
+use crate::proxy::Proxy;
+use crate::support::{Node, fed, waltz};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const PARTITIONS: u32 = 2;
+
+/// An advertised address that only works inside the node's container. It forwards the connections between shards, and
+/// closes those of clients.
+struct Advertised {
+    address: String,
+    /// How many clients have dialled it. On a real machine, they might have reached another cluster.
+    clients: Arc<AtomicUsize>,
+}
+
+impl Advertised {
+    async fn start(node: String) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let clients = Arc::<AtomicUsize>::default();
+        let counter = clients.clone();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(forward_nodes(stream, node.clone(), counter.clone()));
+            }
+        });
+        Self { address, clients }
+    }
+}
+
+async fn forward_nodes(
+    mut dialler: TcpStream,
+    node: String,
+    clients: Arc<AtomicUsize>,
+) -> io::Result<()> {
+    let mut received = Vec::new();
+    let hello = loop {
+        received.push(dialler.read_u8().await?);
+        let start = if may_be_preface(received[0]) { PREFACE_BYTES } else { 0 };
+        let mut bytes = BytesMut::from(received.get(start..).unwrap_or_default());
+        if let Some(frame) = split_frame(&mut bytes, &Limits::default()).unwrap() {
+            break Message::decode(&frame.head).unwrap();
+        }
+    };
+    if let Message::Hello(Hello { who: Who::Client(_), .. }) = hello {
+        clients.fetch_add(1, Ordering::SeqCst);
+        return Ok(());
+    }
+    let mut node = TcpStream::connect(node).await?;
+    node.write_all(&received).await?;
+    copy_bidirectional(&mut dialler, &mut node).await.map(drop)
+}
+
+async fn append_to_each_partition(client: &Client) {
+    for partition in (0..PARTITIONS).map(PartitionId) {
+        let append = client.append(partition, AppendRequest::new("text"));
+        timeout(TIMEOUT, append).await.expect("the partition's server is reached").unwrap();
+    }
+}
+
+async fn use_a_node_through_a_mapped_port(shards: u32) {
+    let directory = tempfile::tempdir().unwrap();
+    let port = Held::new(Ipv4Addr::LOCALHOST.into()).unwrap();
+    let listen = format!("127.0.0.1:{}", port.number());
+    let advertised = Advertised::start(listen.clone()).await;
+    let mapped = Proxy::start(listen.clone()).await;
+    let flags = [
+        format!("--listen={listen}"),
+        format!("--advertise={}", advertised.address),
+        format!("--shards={shards}"),
+        format!("--partitions={PARTITIONS}"),
+    ];
+    let start = || Node::start(directory.path(), &flags.each_ref().map(String::as_str));
+    let mut node = start();
+
+    let config = ClientConfig::new([mapped.address()]);
+    let client = Client::connect(config, NoDatabase::newest()).await.unwrap();
+    let mut feed = client.feed(PartitionId(1), Mark::NONE);
+    let mut next_id =
+        async || timeout(TIMEOUT, feed.next()).await.unwrap().unwrap().unwrap().id().0;
+    append_to_each_partition(&client).await;
+    assert_eq!(next_id().await, 0);
+
+    // The container restarts, and its port is closed meanwhile.
+    mapped.cut(true);
+    node.kill();
+    let _restarted = start();
+    mapped.cut(false);
+    append_to_each_partition(&client).await;
+    assert_eq!(next_id().await, 1);
+
+    let server = format!("--server={}", mapped.address());
+    let outputs = [
+        waltz(["append", "--partition=1", "--data=text", &server]),
+        waltz(["status", &server]),
+        waltz(["admin", "log", "create", "orders", "--partitions=1", &server]),
+        waltz(["admin", "connectivity", &server]),
+        waltz(["recover", &server]),
+    ];
+    for output in outputs {
+        assert!(output.status.success(), "{output:?}");
+    }
+    assert_eq!(fed(&waltz(["feed", "--partition=1", "--json", &server])).len(), 3);
+    assert_eq!(advertised.clients.load(Ordering::SeqCst), 0, "dials of the advertised address");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_of_a_single_node_use_only_the_mapped_port() {
+    use_a_node_through_a_mapped_port(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_reach_every_shard_through_the_mapped_port() {
+    use_a_node_through_a_mapped_port(2).await;
+}
