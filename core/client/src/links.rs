@@ -83,8 +83,8 @@ struct Pause {
 #[derive(Debug)]
 pub(super) enum Incoming {
     Nothing,
-    /// The handshake is complete, and the connection can be used.
-    Up,
+    /// The handshake is complete, and the connection can be used: this node has answered at this address.
+    Up(NodeId, Address),
     /// A node's reply and its payload.
     Reply(ServerReply, bytes::Bytes),
     /// The connection was closed. Contains the refusal that caused this, unless that was a temporary handshake refusal.
@@ -370,7 +370,8 @@ impl Links {
         if is_sought {
             self.home = Some(conn);
         }
-        self.pauses.remove(&link.address);
+        let address = link.address.clone();
+        self.pauses.remove(&address);
         base.cluster = Some(welcome.cluster);
         if let Some(Token(token)) = base.config.token.clone() {
             base.ask(conn, ClientRequest::Authenticate { token });
@@ -390,7 +391,7 @@ impl Links {
             }
         }
         base.ask(conn, ClientRequest::Describe);
-        Incoming::Up
+        Incoming::Up(welcome.node, address)
     }
 
     /// Pings silent peers, and closes connections that have been silent for too long. Returns the closed connections.
