@@ -1,6 +1,7 @@
-"""Runs every scenario against every driver, on each database that both apply to."""
+"""Runs every scenario against every driver: on one of its databases, or with WALTZ_TEST_LONG=1 on all of them."""
 
 import contextlib
+import os
 from collections.abc import Callable, Iterator
 from typing import cast
 
@@ -10,7 +11,13 @@ from harness.deployment import Deployment, Processes
 from harness.drivers import DRIVERS, Driver
 from harness.scenario import Scenario
 
-_MATRIX = [pytest.param((one, dialect), id=f"{one.name}-{dialect}") for one in DRIVERS for dialect in one.dialects]
+_IS_LONG = os.environ.get("WALTZ_TEST_LONG") == "1"
+_MATRIX = [
+    pytest.param((driver, dialect), id=f"{driver.name}-{dialect}")
+    for number, driver in enumerate(DRIVERS)
+    # In a short run, the drivers take their databases in turn.
+    for dialect in (driver.dialects if _IS_LONG else (driver.dialects[number % len(driver.dialects)],))
+]
 
 
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:

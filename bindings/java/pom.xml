@@ -14,6 +14,7 @@
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <cargo.target>${project.basedir}/../target</cargo.target>
+    <cargo.profile>release</cargo.profile>
     <!-- Libraries that were built on other machines, one folder per platform: linux-aarch64/libwaltz_java.so -->
     <native.libraries>${project.basedir}/prebuilt</native.libraries>
     <!-- The profiles below give known platforms the names that Platform.java looks for. -->
@@ -66,7 +67,7 @@
         <targetPath>waltz/client/native</targetPath>
       </resource>
       <resource>
-        <directory>${cargo.target}/release</directory>
+        <directory>${cargo.target}/${cargo.profile}</directory>
         <includes>
           <include>libwaltz_java.so</include>
           <include>libwaltz_java.dylib</include>
@@ -85,7 +86,7 @@
               <executable>cargo</executable>
               <arguments>
                 <argument>build</argument>
-                <argument>--release</argument>
+                <argument>--profile=${cargo.profile}</argument>
                 <argument>--locked</argument>
                 <argument>--manifest-path=${project.basedir}/native/Cargo.toml</argument>
                 <argument>--target-dir=${cargo.target}</argument>

@@ -5,7 +5,7 @@
 //! At the end, every acknowledged transaction is read back by log name, and the nodes must store no more than they
 //! need.
 //!
-//! `cargo test` runs a minute of it. An hour: `cargo test -p waltz-e2e-tests --test day -- --duration 1h --seed 7`
+//! `cargo test` runs 20 s of it. An hour: `cargo test -p waltz-e2e-tests --test day -- --duration 1h --seed 7`
 
 mod checks;
 mod database;
@@ -38,7 +38,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 #[derive(Debug, Parser)]
 struct Arguments {
     /// No step begins after this time.
-    #[arg(long, default_value = "1m", value_parser = parse_duration)]
+    #[arg(long, default_value = "20s", value_parser = parse_duration)]
     duration: Duration,
     /// What the steps follow from. With an even one, the cluster begins with data of 0.1.0 (01b2313). With 0,
     /// 1, 4, 5 and so on, its nodes write the archive by themselves.

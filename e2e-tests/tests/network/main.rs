@@ -7,8 +7,8 @@
 //! The machines are network namespaces whose links this test controls, which needs root, `ip` and a tunnel device.
 //! Without them the test prints a notice and uses loopback proxies, which can only cut off or slow down whole nodes.
 //!
-//! `cargo test` takes two minutes for it. An hour with each coordinator, and one of them alone:
-//! `cargo test --release -p waltz-e2e-tests --test network -- --duration 1h`
+//! `cargo test` runs 20 s of it, without an external coordinator. An hour with each of these, and one of them alone:
+//! `cargo test --release -p waltz-e2e-tests --test network -- --duration 1h --coordinator zookeeper,etcd`
 //! `cargo test --release -p waltz-e2e-tests --test network -- --duration 1h --coordinator etcd --seed 7`
 //!
 //! Measure the pauses of appends while their server is cut off, fifty times:
@@ -59,11 +59,11 @@ const ACCOUNTS: u64 = 600;
 
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Which coordinator; one after the other without it.
-    #[arg(long)]
-    coordinator: Option<Coordinator>,
+    /// The coordinators to run with, one after the other.
+    #[arg(long, value_delimiter = ',', default_value = "inside")]
+    coordinator: Vec<Coordinator>,
     /// How long with each.
-    #[arg(long, default_value = "40s", value_parser = parse_duration)]
+    #[arg(long, default_value = "20s", value_parser = parse_duration)]
     duration: Duration,
     /// Measure the pauses of so many cut servers instead.
     #[arg(long, value_name = "N")]
@@ -107,8 +107,7 @@ fn main() -> anyhow::Result<ExitCode> {
     if let Some(duration) = arguments.steady {
         return steady::measure(duration);
     }
-    let all = vec![Coordinator::Inside, Coordinator::Zookeeper, Coordinator::Etcd];
-    let mut coordinators = arguments.coordinator.map_or(all, |coordinator| vec![coordinator]);
+    let mut coordinators = arguments.coordinator.clone();
     // Nothing can be installed once this process is in a network of its own.
     coordinators.retain(|coordinator| match coordinator {
         Coordinator::Inside => true,

@@ -52,7 +52,7 @@ impl ClientCallbacks for Database {
 
 /// How long nodes are killed, one after the other. `WALTZ_STORM=10m` chooses another time.
 pub(crate) fn storm() -> Duration {
-    parse_duration(&std::env::var("WALTZ_STORM").unwrap_or("20s".to_owned())).unwrap()
+    parse_duration(&std::env::var("WALTZ_STORM").unwrap_or("10s".to_owned())).unwrap()
 }
 
 fn name(service: usize) -> String {

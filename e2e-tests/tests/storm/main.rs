@@ -38,7 +38,7 @@ struct Arguments {
     #[arg(long)]
     database: Option<Database>,
     /// How many transactions have to be committed on each.
-    #[arg(long, default_value_t = 2000)]
+    #[arg(long, default_value_t = 500)]
     transactions: i64,
     /// What the kills follow from.
     #[arg(long, default_value_t = 1)]

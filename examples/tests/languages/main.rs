@@ -10,6 +10,7 @@ mod tickets;
 
 use std::path::{Path, PathBuf};
 
+use anyhow::Context;
 use tokio::process::Command;
 use waltz_client::{PartitionLocalLock, partition_of};
 use waltz_databases::{Kind, Server};
@@ -21,6 +22,19 @@ fn root() -> PathBuf {
 /// The program `waltz`.
 fn program() -> PathBuf {
     std::env::var_os("WALTZ_TEST_PROGRAM").expect("bindings/test names the program").into()
+}
+
+/// Whether this is a long run, with more kills. `bindings/test` asks for one, unless it is given `--short`.
+fn is_long() -> bool {
+    std::env::var_os("WALTZ_TEST_LONG").is_some_and(|value| value == "1")
+}
+
+/// The number of kills: `WALTZ_TEST_KILLS`, or else the default of a short or a long run.
+fn kills(short: usize, long: usize) -> anyhow::Result<usize> {
+    match std::env::var("WALTZ_TEST_KILLS") {
+        Ok(kills) => kills.parse().context("WALTZ_TEST_KILLS must be a number"),
+        Err(_) => Ok(if is_long() { long } else { short }),
+    }
 }
 
 /// A server with an empty database, and its URL on a port: not every driver takes a socket.

@@ -29,7 +29,7 @@ type Told = BTreeMap<(String, String), String>;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a wheel and a jar"]
 async fn three_languages_share_an_inventory_through_kills() -> anyhow::Result<()> {
-    let kills: u64 = std::env::var("WALTZ_TEST_KILLS").map_or(Ok(24), |kills| kills.parse())?;
+    let kills = crate::kills(8, 24)?;
     let (nodes, folder) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let (_server, url) = database(Kind::Postgres).await?;
     let pool = PgPool::connect(&url).await?;

@@ -13,7 +13,6 @@ use waltz_examples::tickets::{BoxOffice, commands};
 use crate::instance::{Example, Instance, LANGUAGES, Site};
 use crate::program;
 
-const ROUNDS: usize = 6;
 const PRICE: i64 = 30;
 const MONEY: i64 = 1000;
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -46,7 +45,8 @@ async fn sell(site: &Site, cluster: &mut LocalCluster, client: &Client) -> anyho
     let [rust, java, python] = LANGUAGES.map(|language| site.start(language));
     let (mut all, office) = ([rust?, java?, python?], BoxOffice::new(client));
     ask_all(&mut all, |number| format!("open,customer {number},{MONEY}")).await?;
-    for round in 0..ROUNDS {
+    let rounds: usize = if crate::is_long() { 6 } else { 3 };
+    for round in 0..rounds {
         let (show, victim, first) = (format!("show {round}"), round % 3, 10 * round);
         let heir = (victim + 1 + round / 3) % 3;
         ask(&mut all[victim], &format!("announce,{show},3,{PRICE}")).await?;
@@ -80,7 +80,7 @@ async fn sell(site: &Site, cluster: &mut LocalCluster, client: &Client) -> anyho
         ask(&mut all[heir], &format!("refund,{show},{}", first + 3)).await?;
     }
 
-    let (report, rounds) = (Report::build(client).await?, ROUNDS as i64);
+    let (report, rounds) = (Report::build(client).await?, rounds as i64);
     ensure!(
         (report.sold, report.returned, report.doubles) == (2 * rounds, rounds, 0),
         "{report:?}"

@@ -1,4 +1,4 @@
-"""Groups through 50 kills of consumers and nodes, and through an outage of the cluster metadata."""
+"""Groups through kills of consumers and nodes, and through an outage of the cluster metadata."""
 
 import os
 import random
@@ -11,6 +11,7 @@ from confluent_kafka import TopicPartition
 from servers import HERE, WALTZ, Node, Site, attempt, brokers, cluster, is_whole, kill, until
 
 PARTITIONS = 3
+KILLS = int(os.environ.get("WALTZ_TEST_KILLS", 50 if os.environ.get("WALTZ_TEST_LONG") == "1" else 6))
 ASSIGNOR = os.environ.get("WALTZ_TEST_ASSIGNOR", "range")
 
 
@@ -42,7 +43,7 @@ def test_a_group_misses_nothing_and_repeats_only_what_it_had_not_committed(site:
         assert commit(starter, [TopicPartition("default", number, 0) for number in range(PARTITIONS)]) == "OK"
     members = [member() for _ in range(3)]
     work_until_a_commit()
-    for turn, index in enumerate([chance.randrange(3) for _ in range(50)]):
+    for turn, index in enumerate([chance.randrange(3) for _ in range(KILLS)]):
         if turn % 2:
             kill(nodes[index].process)
             work_until_a_commit()

@@ -2,6 +2,7 @@
 
 import os
 
+import pytest
 from clients import fill
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
@@ -13,6 +14,7 @@ ERRORS = """OffsetOutOfRangeException OffsetMetadataTooLarge UNKNOWN_TOPIC_OR_PA
     ILLEGAL_GENERATION UNKNOWN_MEMBER_ID INCONSISTENT_GROUP_PROTOCOL NON_EMPTY_GROUP GROUP_ID_NOT_FOUND"""
 
 
+@pytest.mark.all_clients
 def test_a_script_gets_the_same_answers(site: Site) -> None:
     [node], kafka = cluster(site, 1, 4), real_kafka(site, 4, QUICK_JAVA)
     producer = Producer({"bootstrap.servers": kafka, "enable.idempotence": True})

@@ -9,6 +9,7 @@ from confluent_kafka import TopicPartition
 from servers import BUILT, QUICK_JAVA, TIMEOUT, Node, Site, attempt, brokers, cluster, request, run, until
 
 Filled = tuple[list[Node], list[str]]
+OTHER_CLIENTS = [pytest.param(name, marks=pytest.mark.all_clients) for name in ("java", "kafkajs", "franz-go")]
 
 
 @pytest.fixture(scope="module")
@@ -19,7 +20,7 @@ def filled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Filled]:
         assert not any("panicked" in node.log() or "malformed" in node.log() for node in nodes)
 
 
-@pytest.mark.parametrize("client", ["kcat", "java", "confluent-kafka", "kafkajs", "franz-go"])
+@pytest.mark.parametrize("client", ["kcat", "confluent-kafka", *OTHER_CLIENTS])
 def test_a_client_reads_the_log_completely_and_in_order(filled: Filled, client: str) -> None:
     nodes, expected = filled
     address, count = nodes[1].kafka, len(expected)
@@ -42,6 +43,7 @@ def test_a_client_reads_the_log_completely_and_in_order(filled: Filled, client: 
     assert offset_of(nodes[0], client, "default") == count // 4
 
 
+@pytest.mark.all_clients
 def test_tools_show_topics_groups_and_lag(filled: Filled) -> None:
     nodes, _ = filled
     address, name = brokers(nodes), "__waltz.kafka.report"
@@ -69,6 +71,7 @@ def test_tools_show_topics_groups_and_lag(filled: Filled) -> None:
     assert offset_of(nodes[0], "report", "default") < 0
 
 
+@pytest.mark.all_clients
 def test_writes_are_refused_with_a_reason_and_not_retried(filled: Filled) -> None:
     nodes, _ = filled
     *explained, trim, transaction = run(*QUICK_JAVA, "Write", brokers(nodes), "default").splitlines()

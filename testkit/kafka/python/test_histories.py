@@ -1,5 +1,6 @@
 """Forks, restores, replaced logs, retention and the archive, as Kafka's clients see them."""
 
+import pytest
 from clients import consumer, consumer_groups, kcat, millis, offset_of, poll, set_offset
 from confluent_kafka import KafkaError, TopicPartition
 from raw import connect, fetch
@@ -11,6 +12,7 @@ def follows(site: Site, expected: str) -> None:
     assert " ".join(site.lines("follow.out")) == expected
 
 
+@pytest.mark.all_clients
 def test_a_fork_truncates_readers_and_refuses_groups_beyond_it(site: Site) -> None:
     first, second, third = nodes = cluster(site, 3, 1)
     site.spawn("follow", *QUICK_JAVA, "Follow", brokers(nodes), "default")
@@ -42,6 +44,7 @@ def test_a_fork_truncates_readers_and_refuses_groups_beyond_it(site: Site) -> No
     assert kcat(third.kafka, "-G", "beyond", "-e", "default") == list("def")
 
 
+@pytest.mark.all_clients
 def test_a_new_log_under_an_old_name_is_not_taken_for_the_old_one(site: Site) -> None:
     [node] = cluster(site, 1, 1)
     node.waltz("admin log create orders --partitions=1")
@@ -67,6 +70,7 @@ def test_a_new_log_under_an_old_name_is_not_taken_for_the_old_one(site: Site) ->
     assert kcat(node.kafka, "-G", "report", "-e", "orders") == ["x", "y", "z"]
 
 
+@pytest.mark.all_clients
 def test_reads_go_on_into_the_archive_and_through_restores(site: Site) -> None:
     archive = site.path / "archive"
     archive.mkdir()

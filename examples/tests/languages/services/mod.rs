@@ -35,6 +35,8 @@ const FAULTS: [Fault; 9] = [
     Fault::Postgres,
     Fault::Node(0),
 ];
+const FAULTS_OF_SHORT_RUN: [Fault; 3] =
+    [Fault::Node(0), Fault::WorkersDuringApply, Fault::PostgresDuringApply];
 
 /// An example service. Both keep balances that must not become negative, and a journal that gets a
 /// row whenever `apply` runs. No constraint of the journal would reject a duplicate.
@@ -87,7 +89,8 @@ async fn run<S: Service>() -> anyhow::Result<()> {
 async fn kill_under_load<S: Service>(deployment: &mut Deployment<S>) -> anyhow::Result<()> {
     deployment.wait_until_healthy().await?;
     let mut load = Load::start::<S>(deployment.endpoints());
-    for fault in FAULTS {
+    let faults: &[Fault] = if crate::is_long() { &FAULTS } else { &FAULTS_OF_SHORT_RUN };
+    for &fault in faults {
         load.wait_for_commits(COMMITS).await?;
         let injected = Instant::now();
         let recovery = async {

@@ -38,7 +38,7 @@ async fn the_wallet_finishes_every_job_once_through_kills() -> anyhow::Result<()
 
 #[expect(clippy::print_stdout, reason = "it reports what the test has covered")]
 async fn run(deployment: &mut Deployment<Wallet>) -> anyhow::Result<()> {
-    let kills = std::env::var("WALTZ_TEST_KILLS").map_or(Ok(12), |kills| kills.parse())?;
+    let kills = crate::kills(4, 12)?;
     deployment.wait_until_healthy().await?;
     let config = deployment.client_config().partitions(Partitions::none()).request_timeout(TIMEOUT);
     let client = Client::connect(config, NoDatabase::newest()).await?;

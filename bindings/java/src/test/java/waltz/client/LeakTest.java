@@ -13,8 +13,10 @@ import java.util.concurrent.CompletableFuture;
 import java.util.logging.Level;
 import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
 
 /** Tests that failed submissions leak neither memory nor threads. */
+@EnabledIfEnvironmentVariable(named = "WALTZ_TEST_LONG", matches = "1")
 class LeakTest extends OnCluster {
     private static final int AT_ONCE = 1000;
     private static final int ROUNDS = 100;
