@@ -1,0 +1,71 @@
+# shellcheck shell=bash
+# The settings and installation steps that .ci/run and the parts of .ci/release share. Source it in the repository's root.
+set -euo pipefail
+# A RUSTFLAGS variable, even an empty one, would silently turn the simulation tests off.
+unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS
+# The scripts find the programs that they have built under target/.
+unset CARGO_TARGET_DIR
+# A test that lacks a database fails instead of being skipped. Nothing is compiled twice.
+export CI=true CARGO_INCREMENTAL=0
+export PATH=$PATH:$PWD/target/conda/seaweedfs/bin:$PWD/target/conda/cargo-deny/bin
+
+step() { printf '\n== %s (%ss)\n' "$1" "$SECONDS"; }
+
+fail() {
+  echo "error: $*" >&2
+  exit 1
+}
+
+# Multiplies a duration or a count by WALTZ_TEST_SCALE.
+scaled() { echo $(($1 * ${WALTZ_TEST_SCALE:-1})); }
+[[ ${WALTZ_TEST_SCALE:-1} =~ ^[1-9][0-9]*$ ]] || fail 'WALTZ_TEST_SCALE must be a whole number, 1 or more'
+
+debian_install() { # PACKAGE...
+  apt-get update -qq
+  DEBIAN_FRONTEND=noninteractive apt-get install -qq --yes --no-install-recommends --no-upgrade "$@" >/dev/null
+}
+
+# Installs the programs that are missing. Each must have a Debian package of the same name.
+need() { # PROGRAM...
+  local program missing=()
+  for program; do command -v "$program" >/dev/null || missing+=("$program"); done
+  [ ${#missing[@]} = 0 ] || debian_install "${missing[@]}"
+}
+
+conda_install() { # FOLDER PACKAGE
+  micromamba create --quiet --yes --prefix "$PWD/target/conda/$1" --channel conda-forge "$2"
+}
+
+# Without micromamba, the tests that need this object store say SKIPPED.
+need_seaweedfs() {
+  if ! command -v weed >/dev/null && command -v micromamba >/dev/null; then conda_install seaweedfs seaweedfs; fi
+}
+
+need_jdk_with_virtual_threads() {
+  if [ -n "${WALTZ_TEST_JDK:-}" ] || grep -qsE '^JAVA_VERSION="(2[1-9]|[3-9][0-9])' /usr/lib/jvm/*/release; then
+    return
+  fi
+  if command -v micromamba >/dev/null; then
+    export WALTZ_TEST_JDK=$PWD/target/conda/jdk
+    [ -x "$WALTZ_TEST_JDK/bin/java" ] || conda_install jdk 'openjdk>=21'
+  else
+    debian_install openjdk-21-jre-headless
+  fi
+}
+
+# Sets WALTZ_TEST_PROGRAM to the absolute path of a release build of `waltz`. Builds one unless the variable names it.
+need_release_program() {
+  [ -n "${WALTZ_TEST_PROGRAM:-}" ] || cargo build --release --locked -p waltz-server
+  WALTZ_TEST_PROGRAM=$(realpath -e "${WALTZ_TEST_PROGRAM:-target/release/waltz}")
+  export WALTZ_TEST_PROGRAM
+}
+
+# Runs one test program. With --workspace, its crates have the features of `cargo test --workspace`, so all parts share
+# that build.
+run_test_program() { cargo test --workspace --locked --test "$1" -- "${@:2}"; } # PROGRAM [ARGUMENT...]
+
+# The same for a program with Rust's test harness, which by itself would pass if the arguments selected no test.
+run_tests() { # PROGRAM [ARGUMENT...]
+  run_test_program "$@" | awk '{ print; fflush() } /^test result: ok\. [1-9]/ { passed = 1 } END { exit !passed }' ||
+    fail "the tests \"$*\" failed, or there are none"
+}
