@@ -245,7 +245,9 @@ impl<'a> ConditionalAppend<'a> {
                 }
                 Ok(Found { upto, .. }) if newer_marks.next().is_some() => at = upto,
                 Err(error) if is_named => return Err(OnceError::Search(error)),
-                Err(FeedError::TimedOut(reason)) => {
+                Err(FeedError::TimedOut(reason))
+                    if !self.lookup.client.planted.has(PlantedBug::ConflictNeedsFetch) =>
+                {
                     return Err(
                         AppendError::TimedOut { partition: self.lookup.partition, reason }.into()
                     );

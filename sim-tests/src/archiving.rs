@@ -61,6 +61,7 @@ pub(crate) async fn work(
     report: impl Fn(Report, &LogNames) + Send + Sync,
 ) {
     let own = ClientConfig::new([node]).partitions(Partitions::none()).log(ALL_LOGS);
+    let own = ClientConfig { planted: config.planted, ..own };
     let client = loop {
         match Client::connect_on(runtime.clone(), own.clone(), NoDatabase::newest()).await {
             Ok(client) => break client,

@@ -16,6 +16,7 @@ use waltz_client::{Client, ClientConfig, Mark, NoDatabase, OperatorRequest, Part
 use waltz_core::id::{Member, NodeId, PartitionId, ReplicaSet, TransactionId};
 use waltz_core::io::Address;
 use waltz_core::journal::Place;
+use waltz_core::planted::PlantedBug;
 use waltz_core::time::Random;
 use waltz_runtime_sim::{Event, SimWorld};
 
@@ -114,6 +115,9 @@ impl Operator {
     /// Whether the cluster metadata is, or comes to be, on two disks of which this is one. It is while it
     /// moves from one disk to three.
     fn is_one_of_two(&self, disk: Member) -> bool {
+        if self.plan.planted.has(PlantedBug::WipeOneOfTwoVoters) {
+            return false;
+        }
         let logs = self.history.logs_of(PartitionId::RECORD);
         let newest = Replicas::new(&logs).set().cloned();
         let mut sets = newest.into_iter().chain(self.history.pending_sets(PartitionId::RECORD));

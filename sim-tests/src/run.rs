@@ -195,8 +195,8 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         world.trace().keep_notes();
     }
     remains.trace.get_or_init(|| world.trace().clone());
-    if request.overrides.restores.is_some_and(|restores| restores != 0) {
-        return extra(|| restores::perform(&world, &plan)).await;
+    if let Some(focus) = request.overrides.restores.and_then(restores::Focus::numbered) {
+        return extra(|| restores::perform(&world, &plan, focus)).await;
     }
     let history = JournalHistory::default();
     let cluster = Cluster::new(world.clone(), plan.clone(), history.clone(), remains.clone());

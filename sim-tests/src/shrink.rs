@@ -134,7 +134,7 @@ fn less_than(number: u32) -> impl Iterator<Item = u32> {
     smaller.into_iter()
 }
 
-/// A failing run as a test that can be pasted into `tests/seeds.rs`.
+/// A failing run as a test that can be pasted into `tests/seeds/scenarios.rs`.
 pub fn test_of(failing: &Failing) -> String {
     let Failing { request, violation, .. } = failing;
     let Plan { workload, shape, .. } = request.plan();

@@ -35,7 +35,8 @@ impl Restore<'_> {
         archive.check_takeover(&self.target.identity().await?).await?;
         // Most is copied while the original still takes appends.
         self.copy_newest(archive, true).await?;
-        let original = Asker { client: original, timeout: self.options.timeout };
+        let original =
+            Asker { client: original, timeout: self.options.timeout, planted: archive.planted };
         let handed_over = async {
             original.ask(OperatorRequest::Seal { sealed: true }).await?;
             let clock = original.client.clock();

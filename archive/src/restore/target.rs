@@ -49,6 +49,7 @@ pub(super) struct Target {
 pub(super) struct Asker {
     pub(super) client: Client,
     pub(super) timeout: Duration,
+    pub(super) planted: Planted,
 }
 
 impl Asker {
@@ -61,7 +62,8 @@ impl Asker {
             match self.client.operate(request.clone()).await {
                 // Another follower has renamed the log, so the caller has to list the logs again.
                 answer @ Err(OperateError::Refused(UnknownLog { .. }))
-                    if matches!(request, OperatorRequest::AlterLog { .. }) =>
+                    if matches!(request, OperatorRequest::AlterLog { .. })
+                        && !self.planted.has(PlantedBug::WaitForRenamedLog) =>
                 {
                     return answer;
                 }
@@ -91,7 +93,7 @@ impl Target {
     pub(super) fn new(client: Client, timeout: Duration) -> Self {
         let (ends, originals, consumers, held) = Default::default();
         Self {
-            asker: Asker { client, timeout },
+            asker: Asker { client, timeout, planted: Planted::NONE },
             ends,
             originals,
             consumers,
@@ -173,6 +175,7 @@ impl Target {
         state: &mut State,
         progress: Progress<'_>,
     ) -> anyhow::Result<()> {
+        self.asker.planted = archive.planted;
         // The archive may have taken long to answer. Nodes of protocol version 13 don't check this themselves.
         if !archive.planted.has(PlantedBug::FollowAfterTakeover) {
             self.require_copy().await?;

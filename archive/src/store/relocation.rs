@@ -67,7 +67,9 @@ impl Archive {
             // The restore point is read first, so that all of its objects are listed after it.
             let newest = source.note(NEWEST).await?;
             if source.copy_missing(target, progress).await? == source.names().await? {
-                source.copy_recent_manifests(target).await?;
+                if !self.planted.has(PlantedBug::MoveOnlyListed) {
+                    source.copy_recent_manifests(target).await?;
+                }
                 if let Some(newest) = newest {
                     target.put_checked(NEWEST, newest).await?;
                 }

@@ -1,5 +1,6 @@
 //! Searches a range of a log for an earlier attempt of a request, and for transactions that conflict with it.
 
+use waltz_core::planted::PlantedBug;
 use waltz_core_client::Conflict;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::locks::LockId;
@@ -48,6 +49,7 @@ impl Lookup<'_> {
             let mut found = Found::default();
             match self.client.fetch(self.partition, id).await {
                 Ok(transaction) => self.inspect(&transaction, &mut found),
+                Err(_) if self.client.planted.has(PlantedBug::ConflictNeedsFetch) => {}
                 // Without the transaction, the server's verdict stands.
                 Err(_) => found.conflict = Some((id, lock)),
             }

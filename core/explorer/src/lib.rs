@@ -19,7 +19,7 @@ pub(crate) mod sessions;
 use std::fmt;
 
 pub use explore::Violation;
-pub use sessions::{Counterexample, Exploration, Start, sessions_story};
+pub use sessions::{Counterexample, Exploration, Start, play_sessions, sessions_story};
 use waltz_protocol::planted::{Planted, PlantedBug};
 
 /// Which machines run.
@@ -190,7 +190,23 @@ impl Simulation {
             | AppendWhileSealed
             | DropBatchEarly
             | PruneSharedFolder
-            | MoveWithoutFence => None,
+            | MoveWithoutFence
+            | PlantedBug::SpinWhilePlanning
+            | PlantedBug::ForgetClosedRequest
+            | PlantedBug::GiveUpOnTrim
+            | PlantedBug::NeverShrinkFullSet
+            | PlantedBug::RepairTwice
+            | PlantedBug::SendPastTrimmedChange
+            | PlantedBug::SilentWhileFull
+            | PlantedBug::ReclaimWhileFailed
+            | PlantedBug::SpreadBeforeBootstrap
+            | PlantedBug::TrustLateCoordinator
+            | PlantedBug::WipeOneOfTwoVoters
+            | PlantedBug::ConflictNeedsFetch
+            | PlantedBug::FeedWithoutLabels
+            | PlantedBug::MoveOnlyListed
+            | PlantedBug::ChaseFollower
+            | PlantedBug::WaitForRenamedLog => None,
         }
     }
 

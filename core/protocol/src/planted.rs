@@ -7,7 +7,7 @@
 //! - in one replica: `storage/tests/planted.rs`;
 //! - in randomized component simulations: `core/explorer/`;
 //! - in the model checker, which finds the shortest counterexample: `core/explorer/src/sessions/exhaustive.rs`;
-//! - in whole clusters: `sim-tests/tests/seeds.rs`.
+//! - in whole clusters: `sim-tests/tests/planted.txt`.
 
 use serde::{Deserialize, Serialize};
 
@@ -253,11 +253,43 @@ pub enum PlantedBug {
     PruneSharedFolder,
     /// A move copies an archive while the nodes go on writing to the old place.
     MoveWithoutFence,
+    /// A controller's deadline stays due while its writes are in flight, so its node never sleeps.
+    SpinWhilePlanning,
+    /// A client does not repeat a request whose connection it has closed because the partition has moved.
+    ForgetClosedRequest,
+    /// A client whose feed was trimmed fails without asking whether its shared database is further ahead.
+    GiveUpOnTrim,
+    /// A server does not remove a lost member from a replica set of the maximum size, so it can't add a new one.
+    NeverShrinkFullSet,
+    /// Each report of damage starts another repair, even while one is in flight.
+    RepairTwice,
+    /// A lagging replica is sent the records that follow a trimmed change of the replica set.
+    SendPastTrimmedChange,
+    /// A server whose records wait for disk space sends nothing, and so never learns that it was fenced.
+    SilentWhileFull,
+    /// A node that others have declared failed assigns a partition to itself again.
+    ReclaimWhileFailed,
+    /// The cluster metadata gets more voters while only the first node knows how to bootstrap the cluster.
+    SpreadBeforeBootstrap,
+    /// A late reply ends a node's search for the coordinator, although its agent has given that connection up.
+    TrustLateCoordinator,
+    /// The simulated operator replaces one of the only two disks that store the cluster metadata.
+    WipeOneOfTwoVoters,
+    /// A client reports an exact conflict as inexact if it can't fetch the transaction or search the log in time.
+    ConflictNeedsFetch,
+    /// A feed that needs labels and times reads from a server of 0.1.0 (01b2313), which leaves them out.
+    FeedWithoutLabels,
+    /// A move of an archive leaves out the manifests that the store does not list yet.
+    MoveOnlyListed,
+    /// A takeover keeps trying to overtake a follower that stays ahead of it, and then fails.
+    ChaseFollower,
+    /// A restore waits for a log under a name that a follower has just changed.
+    WaitForRenamedLog,
 }
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 117] = [
+    pub const ALL: [Self; 133] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -375,6 +407,22 @@ impl PlantedBug {
         Self::DropBatchEarly,
         Self::PruneSharedFolder,
         Self::MoveWithoutFence,
+        Self::SpinWhilePlanning,
+        Self::ForgetClosedRequest,
+        Self::GiveUpOnTrim,
+        Self::NeverShrinkFullSet,
+        Self::RepairTwice,
+        Self::SendPastTrimmedChange,
+        Self::SilentWhileFull,
+        Self::ReclaimWhileFailed,
+        Self::SpreadBeforeBootstrap,
+        Self::TrustLateCoordinator,
+        Self::WipeOneOfTwoVoters,
+        Self::ConflictNeedsFetch,
+        Self::FeedWithoutLabels,
+        Self::MoveOnlyListed,
+        Self::ChaseFollower,
+        Self::WaitForRenamedLog,
     ];
 }
 

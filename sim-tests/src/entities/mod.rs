@@ -19,22 +19,12 @@ use waltz_client::{
     FeedMode, FeedStart, Mark, PartitionId, Start, Transaction,
 };
 use waltz_core::partition::retention::RetentionConfig;
-use waltz_core::planted::{Planted, PlantedBug};
+use waltz_core::planted::Planted;
 use waltz_core::time::Random;
 use waltz_runtime_sim::SimHost;
 
 use crate::plan::{FaultKind, Plan};
 use crate::workloads::{PATIENCE, Stage, service_host};
-
-/// The planted bugs that these runs detect.
-pub const ENTITY_BUGS: [PlantedBug; 6] = [
-    PlantedBug::TrimEntities,
-    PlantedBug::EntityByLockAlone,
-    PlantedBug::EntityIgnoresGap,
-    PlantedBug::EntityReadsStale,
-    PlantedBug::EntityIgnoresLayout,
-    PlantedBug::EntityIgnoresRepair,
-];
 
 const PARTITIONS: u32 = 3;
 const CALLERS: usize = 3;

@@ -18,22 +18,9 @@ pub(crate) use service::Service;
 use waltz_client::{Client, NoDatabase, Partitions};
 use waltz_core::io::Address;
 use waltz_core::partition::retention::RetentionConfig;
-use waltz_core::planted::PlantedBug;
 
 use crate::plan::{FaultKind, Plan};
 use crate::workloads::Stage;
-
-/// The planted bugs that these runs detect.
-pub const JOB_BUGS: [PlantedBug; 8] = [
-    PlantedBug::CommitLostJob,
-    PlantedBug::JobsOutOfOrder,
-    PlantedBug::FireTimerEarly,
-    PlantedBug::CompleteCancelledTimer,
-    PlantedBug::TrimUnfinishedJobs,
-    PlantedBug::CheckpointDropsTimers,
-    PlantedBug::DeliverMessageTwice,
-    PlantedBug::SkipErasureReplay,
-];
 
 pub(crate) const PARTITIONS: u32 = 2;
 const PAUSE: Duration = Duration::from_millis(200);

@@ -15,21 +15,11 @@ use listeners::Listeners;
 use madsim::time::{sleep, timeout};
 use oracle::Oracle;
 use waltz_client::{Address, Client, Log, LogSettings, NoDatabase, OperatorRequest, Partitions};
-use waltz_core::planted::PlantedBug;
 use waltz_kafka::ErrorCode;
 use waltz_kafka::group::{MemberName, Membership};
 
 use crate::plan::{FaultKind, Plan};
 use crate::workloads::{PATIENCE, Stage, late_host, service_host};
-
-/// The planted bugs that these runs detect.
-pub const KAFKA_BUGS: [PlantedBug; 5] = [
-    PlantedBug::CommitOfOldGeneration,
-    PlantedBug::KeepMembersWhenFenced,
-    PlantedBug::OffsetsFromCache,
-    PlantedBug::KeepSilentMember,
-    PlantedBug::OffsetOfOtherHistory,
-];
 
 const PARTITIONS: u32 = 4;
 const CONSUMERS: usize = 3;

@@ -1,6 +1,6 @@
 //! Overrides of a seed's plan (`--set`). They select a scenario, or describe a minimized run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
@@ -45,10 +45,6 @@ pub struct Overrides {
     pub operations: Option<u32>,
     /// Faults for so many milliseconds.
     pub storm_ms: Option<u32>,
-    /// The approximate interval between bit corruptions, in milliseconds.
-    pub rot_ms: Option<u32>,
-    /// Writes are misdirected about every so many milliseconds.
-    pub misdirect_ms: Option<u32>,
     /// If there is a number: five replicas lose two for good, get two others, and lose two more.
     pub story: Option<u32>,
     /// Whether the coordinator is outside of the cluster: 1 or 0.
@@ -67,7 +63,8 @@ pub struct Overrides {
     pub jobs: Option<u32>,
     /// Carriers take the place of the workload: 1 or 0.
     pub carriers: Option<u32>,
-    /// Clusters are archived, followed, backed up and restored, in place of the workload: 1 or 0.
+    /// Clusters are archived, followed, backed up and restored, in place of the workload: 1 or 0. With 2 the
+    /// operator often moves the archive, and with 3 a standby takes over from the running cluster.
     pub restores: Option<u32>,
     /// Kafka listeners and a consumer group take the place of the workload: 1 or 0.
     pub kafka: Option<u32>,
@@ -94,6 +91,9 @@ pub struct Overrides {
     pub shards: Option<u32>,
     /// The cluster replaces disks that are missing for so many milliseconds; 0: the operator does.
     pub heal_ms: Option<u32>,
+    /// These faults, with these strengths: `kill.50` kills a process about every 50 ms, and `loss.500` drops 500
+    /// packets in a million.
+    pub with: BTreeMap<FaultKind, u32>,
     /// None of these faults.
     pub without: BTreeSet<FaultKind>,
     /// Not these times of a fault, counted from 0: `kill.2` is the third.
@@ -122,9 +122,8 @@ impl Overrides {
         plan.workers = self.workers.map_or(plan.workers, |workers| workers as usize).max(1);
         plan.operations = self.operations.map_or(plan.operations, u64::from).max(1);
         plan.storm = self.storm_ms.map_or(plan.storm, |ms| Duration::from_millis(ms.into()));
-        let at_rest = [(FaultKind::Rot, self.rot_ms), (FaultKind::Misdirect, self.misdirect_ms)];
-        for (fault, every_ms) in at_rest {
-            plan.faults.extend(every_ms.map(|every_ms| (fault, Strength(every_ms.max(1).into()))));
+        for (fault, strength) in &self.with {
+            plan.faults.insert(*fault, Strength(u64::from(*strength).max(1)));
         }
         plan.faults.retain(|fault, _| !self.without.contains(fault));
         let is_left = |(fault, _): &&(FaultKind, u32)| plan.faults.contains_key(fault);
@@ -197,7 +196,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 31] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 29] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -206,8 +205,6 @@ impl Overrides {
             ("workers", self.workers),
             ("operations", self.operations),
             ("storm_ms", self.storm_ms),
-            ("rot_ms", self.rot_ms),
-            ("misdirect_ms", self.misdirect_ms),
             ("story", self.story),
             ("outside", self.outside),
             ("archive", self.archive),
@@ -242,8 +239,6 @@ impl Overrides {
             "workers" => Some(&mut self.workers),
             "operations" => Some(&mut self.operations),
             "storm_ms" => Some(&mut self.storm_ms),
-            "rot_ms" => Some(&mut self.rot_ms),
-            "misdirect_ms" => Some(&mut self.misdirect_ms),
             "story" => Some(&mut self.story),
             "outside" => Some(&mut self.outside),
             "archive" => Some(&mut self.archive),
@@ -277,6 +272,10 @@ impl fmt::Display for Overrides {
         let numbers = self.numbers().into_iter();
         let mut parts: Vec<String> =
             numbers.filter_map(|(name, number)| Some(format!("{name}={}", number?))).collect();
+        if !self.with.is_empty() {
+            let faults = self.with.iter().map(|(fault, every)| format!("{}.{every}", fault.name()));
+            parts.push(format!("with={}", faults.collect::<Vec<_>>().join("+")));
+        }
         if !self.without.is_empty() {
             let names: Vec<_> = self.without.iter().map(|fault| fault.name()).collect();
             parts.push(format!("without={}", names.join("+")));
@@ -296,6 +295,17 @@ impl FromStr for Overrides {
         let mut overrides = Self::default();
         for part in text.split(',').filter(|part| !part.is_empty()) {
             let (name, value) = part.split_once('=').ok_or("a change is written NAME=VALUE")?;
+            if name == "with" {
+                for fault in value.split('+') {
+                    overrides.with.extend([fault_and_number(fault)?]);
+                }
+                continue;
+            }
+            // Saved commands may still use these older forms of `with`.
+            if let Some(fault @ ("rot" | "misdirect")) = name.strip_suffix("_ms") {
+                overrides.with.extend([fault_and_number(&format!("{fault}.{value}"))?]);
+                continue;
+            }
             if name == "without" {
                 for name in value.split('+') {
                     let fault = FaultKind::named(name);
@@ -304,7 +314,7 @@ impl FromStr for Overrides {
                 continue;
             }
             if name == "skip" {
-                let times = value.split('+').map(time_of_fault);
+                let times = value.split('+').map(fault_and_number);
                 overrides.skip = times.collect::<Result<_, _>>()?;
                 continue;
             }
@@ -315,11 +325,11 @@ impl FromStr for Overrides {
     }
 }
 
-/// One time of a fault, such as `kill.2`.
-fn time_of_fault(text: &str) -> Result<(FaultKind, u32), String> {
-    let (name, time) = text.split_once('.').ok_or("one time of a fault is written NAME.TIME")?;
+/// Parses a fault with a number, such as `kill.2`.
+fn fault_and_number(text: &str) -> Result<(FaultKind, u32), String> {
+    let (name, number) = text.split_once('.').ok_or(format!("write {text:?} as FAULT.NUMBER"))?;
     let fault = FaultKind::named(name).ok_or(format!("no fault is called {name:?}"))?;
-    Ok((fault, time.parse().map_err(|error| format!("{text}: {error}"))?))
+    Ok((fault, number.parse().map_err(|error| format!("{text}: {error}"))?))
 }
 
 #[cfg(test)]
@@ -332,8 +342,9 @@ mod tests {
             .without(FaultKind::Power)
             .without(FaultKind::OneWay);
         let overrides = Overrides { skip: [(FaultKind::Kill, 2)].into(), ..overrides };
+        let overrides = Overrides { with: [(FaultKind::Kill, 50)].into(), ..overrides };
         let text = overrides.to_string();
-        assert_eq!(text, "nodes=3,luck=7,without=power+one-way,skip=kill.2");
+        assert_eq!(text, "nodes=3,luck=7,with=kill.50,without=power+one-way,skip=kill.2");
         assert_eq!(text.parse(), Ok(overrides));
         assert_eq!("".parse(), Ok(Overrides::default()));
         assert_eq!(Overrides::default().to_string(), "");
@@ -344,9 +355,10 @@ mod tests {
     }
 
     #[test]
-    fn upheaval_is_an_alias_of_disasters() {
-        let parsed = "upheaval=1".parse::<Overrides>();
-        assert_eq!(parsed.map(|parsed| parsed.to_string()), Ok("disasters=1".to_owned()));
+    fn older_names_are_still_understood() {
+        let parsed = "upheaval=1,rot_ms=5,misdirect_ms=7".parse::<Overrides>();
+        assert_eq!(parsed, "disasters=1,with=rot.5+misdirect.7".parse());
+        assert!(parsed.is_ok());
     }
 
     #[test]

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
+use madsim::time::sleep;
 use object_store::path::Path;
 use object_store::{
     CopyOptions, Error, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload,
@@ -20,9 +22,13 @@ use waltz_runtime_sim::{SimStore, StoreError};
 
 use super::Scene;
 
+/// The file with a copy of the newest restore point.
+const NEWEST: &str = "newest.catalog";
+
 /// An archive in the simulated store.
 #[derive(Debug, Clone)]
 pub(super) struct Folder {
+    name: String,
     archive: Archive,
     bucket: Arc<Bucket>,
 }
@@ -30,9 +36,13 @@ pub(super) struct Folder {
 impl Folder {
     pub(super) fn new(scene: &Scene, name: &str) -> Self {
         let (store, has_conditions) = (scene.world.store().clone(), scene.one_in(2));
-        let bucket = Arc::new(Bucket { store, has_conditions, published: Mutex::default() });
-        let archive = Archive::in_store(bucket.clone(), name.into(), madsim::rand::random);
-        Self { archive: archive.with_planted(scene.planted), bucket }
+        let bucket = Bucket { store, has_conditions, published: Arc::default(), read_delay: None };
+        Self::in_bucket(scene, name.to_owned(), Arc::new(bucket))
+    }
+
+    fn in_bucket(scene: &Scene, name: String, bucket: Arc<Bucket>) -> Self {
+        let archive = Archive::in_store(bucket.clone(), name.as_str().into(), madsim::rand::random);
+        Self { name, archive: archive.with_planted(scene.planted), bucket }
     }
 
     /// Opens the archive, as a new process does.
@@ -42,12 +52,13 @@ impl Folder {
 
     /// An empty folder to which this archive is moved.
     pub(super) fn new_place(&self, scene: &Scene) -> Self {
-        let archive = Archive::in_store(
-            self.bucket.clone(),
-            scene.unique("moved").into(),
-            madsim::rand::random,
-        );
-        Self { archive: archive.with_planted(scene.planted), bucket: self.bucket.clone() }
+        Self::in_bucket(scene, scene.unique("moved"), self.bucket.clone())
+    }
+
+    /// Opens the archive for a process that receives the newest restore point only `delay` after the store has read it.
+    pub(super) fn open_with_delay(&self, scene: &Scene, delay: Duration) -> Archive {
+        let bucket = Bucket { read_delay: Some(delay), ..Bucket::clone(&self.bucket) };
+        Self::in_bucket(scene, self.name.clone(), Arc::new(bucket)).archive
     }
 
     /// The restore points before this time are no longer checked.
@@ -73,12 +84,14 @@ impl Folder {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Bucket {
     store: SimStore,
     /// Whether it supports conditional writes.
     has_conditions: bool,
-    published: Mutex<BTreeSet<WallTime>>,
+    published: Arc<Mutex<BTreeSet<WallTime>>>,
+    /// How much longer a read of the newest restore point takes.
+    read_delay: Option<Duration>,
 }
 
 impl fmt::Display for Bucket {
@@ -103,7 +116,7 @@ impl ObjectStore for Bucket {
         } else if !self.store.create(name, bytes.clone()).await.map_err(failed)? {
             return Err(Error::AlreadyExists { path: name.to_owned(), source: "it exists".into() });
         }
-        if path.filename() == Some("newest.catalog") {
+        if path.filename() == Some(NEWEST) {
             let time = time_of(&bytes).expect("a manifest begins with its time");
             self.published.lock().expect("a panic ends the run").insert(time);
         }
@@ -112,6 +125,9 @@ impl ObjectStore for Bucket {
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
         let bytes = self.store.get(path.as_ref()).await.map_err(failed)?;
+        if let Some(delay) = self.read_delay.filter(|_| path.filename() == Some(NEWEST)) {
+            sleep(delay).await;
+        }
         let length = bytes.len() as u64;
         let range = options.range.map_or(Ok(0..length), |range| range.as_range(length));
         let range = range.map_err(|error| Error::Generic { store: "sim", source: error.into() })?;

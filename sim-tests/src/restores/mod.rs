@@ -34,31 +34,13 @@ use operator::{Operator, Step};
 use site::Site;
 use standby::Standby;
 use waltz_core::io::Address;
-use waltz_core::planted::{Planted, PlantedBug};
+use waltz_core::planted::Planted;
 use waltz_core::time::WallTime;
 use waltz_runtime::{Runtime, Timer};
 use waltz_runtime_sim::{Event, SimRuntime, SimWorld};
 
 use crate::plan::Plan;
 use crate::run::Summary;
-
-/// The planted bugs that only these runs find.
-pub const RESTORE_BUGS: [PlantedBug; 14] = [
-    PlantedBug::FollowAfterTakeover,
-    PlantedBug::ArchiveIgnoresFork,
-    PlantedBug::DeleteUnarchived,
-    PlantedBug::RestoreBeforeArchive,
-    PlantedBug::TrimRestored,
-    PlantedBug::BackupWithoutHold,
-    PlantedBug::ExclusionStopsFollower,
-    PlantedBug::RewindFollower,
-    PlantedBug::ForgetRestorePoint,
-    PlantedBug::SkipLostManifest,
-    PlantedBug::AppendWhileSealed,
-    PlantedBug::DropBatchEarly,
-    PlantedBug::PruneSharedFolder,
-    PlantedBug::MoveWithoutFence,
-];
 
 /// The host of the operator and the applications.
 const HOST: &str = "operator";
@@ -80,12 +62,36 @@ const STEPS: [Step; 11] = [
     Step::Delete,
 ];
 
+/// What the operator concentrates on. Races in moves and takeovers are too rare in a mix of all steps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Focus {
+    /// All steps, at random.
+    Mixed,
+    /// Moves of the archive, while the store lists new objects late.
+    Moves,
+    /// Takeovers from a running cluster, which race with the standby's followers.
+    Takeovers,
+}
+
+impl Focus {
+    /// The meaning of `restores=NUMBER`.
+    pub(crate) fn numbered(number: u32) -> Option<Self> {
+        match number {
+            0 => None,
+            2 => Some(Self::Moves),
+            3 => Some(Self::Takeovers),
+            _ => Some(Self::Mixed),
+        }
+    }
+}
+
 /// The world, as the operator and the applications share it.
 #[derive(Clone)]
 struct Scene {
     world: SimWorld,
     runtime: SimRuntime,
     planted: Planted,
+    focus: Focus,
     /// How many transactions each append has.
     group_length: u64,
     serial: Rc<Cell<u64>>,
@@ -140,7 +146,7 @@ async fn retry<T>(mut attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow
 }
 
 /// Runs the scenario. Returns its summary and the first broken promise.
-pub(crate) async fn perform(world: &SimWorld, plan: &Plan) -> (Summary, Vec<String>) {
+pub(crate) async fn perform(world: &SimWorld, plan: &Plan, focus: Focus) -> (Summary, Vec<String>) {
     let (planted, group_length) = (plan.planted, if plan.groups { 3 } else { 1 });
     world.clocks().synchronize();
     let (shared, has_jobs) = (world.clone(), plan.jobs);
@@ -151,6 +157,7 @@ pub(crate) async fn perform(world: &SimWorld, plan: &Plan) -> (Summary, Vec<Stri
                 world: shared,
                 runtime: host.runtime(),
                 planted,
+                focus,
                 group_length,
                 serial,
                 committed,
@@ -193,7 +200,12 @@ async fn run_until_replaced(
     // Earlier restore points are those of the empty cluster that was restored into.
     operator.folder().forget_before(operator.wait_for_restore_point().await?);
     let mut standby = None;
-    if scene.one_in(2) {
+    let has_standby = match scene.focus {
+        Focus::Mixed => scene.one_in(2),
+        Focus::Moves => false,
+        Focus::Takeovers => true,
+    };
+    if has_standby {
         standby = Some(Standby::start(&scene, new_site().await?, &operator.folder().open()));
     }
     operator.start_writers().await?;
@@ -202,7 +214,7 @@ async fn run_until_replaced(
         standby.iter().for_each(|standby| standby.set_hanging(scene.one_in(2)));
         scene.pause_up_to(1_000).await;
     }
-    if let Some(standby) = standby.take_if(|_| scene.one_in(5)) {
+    if let Some(standby) = standby.take_if(|_| scene.focus == Focus::Takeovers || scene.one_in(5)) {
         return standby.take_over_running(&mut operator).await.context("the planned takeover");
     }
     if scene.one_in(2) {
@@ -228,6 +240,10 @@ async fn run_until_replaced(
 async fn take_steps(operator: &mut Operator, standby: Option<&Standby>) -> anyhow::Result<()> {
     let scene = operator.scene.clone();
     match scene.below(12) {
+        0..8 if scene.focus == Focus::Moves => {
+            faults::list_late(&scene).await;
+            operator.move_archive().await.context("the move")
+        }
         0 | 1 if let Some(standby) = standby => standby.overtake_follower(operator).await,
         // A follower that has copied what a fork gives up has to begin again with empty nodes.
         0 | 1 if operator.site.hosts.len() > 1 => {

@@ -17,11 +17,13 @@ use super::image::Image;
 use super::ledger::{Expected, Span};
 use super::operator::{Operator, Step};
 use super::site::Site;
-use super::{Scene, TIMEOUT, retry};
+use super::{Focus, Scene, TIMEOUT, retry};
 
 const BETWEEN_ROUNDS: Duration = Duration::from_millis(30);
 /// Within this time an age limit trims a log, and a resumed follower sends its requests.
 const AFTERMATH: Duration = Duration::from_millis(1_500);
+/// Within this time the original publishes another restore point, and a follower copies it.
+const SLOW_READ: Duration = Duration::from_millis(1_500);
 
 pub(super) fn restore(client: Client, accept_gap: bool) -> Restore<'static> {
     Restore::new(client, RestoreOptions { accept_gap, timeout: TIMEOUT, progress: &|_, _| {} })
@@ -130,11 +132,18 @@ impl Standby {
         self,
         original: &mut Operator,
     ) -> anyhow::Result<Operator> {
+        let mut archive = original.folder().open();
+        if self.scene.focus == Focus::Takeovers {
+            // Either the followers stay ahead of the takeover, or they rename a log at the same time as it does.
+            if self.scene.one_in(2) {
+                archive = original.folder().open_with_delay(&self.scene, SLOW_READ);
+            } else {
+                original.take(Step::Rename).await?;
+            }
+        }
         self.scene.note(format_args!("{} takes over from the running original", self.site.name));
         let restore = restore(self.site.connect(ALL_LOGS_OF_COPY).await?, true);
-        restore
-            .take_over_from(original.connect().await?, &original.folder().open(), TIMEOUT)
-            .await?;
+        restore.take_over_from(original.connect().await?, &archive, TIMEOUT).await?;
         self.scene.pause_up_to(1_000).await;
         original.lose_site();
         self.stop_followers();

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use waltz_protocol::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId, TransactionId};
+use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{ClusterView, OperatorRequest, Version};
@@ -447,7 +448,9 @@ impl ClientMachine {
         let wanted = wanted.into_iter().chain(self.informants()).collect();
         for conn in self.links.keep(&mut self.base, &self.cluster, &wanted) {
             // Unanswered requests to a partition's former server are resent to its new server.
-            self.requests.lost(conn);
+            if !self.base.config.planted.has(PlantedBug::ForgetClosedRequest) {
+                self.requests.lost(conn);
+            }
         }
         let mut unready = None;
         for (id, partition) in &mut self.partitions {

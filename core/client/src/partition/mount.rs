@@ -84,7 +84,9 @@ impl Partition {
         }
         match (owner, conn) {
             (Some((node, _)), Some((_, version)))
-                if base.config.needs_labels && version < Version::LABELS =>
+                if base.config.needs_labels
+                    && version < Version::LABELS
+                    && !base.config.planted.has(PlantedBug::FeedWithoutLabels) =>
             {
                 self.problem = format!("its server, {node}, lacks label support: upgrade it");
             }
@@ -273,6 +275,11 @@ impl Partition {
                 }
                 self.follow_fork(base, fork);
                 self.retry_at = base.now;
+            }
+            MountRefusal::Trimmed { start }
+                if base.config.planted.has(PlantedBug::GiveUpOnTrim) =>
+            {
+                self.fail(base, Failure::Trimmed { client: self.feed.received, start });
             }
             // Trimming is only handled once all buffered transactions are applied. Until then, the next arm mounts
             // again, and the server repeats its refusal.

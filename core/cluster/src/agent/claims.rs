@@ -139,7 +139,8 @@ impl Agent {
         let claimed =
             directory.claims.iter().map(|(partition, claim)| (*partition, claim.assignment));
         // A node that others have declared failed is named only by stale metadata, so it reclaims nothing.
-        let is_live = self.mirror.holder(self.config.node) == Some(self.lease);
+        let is_live = self.mirror.holder(self.config.node) == Some(self.lease)
+            || self.planted.has(PlantedBug::ReclaimWhileFailed);
         let renews = is_live && !self.planted.has(PlantedBug::GiveWayForEver);
         let renewed = self.renewals.iter().filter(|(_, one)| one.until.is_none() && renews);
         let renewed = renewed.filter_map(|(partition, _)| {

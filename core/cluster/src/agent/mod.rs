@@ -355,7 +355,9 @@ impl Agent {
             return gives_up_at;
         }
         // A plan that is in flight is answered first: until then its deadline asks for nothing.
-        let plans = self.controls() && !self.under_way.is_planning();
+        let waits =
+            self.under_way.is_planning() && !self.planted.has(PlantedBug::SpinWhilePlanning);
+        let plans = self.controls() && !waits;
         let controller = self.controller.as_ref().filter(|_| plans);
         let settles_at = controller.and_then(Controller::deadline);
         let stamps = self.stamps.as_ref().and_then(DiskGenerations::deadline);

@@ -41,3 +41,17 @@ pub fn sessions_story(seed: u64) -> (Vec<String>, BTreeMap<&'static str, u64>) {
     let broken = explore(seed, &mut run).err().map(|violation| violation.to_string());
     (run.story.into_iter().flatten().chain(broken).collect(), run.tally)
 }
+
+/// Plays the commands of a transcript (see `script.rs`) on a new cluster with this many replicas, and returns their
+/// effects.
+///
+/// # Panics
+/// If a command is unknown, or an assertion of a session or a replica fails.
+pub fn play_sessions<'a>(
+    replicas: u32,
+    planted: Planted,
+    commands: impl Iterator<Item = &'a str>,
+) -> Vec<String> {
+    let mut cluster = cluster::Cluster::new(replicas, planted);
+    commands.flat_map(|command| script::play(&mut cluster, command)).collect()
+}

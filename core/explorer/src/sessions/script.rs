@@ -113,7 +113,6 @@ pub(super) fn effects(cluster: &mut Cluster, command: &str) -> Vec<String> {
 }
 
 /// Does what a command says, and tells what came of it.
-#[cfg(test)]
 pub(crate) fn play(cluster: &mut Cluster, command: &str) -> Vec<String> {
     obey(cluster, command);
     effects(cluster, command)

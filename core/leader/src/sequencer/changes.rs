@@ -64,6 +64,9 @@ impl Sequencer {
             return;
         }
         let next = match ready {
+            Some(member) if self.config.planted.has(PlantedBug::NeverShrinkFullSet) => {
+                self.added(&set, *member, &surplus)
+            }
             // If the set has its maximum size, a member is removed first.
             Some(member) => {
                 self.added(&set, *member, &surplus).or_else(|| self.removed(&set, &surplus))

@@ -6,6 +6,7 @@
 //! a time.
 
 use waltz_protocol::id::{IdRange, Mark, NodeId};
+use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::record::Run;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::ReplicaRequest;
@@ -44,7 +45,8 @@ impl Sequencer {
         ranges: Vec<IdRange>,
         outputs: &mut SequencerOutputs,
     ) {
-        let is_reading = self.reads.repairs(node);
+        let is_reading =
+            self.reads.repairs(node) && !self.config.planted.has(PlantedBug::RepairTwice);
         let progress = self.progress(node);
         if !matches!(progress.stage, Stage::Repairing | Stage::Joined) {
             return;

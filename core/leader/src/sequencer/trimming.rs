@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use waltz_protocol::id::{Mark, NodeId};
+use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::wire::{ReplicaRequest, Version};
 
 use super::{Phase, Sequencer, SequencerOutputs, Stage};
@@ -50,6 +51,9 @@ impl Sequencer {
     /// because the records that it lacks are trimmed, possibly along with a membership change. Once it has nothing in
     /// flight, it is asked to start over at the log's start.
     pub(super) fn start_over(&mut self, node: NodeId, outputs: &mut SequencerOutputs) -> bool {
+        if self.config.planted.has(PlantedBug::SendPastTrimmedChange) {
+            return false;
+        }
         let start = self.start();
         let progress = self.progress(node);
         let is_left_behind = progress.sent < start;

@@ -8,6 +8,7 @@ use waltz_io::{Context, Effect};
 use waltz_protocol::cluster::Voters;
 use waltz_protocol::id::NodeId;
 use waltz_protocol::net::{Address, ConnectionId};
+use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::report::Level;
 use waltz_protocol::wire::{FromCoordinator, Message, OperatorRefusal, OperatorRequest, Version};
 
@@ -87,7 +88,9 @@ impl Body {
     pub(super) fn may_move_record(&self) -> bool {
         let newest = self.config.newest;
         let oldest = self.links.oldest_agreed().map_or(newest, |oldest| oldest.min(newest));
-        oldest >= Version::COUNCIL && self.agent.directory().cluster().is_some()
+        let has_cluster = self.agent.directory().cluster().is_some()
+            || self.config.planted.has(PlantedBug::SpreadBeforeBootstrap);
+        oldest >= Version::COUNCIL && has_cluster
     }
 
     /// The voters that an operator has removed for good. Metadata that is not read yet tells of none.
@@ -107,7 +110,11 @@ impl Body {
             FromCoordinator::Elsewhere { address } => address,
             // Whoever said that another one coordinates may do so itself a moment later. It is asked anew:
             // what it says to former questions comes too late.
-            _ if !self.agent.is_connected() => return,
+            _ if !self.agent.is_connected()
+                && !self.config.planted.has(PlantedBug::TrustLateCoordinator) =>
+            {
+                return;
+            }
             FromCoordinator::Snapshot { ref entries, .. }
                 if let Some(seats) = seats_in(entries)
                     && self.council.is_strange(&seats) =>

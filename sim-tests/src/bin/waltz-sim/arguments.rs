@@ -67,8 +67,8 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "RULE", value_parser = rule)]
     pub(crate) planted: Option<PlantedBug>,
 
-    /// Change a seed's plan, such as nodes=3,operations=20,without=kill+power
-    #[arg(long, value_name = "CHANGES", requires = "seed", default_value = "")]
+    /// Change the plan of each seed, such as nodes=3,operations=20,with=kill.50,without=power+pause
+    #[arg(long, value_name = "CHANGES", conflicts_with_all = ["pin", "table", "explore"], default_value = "")]
     set: Overrides,
 
     /// If the run fails, minimize it and print it as a test

@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use serde_json::{Value, json};
 use waltz_core::explorer::Simulation;
 use waltz_core::planted::{Planted, PlantedBug};
-use waltz_sim_tests::{ENTITY_BUGS, JOB_BUGS, KAFKA_BUGS, RESTORE_BUGS, Request, sweep};
+use waltz_sim_tests::{Overrides, Proof, Request, Symptom, parse_proofs, sweep};
 
 use crate::arguments::name_of;
 use crate::many::run_all;
@@ -16,33 +16,16 @@ use crate::many::run_all;
 /// How many runs of a smaller simulation each rule gets.
 const RUNS: u64 = 5_000;
 
-/// The test that shows a rule which plain simulations have no use for: something else is always quicker there,
-/// or it is about named logs, shards, SQL databases, entities, restores or recoveries by force.
+/// The test that detects a bug which needs a scenario or a test of its own, so that plain seeds may miss it.
 fn shown_by(bug: PlantedBug) -> Option<&'static str> {
-    match bug {
-        PlantedBug::LeaseForEver => Some("integrations/coordinators/src/conformance/leases.rs"),
-        PlantedBug::KeepLogName => Some("core/tests/cluster/forks.rs"),
-        PlantedBug::ReuseLogName
-        | PlantedBug::ShareProcess
-        | PlantedBug::ClaimAnyMark
-        | PlantedBug::SplitGroup
-        | PlantedBug::CheckLastOfGroup
-        | PlantedBug::TrimInsideGroup
-        | PlantedBug::ApplyPartOfGroup
-        | PlantedBug::IgnoreDigests
-        | PlantedBug::SkipUnindexed
-        | PlantedBug::DropReceipt
-        | PlantedBug::SkipUndecided
-        | PlantedBug::SkipRequestSearch
-        | PlantedBug::MarkBeforeApply
-        | PlantedBug::SkipSavepointCheck
-        | PlantedBug::TrustLostCommit
-        | PlantedBug::IgnoreCaughtDeadlock => Some("sim-tests/tests/seeds.rs"),
-        _ => [&RESTORE_BUGS[..], &ENTITY_BUGS, &JOB_BUGS, &KAFKA_BUGS]
-            .concat()
-            .contains(&bug)
-            .then_some("sim-tests/tests/seeds.rs"),
-    }
+    let proofs = parse_proofs(include_str!("../../../tests/planted.txt"));
+    let is_special = |proof: &Proof| match proof {
+        Proof::Seed(it) => it.overrides != Overrides::default() || it.symptom != Symptom::Fails,
+        Proof::Directed => true,
+    };
+    let proofs = proofs.expect("the tests read the same file");
+    let has_special = proofs.iter().any(|(of, proof)| *of == bug && is_special(proof));
+    has_special.then_some("sim-tests/tests/planted.txt")
 }
 
 /// What came of breaking one rule in many seeds.

@@ -1,0 +1,38 @@
+//! Tests that a seed always gives the same run.
+
+use std::process::Command;
+
+use waltz_sim_tests::{PINNED, Request, run};
+
+#[test]
+fn a_seed_gives_the_same_trace_in_two_processes() {
+    let trace = || {
+        let program = env!("CARGO_BIN_EXE_waltz-sim");
+        let output = Command::new(program).args(["--seed", "7", "--trace"]).output();
+        let output = output.expect("the simulator runs");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+        output.stdout
+    };
+    let (one, other) = (trace(), trace());
+    assert!(one.len() > 10_000, "a trace has thousands of lines");
+    assert!(one == other, "the traces differ");
+}
+
+/// Every run of a seed on any machine gives the same trace. Whoever changes the protocol, the plan
+/// or the simulator pins the hashes anew, and says why:
+/// `cargo run -p waltz-sim-tests --release -- --pin > sim-tests/tests/pinned.txt`
+#[test]
+fn traces_match_their_pinned_hashes() {
+    let found: String = PINNED
+        .map(|seed| {
+            let summary = run(Request::new(seed)).summary;
+            format!("{seed} {:016x} {}\n", summary.trace, summary.events)
+        })
+        .collect();
+    assert_eq!(
+        found,
+        include_str!("../pinned.txt"),
+        "traces (seed, hash, events) changed; if they should, pin them anew: \
+         cargo run -p waltz-sim-tests --release -- --pin > sim-tests/tests/pinned.txt"
+    );
+}

@@ -1,0 +1,208 @@
+//! Directed tests for the planted bugs that random runs reach too rarely. Each steps a few state machines through one
+//! situation, and panics if they handle it wrongly. `planted.rs` runs each test with and without its bug.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use waltz_core::cluster::{Agent, AgentConfig, Control, ControllerConfig, LEASE_TTL, Locality};
+use waltz_core::coordinator::{Coordinator, Key, LeaseId};
+use waltz_core::explorer::play_sessions;
+use waltz_core::id::{ClusterKey, Epoch, NodeId, PartitionId, SessionId, StorageId};
+use waltz_core::io::{Address, Caller, ConnectionId, Context, Effect, Input, Tickets};
+use waltz_core::journal::Fold;
+use waltz_core::node::{CoordinatorAt, Node, NodeConfig, Recovered};
+use waltz_core::planted::{Planted, PlantedBug};
+use waltz_core::time::{Random, Time};
+use waltz_core::wire::{FromCoordinator, Message, ToCoordinator, Version, Welcome};
+
+const TICK: Duration = Duration::from_millis(10);
+
+/// The directed test that detects a bug.
+pub(crate) fn test_of(bug: PlantedBug) -> Option<fn(Planted)> {
+    Some(match bug {
+        PlantedBug::LeaseForEver => an_expired_lease_unregisters_its_node,
+        PlantedBug::NeverShrinkFullSet => a_full_replica_set_drops_a_lost_member_to_add_a_new_one,
+        PlantedBug::RepairTwice => damage_reported_during_a_repair_starts_no_second_one,
+        PlantedBug::SendPastTrimmedChange => a_replica_behind_a_trimmed_set_change_starts_over,
+        PlantedBug::SilentWhileFull => a_server_blocked_by_a_full_disk_learns_that_it_is_fenced,
+        PlantedBug::ReclaimWhileFailed => a_node_declared_failed_does_not_reclaim_its_partition,
+        PlantedBug::TrustLateCoordinator => a_late_reply_does_not_end_coordinator_discovery,
+        _ => return None,
+    })
+}
+
+#[track_caller]
+fn assert_happens(effects: &[String], wanted: &str) {
+    assert!(effects.iter().any(|line| line.starts_with(wanted)), "no {wanted:?} in {effects:#?}");
+}
+
+fn a_full_replica_set_drops_a_lost_member_to_add_a_new_one(planted: Planted) {
+    // Eight members are the maximum, and n7 and n8 are lost.
+    let script = "spare n9; open s1 n1 n2 n3 n4 n5 n6; settle; append s1 1; settle; \
+                  aim s1 n1 n2 n3 n4 n5 n6 n9; link s1 n9; settle";
+    let effects = play_sessions(8, planted, script.split("; "));
+    assert_happens(&effects, "s1 commits v3 at 0 = n1 n2 n3 n4 n5 n6 n9");
+}
+
+fn damage_reported_during_a_repair_starts_no_second_one(planted: Planted) {
+    // n2 finds record 2 damaged while n3 has yet to answer the read for the repair of record 0.
+    let script = "open s1; settle; append s1 1; settle; append s1 1; settle; append s1 1; settle; \
+                  cut s1 n1; rot n2 0; rot n2 2; read s1 0..0; read s1 2..2; run n2; run n2 n3";
+    let effects = play_sessions(3, planted, script.split("; "));
+    assert_happens(&effects, "n2 -> s1 can't read 0..0 2..2");
+    assert_happens(&effects, "n2 -> s1 whole again");
+    let repairs: Vec<_> = effects.iter().filter(|it| it.starts_with("s1 -> n2 repair")).collect();
+    assert_eq!(repairs, ["s1 -> n2 repair 0..0 of s1", "s1 -> n2 repair 2..2 of s1"]);
+}
+
+fn a_replica_behind_a_trimmed_set_change_starts_over(planted: Planted) {
+    // n4 is added and removed while n3 is away. The server still has all records in memory when n3 returns.
+    let script = "spare n4; open s1 n1 n2 n3; settle; append s1 2; settle; cut s1 n3; append s1 1; \
+                  aim s1 n1 n2 n3 n4; link s1 n4; settle; aim s1 n1 n2 n3; settle; append s1 2; \
+                  settle; trim s1 4; settle; link s1 n3; run";
+    let effects = play_sessions(3, planted, script.split("; "));
+    assert_happens(&effects, "n3 writes start over at 4 (v2)");
+}
+
+fn a_server_blocked_by_a_full_disk_learns_that_it_is_fenced(planted: Planted) {
+    // The record of s1 can't commit, so s1 has nothing more to send when s2 takes over.
+    let script = "open s1 n1 n2 n3; settle; cut s1 n2; full n1; append s1 1; settle; \
+                  open s2 n1 n3; settle; wait 100; run";
+    assert_happens(&play_sessions(3, planted, script.split("; ")), "s1 is over");
+}
+
+fn an_expired_lease_unregisters_its_node(planted: Planted) {
+    let mut pair = TwoAgents::start(planted);
+    assert!(pair.agents[0].directory().is_live(NodeId(2)));
+    pair.agents[1].on_disconnected();
+    pair.run(2 * LEASE_TTL, Vec::new());
+    assert!(!pair.agents[0].directory().is_live(NodeId(2)));
+}
+
+fn a_node_declared_failed_does_not_reclaim_its_partition(planted: Planted) {
+    let (mut pair, partition) = (TwoAgents::start(planted), PartitionId(0));
+    let before = pair.agents[0].directory().assignment(partition).expect("node 1 serves it");
+    // Node 1 loses its registration, and hears no other node. A session of node 2 fences its own.
+    let lease = pair.first_lease.expect("node 1 has a lease");
+    pair.run(TICK, vec![(1, ToCoordinator::Release { lease })]);
+    let successor = SessionId { epoch: Epoch(2_000), server: NodeId(2), nonce: 1 };
+    pair.agents[0].on_overtaken(pair.now, partition, successor);
+    pair.run(LEASE_TTL, Vec::new());
+    assert!(!pair.agents[0].is_registered());
+    assert_eq!(pair.agents[0].directory().assignment(partition), Some(before));
+}
+
+/// The agents of two nodes, and a coordinator that answers at once. Node 1 is the controller and the only server.
+struct TwoAgents {
+    now: Time,
+    random: Random,
+    coordinator: Coordinator,
+    agents: [Agent; 2],
+    first_lease: Option<LeaseId>,
+}
+
+impl TwoAgents {
+    /// Runs until both nodes have registered, and the cluster has one partition.
+    fn start(planted: Planted) -> Self {
+        let (now, mut random) = (Time(1), Random::new(1));
+        let agents = [1, 2].map(|node| {
+            let bootstrap = ControllerConfig::new(1, 1, 1).ok().filter(|_| node == 1);
+            let config = AgentConfig {
+                node: NodeId(node),
+                address: Some(Address(format!("n{node}"))),
+                kafka: None,
+                storage: Some(StorageId(node.into())),
+                used: false,
+                server: node == 1,
+                preferred: BTreeSet::new(),
+                locality: Locality::default(),
+                lease_ttl: LEASE_TTL,
+                control: Control::Hosting { bootstrap },
+                heal_after: None,
+                stamps: None,
+                is_suspect: false,
+            };
+            let mut agent = Agent::new(config, &mut random).with_planted(planted);
+            agent.host(now, node == 1);
+            agent
+        });
+        let coordinator = Coordinator::default().with_planted(planted);
+        let mut pair = Self { now, random, coordinator, agents, first_lease: None };
+        let (mut requests, tickets, effects) =
+            (Vec::new(), &mut Tickets::default(), &mut Vec::new());
+        let cx = &mut Context { now, time: None, random: &mut pair.random, tickets, effects };
+        for (index, agent) in pair.agents.iter_mut().enumerate() {
+            let mut sent = Vec::new();
+            agent.on_connected(cx, &mut sent);
+            requests.extend(sent.into_iter().map(|request| (index, request)));
+        }
+        pair.run(2 * LEASE_TTL, requests);
+        pair
+    }
+
+    /// Lets time pass. The coordinator first gets `requests`, each from the agent with that index.
+    fn run(&mut self, duration: Duration, mut requests: Vec<(usize, ToCoordinator)>) {
+        let caller = |index: usize| Caller::Peer(ConnectionId::accepted(index as u64));
+        let (end, tickets, effects) =
+            (self.now + duration, &mut Tickets::default(), &mut Vec::new());
+        while self.now < end {
+            let (now, mut replies) = (self.now, Vec::new());
+            let cx = &mut Context { now, time: None, random: &mut self.random, tickets, effects };
+            for (index, agent) in self.agents.iter_mut().enumerate() {
+                let (mut sent, events) = (Vec::new(), &mut Vec::new());
+                agent.on_timer(cx, &mut sent, events);
+                agent.settle(cx, &mut sent, events);
+                requests.extend(sent.into_iter().map(|request| (index, request)));
+            }
+            for (index, request) in requests.drain(..) {
+                if let (0, ToCoordinator::KeepAlive { lease, .. }) = (index, &request) {
+                    self.first_lease = Some(*lease);
+                }
+                self.coordinator.on_request(cx, caller(index), request, &mut replies);
+            }
+            self.coordinator.on_timer(cx, &mut replies);
+            self.coordinator.on_recorded(self.coordinator.revision(), &mut replies);
+            for (to, reply) in replies {
+                self.agents[usize::from(to == caller(1))].on_message(cx, reply, &mut Vec::new());
+            }
+            self.now = now + TICK;
+        }
+    }
+}
+
+fn a_late_reply_does_not_end_coordinator_discovery(planted: Planted) {
+    let (cluster, seeds) = (ClusterKey(1), CoordinatorAt::Remote(vec![Address("n1".to_owned())]));
+    let config = NodeConfig::new(NodeId(2), cluster, Address("n2".to_owned()), seeds);
+    let mut recovered = Recovered::new(config.limits, planted);
+    recovered.begin(false).and_then(|()| recovered.end(None)).expect("the journal is empty");
+    let (mut node, mut now) =
+        (Node::new(config.with_planted(planted), recovered, StorageId(2), 1), Time(1));
+    let mut turn = |input| {
+        let mut effects = Vec::new();
+        node.step(now, input, &mut effects);
+        node.step(now, Input::EndOfTurn, &mut effects);
+        now = now + TICK;
+        effects
+    };
+    let starts_a_watch = |effect: &Effect| {
+        let Effect::Send { frame, .. } = effect else { return false };
+        matches!(
+            Message::decode(&frame.head),
+            Ok(Message::ToCoordinator(ToCoordinator::Watch { .. }))
+        )
+    };
+    let conn = turn(Input::Timer).into_iter().find_map(|effect| match effect {
+        Effect::Connect { conn, .. } => Some(conn),
+        _ => None,
+    });
+    let conn = conn.expect("it dials node 1");
+    let received = |message: Message| Input::Received { conn, frame: message.frame() };
+    turn(Input::Opened { conn, identity: None, from: None });
+    let welcome = Welcome { version: Version::NEWEST, cluster, node: NodeId(1) };
+    assert!(turn(received(Message::Welcome(welcome))).iter().any(starts_a_watch));
+    // Node 1 becomes the coordinator between the first request and the second.
+    turn(received(Message::FromCoordinator(FromCoordinator::NotHere)));
+    let snapshot = FromCoordinator::Snapshot { prefix: Key::new(), entries: Vec::new() };
+    turn(received(Message::FromCoordinator(snapshot)));
+    assert!((0..20).any(|_| turn(Input::Timer).iter().any(starts_a_watch)), "it never asks again");
+}
