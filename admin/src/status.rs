@@ -187,13 +187,13 @@ fn node_line(node: &NodeView, survey: &Survey) -> NodeLine {
         live: survey.is_up(node.node),
         coordinator: survey.status(node.node).map(|status| status.coordinator),
         protocol: survey.versions.get(&node.node).map(|version| version.0),
-        release: survey.standings.get(&node.node).map(|standing| standing.release.clone()),
+        release: survey.standings.get(&node.node).map(|info| info.release.clone()),
         record: part_in_record(node.node, survey),
     }
 }
 
 fn part_in_record(node: NodeId, survey: &Survey) -> Option<&'static str> {
-    let keeps = survey.standings.values().map(|standing| standing.keepers.contains(&node)).max()?;
+    let keeps = survey.standings.values().map(|info| info.keepers.contains(&node)).max()?;
     Some(match (keeps, survey.next_keepers().map_or(keeps, |next| next.contains(&node))) {
         (true, true) => "keeps",
         (false, true) => "joins",

@@ -136,17 +136,17 @@ impl Archive {
         {
             let limit = expirable(then, now);
             for folder in folders(then).filter(|folder| own.contains(folder)) {
-                for (piece, bytes) in self
+                for (object, bytes) in self
                     .pieces(folder)
                     .await?
                     .into_iter()
-                    .filter(|(piece, _)| limit.includes(piece.last))
+                    .filter(|(object, _)| limit.includes(object.last))
                 {
                     (shortened.objects, shortened.bytes) =
                         (shortened.objects + 1, shortened.bytes + bytes);
-                    first.start = first.start.max(piece.last.mark());
+                    first.start = first.start.max(object.last.mark());
                     let end = expiry.ends.entry(folder).or_default();
-                    *end = Some(piece.last.mark()).max(*end);
+                    *end = Some(object.last.mark()).max(*end);
                 }
             }
         }

@@ -54,7 +54,7 @@ impl Archive {
             let mut objects = BTreeMap::new();
             for folder in names {
                 let listed = self.pieces(folder).await?.into_iter();
-                objects.extend(listed.map(|(piece, bytes)| ((folder, piece), bytes)));
+                objects.extend(listed.map(|(object, bytes)| ((folder, object), bytes)));
             }
             if !objects.is_empty() {
                 logs.push(DeletedLog { id, name, deleted, objects });
@@ -79,11 +79,11 @@ impl Archive {
         ends: &BTreeMap<LogName, Option<Mark>>,
         clock: &Clock,
     ) -> anyhow::Result<()> {
-        let is_due = |folder, piece: ArchiveObject| {
-            ends.get(&folder).is_some_and(|end| end.is_none_or(|end| end.includes(piece.last)))
+        let is_due = |folder, object: ArchiveObject| {
+            ends.get(&folder).is_some_and(|end| end.is_none_or(|end| end.includes(object.last)))
         };
         let batches = self.list_batches().await?.batches;
-        if batches.iter().flat_map(|batch| &batch.sections).any(|one| is_due(one.log, one.piece)) {
+        if batches.iter().flat_map(|batch| &batch.sections).any(|one| is_due(one.log, one.object)) {
             split_all(self, clock).await?;
         }
         for (folder, end) in ends {
@@ -92,14 +92,14 @@ impl Archive {
                     self.remove_index(file).await?;
                 }
             }
-            for piece in self
+            for object in self
                 .without_batches()
                 .pieces(*folder)
                 .await?
                 .into_keys()
-                .filter(|piece| is_due(*folder, *piece))
+                .filter(|object| is_due(*folder, *object))
             {
-                self.remove(*folder, piece).await?;
+                self.remove(*folder, object).await?;
             }
         }
         Ok(())
@@ -115,14 +115,14 @@ async fn known_logs(archive: &Archive) -> anyhow::Result<BTreeMap<LogId, Known>>
     let own = &last.logs[0].partitions[0].lineage;
     let (mut known, mut owned) = (BTreeMap::<LogId, Known>::new(), BTreeSet::new());
     for time in times {
-        let catalog = archive.catalog(time).await?;
-        if own.names().all(|(name, _)| name != catalog.logs[0].partitions[0].lineage.log()) {
+        let manifest = archive.catalog(time).await?;
+        if own.names().all(|(name, _)| name != manifest.logs[0].partitions[0].lineage.log()) {
             continue;
         }
         for log in known.values_mut() {
             log.deleted.get_or_insert(time);
         }
-        for log in catalog.logs {
+        for log in manifest.logs {
             let known = known.entry(log.id).or_default();
             (known.name, known.deleted) = (log.name, None);
             for (partition, one) in (0..).map(PartitionId).zip(log.partitions) {

@@ -34,11 +34,11 @@ pub(crate) fn record_at(id: u64, time: Option<WallTime>) -> Bytes {
 
 pub(crate) const FORMATS: [ObjectFormat; 2] = [ObjectFormat::Plain, ObjectFormat::Compressed];
 
-pub(crate) fn piece(ids: std::ops::Range<u64>) -> (ArchiveObject, Bytes) {
-    piece_in(ObjectFormat::Compressed, ids)
+pub(crate) fn test_object(ids: std::ops::Range<u64>) -> (ArchiveObject, Bytes) {
+    object_in(ObjectFormat::Compressed, ids)
 }
 
-pub(crate) fn piece_in(format: ObjectFormat, ids: std::ops::Range<u64>) -> (ArchiveObject, Bytes) {
+pub(crate) fn object_in(format: ObjectFormat, ids: std::ops::Range<u64>) -> (ArchiveObject, Bytes) {
     let mut writer = ObjectWriter::new(format, LOG, TransactionId(ids.start));
     ids.for_each(|id| writer.push(&RecordView::parse(&record(id)).unwrap().0));
     writer.end().unwrap()

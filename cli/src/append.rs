@@ -254,7 +254,7 @@ impl Appender {
         let (mut is_open, mut has_given_up) = (true, false);
         // Starts anew with each answer, and with the first line that waits for one.
         let timeout = self.args.server.timeout;
-        let mut patience = pin!(sleep(timeout));
+        let mut timer = pin!(sleep(timeout));
         let (mut quiet, mut is_waiting) = (pin!(sleep(QUIET)), false);
         while is_open || !window.is_empty() {
             tokio::select! {
@@ -266,11 +266,11 @@ impl Appender {
                     }
                     self.flush();
                     is_open &= self.unanswered.is_none();
-                    patience.as_mut().reset(Instant::now() + timeout);
+                    timer.as_mut().reset(Instant::now() + timeout);
                     quiet.as_mut().reset(Instant::now() + QUIET);
                     is_waiting = false;
                 }
-                () = &mut patience, if !window.is_empty() && !has_given_up => {
+                () = &mut timer, if !window.is_empty() && !has_given_up => {
                     (is_open, has_given_up) = (false, true);
                     self.give_up().await;
                 }
@@ -281,7 +281,7 @@ impl Appender {
                 line = lines.next(), if is_open && window.len() < PIPELINE => match line {
                     Ok(Some(line)) => {
                         if window.is_empty() {
-                            patience.as_mut().reset(Instant::now() + timeout);
+                            timer.as_mut().reset(Instant::now() + timeout);
                             quiet.as_mut().reset(Instant::now() + QUIET);
                         }
                         let number = tally.read(&line);

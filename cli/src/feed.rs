@@ -176,7 +176,7 @@ async fn one(client: &Client, partition: PartitionId, printer: &mut Printer) -> 
             }
             end.into()
         }
-        (None, Some(moment)) => client.mark_before(partition, moment).await?.into(),
+        (None, Some(time)) => client.mark_before(partition, time).await?.into(),
         (None, None) => printer.args.after.start,
     };
     let options = match printer.args.after.log {
@@ -191,7 +191,7 @@ async fn one(client: &Client, partition: PartitionId, printer: &mut Printer) -> 
 async fn all(client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
     let marks = match (&printer.args.marks, printer.args.since, printer.args.after.start) {
         (Some(marks), ..) => marks.clone(),
-        (None, Some(moment), _) => client.marks_before(moment).await?,
+        (None, Some(time), _) => client.marks_before(time).await?,
         (None, None, Start::Newest) => client.end_marks().await?,
         (None, None, Start::After(Mark::NONE)) if printer.args.after.log.is_none() => {
             Marks::default()

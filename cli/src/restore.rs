@@ -124,7 +124,7 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<Exit> {
     let options = RestoreOptions { accept_gap, timeout, progress: &shown_in(&bar) };
     let restore = Restore::new(connect(config, NoDatabase::newest()).await?, options);
     let url = args.url.as_deref().filter(|_| !args.without_archive);
-    let moment = match args.at {
+    let restore_time = match args.at {
         Some(time) => RestoreTime::At(wall_time(time)),
         None if args.everything => RestoreTime::Everything,
         None => RestoreTime::Newest,
@@ -134,7 +134,7 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<Exit> {
         Some(archive) if args.follow => return follow(&args, &archive, restore, &bar).await,
         Some(archive) if let Some(name) = &args.server.log => {
             let new_name = args.new_name.as_ref().unwrap_or(name);
-            restore.one_log(&archive, LogRestore { name, new_name, moment }).await
+            restore.one_log(&archive, LogRestore { name, new_name, moment: restore_time }).await
         }
         Some(archive) if !args.stop_original.is_empty() => {
             let original = ServerArgs {
@@ -148,7 +148,7 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<Exit> {
             restore.take_over_from(original.client, &archive, args.archive_timeout).await
         }
         Some(archive) if args.take_over => restore.take_over(&archive).await,
-        Some(archive) => restore.to(&archive, moment).await,
+        Some(archive) => restore.to(&archive, restore_time).await,
     };
     bar.finish_and_clear();
     tell(&args, restored?)?;
@@ -180,7 +180,7 @@ async fn follow(
 
 fn tell(args: &RestoreArgs, restored: Restored) -> anyhow::Result<()> {
     let Restored { time, partitions, copied, is_held: held, newer, stalled } = restored;
-    let moment = time.map(shown_moment);
+    let restore_time = time.map(shown_moment);
     let log = args.new_name.clone().or(args.server.log.clone());
     let mut output = Output::aside();
     if args.server.json {
@@ -188,7 +188,7 @@ fn tell(args: &RestoreArgs, restored: Restored) -> anyhow::Result<()> {
         output.json(&RestoredLine {
             outcome,
             log,
-            moment,
+            moment: restore_time,
             partitions,
             copied,
             held,
@@ -197,11 +197,13 @@ fn tell(args: &RestoreArgs, restored: Restored) -> anyhow::Result<()> {
         })?;
         return Ok(output.flush()?);
     }
-    let moment = moment.as_ref().map_or_else(String::new, |moment| format!(" as of {moment}"));
+    let restore_time = restore_time
+        .as_ref()
+        .map_or_else(String::new, |restore_time| format!(" as of {restore_time}"));
     let subject = log.map_or_else(|| "the cluster".to_owned(), |log| format!("log {log}"));
     let state = if args.follow { "follows" } else { "takes appends" };
     output.line(format_args!(
-        "{partitions} partitions{moment}, {copied} transactions copied: {subject} {state}"
+        "{partitions} partitions{restore_time}, {copied} transactions copied: {subject} {state}"
     ))?;
     if !newer.is_empty() {
         let newer: Vec<_> = newer.iter().map(Omitted::to_string).collect();

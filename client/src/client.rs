@@ -194,7 +194,7 @@ impl Client {
         context: C,
         options: SubmitOptions,
     ) -> Submission {
-        self.submit_within(self.shared.room.admit(0, &self.calls), context, options)
+        self.submit_within(self.shared.permits.admit(0, &self.calls), context, options)
     }
 
     /// Like [`Self::submit_with`], but waits instead of failing while [`ClientConfig::max_pending`] calls are pending.
@@ -214,7 +214,7 @@ impl Client {
         options: SubmitOptions,
     ) -> Submission {
         self.submit_within(
-            self.shared.room.admit_when_ready(0, &self.calls).await,
+            self.shared.permits.admit_when_ready(0, &self.calls).await,
             context,
             options,
         )
@@ -257,7 +257,7 @@ impl Client {
         if let Some(reserved) = request.reserved_label {
             return Append::ended(AppendError::invalid(reserved));
         }
-        let admitted = self.shared.room.admit(request.draft.data_bytes(), &self.calls);
+        let admitted = self.shared.permits.admit(request.draft.data_bytes(), &self.calls);
         self.append_within(admitted, partition, request)
     }
 
@@ -274,7 +274,8 @@ impl Client {
         }
         // What the caller has seen counts, not what is applied while it waits.
         request.at = request.at.or_else(|| self.high_water_mark(partition));
-        let admitted = self.shared.room.admit_when_ready(request.draft.data_bytes(), &self.calls);
+        let admitted =
+            self.shared.permits.admit_when_ready(request.draft.data_bytes(), &self.calls);
         self.append_within(admitted.await, partition, request)
     }
 
@@ -295,11 +296,11 @@ impl Client {
         };
         // The mark is taken now: a later one could hide a change the caller has not seen.
         let at = request.at.or_else(|| self.high_water_mark(partition));
-        let AppendRequest { draft, patience, .. } = request;
+        let AppendRequest { draft, limits, .. } = request;
         let span = append_span(partition, end.call());
         let span = (!span.is_disabled()).then(|| Box::new(span));
         let append = Appended { waiter, span };
-        match self.calls.send(Call::Append { partition, draft, at, patience, append }) {
+        match self.calls.send(Call::Append { partition, draft, at, limits, append }) {
             Ok(()) => Append::waiting(end),
             Err(_) => Append::ended(AppendError::Closed),
         }
@@ -450,7 +451,7 @@ impl Client {
     /// When no node answers in time, or the node's version does not support the request.
     pub async fn terms(&self) -> Result<RetentionHolds, ClientError> {
         match self.ask_node(None, NodeQuestion::Terms).await? {
-            Answer::Terms(terms) => Ok(terms),
+            Answer::Terms(holds) => Ok(holds),
             other => unreachable!("expected retention holds, got {other:?}"),
         }
     }
@@ -473,7 +474,7 @@ impl Client {
     /// When the node does not exist or does not answer in time, or its version does not support the request.
     pub async fn recollection(&self, node: NodeId) -> Result<MetadataCopy, ClientError> {
         match self.ask_node(Some(node), NodeQuestion::Recollection).await? {
-            Answer::Recollection(recollection) => Ok(*recollection),
+            Answer::Recollection(copy) => Ok(*copy),
             other => unreachable!("expected a metadata copy, got {other:?}"),
         }
     }
@@ -484,7 +485,7 @@ impl Client {
     /// When the node does not exist or does not answer in time, or its version does not support the request.
     pub async fn standing(&self, node: NodeId) -> Result<NodeInfo, ClientError> {
         match self.ask_node(Some(node), NodeQuestion::Standing).await? {
-            Answer::Standing(standing) => Ok(*standing),
+            Answer::Standing(info) => Ok(*info),
             other => unreachable!("expected node info, got {other:?}"),
         }
     }
@@ -524,7 +525,7 @@ impl Client {
 
     /// Returns the number of pending submissions and appends, which [`ClientConfig::max_pending`] limits.
     pub fn pending(&self) -> usize {
-        self.shared.room.pending()
+        self.shared.permits.pending()
     }
 
     /// Returns the hash of the cluster's name, or `None` until a node has answered. `waltz status` shows it, and

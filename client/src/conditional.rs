@@ -181,7 +181,7 @@ impl<'a> ConditionalAppend<'a> {
             },
             since: name.map(|name| name.since),
             has_condition: unless.is_some(),
-            deadline: request.patience.timeout.map(|timeout| client.clock().now() + timeout),
+            deadline: request.limits.timeout.map(|timeout| client.clock().now() + timeout),
             earlier: None,
             request,
         })
@@ -262,8 +262,7 @@ impl<'a> ConditionalAppend<'a> {
     async fn send_at(&self, at: Option<Mark>) -> Result<AppendedOnce, AppendError> {
         let Lookup { client, partition, .. } = self.lookup;
         let mut request = AppendRequest { at, ..self.request.clone() };
-        request.patience.timeout =
-            self.deadline.map(|deadline| deadline.since(client.clock().now()));
+        request.limits.timeout = self.deadline.map(|deadline| deadline.since(client.clock().now()));
         Ok(AppendedOnce { id: client.append(partition, request).await?, is_repeated: false })
     }
 

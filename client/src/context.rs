@@ -67,7 +67,7 @@ pub trait TransactionContext: Send + 'static {
 /// Options for a submitted context. By default there is no timeout and no retry limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SubmitOptions {
-    pub(crate) patience: CallLimits,
+    pub(crate) limits: CallLimits,
     pub(crate) timeout_covers_apply: bool,
     pub(crate) order_key: Option<u64>,
 }
@@ -77,7 +77,7 @@ impl SubmitOptions {
     /// discarded, and [`TransactionContext::on_exception`] is called when it has returned.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.patience.timeout = Some(timeout);
+        self.limits.timeout = Some(timeout);
         self
     }
 
@@ -94,7 +94,7 @@ impl SubmitOptions {
     /// Limits how many times the context is executed again after its first execution.
     #[must_use]
     pub fn retries(mut self, retries: u32) -> Self {
-        self.patience.retries = Some(retries);
+        self.limits.retries = Some(retries);
         self
     }
 
@@ -291,7 +291,7 @@ pub(crate) async fn compute<C: TransactionContext>(
 pub struct AppendRequest {
     pub(crate) draft: Draft,
     pub(crate) at: Option<Mark>,
-    pub(crate) patience: CallLimits,
+    pub(crate) limits: CallLimits,
     /// The first label that could not be set. A request with one is refused.
     pub(crate) reserved_label: Option<ReservedLabel>,
 }
@@ -356,8 +356,8 @@ impl AppendRequest {
     pub fn followed_by(mut self, next: Self) -> Self {
         self.draft.extend_group(next.draft);
         self.at = self.at.into_iter().chain(next.at).min();
-        self.patience.timeout = next.patience.timeout.or(self.patience.timeout);
-        self.patience.retries = next.patience.retries.or(self.patience.retries);
+        self.limits.timeout = next.limits.timeout.or(self.limits.timeout);
+        self.limits.retries = next.limits.retries.or(self.limits.retries);
         self.reserved_label = self.reserved_label.or(next.reserved_label);
         self
     }
@@ -392,14 +392,14 @@ impl AppendRequest {
     /// ahead of this client's unsent records, and its locks are checked against the same mark. The default is no retry.
     #[must_use]
     pub fn retries(mut self, retries: u32) -> Self {
-        self.patience.retries = Some(retries);
+        self.limits.retries = Some(retries);
         self
     }
 
     /// Gives up after this long. If the record was already sent, the append ends in doubt.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.patience.timeout = Some(timeout);
+        self.limits.timeout = Some(timeout);
         self
     }
 }

@@ -40,7 +40,7 @@ pub(crate) struct Shared {
     /// Why the client has ended, once it has.
     pub(crate) end: watch::Sender<Option<ClientEnd>>,
     pub(crate) telemetry: Telemetry,
-    pub(crate) room: Arc<CallPermits>,
+    pub(crate) permits: Arc<CallPermits>,
 }
 
 impl Shared {
@@ -63,7 +63,7 @@ impl Shared {
             #[cfg(feature = "workers")]
             taps: Default::default(),
             end: watch::Sender::new(None),
-            room: CallPermits::new(most, telemetry.pending.clone()),
+            permits: CallPermits::new(most, telemetry.pending.clone()),
             telemetry,
         })
     }

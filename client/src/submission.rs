@@ -135,13 +135,13 @@ mod tests {
     use tokio::task::{LocalSet, spawn_local, yield_now};
 
     use super::*;
-    use crate::channel::permits::tests::room;
+    use crate::channel::permits::tests::call_permits;
 
     #[tokio::test]
     async fn a_task_whose_calls_have_all_ended_lets_others_work() {
-        let (room, calls) = room(2000);
+        let (permits, calls) = call_permits(2000);
         let ended = |call| {
-            let (mut waiter, end) = room.admit(0, &calls).expect("room");
+            let (mut waiter, end) = permits.admit(0, &calls).expect("room");
             waiter.end(End::Committed(TransactionId(call)));
             Append::waiting(end)
         };

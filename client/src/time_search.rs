@@ -24,9 +24,9 @@ impl Client {
     pub async fn mark_before(
         &self,
         partition: PartitionId,
-        moment: SystemTime,
+        time: SystemTime,
     ) -> Result<Mark, FetchError> {
-        let before = wall_time_of(moment);
+        let before = wall_time_of(time);
         let mut search = TimeSearch::new(before, Mark::NONE, self.end_of(partition).await?);
         while let Some(id) = search.next() {
             match self.fetch(partition, id).await {
@@ -42,10 +42,10 @@ impl Client {
     ///
     /// # Errors
     /// When the search fails in any partition.
-    pub async fn marks_before(&self, moment: SystemTime) -> Result<Marks, FetchError> {
+    pub async fn marks_before(&self, time: SystemTime) -> Result<Marks, FetchError> {
         let mut marks = Marks::default();
         for partition in self.every_partition().await? {
-            marks.set(partition, self.mark_before(partition, moment).await?, None);
+            marks.set(partition, self.mark_before(partition, time).await?, None);
         }
         Ok(marks)
     }

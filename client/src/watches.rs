@@ -115,8 +115,8 @@ impl Watches {
             for (_, lock) in record.locks().filter(|(kind, _)| kind.changes()) {
                 for inbox in inboxes.get_mut(&(partition, lock)).into_iter().flatten() {
                     let bytes = *kept_bytes + record.plain_bytes();
-                    let is_news = record.req_id().client != inbox.client;
-                    if is_news && has_data && bytes <= KEPT_BYTES {
+                    let is_foreign = record.req_id().client != inbox.client;
+                    if is_foreign && has_data && bytes <= KEPT_BYTES {
                         *kept_bytes = bytes;
                         inbox.changed.kept.push(Transaction::copy_of(&record));
                     } else {

@@ -24,7 +24,7 @@ const PARTITION: PartitionId = PartitionId(0);
 const NODES: usize = 3;
 const TICK: Duration = Duration::from_millis(1);
 /// A cluster forms in less virtual time than this.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A node, and what is on its way to it. Its journal is durable at the end of each turn.
 struct Host {
@@ -101,7 +101,7 @@ impl Rig {
 
     /// Takes turns, and lets time pass where none is left to be taken, until it is so.
     fn run_until(&mut self, is_so: impl Fn(&Customer) -> bool) {
-        let until = self.now + PATIENCE;
+        let until = self.now + TIMEOUT;
         self.settle();
         while !is_so(&self.customer) {
             assert!(self.now < until, "the cluster does not get anywhere");

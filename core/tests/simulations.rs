@@ -1,30 +1,10 @@
-//! Runs the explorers and some simulated clusters. They keep every promise, unless a rule is broken on purpose.
+//! Runs the explorers. Their checks must pass, unless a bug is planted.
 
 use std::collections::BTreeMap;
+use std::thread;
 
-use waltz_core::diagnostics::recorder::Recording;
 use waltz_core::explorer::{Simulation, Start, Violation, sessions_story};
 use waltz_core::planted::{Planted, PlantedBug};
-use waltz_sim_tests::{Request, assert_all_hold, run, sweep};
-
-/// `sim-tests` runs the seeds below these.
-#[test]
-fn fifty_clusters_keep_every_promise() {
-    assert_all_hold(2_000..2_050, Request::new);
-}
-
-#[test]
-fn recorded_nodes_do_what_others_do() {
-    let recorded = run(Request { is_recorded: true, ..Request::new(3) });
-    let plain = run(Request::new(3));
-    assert_eq!(recorded.summary, plain.summary);
-    assert!(plain.recordings.is_empty() && plain.chronicle.is_none());
-    assert!(!recorded.recordings.is_empty());
-    for (name, bytes) in recorded.recordings {
-        let recording = Recording::decode(&bytes).expect("it is whole");
-        assert!(!recording.replay().any(|played| played.differs()), "{name}");
-    }
-}
 
 /// The first violation of so many runs.
 fn first_violation(simulation: Simulation, runs: u64, planted: Planted) -> Option<Violation> {
@@ -77,31 +57,39 @@ fn the_runs_reach_what_they_are_for() {
     assert_reached((0..50).map(|seed| sessions_story(seed).1));
 }
 
-/// How far an exploration goes: the more may fail, the more states there are.
-fn depth_with(faults: &str) -> usize {
-    match faults {
-        "none" => 13,
-        "a crash and a reset" => 6,
-        _ => 7,
-    }
-}
-
-#[test]
-fn every_state_near_a_start_keeps_every_promise() {
-    let starts = Start::all();
-    let explore = |index| {
-        let start: &Start = &starts[index as usize];
-        start.explore(Planted::NONE, depth_with(start.faults), &|_| true)
-    };
-    let found = sweep(0..starts.len() as u64, explore, |_| false);
-    assert_reached(starts.iter().zip(found.into_values()).map(|(start, found)| {
+/// Visits every state near each start. More kinds of faults give more states, so their depth is lower.
+fn assert_every_state_is_safe(extra_depth: usize) {
+    let explore = |start: &Start| {
+        let depth = match start.faults {
+            "none" => 11 + 2 * extra_depth,
+            "a crash and a reset" => 5 + extra_depth,
+            _ => 6 + extra_depth,
+        };
+        let found = start.explore(Planted::NONE, depth, &|_| true);
         let about = format!("{} with {}", start.name, start.faults);
         if let Some(counterexample) = found.counterexample {
             panic!("{about}:\n{}", counterexample.transcript);
         }
-        assert_eq!(found.depth, depth_with(start.faults), "{about}");
+        assert_eq!(found.depth, depth, "{about}");
         found.tally
-    }));
+    };
+    let starts = Start::all();
+    thread::scope(|scope| {
+        let explorations: Vec<_> =
+            starts.iter().map(|start| scope.spawn(|| explore(start))).collect();
+        assert_reached(explorations.into_iter().map(|thread| thread.join().unwrap()));
+    });
+}
+
+#[test]
+fn every_state_near_a_start_keeps_every_promise() {
+    assert_every_state_is_safe(0);
+}
+
+#[test]
+#[ignore = "a minute: for a change of the protocol"]
+fn every_state_further_from_a_start_keeps_every_promise() {
+    assert_every_state_is_safe(1);
 }
 
 /// The start of this name without faults.

@@ -295,8 +295,8 @@ mod tests {
         assert!(about(second_with(|_, _| {}), 1_000));
         assert!(about(second_with(|clocks, host| clocks.drift(host, -500_000)), 1_900));
         assert!(about(second_with(|clocks, host| clocks.drift(host, 1_000_000)), 550));
-        let leap = Duration::from_millis(600);
-        assert!(about(second_with(move |clocks, host| clocks.jump(host, leap)), 400));
+        let jump = Duration::from_millis(600);
+        assert!(about(second_with(move |clocks, host| clocks.jump(host, jump)), 400));
         assert!(about(second_with(|clocks, host| clocks.jump(host, HOUR)), 100));
     }
 }

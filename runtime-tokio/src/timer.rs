@@ -33,7 +33,7 @@ impl TokioTimer {
     }
 
     /// The instant of a time; one too far to be an instant is as far as makes no difference.
-    fn moment(&self, time: Time) -> Instant {
+    fn instant(&self, time: Time) -> Instant {
         const FOREVER: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
         self.origin + Duration::from_nanos(time.0).min(FOREVER)
     }
@@ -64,12 +64,12 @@ impl Timer for TokioTimer {
             self.alarm = None;
             return Poll::Ready(());
         }
-        let moment = self.moment(deadline);
+        let instant = self.instant(deadline);
         let (set, alarm) =
-            self.alarm.get_or_insert_with(|| (deadline, Box::pin(sleep_until(moment))));
+            self.alarm.get_or_insert_with(|| (deadline, Box::pin(sleep_until(instant))));
         if *set != deadline {
             *set = deadline;
-            alarm.as_mut().reset(moment);
+            alarm.as_mut().reset(instant);
         }
         alarm.as_mut().poll(cx)
     }
@@ -113,6 +113,6 @@ mod tests {
         let origin = Instant::now() - Duration::from_secs(7);
         let timer = TokioTimer::counting_from(origin);
         assert!(timer.now() >= Time::ZERO + Duration::from_secs(7));
-        assert_eq!(timer.moment(Time(5)), origin + Duration::from_nanos(5));
+        assert_eq!(timer.instant(Time(5)), origin + Duration::from_nanos(5));
     }
 }

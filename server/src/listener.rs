@@ -121,32 +121,32 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     /// A listener with one connection permit.
-    async fn door() -> HttpListener {
+    async fn http_listener() -> HttpListener {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         HttpListener::open(listener, 1, Duration::from_secs(2), None).unwrap()
     }
 
     #[tokio::test]
     async fn a_silent_caller_gives_its_place_to_the_next() {
-        let mut door = door().await;
-        let _silent = TcpStream::connect(door.address).await.unwrap();
-        let (mut guest, _) = door.accept().await;
-        let next = TcpStream::connect(door.address).await.unwrap();
-        assert_eq!(timeout(PATIENCE, guest.read(&mut [0])).await.unwrap().unwrap(), 0);
+        let mut http_listener = http_listener().await;
+        let _silent = TcpStream::connect(http_listener.address).await.unwrap();
+        let (mut guest, _) = http_listener.accept().await;
+        let next = TcpStream::connect(http_listener.address).await.unwrap();
+        assert_eq!(timeout(TIMEOUT, guest.read(&mut [0])).await.unwrap().unwrap(), 0);
         drop(guest);
-        assert_eq!(door.accept().await.1, next.local_addr().unwrap());
+        assert_eq!(http_listener.accept().await.1, next.local_addr().unwrap());
     }
 
     #[tokio::test]
     async fn a_caller_that_takes_nothing_is_given_up_although_writes_succeed() {
-        let mut door = door().await;
+        let mut http_listener = http_listener().await;
         let deaf = TcpSocket::new_v4().unwrap();
         deaf.set_recv_buffer_size(1).unwrap();
-        let _deaf = deaf.connect(door.address).await.unwrap();
-        let (mut guest, _) = door.accept().await;
+        let _deaf = deaf.connect(http_listener.address).await.unwrap();
+        let (mut guest, _) = http_listener.accept().await;
         guest.write_all(&[0; 8192]).await.unwrap();
         // The socket has room for these bytes, so there is no silence.
         let keep_alive = async {
@@ -154,6 +154,6 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         };
-        timeout(PATIENCE, keep_alive).await.expect("the connection ends");
+        timeout(TIMEOUT, keep_alive).await.expect("the connection ends");
     }
 }

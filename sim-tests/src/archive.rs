@@ -24,7 +24,7 @@ use waltz_runtime_sim::{SimStore, StoreError};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ArchiveUse {
     /// Archive objects written.
-    pub pieces: u64,
+    pub objects: u64,
     /// Those that were removed, as another one has their records.
     pub removed: u64,
     /// Reads that nodes began.
@@ -41,7 +41,7 @@ pub struct ArchiveUse {
 
 impl AddAssign for ArchiveUse {
     fn add_assign(&mut self, other: Self) {
-        self.pieces += other.pieces;
+        self.objects += other.objects;
         self.removed += other.removed;
         self.reads += other.reads;
         self.unanswered += other.unanswered;
@@ -53,10 +53,10 @@ impl AddAssign for ArchiveUse {
 
 impl fmt::Display for ArchiveUse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { pieces, removed, reads, unanswered, failed, lacking, records } = self;
+        let Self { objects, removed, reads, unanswered, failed, lacking, records } = self;
         write!(
             f,
-            "archive {pieces} objects ({removed} removed), {reads} reads ({records} records, {failed} failed, {lacking} \
+            "archive {objects} objects ({removed} removed), {reads} reads ({records} records, {failed} failed, {lacking} \
              lacking, {unanswered} unanswered)"
         )
     }
@@ -99,8 +99,8 @@ impl Archive {
     /// # Errors
     /// When that can't be done now, in words.
     pub(crate) async fn finish(&self, log: LogName, writer: ObjectWriter) -> Result<(), String> {
-        let Some((piece, bytes)) = writer.end() else { return Ok(()) };
-        self.write(log, piece, bytes).await.map_err(|error| error.to_string())
+        let Some((object, bytes)) = writer.end() else { return Ok(()) };
+        self.write(log, object, bytes).await.map_err(|error| error.to_string())
     }
 }
 
@@ -150,33 +150,33 @@ impl ObjectSource for Archive {
     ) -> Result<Vec<ArchiveObject>, ObjectError> {
         let folder = folder(log);
         let names = self.store.list(&folder).await.map_err(ObjectError::Store)?;
-        let pieces =
+        let objects =
             names.iter().filter_map(|name| ArchiveObject::parse(name.strip_prefix(&folder)?));
-        Ok(pieces.filter(|piece| piece.first >= from).collect())
+        Ok(objects.filter(|object| object.first >= from).collect())
     }
 
     async fn get(
         &self,
         log: LogName,
-        piece: ArchiveObject,
+        name: ArchiveObject,
         range: Option<Range<u64>>,
     ) -> Result<Bytes, ObjectError> {
-        self.get_range(&object(log, piece), range.unwrap_or(0..u64::MAX)).await
+        self.get_range(&object(log, name), range.unwrap_or(0..u64::MAX)).await
     }
 
     async fn put(
         &self,
         log: LogName,
-        piece: ArchiveObject,
+        name: ArchiveObject,
         bytes: Bytes,
     ) -> Result<(), ObjectError> {
-        self.store.put(&object(log, piece), bytes).await.map_err(ObjectError::Store)?;
-        self.used.lock().pieces += 1;
+        self.store.put(&object(log, name), bytes).await.map_err(ObjectError::Store)?;
+        self.used.lock().objects += 1;
         Ok(())
     }
 
-    async fn remove(&self, log: LogName, piece: ArchiveObject) -> Result<(), ObjectError> {
-        self.store.remove(&object(log, piece)).await.map_err(ObjectError::Store)?;
+    async fn remove(&self, log: LogName, name: ArchiveObject) -> Result<(), ObjectError> {
+        self.store.remove(&object(log, name)).await.map_err(ObjectError::Store)?;
         self.used.lock().removed += 1;
         Ok(())
     }
@@ -190,7 +190,7 @@ impl ObjectSource for Archive {
         ObjectError::Damaged(source)
     }
 
-    fn is_of_piece(error: &ObjectError) -> bool {
+    fn is_object_error(error: &ObjectError) -> bool {
         matches!(error, ObjectError::Store(StoreError::Absent) | ObjectError::Damaged(_))
     }
 }
@@ -224,8 +224,8 @@ fn folder(log: LogName) -> String {
     format!("{partition}/{creation}/")
 }
 
-fn object(log: LogName, piece: ArchiveObject) -> String {
-    folder(log) + &piece.file_name()
+fn object(log: LogName, object: ArchiveObject) -> String {
+    folder(log) + &object.file_name()
 }
 
 fn records(bytes: &[u8]) -> u64 {

@@ -29,7 +29,7 @@ use crate::plan::{FaultKind, Plan, Strength};
 use crate::witness::Witness;
 
 /// How long the archive may take to come to order once nothing fails.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 const BETWEEN_CONSUMER_CHANGES: Duration = Duration::from_millis(700);
 /// The store is away about this often, in milliseconds.
@@ -104,7 +104,7 @@ pub(crate) async fn comes_to_order(
     history: &JournalHistory,
     witness: &Witness,
 ) -> Vec<String> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     let counts = witness.shown().into_keys().map(|(partition, id)| (partition, id.0 + 1));
     let shown: BTreeMap<_, _> = counts.collect();
     loop {
@@ -123,14 +123,14 @@ pub(crate) async fn comes_to_order(
 
 async fn fault(archive: &Archive, log: LogName, records: u64) -> Result<(), String> {
     let mut next = TransactionId::FIRST;
-    let pieces = archive.list(log, next).await.map_err(|error| format!("is away: {error}"))?;
-    for piece @ ArchiveObject { first, last } in pieces {
+    let objects = archive.list(log, next).await.map_err(|error| format!("is away: {error}"))?;
+    for object @ ArchiveObject { first, last } in objects {
         match first.cmp(&next) {
             std::cmp::Ordering::Less => return Err(format!("has {first} twice")),
             std::cmp::Ordering::Greater => return Err(format!("lacks {next}, and has {first}")),
             std::cmp::Ordering::Equal => next = last.next(),
         }
-        archive.read(log, piece).await.map_err(|error| format!("can't be read: {error}"))?;
+        archive.read(log, object).await.map_err(|error| format!("can't be read: {error}"))?;
     }
     if next.0 < records { Err(format!("ends before {next} of {records}")) } else { Ok(()) }
 }

@@ -51,7 +51,7 @@ impl Auditor {
             Revision::default(),
         );
         let every =
-            if matches!(plan.upheaval, Some(Pace::Hours(_))) { EVERY_IN_HOURS } else { EVERY };
+            if matches!(plan.disasters, Some(Pace::Hours(_))) { EVERY_IN_HOURS } else { EVERY };
         Self { turns: 0, every, calm_lease, node, coordinates, record, recorded, scribe }
     }
 }

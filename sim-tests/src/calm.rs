@@ -18,7 +18,7 @@ const CALM: u64 = 0x6361_6c6d_0000_0000;
 const PERCENT: u64 = 5;
 
 /// How long a session waits for a quorum where clients never pause: much less than they work.
-pub(crate) const SHORT_PATIENCE: Duration = Duration::from_millis(60);
+pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_millis(60);
 
 /// What clients do while nothing fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

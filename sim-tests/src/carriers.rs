@@ -13,7 +13,7 @@ use waltz_client::{
 };
 
 use crate::plan::Plan;
-use crate::workloads::{PATIENCE, Stage, service_host};
+use crate::workloads::{Stage, TIMEOUT, service_host};
 
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -133,7 +133,7 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     }
     // A cluster that does not recover is reported by the caller.
     let _ = stage.whole.clone().wait_for(Option::is_some).await;
-    let limit = stage.world.now() + PATIENCE;
+    let limit = stage.world.now() + TIMEOUT;
     while stage.world.now() < limit {
         sleep(10 * PAUSE).await;
         if let Some(transfers) = databases[0].settled()

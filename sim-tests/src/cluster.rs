@@ -66,7 +66,7 @@ struct State {
     /// Disks whose nodes can't tell any more what they had promised.
     suspects: BTreeSet<Member>,
     /// Nodes that may find that they belong to no cluster of the others, and stop.
-    strangers: BTreeSet<u32>,
+    may_stop: BTreeSet<u32>,
     /// Whether the founder was told to join the others instead, from its next boot on.
     founder_joins: bool,
     /// Nodes that never come back.
@@ -140,7 +140,7 @@ impl Cluster {
 
     /// The records of replicas that are damaged, in words.
     pub(crate) fn damaged(&self) -> Vec<String> {
-        if !self.plan.rots() {
+        if !self.plan.corrupts_disks() {
             return Vec::new();
         }
         self.copies(|_, _| true, |copies| copies.damaged())
@@ -152,7 +152,7 @@ impl Cluster {
         stays: impl Fn(PartitionId, Member) -> bool,
         ask: impl FnOnce(Copies<'_>) -> T,
     ) -> T {
-        let lasts = |partition, disk| self.is_sound(disk) && stays(partition, disk);
+        let lasts = |partition, disk| self.is_intact(disk) && stays(partition, disk);
         ask(Copies::new(&self.history, &lasts, &|disk, place| self.on_disk(disk, place)))
     }
 
@@ -183,7 +183,7 @@ impl Cluster {
     }
 
     /// Whether a disk is its node's, and the node knows what is on it.
-    pub(crate) fn is_sound(&self, disk: Member) -> bool {
+    pub(crate) fn is_intact(&self, disk: Member) -> bool {
         let state = self.lock();
         state.disks.values().any(|other| *other == disk) && !state.suspects.contains(&disk)
     }
@@ -313,7 +313,7 @@ impl Cluster {
 
     /// A node gets into a situation in which it has to stop itself.
     pub(crate) fn may_stop(&self, index: u32) {
-        self.lock().strangers.insert(index);
+        self.lock().may_stop.insert(index);
     }
 
     /// The founder is lost: what comes in its place is told to join the others.
@@ -346,7 +346,7 @@ impl Cluster {
         state.stopped.insert(index);
         // Otherwise only a node whose disk failed in this life of it may stop.
         let failures = self.world.disks().failures(&address(index));
-        let excused = state.strangers.contains(&index)
+        let excused = state.may_stop.contains(&index)
             || state.failures.get(&index).is_some_and(|before| *before < failures);
         let text = match failure {
             Failure::Disk(text) if excused => {
@@ -389,7 +389,7 @@ impl Cluster {
             JournalError::Io { .. } => Failure::Disk(error.to_string()),
             other => Failure::Broken(other.to_string()),
         })?;
-        if !self.plan.rots() && !found.damaged.is_empty() {
+        if !self.plan.corrupts_disks() && !found.damaged.is_empty() {
             return Err(Failure::Broken(found.damaged.join(", ")));
         }
         let disk = Member { node: config.node, storage: recovery.storage };
@@ -399,7 +399,7 @@ impl Cluster {
 
     /// One life of a node.
     async fn live(&self, index: u32, host: &SimHost) -> Result<Infallible, Failure> {
-        if self.plan.upheaval.is_some() {
+        if self.plan.disasters.is_some() {
             self.world.clocks().jump(host.address(), self.plan.past.uptime());
         }
         let (journal, recovered, disk) = self.open(index, host)?;

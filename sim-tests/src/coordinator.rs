@@ -77,7 +77,7 @@ impl Outside {
 
     /// What it says of a partition.
     pub(crate) fn recorded(&self, partition: PartitionId) -> Option<PartitionMeta> {
-        match self.fact(Name::Partition(partition))? {
+        match self.entry(Name::Partition(partition))? {
             MetadataEntry::Partition(_, meta) => Some(meta),
             other => unreachable!("{other:?} stands under another name"),
         }
@@ -85,13 +85,13 @@ impl Outside {
 
     /// Who serves a partition, as it says.
     pub(crate) fn server(&self, partition: PartitionId) -> Option<NodeId> {
-        match self.fact(Name::Assignment(partition))? {
+        match self.entry(Name::Assignment(partition))? {
             MetadataEntry::Assignment(_, assignment) => Some(assignment.server),
             other => unreachable!("{other:?} stands under another name"),
         }
     }
 
-    fn fact(&self, name: Name) -> Option<MetadataEntry> {
+    fn entry(&self, name: Name) -> Option<MetadataEntry> {
         let value = self.machine.value(&name.key())?;
         Some(MetadataEntry::decode(name, &value).expect("a node wrote it"))
     }

@@ -75,7 +75,7 @@ impl<'a> Copies<'a> {
         let records = replicas.iter().flat_map(|(_, log)| log.records());
         records.into_iter().all(|(id, stored)| {
             let mut kept = replicas.iter().filter(|(disk, _)| disks.contains(*disk));
-            kept.any(|(disk, log)| self.is_sound(*disk, log, id, stored))
+            kept.any(|(disk, log)| self.is_intact(*disk, log, id, stored))
         })
     }
 
@@ -119,13 +119,13 @@ impl<'a> Copies<'a> {
         let replicas = self.replicas(partition);
         ids.iter().filter_map(|id| Some((*id, own.at(*id)?))).all(|(id, stored)| {
             let mut others = replicas.iter().filter(|(other, _)| *other != disk);
-            others.any(|(other, log)| self.is_sound(*other, log, id, stored))
+            others.any(|(other, log)| self.is_intact(*other, log, id, stored))
         })
     }
 
     /// Whether a log has this record, and its disk can find it: all that is before it in its run is
     /// valid, too. Where a length is not, what follows can't be told from what an application wrote.
-    fn is_sound(&self, disk: Member, log: &DiskLog, id: TransactionId, stored: &Stored) -> bool {
+    fn is_intact(&self, disk: Member, log: &DiskLog, id: TransactionId, stored: &Stored) -> bool {
         let body = self.body(disk, log, id);
         log.at(id) == Some(stored) && body.is_some_and(|body| leads_to(&body, &stored.bytes))
     }
@@ -262,9 +262,9 @@ mod tests {
         let (harmed, mut random) = (RefCell::new(BTreeSet::new()), Random::new(1));
         let logs = history.logs();
         let read = |disk: Member, place: Place| {
-            let is_sound = !harmed.borrow().contains(&(disk, place));
+            let is_intact = !harmed.borrow().contains(&(disk, place));
             let id = id_at(place);
-            is_sound.then(|| logs[&disk][&P0].at(id).expect("it was written").bytes.clone())
+            is_intact.then(|| logs[&disk][&P0].at(id).expect("it was written").bytes.clone())
         };
         for _ in 0..500 {
             let picked = Copies::new(history, &|_, _| true, &read).pick(&mut random);

@@ -89,7 +89,7 @@ impl Operator {
     /// without a node's disk.
     pub(crate) fn can_do_without(&self, index: u32) -> bool {
         let Some(disk) = self.cluster.disk(index) else { return false };
-        self.cluster.is_sound(disk)
+        self.cluster.is_intact(disk)
             && self.record_outlives(&[disk])
             && self.partitions().all(|partition| self.keeps_majority(partition, Some(disk), None))
             && self.copies(|copies| copies.can_do_without(disk))
@@ -107,7 +107,7 @@ impl Operator {
         };
         let on_disks = logs.values().flat_map(|log| log.sets().iter().cloned());
         let sets = on_disks.chain(self.history.pending_sets(PartitionId::RECORD));
-        let is_lost = |one: &&Member| gone.contains(*one) || !self.cluster.is_sound(**one);
+        let is_lost = |one: &&Member| gone.contains(*one) || !self.cluster.is_intact(**one);
         let mut sets = sets.filter(|set| set.version >= newest).map(|set| set.replicas);
         sets.all(|set| 2 * set.0.iter().filter(is_lost).count() < set.0.len())
     }
@@ -222,7 +222,7 @@ impl Operator {
             }
             for partition in self.partitions().filter(|_| self.plan.heal_after.is_none()) {
                 let set = self.committed(partition);
-                let lost = |set: &ReplicaSet| set.0.iter().any(|one| !self.cluster.is_sound(*one));
+                let lost = |set: &ReplicaSet| set.0.iter().any(|one| !self.cluster.is_intact(*one));
                 if set.as_ref().is_some_and(lost) {
                     self.want_again(partition).await;
                 }
@@ -298,7 +298,7 @@ impl Operator {
         let has_spare =
             alive.map(|index| NodeId(index + 1)).any(|node| !set.nodes().any(|one| one == node));
         let is_left = |disk: &Member| self.cluster.is_dead(disk.node.0 - 1) && !has_spare;
-        let healed = set.0.iter().all(|disk| self.cluster.is_sound(*disk) || is_left(disk));
+        let healed = set.0.iter().all(|disk| self.cluster.is_intact(*disk) || is_left(disk));
         healed && self.history.pending_sets(partition).is_empty()
     }
 
@@ -315,7 +315,7 @@ impl Operator {
     fn replace_suspects(&self) {
         let is_suspect = |index: &u32| {
             let disk = self.cluster.disk(*index);
-            disk.is_some_and(|disk| !self.cluster.is_sound(disk) && !self.is_one_of_two(disk))
+            disk.is_some_and(|disk| !self.cluster.is_intact(disk) && !self.is_one_of_two(disk))
         };
         for index in (0..self.plan.shape.nodes).filter(is_suspect).collect::<Vec<_>>() {
             self.cluster.replace_disk(index);
@@ -348,11 +348,11 @@ impl Operator {
         drop(state);
         let members = sets.iter().flat_map(|set| set.0.iter().copied());
         // Any disk may be about to take the place of another, without being asked for.
-        let heirs = (0..self.plan.shape.storages).filter(|_| self.plan.heal_after.is_some());
-        let heirs = heirs.filter_map(|index| self.cluster.disk(index));
-        let members: BTreeSet<_> = members.chain(heirs).collect();
+        let successors = (0..self.plan.shape.storages).filter(|_| self.plan.heal_after.is_some());
+        let successors = successors.filter_map(|index| self.cluster.disk(index));
+        let members: BTreeSet<_> = members.chain(successors).collect();
         let smallest = sets.iter().map(|set| set.0.len()).min().unwrap_or(0);
-        let is_lost = |one: &&Member| without == Some(**one) || !self.cluster.is_sound(**one);
+        let is_lost = |one: &&Member| without == Some(**one) || !self.cluster.is_intact(**one);
         let lost = members.iter().filter(is_lost).count();
         lost == 0 || 2 * lost < smallest
     }

@@ -58,7 +58,7 @@ impl Peaks {
 }
 
 fn look(peaks: &Mutex<Peaks>, world: &SimWorld, history: &JournalHistory) {
-    let (connection, journal) = (world.network().most_under_way(), history.most_pending_bytes());
+    let (connection, journal) = (world.network().most_in_flight(), history.most_pending_bytes());
     let mut peaks = peaks.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((bytes, from, to)) = connection.filter(|found| found.0 > peaks.connection_bytes) {
         (peaks.connection_bytes, peaks.connection) = (bytes, Some((from, to)));

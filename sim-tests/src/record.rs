@@ -43,7 +43,7 @@ impl RecordHistory {
 fn log_of(coordinator: &Coordinator) -> CreationId {
     let value = coordinator.value(&Name::Council.key());
     match value.and_then(|entry| MetadataEntry::decode(Name::Council, &entry.value).ok()) {
-        Some(MetadataEntry::Council(seats)) => seats.log.forked(seats.version.fork()),
+        Some(MetadataEntry::Council(voters)) => voters.log.forked(voters.version.fork()),
         _ => CreationId(0),
     }
 }

@@ -17,7 +17,7 @@ use waltz_runtime::recorder::FlightRecorder;
 const GENERATION_BYTES: usize = 64 << 20;
 
 /// By when every node that runs has taken a turn.
-const PATIENCE: Duration = Duration::from_secs(2);
+const FLUSH_DELAY: Duration = Duration::from_secs(2);
 
 /// The recordings by their names; clones share them.
 #[derive(Debug, Clone, Default)]
@@ -54,7 +54,7 @@ impl Recordings {
     pub(crate) async fn gather(&self) {
         if self.is_wanted {
             self.is_asked.store(true, Ordering::Relaxed);
-            sleep(PATIENCE).await;
+            sleep(FLUSH_DELAY).await;
         }
     }
 

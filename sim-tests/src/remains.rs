@@ -37,7 +37,7 @@ impl Remains {
 
     /// What was noted, if anything was. Broken promises that nobody noticed at the time are found at the
     /// end.
-    pub(crate) fn chronicle(&self, violations: &[String]) -> Option<Timeline> {
+    pub(crate) fn timeline(&self, violations: &[String]) -> Option<Timeline> {
         let mut notes = self.trace.get()?.take_notes()?;
         let end = notes.now();
         violations.iter().for_each(|violation| notes.accuse(end, violation));

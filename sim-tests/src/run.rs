@@ -6,7 +6,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::PoisonError;
 use std::time::Duration;
 
-use futures_util::future::LocalBoxFuture;
 use madsim::time::{sleep, timeout};
 use tokio::sync::watch;
 use waltz_core::id::PartitionId;
@@ -35,7 +34,7 @@ use crate::{archiving, copying, disasters, restores, shards};
 const LIMIT: Duration = Duration::from_secs(900);
 
 /// How long, after everything that clients do, a storm may take to end.
-const STORM_PATIENCE: Duration = Duration::from_secs(120);
+const STORM_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How many sessions a partition may have in a run whose links lose packets: now and then silence is taken for a
 /// loss, and never again and again.
@@ -149,7 +148,7 @@ pub struct Outcome {
     /// How often each fault struck, those that were left out included.
     pub struck: BTreeMap<FaultKind, u32>,
     /// What happened, if somebody is to read it.
-    pub chronicle: Option<Timeline>,
+    pub timeline: Option<Timeline>,
     /// The recordings of nodes by the names of their files, if they were asked for.
     pub recordings: BTreeMap<String, Vec<u8>>,
 }
@@ -161,7 +160,7 @@ pub fn run(request: Request) -> Outcome {
     let remains = Remains::new(request.is_recorded);
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         let remains = remains.clone();
-        let pace = request.plan().upheaval;
+        let pace = request.plan().disasters;
         let lasts = pace.map_or(Time::ZERO, Pace::end).since(Time::ZERO);
         let limit = lasts + LIMIT * pace.map_or(1, Pace::slowness);
         simulate(request.seed ^ luck, limit, move |world| scenario(world, request, remains))
@@ -172,9 +171,9 @@ pub fn run(request: Request) -> Outcome {
         let text = format!("a panic: {}", text.unwrap_or_else(|| "without words".to_owned()));
         (Summary::default(), vec![text])
     });
-    let chronicle = remains.chronicle(&violations);
+    let timeline = remains.timeline(&violations);
     let (struck, recordings) = (remains.struck(), remains.recordings.take());
-    Outcome { summary, violations, struck, chronicle, recordings }
+    Outcome { summary, violations, struck, timeline, recordings }
 }
 
 /// Waits until no replica keeps damaged records, and says which still do when that takes too long.
@@ -196,16 +195,16 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     }
     remains.trace.get_or_init(|| world.trace().clone());
     if let Some(focus) = request.overrides.restores.and_then(restores::Focus::numbered) {
-        return extra(|| restores::perform(&world, &plan, focus)).await;
+        return Box::pin(restores::perform(&world, &plan, focus)).await;
     }
     let history = JournalHistory::default();
     let cluster = Cluster::new(world.clone(), plan.clone(), history.clone(), remains.clone());
     for index in 0..plan.shape.nodes {
         cluster.boot(index);
     }
-    if let Some(pace) = plan.upheaval {
+    if let Some(pace) = plan.disasters {
         let aftermath =
-            extra(|| disasters::happen(&world, (&cluster, &plan, pace), &history)).await;
+            Box::pin(disasters::happen(&world, (&cluster, &plan, pace), &history)).await;
         let mut violations = cluster.violations();
         violations.extend(history.violations());
         violations.extend(aftermath.violations);
@@ -261,12 +260,12 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     });
     if plan.copying || plan.databases || plan.entities || plan.kafka || plan.jobs || plan.carriers {
         let (committed, mut violations) = match plan.copying {
-            true => extra(|| copying::perform(&stage)).await,
-            false if plan.jobs => extra(|| crate::jobs::perform(&stage)).await,
-            false if plan.carriers => extra(|| crate::carriers::perform(&stage)).await,
-            false if plan.kafka => extra(|| crate::kafka::perform(&stage)).await,
-            false if plan.entities => extra(|| crate::entities::perform(&stage)).await,
-            false => extra(|| crate::databases::perform(&stage)).await,
+            true => Box::pin(copying::perform(&stage)).await,
+            false if plan.jobs => Box::pin(crate::jobs::perform(&stage)).await,
+            false if plan.carriers => Box::pin(crate::carriers::perform(&stage)).await,
+            false if plan.kafka => Box::pin(crate::kafka::perform(&stage)).await,
+            false if plan.entities => Box::pin(crate::entities::perform(&stage)).await,
+            false => Box::pin(crate::databases::perform(&stage)).await,
         };
         violations.extend(chaos.await.expect("the storm ends"));
         violations.extend(cluster.violations());
@@ -284,7 +283,7 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     let mut finished = workloads::perform(&stage).await;
     trimming.abort();
     reporting.iter().for_each(|reporting| reporting.abort());
-    match timeout(STORM_PATIENCE, chaos).await {
+    match timeout(STORM_TIMEOUT, chaos).await {
         Ok(Ok(unsettled)) => finished.unfinished.extend(unsettled),
         Ok(Err(error)) => finished.unfinished.push(format!("the storm itself failed: {error}")),
         Err(_) => finished.unfinished.push("the storm did not end".to_owned()),
@@ -340,13 +339,4 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     };
     remains.recordings.gather().await;
     (summary, violations)
-}
-
-/// Starts a scenario that only `--set` selects. Without the feature `extra-scenarios`, no code is generated for it.
-fn extra<'a, F: Future + 'a>(scenario: impl FnOnce() -> F) -> LocalBoxFuture<'a, F::Output> {
-    if cfg!(feature = "extra-scenarios") {
-        Box::pin(scenario())
-    } else {
-        panic!("this scenario needs the feature `extra-scenarios` of waltz-sim-tests")
-    }
 }

@@ -20,7 +20,7 @@ const SHIFT_SECONDS: u32 = 60;
 pub(crate) fn of_process(plan: &Plan, index: u32) -> impl Iterator<Item = u32> + use<> {
     let first = index % SHARD_NUMBERS;
     // The disaster scenario mixes processes with one shard and with two.
-    let shards = if plan.shards && (plan.upheaval.is_none() || first < 2) { 2 } else { 1 };
+    let shards = if plan.shards && (plan.disasters.is_none() || first < 2) { 2 } else { 1 };
     (0..shards).map(move |shard| first + shard * SHARD_NUMBERS)
 }
 

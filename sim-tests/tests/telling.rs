@@ -20,15 +20,15 @@ static EARLY: LazyLock<(u64, Timeline)> = LazyLock::new(|| {
     let requests = (0..200).map(|seed| Request { planted, is_told: true, ..Request::new(seed) });
     let replicated = requests.filter(|request| request.plan().shape.replicas > 1);
     let mut told =
-        replicated.map(|request| (request.seed, run(request).chronicle.expect("it was asked for")));
-    told.find(|(_, chronicle)| violation(chronicle).is_some()).expect("a seed shows it")
+        replicated.map(|request| (request.seed, run(request).timeline.expect("it was asked for")));
+    told.find(|(_, timeline)| violation(timeline).is_some()).expect("a seed shows it")
 });
 
 /// The first record that was shown too early.
-fn violation(chronicle: &Timeline) -> Option<usize> {
+fn violation(timeline: &Timeline) -> Option<usize> {
     let is_early =
         |event: &Event| event.kind == Kind::Violation && event.text.contains(SHOWN_EARLY);
-    chronicle.events().iter().position(is_early)
+    timeline.events().iter().position(is_early)
 }
 
 fn transaction(event: &Event) -> (PartitionId, TransactionId) {
@@ -64,31 +64,31 @@ fn of_kind(run: &Value, kind: &str) -> Vec<usize> {
 
 #[test]
 fn a_record_shown_too_early_leads_back_to_a_disk_that_did_not_have_it() {
-    let (seed, chronicle) = &*EARLY;
-    let number = violation(chronicle).expect("there is one");
-    let steps: Vec<String> = chronicle.causes(number).map(|step| chronicle.line(step)).collect();
+    let (seed, timeline) = &*EARLY;
+    let number = violation(timeline).expect("there is one");
+    let steps: Vec<String> = timeline.causes(number).map(|step| timeline.line(step)).collect();
     assert!(steps[0].contains("is shown"), "seed {seed}: {steps:#?}");
     assert!(steps.iter().any(|step| step.contains(": acked ")), "seed {seed}: {steps:#?}");
-    let evidence = chronicle.violations();
+    let evidence = timeline.violations();
     assert!(evidence.iter().any(|line| line.contains("AHEAD OF ITS DISK")), "{evidence:#?}");
-    let beliefs = chronicle.events()[..number].iter().filter(|event| event.kind == Kind::Belief);
+    let beliefs = timeline.events()[..number].iter().filter(|event| event.kind == Kind::Belief);
     assert!(beliefs.count() > 0, "seed {seed}: the belief comes before what it breaks");
 }
 
 #[test]
 fn what_is_printed_of_a_transaction_holds_the_acknowledgement_that_came_too_early() {
-    let (seed, chronicle) = &*EARLY;
-    let number = violation(chronicle).expect("there is one");
-    let transaction = Some(transaction(&chronicle.events()[number]));
-    let lines = chronicle.lines(&Filter { transaction, ..Filter::default() });
-    let mut causes = chronicle.causes(number).map(|step| chronicle.line(step));
+    let (seed, timeline) = &*EARLY;
+    let number = violation(timeline).expect("there is one");
+    let transaction = Some(transaction(&timeline.events()[number]));
+    let lines = timeline.lines(&Filter { transaction, ..Filter::default() });
+    let mut causes = timeline.causes(number).map(|step| timeline.line(step));
     let acked = causes.find(|step| step.contains(": acked ")).expect("it was acknowledged");
     assert!(lines.contains(&acked), "seed {seed}: {acked} is missing of {lines:#?}");
-    assert!(lines.len() < chronicle.events().len() / 4, "and most others are left out");
+    assert!(lines.len() < timeline.events().len() / 4, "and most others are left out");
 }
 
 #[test]
-fn a_sound_run_has_a_page_and_no_server_believes_too_much() {
+fn a_valid_run_has_a_page_and_no_server_believes_too_much() {
     let (output, page) = page("sound.html", &["--seed", "7"]);
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stdout));
     let [run] = &runs(&page)[..] else { panic!("one run") };

@@ -13,14 +13,14 @@ use super::Check;
 /// No transaction has waited longer than `max_lag` for an archive that its log is kept for.
 pub fn archives_keep_up(
     survey: &Survey,
-    terms: &RetentionHolds,
+    holds: &RetentionHolds,
     lags: &BTreeMap<(PartitionId, String), ConsumerLag>,
     max_lag: Duration,
 ) -> Check {
     let mut check = Check::new("archives keep up");
     for (id, status) in survey.served() {
         let partition = survey.names.partition(id);
-        for (name, claim) in terms.archives(id.log()) {
+        for (name, claim) in holds.archives(id.log()) {
             let Some((listed, _)) = progress_of(status, name) else {
                 if claim.is_whole && status.committed > status.start {
                     check.warn(format!("partition {partition}: archiving has not begun"));
@@ -40,10 +40,10 @@ pub fn archives_keep_up(
 }
 
 /// The archive can be reached, is one of this cluster's, and no other cluster has taken over from it.
-pub async fn archive_is_own(terms: &RetentionHolds, archive: &Archive) -> Check {
+pub async fn archive_is_own(holds: &RetentionHolds, archive: &Archive) -> Check {
     let mut check = Check::new("archive is this cluster's");
-    let of_default = terms.archives(LogId::DEFAULT).into_values().map(|claim| claim.archive);
-    let claimed: Vec<_> = of_default.chain(terms.new_logs().values().copied()).collect();
+    let of_default = holds.archives(LogId::DEFAULT).into_values().map(|claim| claim.archive);
+    let claimed: Vec<_> = of_default.chain(holds.new_logs().values().copied()).collect();
     match archive.identity().await {
         Ok(Some(id)) if claimed.contains(&id) => {
             if let Err(error) = archive.clone().expecting(id).confirm().await {

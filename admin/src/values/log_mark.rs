@@ -125,7 +125,7 @@ pub fn parse_mark(text: &str) -> Result<Mark, String> {
 pub async fn had_others(client: &Client, name: &str) -> Result<bool, ClientError> {
     let Some(log) = client.log_number() else { return Ok(false) };
     match client.terms().await {
-        Ok(terms) => Ok(terms.is_ambiguous(name, log)),
+        Ok(holds) => Ok(holds.is_ambiguous(name, log)),
         Err(ClientError::Refused(_)) => Ok(false),
         Err(error) => Err(error),
     }

@@ -57,9 +57,9 @@ impl Backup<'_> {
         connect: impl AsyncFn(&str) -> anyhow::Result<Client>,
     ) -> anyhow::Result<()> {
         let census = self.census().await.context("the cluster can't be backed up now")?;
-        let mut catalog = census.context("the cluster is being copied from an archive")?.catalog;
+        let mut manifest = census.context("the cluster is being copied from an archive")?.catalog;
         let archive = self.to.clone().expecting(self.to.identify().await?);
-        for ManifestLog { name, partitions, .. } in &mut catalog.logs {
+        for ManifestLog { name, partitions, .. } in &mut manifest.logs {
             let client = &connect(name).await?;
             for (partition, one) in (0..).map(PartitionId).zip(partitions) {
                 one.consumers.remove(BACKUP_CONSUMER);
@@ -74,8 +74,8 @@ impl Backup<'_> {
             }
             client.clone().close().await;
         }
-        archive.add_catalog(&catalog).await?;
-        Ok(archive.complete(&catalog).await?)
+        archive.add_catalog(&manifest).await?;
+        Ok(archive.complete(&manifest).await?)
     }
 
     /// Takes a census. A partition that moves to another server gets `timeout` to be served again.
@@ -111,8 +111,8 @@ impl Backup<'_> {
                 _ if source.first_readable(start).await? > start => start,
                 _ => return Err(error),
             };
-            for piece in archive.pieces(log).await?.into_keys() {
-                archive.remove(log, piece).await?;
+            for object in archive.pieces(log).await?.into_keys() {
+                archive.remove(log, object).await?;
             }
         }
     }

@@ -71,7 +71,7 @@ impl fmt::Display for BatchName {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Section {
     pub(crate) log: LogName,
-    pub(crate) piece: ArchiveObject,
+    pub(crate) object: ArchiveObject,
     /// Its bytes within the batch.
     pub(crate) place: Range<u64>,
     checksum: u32,
@@ -88,7 +88,7 @@ impl Section {
         if bytes.get(place.clone()).map(crc32c) == Some(self.checksum) {
             return Ok(bytes.slice(place));
         }
-        let Self { log, piece: ArchiveObject { first, last }, .. } = self;
+        let Self { log, object: ArchiveObject { first, last }, .. } = self;
         let reason = format!(
             "the checksum of transactions {first} to {last} of {log} is not what was written"
         );
@@ -100,11 +100,11 @@ pub(crate) fn encode(sections: &Sections) -> Bytes {
     let mut batch = MAGIC.to_vec();
     batch.put_u32_le(VERSION);
     batch.put_u32_le(sections.len() as u32);
-    for ((log, piece), bytes) in sections {
+    for ((log, object), bytes) in sections {
         batch.put_u32_le(log.partition.0);
         batch.put_u64_le(log.creation.0);
-        batch.put_u64_le(piece.first.0);
-        batch.put_u64_le(piece.last.0);
+        batch.put_u64_le(object.first.0);
+        batch.put_u64_le(object.last.0);
         batch.put_u32_le(bytes.len() as u32);
         batch.put_u32_le(crc32c(bytes));
     }
@@ -140,17 +140,17 @@ pub(crate) fn parse_index(head: &[u8]) -> Result<Vec<Section>, StreamError> {
             partition: PartitionId(entry.get_u32_le()),
             creation: CreationId(entry.get_u64_le()),
         };
-        let piece = ArchiveObject {
+        let object = ArchiveObject {
             first: TransactionId(entry.get_u64_le()),
             last: TransactionId(entry.get_u64_le()),
         };
-        let ascends = sections.last().is_none_or(|last| (last.log, last.piece) < (log, piece));
-        if !ascends || piece.first > piece.last || piece.last.0 == u64::MAX {
+        let ascends = sections.last().is_none_or(|last| (last.log, last.object) < (log, object));
+        if !ascends || object.first > object.last || object.last.0 == u64::MAX {
             return Err(damaged("its index is out of order"));
         }
         let place = offset..offset + u64::from(entry.get_u32_le());
         offset = place.end;
-        sections.push(Section { log, piece, place, checksum: entry.get_u32_le() });
+        sections.push(Section { log, object, place, checksum: entry.get_u32_le() });
     }
     Ok(sections)
 }
@@ -159,7 +159,7 @@ pub(crate) fn parse_index(head: &[u8]) -> Result<Vec<Section>, StreamError> {
 mod tests {
     use super::*;
     use crate::VerifiedObject;
-    use crate::testing::{LOG, piece};
+    use crate::testing::{LOG, test_object};
 
     const GOLDEN: &[u8] = include_bytes!("../../golden/1.batch");
 
@@ -167,7 +167,7 @@ mod tests {
         let bytes = Bytes::copy_from_slice(bytes);
         parse_index(&bytes)?
             .iter()
-            .map(|one| Ok(((one.log, one.piece), one.cut(&bytes, 0)?)))
+            .map(|one| Ok(((one.log, one.object), one.cut(&bytes, 0)?)))
             .collect()
     }
 
@@ -193,7 +193,7 @@ mod tests {
     fn every_changed_or_missing_byte_is_noticed() {
         let batch = encode(
             &[0..2, 5..6]
-                .map(piece)
+                .map(test_object)
                 .into_iter()
                 .map(|(name, bytes)| ((LOG, name), bytes))
                 .collect(),

@@ -44,10 +44,10 @@ const LONG_BUNDLE: usize = 2 << 10;
 const FIXED_BYTES: usize = 36;
 const ENTRY_BYTES: usize = 24;
 /// The limit on an object's uncompressed records. A larger size means corruption, and nothing is allocated for it.
-const LONGEST_PIECE: usize = 4 * PIECE_BYTES;
+const MAX_OBJECT_BYTES: usize = 4 * PIECE_BYTES;
 /// An object's index always fits in this many leading bytes.
 pub(crate) const HEAD_BYTES: u64 = 32 << 10;
-const _: () = assert!((LONGEST_PIECE / BLOCK_BYTES + 3) * ENTRY_BYTES < HEAD_BYTES as usize);
+const _: () = assert!((MAX_OBJECT_BYTES / BLOCK_BYTES + 3) * ENTRY_BYTES < HEAD_BYTES as usize);
 
 /// Writes the blocks of an object.
 pub(crate) struct BlockWriter {
@@ -163,12 +163,12 @@ impl BlockWriter {
             self.end_block();
         }
         self.add_blocks(0);
-        let mut piece = self.head;
-        let count = ((piece.len() - FIXED_BYTES) / ENTRY_BYTES) as u32;
-        piece[32..FIXED_BYTES].copy_from_slice(&count.to_le_bytes());
-        piece.put_u32_le(crc32c(&piece));
-        piece.extend_from_slice(&self.blocks);
-        piece
+        let mut bytes = self.head;
+        let count = ((bytes.len() - FIXED_BYTES) / ENTRY_BYTES) as u32;
+        bytes[32..FIXED_BYTES].copy_from_slice(&count.to_le_bytes());
+        bytes.put_u32_le(crc32c(&bytes));
+        bytes.extend_from_slice(&self.blocks);
+        bytes
     }
 }
 
@@ -195,7 +195,7 @@ impl Index {
     /// Parses the index from an object's first bytes. Returns `None` if the object has another format.
     pub(crate) fn parse(
         log: LogName,
-        piece: ArchiveObject,
+        object: ArchiveObject,
         head: &[u8],
     ) -> Result<Option<Self>, StreamError> {
         let damaged =
@@ -211,9 +211,9 @@ impl Index {
             let reason = "the checksum of its index is not what was written".to_owned();
             return Err(damaged(end, reason));
         }
-        piece.check_fields(log, *index[12..].first_chunk().expect("the fixed part is there"))?;
+        object.check_fields(log, *index[12..].first_chunk().expect("the fixed part is there"))?;
         let (mut blocks, mut records, mut offset) = (Vec::new(), 0, end as u64 + 4);
-        let mut left = LONGEST_PIECE;
+        let mut left = MAX_OBJECT_BYTES;
         for entry in index[FIXED_BYTES..].chunks_exact(ENTRY_BYTES) {
             let [held, unpacked, stored, checksum] = [0, 4, 8, 12].map(|at| u32_at(entry, at));
             let most = left.min(BLOCK_BYTES + LONGEST_RECORD as usize);
@@ -222,7 +222,7 @@ impl Index {
                     format!("invalid block: {held} records, {unpacked} bytes, {stored} compressed");
                 return Err(damaged(FIXED_BYTES, reason));
             }
-            let first = TransactionId(piece.first.0.saturating_add(records));
+            let first = TransactionId(object.first.0.saturating_add(records));
             let ids = ArchiveObject {
                 first,
                 last: TransactionId(first.0.saturating_add(held as u64 - 1)),
@@ -233,7 +233,7 @@ impl Index {
             let time = (time > 0).then_some(WallTime(time));
             blocks.push(Block { ids, unpacked, place, checksum, time });
         }
-        piece.check_count(records)?;
+        object.check_count(records)?;
         Ok(Some(Self { log, blocks }))
     }
 
@@ -298,11 +298,11 @@ impl Index {
     }
 
     /// Verifies a whole object, one block at a time, and keeps nothing of it.
-    pub(crate) fn verify(&self, piece: &[u8]) -> Result<(), StreamError> {
+    pub(crate) fn verify(&self, bytes: &[u8]) -> Result<(), StreamError> {
         let last = self.blocks.len() - 1;
         self.blocks.iter().enumerate().try_for_each(|(at, Block { place, .. })| {
-            let end = if at == last { piece.len() } else { piece.len().min(place.end as usize) };
-            self.unpack(at..at + 1, piece.get(place.start as usize..end).unwrap_or_default())
+            let end = if at == last { bytes.len() } else { bytes.len().min(place.end as usize) };
+            self.unpack(at..at + 1, bytes.get(place.start as usize..end).unwrap_or_default())
                 .map(drop)
         })
     }

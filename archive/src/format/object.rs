@@ -302,7 +302,7 @@ const IN_MEMORY: &str = "writing to memory can't fail";
 /// Verifies that bytes are this object of this log in the first format, whole.
 pub(crate) fn verify_plain(
     log: LogName,
-    piece: ArchiveObject,
+    object: ArchiveObject,
     bytes: Bytes,
 ) -> Result<VerifiedObject, StreamError> {
     let opened = RecordReader::open(&bytes[..], FORMAT, |said| (fields(said).0, said));
@@ -310,7 +310,7 @@ pub(crate) fn verify_plain(
         StreamError::Version { found, .. } => StreamError::Version { found, read: blocks::VERSION },
         error => error,
     })?;
-    piece.check_fields(log, said)?;
+    object.check_fields(log, said)?;
     let mut end = offset(&reader);
     let mut seams = Seams::beginning_at(end);
     while reader.next_record()?.is_some() {
@@ -318,9 +318,9 @@ pub(crate) fn verify_plain(
         seams.push(1, length, length);
         end += length;
     }
-    piece.check_count(reader.count())?;
+    object.check_count(reader.count())?;
     let stored_bytes = bytes.len();
-    Ok(VerifiedObject::of_verified(piece, bytes, seams, stored_bytes))
+    Ok(VerifiedObject::of_verified(object, bytes, seams, stored_bytes))
 }
 
 fn offset(reader: &RecordReader<&[u8]>) -> usize {
@@ -341,24 +341,24 @@ mod tests {
     use waltz_core::record::{Encoding, RunWriter};
 
     use super::*;
-    use crate::testing::{FORMATS, LOG, piece, piece_in, plain, record};
+    use crate::testing::{FORMATS, LOG, object_in, plain, record, test_object};
 
     fn verify(bytes: &[u8]) -> Result<VerifiedObject, StreamError> {
-        let (name, bytes) = (piece(10..14).0, Bytes::copy_from_slice(bytes));
-        let sound = VerifiedObject::verify(LOG, name, bytes.clone());
-        assert_eq!(VerifiedObject::check(LOG, name, &bytes).is_ok(), sound.is_ok());
-        sound
+        let (name, bytes) = (test_object(10..14).0, Bytes::copy_from_slice(bytes));
+        let intact = VerifiedObject::verify(LOG, name, bytes.clone());
+        assert_eq!(VerifiedObject::check(LOG, name, &bytes).is_ok(), intact.is_ok());
+        intact
     }
 
     #[test]
     fn what_was_written_is_read_back() {
-        let (name, bytes) = piece(10..14);
+        let (name, bytes) = test_object(10..14);
         assert_eq!(name.file_name(), "00000000000000000010-00000000000000000013.waltz");
         assert_eq!(ArchiveObject::parse(&name.file_name()), Some(name));
-        let sound = verify(&bytes).unwrap();
+        let intact = verify(&bytes).unwrap();
         let all: Vec<_> = (10..14).flat_map(record).collect();
         let read = |first, to, max| {
-            sound.records(TransactionId(first), Mark::at(TransactionId(to)), max).map(plain)
+            intact.records(TransactionId(first), Mark::at(TransactionId(to)), max).map(plain)
         };
         assert_eq!(read(10, 13, u32::MAX).unwrap(), all);
         assert_eq!(read(11, 99, 1).unwrap(), record(11));
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_of_any_length_make_a_piece_that_ends_at_its_size() {
+    fn runs_of_any_length_make_an_object_that_ends_at_its_size() {
         let session = SessionId { epoch: Epoch(1), server: NodeId(1), nonce: 0 };
         let mut writer = ObjectWriter::new(ObjectFormat::Compressed, LOG, TransactionId(0));
         for count in [1, 3, 500, 1, 9_000, 2, 40, 9_000] {
@@ -384,14 +384,14 @@ mod tests {
         assert!((300_000..300_100).contains(&writer.unpacked_bytes()));
         let (name, bytes) = writer.end().unwrap();
         VerifiedObject::check(LOG, name, &bytes).unwrap();
-        let sound = VerifiedObject::verify(LOG, name, bytes).unwrap();
-        let read = sound.records(name.first, name.last.mark(), u32::MAX).map(plain).unwrap();
+        let intact = VerifiedObject::verify(LOG, name, bytes).unwrap();
+        let read = intact.records(name.first, name.last.mark(), u32::MAX).map(plain).unwrap();
         assert!(read == (0..name.count()).flat_map(record).collect::<Vec<_>>());
     }
 
     /// Stores have these files. A change of what is written is a new format.
     #[test]
-    fn the_golden_piece_of_each_format_is_read_and_written_the_same() {
+    fn the_golden_object_of_each_format_is_read_and_written_the_same() {
         let golden: [&[u8]; 3] = [
             include_bytes!("../../golden/1.waltz"),
             include_bytes!("../../golden/2-bundled.waltz"),
@@ -403,31 +403,31 @@ mod tests {
                 verify(bytes).unwrap().records(TransactionId(10), TransactionId(13).mark(), 999);
             assert_eq!(plain(read.unwrap()), all);
         }
-        assert_eq!(piece_in(ObjectFormat::Plain, 10..14).1, golden[0]);
+        assert_eq!(object_in(ObjectFormat::Plain, 10..14).1, golden[0]);
         // What follows depends on the version of zstd.
-        assert_eq!(piece_in(ObjectFormat::Compressed, 10..14).1[..44], golden[1][..44]);
+        assert_eq!(object_in(ObjectFormat::Compressed, 10..14).1[..44], golden[1][..44]);
     }
 
     #[test]
     fn no_changed_missing_or_added_byte_goes_unnoticed() {
-        for (_, sound) in FORMATS.map(|format| piece_in(format, 10..14)) {
-            for at in 0..sound.len() {
+        for (_, intact) in FORMATS.map(|format| object_in(format, 10..14)) {
+            for at in 0..intact.len() {
                 for bit in 0..8 {
-                    let mut bytes = sound.to_vec();
+                    let mut bytes = intact.to_vec();
                     bytes[at] ^= 1 << bit;
                     assert!(verify(&bytes).is_err(), "bit {bit} of {at}");
                 }
-                assert!(verify(&sound[..at]).is_err(), "cut at {at}");
+                assert!(verify(&intact[..at]).is_err(), "cut at {at}");
             }
-            assert!(verify(&[&sound[..], b"x"].concat()).is_err());
+            assert!(verify(&[&intact[..], b"x"].concat()).is_err());
         }
     }
 
     #[test]
     fn an_index_with_a_right_checksum_and_wrong_numbers_is_refused() {
-        let (_, sound) = piece(10..14);
+        let (_, intact) = test_object(10..14);
         for (at, number) in [36, 40, 44].into_iter().flat_map(|at| [0, 3, !0].map(|n| (at, n))) {
-            let mut bytes = sound.to_vec();
+            let mut bytes = intact.to_vec();
             bytes[at..at + 4].copy_from_slice(&u32::to_le_bytes(number));
             let checksum = waltz_core::codec::crc::crc32c(&bytes[..60]);
             bytes[60..64].copy_from_slice(&checksum.to_le_bytes());
@@ -436,8 +436,8 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_of_another_log_or_another_name_is_refused() {
-        for (name, bytes) in FORMATS.map(|format| piece_in(format, 10..14)) {
+    fn an_object_of_another_log_or_another_name_is_refused() {
+        for (name, bytes) in FORMATS.map(|format| object_in(format, 10..14)) {
             let other = LogName { creation: CreationId(4), ..LOG };
             let error = VerifiedObject::verify(other, name, bytes.clone()).unwrap_err();
             assert!(error.to_string().contains("creation-"), "{error}");

@@ -99,8 +99,8 @@ impl Press {
         self.unpacked.clear();
         self.unpacked.reserve(records.len());
         let length = self.decompressor.decompress_to_buffer(packed, &mut self.unpacked).ok();
-        let sound = parse(&self.unpacked).try_fold(0, |sound, record| record.map(|_| sound + 1));
-        let found = (length, sound.ok());
+        let parsed = parse(&self.unpacked).try_fold(0, |parsed, record| record.map(|_| parsed + 1));
+        let found = (length, parsed.ok());
         assert_eq!(found, (Some(records.len()), Some(*count)), "a block unpacks to its records");
         thread::yield_now();
     }
@@ -113,12 +113,12 @@ mod tests {
 
     use super::*;
     use crate::format::object::{ObjectFormat, ObjectWriter};
-    use crate::testing::{LOG, piece, record};
+    use crate::testing::{LOG, record, test_object};
 
     #[test]
-    fn a_piece_is_the_same_whether_the_thread_helps_or_never_runs() {
+    fn an_object_is_the_same_whether_the_thread_helps_or_never_runs() {
         let ids = 0..300_000;
-        let alone = piece(ids.clone());
+        let alone = test_object(ids.clone());
         let starve = || loop {
             thread::park();
         };

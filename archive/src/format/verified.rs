@@ -12,7 +12,7 @@ use crate::format::stream::StreamError;
 /// The verified records of an archive object, or of some of its blocks.
 #[derive(Debug, Clone)]
 pub struct VerifiedObject {
-    piece: ArchiveObject,
+    object: ArchiveObject,
     bytes: Bytes,
     seams: Vec<Seam>,
     /// What the store has given for it.
@@ -52,41 +52,41 @@ impl VerifiedObject {
     ///
     /// # Errors
     /// When they are not.
-    pub fn verify(log: LogName, piece: ArchiveObject, bytes: Bytes) -> Result<Self, StreamError> {
-        let Some(index) = Index::parse(log, piece, &bytes)? else {
-            return verify_plain(log, piece, bytes);
+    pub fn verify(log: LogName, object: ArchiveObject, bytes: Bytes) -> Result<Self, StreamError> {
+        let Some(index) = Index::parse(log, object, &bytes)? else {
+            return verify_plain(log, object, bytes);
         };
-        let blocks = index.from(piece.first, usize::MAX);
+        let blocks = index.from(object.first, usize::MAX);
         let begin = index.place(&blocks).start as usize;
-        let sound = index.unpack(blocks, &bytes[begin..])?;
-        Ok(Self { stored_bytes: bytes.len(), ..sound })
+        let verified = index.unpack(blocks, &bytes[begin..])?;
+        Ok(Self { stored_bytes: bytes.len(), ..verified })
     }
 
     /// The same for who wants no records, in little memory.
     pub(crate) fn check(
         log: LogName,
-        piece: ArchiveObject,
+        object: ArchiveObject,
         bytes: &Bytes,
     ) -> Result<(), StreamError> {
-        match Index::parse(log, piece, bytes)? {
+        match Index::parse(log, object, bytes)? {
             Some(index) => index.verify(bytes),
-            None => verify_plain(log, piece, bytes.clone()).map(drop),
+            None => verify_plain(log, object, bytes.clone()).map(drop),
         }
     }
 
     pub(crate) fn of_verified(
-        piece: ArchiveObject,
+        object: ArchiveObject,
         bytes: Bytes,
         Seams(seams): Seams,
         stored_bytes: usize,
     ) -> Self {
-        assert_eq!(seams[seams.len() - 1].records, piece.count(), "each record has its place");
-        Self { piece, bytes, seams, stored_bytes }
+        assert_eq!(seams[seams.len() - 1].records, object.count(), "each record has its place");
+        Self { object, bytes, seams, stored_bytes }
     }
 
     /// Which records it holds.
     pub fn piece(&self) -> ArchiveObject {
-        self.piece
+        self.object
     }
 
     /// How many bytes it has in the store.
@@ -114,13 +114,13 @@ impl VerifiedObject {
 
     /// Fails if another object of the same log has a different transaction under the last id that both have.
     pub(crate) fn check_agrees(&self, other: &Self) -> Result<(), StreamError> {
-        let id = self.piece.last.min(other.piece.last);
+        let id = self.object.last.min(other.object.last);
         if self.attempt(id).zip(other.attempt(id)).is_none_or(|(own, other)| own == other) {
             return Ok(());
         }
         let reason = format!(
             "{} has another transaction {id}, so a copy of the cluster has written to this archive too",
-            other.piece
+            other.object
         );
         Err(StreamError::Damaged { offset: 0, reason })
     }
@@ -135,7 +135,7 @@ impl VerifiedObject {
     pub fn records(&self, first: TransactionId, to: Mark, max_bytes: u32) -> Option<Bytes> {
         let at = self.seam_before(first).filter(|_| to.includes(first))?;
         let (begin, ends) = (self.seams[at], &self.seams[at + 1..]);
-        let next = |seam: &Seam| TransactionId(self.piece.first.0 + seam.records);
+        let next = |seam: &Seam| TransactionId(self.object.first.0 + seam.records);
         let fits = |end: &Seam| {
             Mark::before(next(end)) <= to
                 && (end.plain_bytes - begin.plain_bytes <= max_bytes as usize
@@ -159,7 +159,7 @@ impl VerifiedObject {
 
     /// The number of the seam with which the bundle of a record begins, if it holds that.
     fn seam_before(&self, id: TransactionId) -> Option<usize> {
-        let before = self.piece.contains(id).then(|| id.0 - self.piece.first.0)?;
+        let before = self.object.contains(id).then(|| id.0 - self.object.first.0)?;
         Some(self.seams.partition_point(|seam| seam.records <= before) - 1)
     }
 
@@ -171,25 +171,25 @@ impl VerifiedObject {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{FORMATS, LOG, piece_in, plain, record};
+    use crate::testing::{FORMATS, LOG, object_in, plain, record};
 
     #[test]
     fn reads_of_any_length_from_anywhere_add_up_to_the_log() {
         let (length, to) = (record(0).len(), Mark::before(TransactionId(9_990)));
-        for (name, bytes) in FORMATS.map(|format| piece_in(format, 10..10_000)) {
-            let sound = VerifiedObject::verify(LOG, name, bytes).unwrap();
+        for (name, bytes) in FORMATS.map(|format| object_in(format, 10..10_000)) {
+            let verified = VerifiedObject::verify(LOG, name, bytes).unwrap();
             for (first, most) in [(10, u32::MAX), (11, 0), (500, 999), (9_000, 50_000)] {
                 let mut next = first;
-                while let Some(read) = sound.records(TransactionId(next), to, most).map(plain) {
+                while let Some(read) = verified.records(TransactionId(next), to, most).map(plain) {
                     assert!(read.len() <= length.max(most as usize), "from {next}");
                     let after = next + (read.len() / length) as u64;
                     assert!(read == (next..after).flat_map(record).collect::<Vec<_>>());
-                    assert_eq!(sound.attempt(TransactionId(next)).unwrap().sequence, next);
+                    assert_eq!(verified.attempt(TransactionId(next)).unwrap().sequence, next);
                     next = after;
                 }
                 assert_eq!(next, to.count());
             }
-            assert_eq!([9, 10_000].map(|id| sound.attempt(TransactionId(id))), [None; 2]);
+            assert_eq!([9, 10_000].map(|id| verified.attempt(TransactionId(id))), [None; 2]);
         }
     }
 }

@@ -113,7 +113,7 @@ pub(crate) async fn index_log<S: IndexSource>(
     };
     let mut next = Mark::NONE;
     for link in objects.links() {
-        next = builder.skip_indexed(next.max(Mark::before(link.piece.first)));
+        next = builder.skip_indexed(next.max(Mark::before(link.object.first)));
         if next >= link.last.mark() {
             continue;
         }
@@ -124,9 +124,9 @@ pub(crate) async fn index_log<S: IndexSource>(
         {
             builder.finish_table().await?;
         }
-        let object = match store.read(log, link.piece).await {
+        let object = match store.read(log, link.object).await {
             // It was compacted since the listing, or else verification reports it. Its range gets no table for now.
-            Err(error) if S::is_of_piece(&error) => continue,
+            Err(error) if S::is_object_error(&error) => continue,
             read => read.map_err(of_store)?,
         };
         let name =

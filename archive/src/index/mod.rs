@@ -67,7 +67,7 @@ impl<S: IndexSource> TableStore for Tables<'_, S> {
         range: Option<Range<u64>>,
     ) -> Result<Bytes, TableError> {
         let read = self.store.get_index(file, range.unwrap_or(0..LONGEST_FILE)).await;
-        read.map_err(|error| match S::is_of_piece(&error) {
+        read.map_err(|error| match S::is_object_error(&error) {
             true => TableError::Damaged(file.table, error.to_string()),
             false => of_store(error),
         })

@@ -30,13 +30,13 @@ impl Census {
         if known.source.is_some() {
             return Ok(None);
         }
-        let (terms, first) = (client.terms().await?, Survey::take(client).await?);
+        let (holds, first) = (client.terms().await?, Survey::take(client).await?);
         let consumers = consumers(client, &first).await?;
         let time = client.clock().wall_time();
         let second = Survey::take(client).await?;
         let later = client.terms().await?;
         let mut logs = known.partitions.iter().map(|(partition, _)| partition.log());
-        let is_same = logs.all(|log| later.is_exempt(log) == terms.is_exempt(log))
+        let is_same = logs.all(|log| later.is_exempt(log) == holds.is_exempt(log))
             && client.logs().await? == named
             && client.lineages(None).await? == known;
         ensure!(is_same, "the cluster's logs have changed meanwhile");
@@ -47,14 +47,14 @@ impl Census {
             let [before, after] = served.each_ref().map(|all| all.get(&id).filter(|it| it.open));
             let (before, after, lineage) = (before?, after?, lineages.get(&id)?.clone());
             let mut applied = BTreeMap::new();
-            let claims = terms.archives(id.log());
+            let claims = holds.archives(id.log());
             let hold = listed_archive_hold(&before.consumers).map(|(name, _)| name);
             for (name, _) in &before.consumers {
                 // One that its server has not told of counts as having applied nothing.
                 let mark = consumers.get(&(id, name.clone())).map_or(Mark::NONE, |one| {
                     lineage.translated(one.other_log.unwrap_or(lineage.log()), one.applied)
                 });
-                let is_hold = Some(name) == hold && claims.contains_key(terms.archive_hold());
+                let is_hold = Some(name) == hold && claims.contains_key(holds.archive_hold());
                 if is_hold {
                     archived.insert(id, mark);
                 } else if name == ENTITY_HOLD
@@ -83,7 +83,7 @@ impl Census {
                 id,
                 name,
                 settings,
-                is_exempt: terms.is_exempt(id),
+                is_exempt: holds.is_exempt(id),
                 partitions,
             });
         }

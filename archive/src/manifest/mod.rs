@@ -139,14 +139,14 @@ impl Manifest {
         if checksum != format!("{:08x}", crc32c(json.as_bytes())) {
             return Err(damaged("its checksum is not what was written"));
         }
-        let catalog: Self = serde_json::from_str(json).map_err(|it| damaged(&it.to_string()))?;
-        match catalog.is_sound() {
-            true => Ok(catalog),
+        let manifest: Self = serde_json::from_str(json).map_err(|it| damaged(&it.to_string()))?;
+        match manifest.is_valid() {
+            true => Ok(manifest),
             false => Err(damaged("its list of logs is invalid")),
         }
     }
 
-    fn is_sound(&self) -> bool {
+    fn is_valid(&self) -> bool {
         let count: usize = self.logs.iter().map(|log| log.partitions.len()).sum();
         self.logs.first().is_some_and(|log| log.id == LogId::DEFAULT)
             && self.logs.is_sorted_by(|one, next| one.id < next.id)
@@ -175,7 +175,7 @@ impl Archive {
     /// # Errors
     /// When the store can't tell.
     pub async fn catalogs(&self) -> Result<Manifests, ArchiveError> {
-        let mut all = self.stored_catalogs().await?;
+        let mut all = self.stored_manifests().await?;
         if let Some(horizon) = all.horizon {
             all.times = all.times.split_off(&horizon);
             // If that manifest is lost, reading it fails.
@@ -190,14 +190,14 @@ impl Archive {
         self.catalog(first.time).await?;
         self.put_note(&format!("{FOLDER}/horizon-{:020}", first.time.0), Bytes::from_static(b"\n"))
             .await?;
-        for time in self.stored_catalogs().await?.times.range(..first.time) {
+        for time in self.stored_manifests().await?.times.range(..first.time) {
             self.remove_note(&name_of(*time)).await?;
         }
         Ok(())
     }
 
     /// Also lists the expired manifests that an interrupted command has left.
-    async fn stored_catalogs(&self) -> Result<Manifests, ArchiveError> {
+    async fn stored_manifests(&self) -> Result<Manifests, ArchiveError> {
         let names = self.notes(FOLDER).await?;
         let time = |name: &String| name.strip_suffix(".catalog")?.parse().ok().map(WallTime);
         let log = |name: &String| name.strip_prefix("pruned-")?.parse().ok().map(LogId);
@@ -232,16 +232,16 @@ impl Archive {
     ///
     /// # Errors
     /// When the write fails.
-    pub async fn add_catalog(&self, catalog: &Manifest) -> Result<(), ArchiveError> {
-        self.put_note(&name_of(catalog.time), catalog.encode()).await
+    pub async fn add_catalog(&self, manifest: &Manifest) -> Result<(), ArchiveError> {
+        self.put_note(&name_of(manifest.time), manifest.encode()).await
     }
 
     /// Publishes a manifest as the newest restore point. The archive must contain all of its transactions.
     ///
     /// # Errors
     /// When the write fails.
-    pub async fn complete(&self, catalog: &Manifest) -> Result<(), ArchiveError> {
-        self.put_note(NEWEST, catalog.encode()).await
+    pub async fn complete(&self, manifest: &Manifest) -> Result<(), ArchiveError> {
+        self.put_note(NEWEST, manifest.encode()).await
     }
 
     /// Marks a deleted log as no longer restorable, before its objects are removed.
@@ -272,7 +272,7 @@ mod tests {
 
     const GOLDEN: &[u8] = include_bytes!("../../golden/1.catalog");
 
-    fn catalog() -> Manifest {
+    fn manifest() -> Manifest {
         let mark = |count| Mark::before(TransactionId(count));
         let partition = ManifestPartition {
             lineage: Lineage::new(CreationId(u64::MAX), vec![(CreationId(7), mark(3))]),
@@ -297,15 +297,15 @@ mod tests {
 
     #[test]
     fn the_first_format_is_read_and_written_as_it_was() {
-        assert_eq!(Manifest::decode(GOLDEN).unwrap(), catalog());
-        assert_eq!(catalog().encode(), GOLDEN);
+        assert_eq!(Manifest::decode(GOLDEN).unwrap(), manifest());
+        assert_eq!(manifest().encode(), GOLDEN);
     }
 
     #[test]
     fn the_optional_fields_are_read_and_written_as_they_were() {
         let golden = include_bytes!("../../golden/1-linked.catalog");
         let previous = Some(WallTime(1_798_260_000_000_000));
-        let linked = Manifest { previous, is_kept_point: true, ..catalog() };
+        let linked = Manifest { previous, is_kept_point: true, ..manifest() };
         assert_eq!(Manifest::decode(golden).unwrap(), linked);
         assert_eq!(linked.encode(), golden[..]);
     }
@@ -318,7 +318,7 @@ mod tests {
             assert!(Manifest::decode(&bytes).is_err(), "{at}");
             assert!(Manifest::decode(&GOLDEN[..at]).is_err(), "{at}");
         }
-        let unsound = Manifest { logs: catalog().logs.split_off(1), ..catalog() };
-        assert!(Manifest::decode(&unsound.encode()).is_err());
+        let invalid = Manifest { logs: manifest().logs.split_off(1), ..manifest() };
+        assert!(Manifest::decode(&invalid.encode()).is_err());
     }
 }

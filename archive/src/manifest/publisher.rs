@@ -134,8 +134,9 @@ impl Written {
             self.waiting.truncate(WAITING - 1);
             self.waiting.push(now.clone());
         }
-        self.waiting.retain(|catalog| can_be_completed(catalog, now));
-        if let Some(last) = self.waiting.iter().rposition(|catalog| is_complete(catalog, &census)) {
+        self.waiting.retain(|manifest| can_be_completed(manifest, now));
+        if let Some(last) = self.waiting.iter().rposition(|manifest| is_complete(manifest, &census))
+        {
             archive.confirm().await?;
             archive.complete(&self.waiting[last]).await?;
             self.newest = self.waiting.drain(..=last).next_back();
@@ -231,16 +232,16 @@ pub(crate) async fn stored_newest(archive: &Archive) -> Result<Option<Manifest>,
 }
 
 /// The archive gets no more of a log that was deleted, has forked, or is left out by now.
-fn can_be_completed(catalog: &Manifest, now: &Manifest) -> bool {
-    let mut partitions = catalog.partitions();
+fn can_be_completed(manifest: &Manifest, now: &Manifest) -> bool {
+    let mut partitions = manifest.partitions();
     partitions.all(|(id, then)| {
         now.partition(id).is_some_and(|now| now.lineage == then.lineage && now.after >= then.after)
     })
 }
 
 /// What was trimmed by command, the archive will never have.
-fn is_complete(catalog: &Manifest, now: &Census) -> bool {
-    catalog.partitions().all(|(id, then)| {
+fn is_complete(manifest: &Manifest, now: &Census) -> bool {
+    manifest.partitions().all(|(id, then)| {
         let trimmed = now.catalog.partition(id).map(|now| now.start);
         then.after <= now.archived.get(&id).copied().max(trimmed).unwrap_or(Mark::NONE)
     })

@@ -29,9 +29,9 @@ pub(crate) struct Packed {
 impl Packed {
     /// Returns `None` if it is damaged. An object of the first format has no blocks, and is returned whole.
     fn unpack(&self, id: TransactionId, bytes: usize) -> Option<VerifiedObject> {
-        let Link { log, piece, .. } = self.link;
-        let Some(index) = Index::parse(log, piece, &self.bytes).ok()? else {
-            return VerifiedObject::verify(log, piece, self.bytes.clone()).ok();
+        let Link { log, object, .. } = self.link;
+        let Some(index) = Index::parse(log, object, &self.bytes).ok()? else {
+            return VerifiedObject::verify(log, object, self.bytes.clone()).ok();
         };
         let blocks = index.from(id, bytes);
         let place = index.place(&blocks);
@@ -75,7 +75,7 @@ impl Chain {
         let log = LogName { partition: self.partition, creation: self.lineage.log() };
         self.objects = Resolver::of(
             log,
-            self.archive.known_sections(log).into_iter().map(|(_, one)| one.piece),
+            self.archive.known_sections(log).into_iter().map(|(_, one)| one.object),
         );
         self.objects.whole_up_to(after) >= to
     }
@@ -137,7 +137,7 @@ impl Chain {
             self.objects.link(id).filter(|link| self.objects.overlapping(*link).is_empty())
         {
             if packed.as_ref().is_none_or(|packed| packed.link != link) {
-                *packed = match self.archive.get(link.log, link.piece, None).await {
+                *packed = match self.archive.get(link.log, link.object, None).await {
                     Err(error) if error.is_of_object() => None,
                     read => Some(Packed { link, bytes: read? }),
                 };
@@ -155,10 +155,10 @@ impl Chain {
         id: TransactionId,
     ) -> Result<Option<(VerifiedObject, Mark)>, ArchiveError> {
         while let Some(link) = self.objects.link(id) {
-            match self.archive.read(link.log, link.piece).await {
-                Ok(piece) => {
-                    self.check_overlaps(link, &piece).await?;
-                    return Ok(Some((piece, link.last.mark())));
+            match self.archive.read(link.log, link.object).await {
+                Ok(object) => {
+                    self.check_overlaps(link, &object).await?;
+                    return Ok(Some((object, link.last.mark())));
                 }
                 Err(error) => self.bypass((link, error), IdRange { first: id, last: id })?,
             }
@@ -172,12 +172,12 @@ impl Chain {
         link: Link,
         object: &VerifiedObject,
     ) -> Result<(), ArchiveError> {
-        for piece in self.objects.overlapping(link) {
-            match self.archive.read(link.log, piece).await {
+        for name in self.objects.overlapping(link) {
+            match self.archive.read(link.log, name).await {
                 Err(error) if error.is_of_object() => {}
                 other => object
                     .check_agrees(&other?)
-                    .map_err(|source| self.archive.damaged(link.log, link.piece, source))?,
+                    .map_err(|source| self.archive.damaged(link.log, link.object, source))?,
             }
         }
         Ok(())
@@ -187,12 +187,12 @@ impl Chain {
     /// than any time.
     pub(crate) async fn last_by(
         &mut self,
-        moment: WallTime,
+        time: WallTime,
     ) -> Result<(Mark, Option<WallTime>), ArchiveError> {
-        match self.search(moment).await {
+        match self.search(time).await {
             Err(ArchiveError::Missing { .. }) => {
                 self.list_from(TransactionId::FIRST).await?;
-                self.search(moment).await
+                self.search(time).await
             }
             found => found,
         }
@@ -207,13 +207,13 @@ impl Chain {
         }
     }
 
-    async fn bisect(&self, moment: WallTime) -> Result<(Mark, Option<WallTime>), Unreadable> {
+    async fn bisect(&self, at: WallTime) -> Result<(Mark, Option<WallTime>), Unreadable> {
         let (mut early, mut late) = (0, self.objects.links().len());
         while early < late {
             let middle = early.midpoint(late);
             let link = self.objects.links()[middle];
-            let time = first_time(&self.archive, link.log, link.piece).await;
-            match time.map_err(|error| (link, error))? <= Some(moment) {
+            let time = first_time(&self.archive, link.log, link.object).await;
+            match time.map_err(|error| (link, error))? <= Some(at) {
                 true => early = middle + 1,
                 false => late = middle,
             }
@@ -221,17 +221,17 @@ impl Chain {
         let Some(link) = self.objects.links()[..early].last() else {
             return Ok((Mark::NONE, None));
         };
-        let sound =
-            self.archive.read(link.log, link.piece).await.map_err(|error| (*link, error))?;
-        let (mut early, mut late) = (link.piece.first.0, link.last.0 + 1);
+        let verified =
+            self.archive.read(link.log, link.object).await.map_err(|error| (*link, error))?;
+        let (mut early, mut late) = (link.object.first.0, link.last.0 + 1);
         while early + 1 < late {
             let middle = early.midpoint(late);
-            match sound.time(TransactionId(middle)) <= Some(moment) {
+            match verified.time(TransactionId(middle)) <= Some(at) {
                 true => early = middle,
                 false => late = middle,
             }
         }
-        Ok((TransactionId(early).mark(), sound.time(TransactionId(early))))
+        Ok((TransactionId(early).mark(), verified.time(TransactionId(early))))
     }
 }
 
@@ -239,12 +239,12 @@ impl Chain {
 pub(crate) async fn first_time(
     archive: &Archive,
     log: LogName,
-    piece: ArchiveObject,
+    object: ArchiveObject,
 ) -> Result<Option<WallTime>, ArchiveError> {
-    let head = archive.get(log, piece, Some(0..HEAD_BYTES)).await?;
-    match Index::parse(log, piece, &head) {
+    let head = archive.get(log, object, Some(0..HEAD_BYTES)).await?;
+    match Index::parse(log, object, &head) {
         Ok(Some(index)) => Ok(index.first_time()),
-        Ok(None) => Ok(archive.read(log, piece).await?.time(piece.first)),
-        Err(source) => Err(archive.damaged(log, piece, source)),
+        Ok(None) => Ok(archive.read(log, object).await?.time(object.first)),
+        Err(source) => Err(archive.damaged(log, object, source)),
     }
 }

@@ -26,7 +26,7 @@ const UNDER_WAY: usize = 4;
 /// The maximum number of searches in flight.
 const SEARCHES: usize = 8;
 /// A read that takes longer fails; the store's client notices a silent one sooner.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 type Asked = (ArchiveTicket, ArchiveRead);
 type AskedSearch = (ArchiveTicket, CreationId, Search);
@@ -118,7 +118,7 @@ async fn serve(
             let _ = answers.send(ArchiveEvent { ticket, result });
             drop(turn);
             // Each load ahead follows one of those that are kept, so these are bounded, too.
-            let _ = timeout(PATIENCE, reader.read_ahead(ticket.partition, read)).await;
+            let _ = timeout(TIMEOUT, reader.read_ahead(ticket.partition, read)).await;
         });
     }
 }
@@ -136,7 +136,7 @@ async fn serve_searches(
             let result = in_time(reader.search(ticket.partition, creation, search)).await;
             // A node that is gone needs no answer.
             let _ = answers.send(ArchiveEvent { ticket, result });
-            let _ = timeout(PATIENCE, reader.preload_filters(ticket.partition, creation)).await;
+            let _ = timeout(TIMEOUT, reader.preload_filters(ticket.partition, creation)).await;
             drop(turn);
         });
     }
@@ -145,9 +145,9 @@ async fn serve_searches(
 async fn in_time<T>(
     answer: impl Future<Output = Result<T, ArchiveFailure>>,
 ) -> Result<T, ArchiveFailure> {
-    timeout(PATIENCE, answer).await.unwrap_or_else(|_| {
+    timeout(TIMEOUT, answer).await.unwrap_or_else(|_| {
         Err(ArchiveFailure::Failed {
-            reason: format!("no answer in {} seconds", PATIENCE.as_secs()),
+            reason: format!("no answer in {} seconds", TIMEOUT.as_secs()),
         })
     })
 }
@@ -172,13 +172,13 @@ mod tests {
 
     use super::*;
     use crate::store::objects::ObjectSource;
-    use crate::testing::{LOG, piece, plain, record};
+    use crate::testing::{LOG, plain, record, test_object};
 
     #[tokio::test]
     async fn each_read_is_answered_once() {
         let directory = tempfile::tempdir().unwrap();
         let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
-        let (name, bytes) = piece(0..3);
+        let (name, bytes) = test_object(0..3);
         let blocks = bytes.len() as u64 - 64;
         archive.write(LOG, name, bytes).await.unwrap();
         let mut port = StorePort::start(archive, 1 << 20).unwrap();

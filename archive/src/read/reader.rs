@@ -138,15 +138,15 @@ impl<A: ObjectSource> ArchiveReader<A> {
         if let Some(block) = self.lock().find(log, first) {
             return Ok(Some(take(block)));
         }
-        let sound = match self.load(log, first).await {
+        let verified = match self.load(log, first).await {
             // The listed objects may have been compacted since, or replaced by intact copies.
-            Err(error) if A::is_of_piece(&error) => self.load(log, first).await?,
+            Err(error) if A::is_object_error(&error) => self.load(log, first).await?,
             loaded => loaded?,
         };
-        let Some(sound) = sound else { return Ok(None) };
-        self.statistics.loaded(sound.bytes());
-        let result = take(&sound);
-        self.lock().keep(log, sound, self.cache_bytes);
+        let Some(verified) = verified else { return Ok(None) };
+        self.statistics.loaded(verified.bytes());
+        let result = take(&verified);
+        self.lock().keep(log, verified, self.cache_bytes);
         Ok(Some(result))
     }
 
@@ -172,17 +172,17 @@ impl<A: ObjectSource> ArchiveReader<A> {
         id: TransactionId,
     ) -> Result<Option<VerifiedObject>, A::Error> {
         let mut failure = None;
-        for piece in self.holding(log, id).await? {
+        for object in self.holding(log, id).await? {
             let wanted = (self.lock().bytes_before(log, id) * GROWTH).min(LONGEST_LOAD);
-            let loaded = match self.load_from(log, piece, id, wanted).await {
+            let loaded = match self.load_from(log, object, id, wanted).await {
                 // The damage may be in a later block.
-                Err(error) if wanted > 0 && A::is_of_piece(&error) => {
-                    self.load_from(log, piece, id, 0).await
+                Err(error) if wanted > 0 && A::is_object_error(&error) => {
+                    self.load_from(log, object, id, 0).await
                 }
                 loaded => loaded,
             };
             match loaded {
-                Ok(sound) => return Ok(Some(sound)),
+                Ok(verified) => return Ok(Some(verified)),
                 Err(error) => failure = failure.or(Some(error)),
             }
         }
@@ -195,27 +195,27 @@ impl<A: ObjectSource> ArchiveReader<A> {
     async fn load_from(
         &self,
         log: LogName,
-        piece: ArchiveObject,
+        object: ArchiveObject,
         id: TransactionId,
         unpacked_bytes: usize,
     ) -> Result<VerifiedObject, A::Error> {
-        let damaged = |source| self.archive.damaged(log, piece, source);
+        let damaged = |source| self.archive.damaged(log, object, source);
         let known = self
             .lock()
             .indexes
             .iter()
-            .rfind(|known| (known.0, known.1) == (log, piece))
+            .rfind(|known| (known.0, known.1) == (log, object))
             .map(|(.., index)| index.clone());
         let (index, head) = match known {
             Some(index) => (index, Bytes::new()),
             None => {
-                let head = self.archive.get(log, piece, Some(0..HEAD_BYTES)).await?;
-                match Index::parse(log, piece, &head).map_err(damaged)? {
+                let head = self.archive.get(log, object, Some(0..HEAD_BYTES)).await?;
+                match Index::parse(log, object, &head).map_err(damaged)? {
                     Some(index) => (Arc::new(index), head),
                     None if (head.len() as u64) < HEAD_BYTES => {
-                        return VerifiedObject::verify(log, piece, head).map_err(damaged);
+                        return VerifiedObject::verify(log, object, head).map_err(damaged);
                     }
-                    None => return self.archive.read(log, piece).await,
+                    None => return self.archive.read(log, object).await,
                 }
             }
         };
@@ -223,13 +223,13 @@ impl<A: ObjectSource> ArchiveReader<A> {
         let place = index.place(&blocks);
         let bytes = match place.end <= head.len() as u64 {
             true => head.slice(place.start as usize..place.end as usize),
-            false => self.archive.get(log, piece, Some(place)).await?,
+            false => self.archive.get(log, object, Some(place)).await?,
         };
         // The index stays cached only if it fits what the store has now.
-        self.lock().forget_index(log, piece);
-        let sound = index.unpack(blocks, &bytes).map_err(damaged)?;
-        self.lock().keep_index(log, piece, index);
-        Ok(sound)
+        self.lock().forget_index(log, object);
+        let verified = index.unpack(blocks, &bytes).map_err(damaged)?;
+        self.lock().keep_index(log, object, index);
+        Ok(verified)
     }
 
     /// The objects that hold a record by their names, the ones that reach furthest first.
@@ -242,12 +242,12 @@ impl<A: ObjectSource> ArchiveReader<A> {
         if !known.is_empty() {
             return Ok(known);
         }
-        let pieces = self.archive.list(log, TransactionId::FIRST).await?;
+        let objects = self.archive.list(log, TransactionId::FIRST).await?;
         let mut memory = self.lock();
         if memory.listed.len() >= LISTED {
             memory.listed.clear();
         }
-        memory.listed.insert(log, Resolver::of(log, pieces));
+        memory.listed.insert(log, Resolver::of(log, objects));
         Ok(memory.holding(log, id))
     }
 
@@ -258,36 +258,37 @@ impl<A: ObjectSource> ArchiveReader<A> {
 
 impl Memory {
     fn find(&mut self, log: LogName, first: TransactionId) -> Option<&VerifiedObject> {
-        let holds =
-            |(of, sound): &(LogName, VerifiedObject)| *of == log && sound.piece().contains(first);
+        let holds = |(of, verified): &(LogName, VerifiedObject)| {
+            *of == log && verified.piece().contains(first)
+        };
         let at = self.kept.iter().rposition(holds)?;
-        let (_, sound) = self.kept.remove(at)?;
-        self.kept.push_back((log, sound));
-        self.kept.back().map(|(_, sound)| sound)
+        let (_, verified) = self.kept.remove(at)?;
+        self.kept.push_back((log, verified));
+        self.kept.back().map(|(_, verified)| verified)
     }
 
-    fn keep(&mut self, log: LogName, sound: VerifiedObject, cache_bytes: u64) {
-        self.kept.push_back((log, sound));
-        let mut bytes: u64 = self.kept.iter().map(|(_, sound)| sound.unpacked_bytes()).sum();
+    fn keep(&mut self, log: LogName, verified: VerifiedObject, cache_bytes: u64) {
+        self.kept.push_back((log, verified));
+        let mut bytes: u64 = self.kept.iter().map(|(_, verified)| verified.unpacked_bytes()).sum();
         while self.kept.len() > KEPT || bytes > cache_bytes && self.kept.len() > 1 {
-            bytes -= self.kept.pop_front().map_or(0, |(_, sound)| sound.unpacked_bytes());
+            bytes -= self.kept.pop_front().map_or(0, |(_, verified)| verified.unpacked_bytes());
         }
     }
 
     fn kept_of(&self, log: LogName) -> impl Iterator<Item = &VerifiedObject> {
-        self.kept.iter().rev().filter(move |(of, _)| *of == log).map(|(_, sound)| sound)
+        self.kept.iter().rev().filter(move |(of, _)| *of == log).map(|(_, verified)| verified)
     }
 
     /// How many bytes of records the load had that ended right before an id; 0 if none did.
     fn bytes_before(&self, log: LogName, id: TransactionId) -> usize {
-        let former = self.kept_of(log).find(|sound| sound.piece().last.next() == id);
-        former.map_or(0, |sound| sound.unpacked_bytes() as usize)
+        let former = self.kept_of(log).find(|verified| verified.piece().last.next() == id);
+        former.map_or(0, |verified| verified.unpacked_bytes() as usize)
     }
 
     /// The first record after the load that has this one, if that was part of a scan and nobody loads the next.
     fn after_scanned(&self, log: LogName, id: TransactionId) -> Option<TransactionId> {
-        let sound = self.kept_of(log).find(|sound| sound.piece().contains(id))?;
-        let (ArchiveObject { first, last }, bytes) = (sound.piece(), sound.unpacked_bytes());
+        let verified = self.kept_of(log).find(|verified| verified.piece().contains(id))?;
+        let (ArchiveObject { first, last }, bytes) = (verified.piece(), verified.unpacked_bytes());
         let is_scan = bytes >= SCAN_BYTES && self.bytes_before(log, first) > 0;
         let lock = self.loading.get(&(log, last.next()));
         let is_loading = lock.is_some_and(|lock| Arc::strong_count(lock) > 1);
@@ -299,16 +300,16 @@ impl Memory {
         self.loading.entry((log, id)).or_default().clone()
     }
 
-    fn forget_index(&mut self, log: LogName, piece: ArchiveObject) {
-        self.indexes.retain(|known| (known.0, known.1) != (log, piece));
+    fn forget_index(&mut self, log: LogName, object: ArchiveObject) {
+        self.indexes.retain(|known| (known.0, known.1) != (log, object));
     }
 
-    fn keep_index(&mut self, log: LogName, piece: ArchiveObject, index: Arc<Index>) {
-        self.forget_index(log, piece);
+    fn keep_index(&mut self, log: LogName, object: ArchiveObject, index: Arc<Index>) {
+        self.forget_index(log, object);
         if self.indexes.len() >= KEPT {
             self.indexes.pop_front();
         }
-        self.indexes.push_back((log, piece, index));
+        self.indexes.push_back((log, object, index));
     }
 
     fn holding(&self, log: LogName, id: TransactionId) -> Vec<ArchiveObject> {
@@ -322,7 +323,7 @@ mod tests {
     use crate::error::ArchiveError;
     use crate::format::object::ObjectFormat;
     use crate::store::Archive;
-    use crate::testing::{LOG, piece, piece_in, plain, record};
+    use crate::testing::{LOG, object_in, plain, record, test_object};
 
     /// What a reader reads from 0 on, until there is nothing more or it fails.
     async fn all(reader: &ArchiveReader<Archive>, to: u64) -> (Vec<u8>, Option<ArchiveError>) {
@@ -343,11 +344,11 @@ mod tests {
         (read, None)
     }
 
-    async fn rig(pieces: &[std::ops::Range<u64>]) -> (tempfile::TempDir, ArchiveReader<Archive>) {
+    async fn rig(objects: &[std::ops::Range<u64>]) -> (tempfile::TempDir, ArchiveReader<Archive>) {
         let directory = tempfile::tempdir().unwrap();
         let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
-        for ids in pieces {
-            let (name, bytes) = piece(ids.clone());
+        for ids in objects {
+            let (name, bytes) = test_object(ids.clone());
             archive.write(LOG, name, bytes).await.unwrap();
         }
         (directory, ArchiveReader::new(archive))
@@ -358,7 +359,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn records_come_from_piece_after_piece() {
+    async fn records_are_read_across_consecutive_objects() {
         let (_directory, reader) = rig(&[0..10, 8..20, 20..31, 31..40, 40..45, 45..60]).await;
         let (read, error) = all(&reader, 50).await;
         assert!(error.is_none() && read == records(0..50), "{error:?}");
@@ -387,22 +388,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn pieces_of_both_formats_follow_each_other() {
+    async fn objects_of_both_formats_follow_each_other() {
         let (_directory, reader) = rig(&[0..10, 1000..1010]).await;
         for ids in [10..20, 20..1000] {
-            let (name, bytes) = piece_in(ObjectFormat::Plain, ids);
+            let (name, bytes) = object_in(ObjectFormat::Plain, ids);
             reader.archive.write(LOG, name, bytes).await.unwrap();
         }
         assert!(all(&reader, 1010).await.0 == records(0..1010));
     }
 
     #[tokio::test]
-    async fn pieces_that_were_joined_since_they_were_listed_are_found() {
+    async fn objects_that_were_compacted_since_they_were_listed_are_found() {
         let (_directory, reader) = rig(&[0..10, 10..20]).await;
         assert_eq!(all(&reader, 5).await.0, records(0..5));
-        let (name, bytes) = piece(0..20);
+        let (name, bytes) = test_object(0..20);
         reader.archive.write(LOG, name, bytes).await.unwrap();
-        reader.archive.remove(LOG, piece(10..20).0).await.unwrap();
+        reader.archive.remove(LOG, test_object(10..20).0).await.unwrap();
         let (read, error) = all(&reader, 20).await;
         assert!(error.is_none() && read == records(0..20), "{error:?}");
     }
@@ -412,15 +413,15 @@ mod tests {
         let (_directory, reader) = rig(&[0..10, 12..20]).await;
         let (read, error) = all(&reader, 20).await;
         assert!(error.is_none() && read == records(0..10), "{error:?}");
-        let (name, bytes) = piece(10..12);
+        let (name, bytes) = test_object(10..12);
         reader.archive.write(LOG, name, bytes).await.unwrap();
         assert_eq!(all(&reader, 20).await.0, records(0..20));
     }
 
     #[tokio::test]
-    async fn a_damaged_piece_is_not_read_and_another_one_is() {
+    async fn a_damaged_object_is_not_read_and_another_one_is() {
         let (_directory, reader) = rig(&[0..10, 5..15]).await;
-        let (longer, _) = piece(5..15);
+        let (longer, _) = test_object(5..15);
         let place = reader.archive.place(LOG, longer);
         let mut bytes = std::fs::read(&place).unwrap();
         bytes[100] ^= 1;

@@ -13,13 +13,13 @@ use crate::{ArchiveObject, LogName};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Link {
     pub(crate) log: LogName,
-    pub(crate) piece: ArchiveObject,
+    pub(crate) object: ArchiveObject,
     pub(crate) last: TransactionId,
 }
 
 impl Link {
     pub(crate) fn ids(&self) -> IdRange {
-        IdRange { first: self.piece.first, last: self.last }
+        IdRange { first: self.object.first, last: self.last }
     }
 }
 
@@ -34,9 +34,9 @@ pub(crate) struct Resolver {
 
 impl Resolver {
     /// Resolves the objects of a single folder.
-    pub(crate) fn of(log: LogName, pieces: impl IntoIterator<Item = ArchiveObject>) -> Self {
+    pub(crate) fn of(log: LogName, objects: impl IntoIterator<Item = ArchiveObject>) -> Self {
         let mut resolver = Self::default();
-        resolver.add(log, None, pieces);
+        resolver.add(log, None, objects);
         resolver
     }
 
@@ -45,12 +45,13 @@ impl Resolver {
         &mut self,
         log: LogName,
         shared: Option<Mark>,
-        pieces: impl IntoIterator<Item = ArchiveObject>,
+        objects: impl IntoIterator<Item = ArchiveObject>,
     ) {
-        let link =
-            |piece: ArchiveObject| piece.last_within(shared).map(|last| Link { log, piece, last });
-        self.listed.extend(pieces.into_iter().filter_map(link));
-        self.listed.sort_by_key(|link| (link.piece.first, Reverse(link.last)));
+        let link = |object: ArchiveObject| {
+            object.last_within(shared).map(|last| Link { log, object, last })
+        };
+        self.listed.extend(objects.into_iter().filter_map(link));
+        self.listed.sort_by_key(|link| (link.object.first, Reverse(link.last)));
         self.choose_links();
     }
 
@@ -74,29 +75,29 @@ impl Resolver {
 
     /// The object that holds a transaction and reaches furthest.
     pub(crate) fn link(&self, id: TransactionId) -> Option<Link> {
-        let after = self.links.partition_point(|link| link.piece.first <= id);
+        let after = self.links.partition_point(|link| link.object.first <= id);
         self.links[..after].last().copied().filter(|link| id <= link.last)
     }
 
     /// All objects that hold a transaction, beginning with the one that reaches furthest.
     pub(crate) fn holding(&self, id: TransactionId) -> Vec<ArchiveObject> {
-        let begun = self.listed.iter().take_while(|link| link.piece.first <= id);
+        let begun = self.listed.iter().take_while(|link| link.object.first <= id);
         let mut holding: Vec<_> = begun.filter(|link| id <= link.last).collect();
         holding.sort_by_key(|link| Reverse(link.last));
-        holding.into_iter().map(|link| link.piece).collect()
+        holding.into_iter().map(|link| link.object).collect()
     }
 
     /// The other objects of the same folder that have some of an object's ids.
     pub(crate) fn overlapping(&self, link: Link) -> Vec<ArchiveObject> {
         // An object that overlaps this one lies within a link that does.
-        let earliest = self.links.partition_point(|other| other.last < link.piece.first);
-        let from = self.links.get(earliest).map_or(link.piece.first, |other| other.piece.first);
-        let later = &self.listed[self.listed.partition_point(|other| other.piece.first < from)..];
-        let near = later.iter().take_while(|other| other.piece.first <= link.last);
+        let earliest = self.links.partition_point(|other| other.last < link.object.first);
+        let from = self.links.get(earliest).map_or(link.object.first, |other| other.object.first);
+        let later = &self.listed[self.listed.partition_point(|other| other.object.first < from)..];
+        let near = later.iter().take_while(|other| other.object.first <= link.last);
         near.filter(|other| {
-            other.log == link.log && **other != link && other.piece.overlaps(link.piece)
+            other.log == link.log && **other != link && other.object.overlaps(link.object)
         })
-        .map(|other| other.piece)
+        .map(|other| other.object)
         .collect()
     }
 
@@ -106,7 +107,7 @@ impl Resolver {
 
     /// The mark before the first transaction, if there is one.
     pub(crate) fn start(&self) -> Option<Mark> {
-        self.links.first().map(|link| Mark::before(link.piece.first))
+        self.links.first().map(|link| Mark::before(link.object.first))
     }
 
     /// The last transaction.
@@ -116,7 +117,7 @@ impl Resolver {
 
     /// The last transaction that is not after a mark.
     pub(crate) fn last_up_to(&self, mark: Mark) -> Mark {
-        let last = self.links.iter().rfind(|link| mark.includes(link.piece.first));
+        let last = self.links.iter().rfind(|link| mark.includes(link.object.first));
         last.map_or(Mark::NONE, |link| link.last.mark().min(mark))
     }
 
@@ -131,7 +132,7 @@ impl Resolver {
     /// The mark before the unbroken range that ends at `end`.
     pub(crate) fn whole_after(&self, mut end: Mark) -> Mark {
         while let Some(link) = end.id().and_then(|id| self.link(id)) {
-            end = Mark::before(link.piece.first);
+            end = Mark::before(link.object.first);
         }
         end
     }
@@ -139,7 +140,7 @@ impl Resolver {
     /// The transactions after one mark and up to another that no object holds.
     pub(crate) fn missing(&self, after: Mark, to: Mark) -> Vec<IdRange> {
         let (mut next, end, mut gaps) = (after.count(), to.count(), Vec::new());
-        let ranges = self.links.iter().map(|link| (link.piece.first.0.min(end), link.last.0 + 1));
+        let ranges = self.links.iter().map(|link| (link.object.first.0.min(end), link.last.0 + 1));
         for (begin, beyond) in ranges.chain([(end, end)]) {
             if begin > next {
                 gaps.push(IdRange { first: TransactionId(next), last: TransactionId(begin - 1) });

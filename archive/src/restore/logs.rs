@@ -132,9 +132,9 @@ async fn make_one(asker: &Asker, log: &StateLog, own: Option<&Log>) -> anyhow::R
 /// Gives logs their settings. They come after the records, which older nodes would refuse beyond a quota.
 pub(super) async fn configure(asker: &Asker, wanted: &[StateLog]) -> anyhow::Result<()> {
     let own: BTreeMap<LogId, Log> = asker.client.logs().await?.into_iter().collect();
-    let terms = asker.client.terms().await?;
+    let holds = asker.client.terms().await?;
     for log in wanted {
-        if terms.is_exempt(log.id) != log.is_exempt {
+        if holds.is_exempt(log.id) != log.is_exempt {
             let change = HoldsChange::Exempt { log: log.id, is_exempt: log.is_exempt };
             asker.ask(OperatorRequest::ChangeTerms { change }).await?;
         }

@@ -35,11 +35,11 @@ impl<'a> Around<'a> {
     /// Also tells which logs were pruned.
     pub(super) async fn read(
         archive: &'a Archive,
-        moment: RestoreTime,
+        restore_time: RestoreTime,
         copied: &'a BTreeMap<PartitionId, Mark>,
     ) -> Result<(Self, Vec<LogId>), RestoreTimeError> {
         let (newest, is_damaged) = match archive.newest_catalog().await {
-            Err(error @ ArchiveError::Damaged { .. }) if moment != RestoreTime::Newest => {
+            Err(error @ ArchiveError::Damaged { .. }) if restore_time != RestoreTime::Newest => {
                 tracing::warn!(
                     "{error}; the other manifests are used. They don't say how far the archive is \
                      complete, so the latest transactions may be missing without notice"
@@ -48,7 +48,7 @@ impl<'a> Around<'a> {
             }
             read => (read?, false),
         };
-        let time = match (moment, &newest) {
+        let time = match (restore_time, &newest) {
             (RestoreTime::Everything, _) => WallTime(u64::MAX),
             (RestoreTime::At(time), None) if is_damaged => time,
             (_, None) => return Err(RestoreTimeError::NoCatalog),
@@ -61,24 +61,24 @@ impl<'a> Around<'a> {
         let complete = newest.clone().filter(|newest| newest.time >= time);
         let times = BTreeSet::new();
         let mut around = Self { archive, time, then: None, next: None, complete, times, copied };
-        if moment == RestoreTime::Newest {
+        if restore_time == RestoreTime::Newest {
             return Ok((Self { then: newest, ..around }, Vec::new()));
         }
-        let mut catalogs = archive.catalogs().await?;
-        if let Some(first) = catalogs.horizon.filter(|first| time < *first) {
+        let mut manifests = archive.catalogs().await?;
+        if let Some(first) = manifests.horizon.filter(|first| time < *first) {
             return Err(RestoreTimeError::TooEarly { first });
         }
-        around.times.clone_from(&catalogs.times);
-        catalogs.times.extend(newest.as_ref().map(|newest| newest.time));
+        around.times.clone_from(&manifests.times);
+        manifests.times.extend(newest.as_ref().map(|newest| newest.time));
         let read = async |time: Option<&WallTime>| match (time, &newest) {
             (Some(time), Some(newest)) if *time == newest.time => Ok(Some(newest.clone())),
             (Some(time), _) => archive.catalog(*time).await.map(Some),
             (None, _) => Ok(None),
         };
-        around.then = read(catalogs.times.range(..=time).next_back()).await?;
+        around.then = read(manifests.times.range(..=time).next_back()).await?;
         let then = around.then.as_ref().map(|then| then.time);
         let mut next =
-            catalogs.times.iter().copied().find(|other| *other > time && then != Some(time));
+            manifests.times.iter().copied().find(|other| *other > time && then != Some(time));
         // Each manifest names its predecessor. One that is not listed is read by its name, which fails if it is lost.
         while let Some(found) = read(next.as_ref()).await? {
             let is_unlisted =
@@ -96,7 +96,7 @@ impl<'a> Around<'a> {
         if around.then.is_none() && around.next.is_none() {
             return Err(RestoreTimeError::NoCatalog);
         }
-        Ok((around, catalogs.pruned.into_iter().collect()))
+        Ok((around, manifests.pruned.into_iter().collect()))
     }
 
     /// For all transactions that the archive has of a manifest's logs.
@@ -157,8 +157,8 @@ impl<'a> Around<'a> {
         }
         // It has objects. An interrupted prune has left them, unless another log has had the number.
         for time in &self.times {
-            let catalog = self.archive.catalog(*time).await?;
-            if catalog.log(log.id).is_some_and(|other| !is_same_log(other, log)) {
+            let manifest = self.archive.catalog(*time).await?;
+            if manifest.log(log.id).is_some_and(|other| !is_same_log(other, log)) {
                 return Ok(false);
             }
         }
@@ -221,7 +221,7 @@ impl<'a> Around<'a> {
     /// A log that was created between two manifests is included if it had a record by the requested time.
     pub(super) async fn log(&self, log: &ManifestLog) -> Result<Option<StateLog>, ArchiveError> {
         let count =
-            |catalog: &Option<Manifest>| Some(catalog.as_ref()?.log(log.id)?.partitions.len());
+            |manifest: &Option<Manifest>| Some(manifest.as_ref()?.log(log.id)?.partitions.len());
         let (then, next) = (count(&self.then), count(&self.next));
         let ids = (0..then.max(next).unwrap_or(0) as u32).map(|it| PartitionId::of(log.id, it));
         let looked_up = stream::iter(ids).map(|id| self.partition(id)).buffered(AT_ONCE);
@@ -289,11 +289,12 @@ impl<'a> Around<'a> {
         let known = |then: &ManifestPartition, mark| lineage.translated(then.lineage.log(), mark);
         let least = then.map_or(Mark::NONE, |then| known(then, then.before));
         // A log that was left out of the archive later has no end there.
-        let is_exempt = |catalog: &Manifest| catalog.log(id.log()).is_some_and(|log| log.is_exempt);
+        let is_exempt =
+            |manifest: &Manifest| manifest.log(id.log()).is_some_and(|log| log.is_exempt);
         let was_exempt = self.then.iter().chain(&self.next).find(|it| it.log(id.log()).is_some());
         let was_exempt = was_exempt.is_some_and(is_exempt);
-        let end_in = |catalog: &Manifest| {
-            let listed = catalog.partition(id).filter(|_| was_exempt || !is_exempt(catalog))?;
+        let end_in = |manifest: &Manifest| {
+            let listed = manifest.partition(id).filter(|_| was_exempt || !is_exempt(manifest))?;
             (listed.lineage.log() == lineage.log() && listed.after >= least).then_some(listed.after)
         };
         let most = self.complete.as_ref().and_then(end_in);
@@ -346,9 +347,9 @@ pub(super) fn has_past(lineage: &Lineage) -> bool {
 }
 
 /// Whether a cluster is as a restore needs it: new, and without logs or transactions.
-fn is_empty(catalog: &Manifest) -> bool {
-    catalog.logs.len() == 1
-        && catalog.partitions().all(|(_, one)| one.after == Mark::NONE && !has_past(&one.lineage))
+fn is_empty(manifest: &Manifest) -> bool {
+    manifest.logs.len() == 1
+        && manifest.partitions().all(|(_, one)| one.after == Mark::NONE && !has_past(&one.lineage))
 }
 
 /// Whether two logs of one number are the same log, or one has forked or was restored from the other.

@@ -83,14 +83,18 @@ impl<'a> Restore<'a> {
         Self { options, target, reached: None, stall_reported: None }
     }
 
-    /// Copies the state at `moment`, and opens the cluster for appends. It writes nothing to the archive.
+    /// Copies the state at `restore_time`, and opens the cluster for appends. It writes nothing to the archive.
     ///
     /// # Errors
     /// When the archive lacks anything of that state, or the cluster is not new and empty.
-    pub async fn to(mut self, archive: &Archive, moment: RestoreTime) -> anyhow::Result<Restored> {
-        let is_newest = moment == RestoreTime::Newest;
-        let moment = if is_newest { archive.newest_readable().await? } else { moment };
-        let mut state = self.begin(archive, moment).await?;
+    pub async fn to(
+        mut self,
+        archive: &Archive,
+        restore_time: RestoreTime,
+    ) -> anyhow::Result<Restored> {
+        let is_newest = restore_time == RestoreTime::Newest;
+        let restore_time = if is_newest { archive.newest_readable().await? } else { restore_time };
+        let mut state = self.begin(archive, restore_time).await?;
         self.copy(archive, &mut state).await?;
         self.open(archive, is_newest.then_some(&state)).await
     }
@@ -151,8 +155,8 @@ impl<'a> Restore<'a> {
         Ok(FollowRound::Unchanged)
     }
 
-    async fn begin(&self, archive: &Archive, moment: RestoreTime) -> anyhow::Result<State> {
-        let state = self.look_up(archive, moment).await?;
+    async fn begin(&self, archive: &Archive, restore_time: RestoreTime) -> anyhow::Result<State> {
+        let state = self.look_up(archive, restore_time).await?;
         self.target.begin(archive.identity_for_restore(&state).await?, &state).await?;
         Ok(state)
     }
@@ -199,9 +203,9 @@ impl<'a> Restore<'a> {
     }
 
     /// The state at a time, if the archive has all of it or gaps are accepted.
-    async fn look_up(&self, archive: &Archive, moment: RestoreTime) -> anyhow::Result<State> {
-        check_current(archive, moment).await?;
-        self.accept(archive, State::of(archive, moment, self.target.ends()).await)
+    async fn look_up(&self, archive: &Archive, restore_time: RestoreTime) -> anyhow::Result<State> {
+        check_current(archive, restore_time).await?;
+        self.accept(archive, State::of(archive, restore_time, self.target.ends()).await)
     }
 
     /// Refuses a state with gaps, unless they are accepted, and warns of all else that it may lack.
@@ -240,8 +244,8 @@ impl<'a> Restore<'a> {
 }
 
 /// The place that an archive has moved from has only old restore points.
-async fn check_current(archive: &Archive, moment: RestoreTime) -> Result<(), ArchiveError> {
-    match moment {
+async fn check_current(archive: &Archive, restore_time: RestoreTime) -> Result<(), ArchiveError> {
+    match restore_time {
         RestoreTime::At(_) => Ok(()),
         RestoreTime::Newest | RestoreTime::Everything => archive.successor().await.map(drop),
     }

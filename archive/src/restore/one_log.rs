@@ -77,18 +77,18 @@ impl Restore<'_> {
     async fn look_up_log(
         &self,
         archive: &Archive,
-        LogRestore { name, moment, .. }: LogRestore<'_>,
+        LogRestore { name, moment: restore_time, .. }: LogRestore<'_>,
     ) -> anyhow::Result<State> {
-        check_current(archive, moment).await?;
+        check_current(archive, restore_time).await?;
         let url = archive.url();
-        let state = if let RestoreTime::At(_) = moment {
-            State::of_logs(archive, moment, &BTreeMap::new(), |log| log.name == name).await
+        let state = if let RestoreTime::At(_) = restore_time {
+            State::of_logs(archive, restore_time, &BTreeMap::new(), |log| log.name == name).await
         } else {
             let (last, id) = last_manifest_with(archive, name).await?.with_context(|| {
                 format!("{url} has no log {name}; `waltz archive list` shows its logs")
             })?;
             if self.still_exists(archive, (id, name)).await? {
-                State::of_logs(archive, moment, &BTreeMap::new(), |log| log.id == id).await
+                State::of_logs(archive, restore_time, &BTreeMap::new(), |log| log.id == id).await
             } else {
                 ensure!(
                     !archive.catalogs().await?.pruned.contains(&id),

@@ -125,20 +125,20 @@ impl State {
     /// When the archive can't be read, or does not have that time.
     pub async fn of(
         archive: &Archive,
-        moment: RestoreTime,
+        restore_time: RestoreTime,
         copied: &BTreeMap<PartitionId, Mark>,
     ) -> Result<Self, RestoreTimeError> {
-        Self::of_logs(archive, moment, copied, |_| true).await
+        Self::of_logs(archive, restore_time, copied, |_| true).await
     }
 
     /// The same for the logs that `is_wanted` selects.
     pub(super) async fn of_logs(
         archive: &Archive,
-        moment: RestoreTime,
+        restore_time: RestoreTime,
         copied: &BTreeMap<PartitionId, Mark>,
         is_wanted: impl Fn(&ManifestLog) -> bool,
     ) -> Result<Self, RestoreTimeError> {
-        let (around, pruned) = Around::read(archive, moment, copied).await?;
+        let (around, pruned) = Around::read(archive, restore_time, copied).await?;
         let state = Self::from_manifests(archive, &around, &pruned, is_wanted).await?;
         Ok(Self { unlisted: around.unlisted().await?, ..state })
     }
@@ -176,8 +176,9 @@ impl State {
             undated: Vec::new(),
             damaged_batches: damaged.iter().map(ToString::to_string).collect(),
         };
-        let catalogs = around.next.iter().chain(&around.then);
-        let logs: BTreeMap<_, _> = catalogs.flat_map(|it| &it.logs).map(|it| (it.id, it)).collect();
+        let manifests = around.next.iter().chain(&around.then);
+        let logs: BTreeMap<_, _> =
+            manifests.flat_map(|it| &it.logs).map(|it| (it.id, it)).collect();
         for log in logs.into_values().filter(|log| is_wanted(log)) {
             let found = around.log(log).await?;
             match pruned.contains(&log.id) && around.is_pruned(log, found.as_ref()).await? {
@@ -217,16 +218,16 @@ impl State {
         }
         let Manifests { times, horizon, .. } = archive.catalogs().await?;
         for (index, time) in times.iter().enumerate() {
-            let catalog = archive.catalog(*time).await?;
+            let manifest = archive.catalog(*time).await?;
             // A lost manifest may have shown that the archive began earlier.
-            if catalog
+            if manifest
                 .previous
                 .is_some_and(|previous| Some(previous) >= horizon && !times.contains(&previous))
             {
                 break;
             }
             open.retain_mut(|(one, name)| {
-                let listed = catalog.partition(one.id);
+                let listed = manifest.partition(one.id);
                 let Some(first) =
                     listed.filter(|it| it.after > Mark::NONE || has_past(&it.lineage))
                 else {

@@ -28,7 +28,7 @@ fn partition(name: u64, count: u64) -> ManifestPartition {
 }
 
 /// The last of four partitions of each log is given. The others are empty.
-fn catalog(time: u64, logs: &[(u32, ManifestPartition)]) -> Manifest {
+fn manifest(time: u64, logs: &[(u32, ManifestPartition)]) -> Manifest {
     let log = |(id, last): &(u32, ManifestPartition)| ManifestLog {
         id: LogId(*id),
         name: format!("log-{id}"),
@@ -58,25 +58,25 @@ impl Site {
         for record in ids.map(|id| record_at(id, Some(WallTime(10 * id + late)))) {
             writer.push(&RecordView::parse(&record).unwrap().0);
         }
-        let (piece, bytes) = writer.end().unwrap();
-        self.archive().write(log, piece, bytes).await.unwrap();
+        let (object, bytes) = writer.end().unwrap();
+        self.archive().write(log, object, bytes).await.unwrap();
     }
 
     /// The last one is complete.
-    async fn list(&self, catalogs: &[Manifest]) {
-        for catalog in catalogs {
-            self.archive().add_catalog(catalog).await.unwrap();
+    async fn list(&self, manifests: &[Manifest]) {
+        for manifest in manifests {
+            self.archive().add_catalog(manifest).await.unwrap();
         }
-        self.archive().complete(catalogs.last().unwrap()).await.unwrap();
+        self.archive().complete(manifests.last().unwrap()).await.unwrap();
     }
 
-    async fn state(&self, moment: RestoreTime) -> Result<State, RestoreTimeError> {
-        State::of(&self.archive(), moment, &BTreeMap::new()).await
+    async fn state(&self, restore_time: RestoreTime) -> Result<State, RestoreTimeError> {
+        State::of(&self.archive(), restore_time, &BTreeMap::new()).await
     }
 
     /// Of each log's last partition: the log's name, how many records precede its start and its end, and what lacks.
-    async fn told(&self, moment: RestoreTime) -> Vec<(u64, u64, u64, Option<u64>)> {
-        let state = self.state(moment).await.unwrap();
+    async fn told(&self, restore_time: RestoreTime) -> Vec<(u64, u64, u64, Option<u64>)> {
+        let state = self.state(restore_time).await.unwrap();
         let last = state.partitions().filter(|one| one.id.within_log() == PartitionId(3));
         last.map(|one| {
             assert!(one.consumers.values().all(|applied| *applied <= one.end));
@@ -92,14 +92,14 @@ fn at(time: u64) -> RestoreTime {
 }
 
 #[tokio::test]
-async fn a_partition_ends_with_its_last_record_by_then_however_pieces_overlap() {
+async fn a_partition_ends_with_its_last_record_by_then_however_objects_overlap() {
     let site = Site::new();
     assert!(matches!(site.state(RestoreTime::Newest).await, Err(RestoreTimeError::NoCatalog)));
     for ids in [0..7, 3..5, 5..12, 12..13, 13..30] {
         site.write(1, ids, 5).await;
     }
     let newest = ManifestPartition { after: mark(22), ..partition(1, 18) };
-    site.list(&[catalog(50, &[(0, partition(1, 5))]), catalog(200, &[(0, newest)])]).await;
+    site.list(&[manifest(50, &[(0, partition(1, 5))]), manifest(200, &[(0, newest)])]).await;
     assert!(matches!(
         site.state(at(4)).await,
         Err(RestoreTimeError::TooEarly { first: WallTime(50) })
@@ -118,18 +118,18 @@ async fn a_partition_ends_with_its_last_record_by_then_however_pieces_overlap() 
 async fn the_newest_state_has_what_was_committed_by_a_clock_that_is_ahead() {
     let site = Site::new();
     site.write(1, 0..10, 1_000_000).await;
-    site.list(&[catalog(200, &[(0, partition(1, 8))])]).await;
+    site.list(&[manifest(200, &[(0, partition(1, 8))])]).await;
     assert_eq!(site.told(RestoreTime::Newest).await, [(1, 0, 8, None)]);
 }
 
 #[tokio::test]
-async fn a_moment_before_a_recovery_by_force_has_what_was_lost_in_it() {
+async fn a_restore_point_before_a_recovery_by_force_has_the_lost_records() {
     let site = Site::new();
     site.write(1, 0..10, 5).await;
     site.write(2, 6..12, 105).await;
     let lineage = Lineage::new(CreationId(2), vec![(CreationId(1), mark(6))]);
     let forked = ManifestPartition { lineage, ..partition(2, 12) };
-    site.list(&[catalog(20, &[(0, partition(1, 2))]), catalog(300, &[(0, forked)])]).await;
+    site.list(&[manifest(20, &[(0, partition(1, 2))]), manifest(300, &[(0, forked)])]).await;
     assert_eq!(site.told(at(150)).await, [(1, 0, 10, None)]);
     assert_eq!(site.told(at(175)).await, [(2, 0, 8, None)]);
     assert_eq!(site.told(RestoreTime::Newest).await, [(2, 0, 12, None)]);
@@ -140,8 +140,8 @@ async fn logs_are_there_from_their_first_record_until_they_are_deleted_or_pruned
     let site = Site::new();
     site.write(2, 0..3, 55).await;
     let default = || (0, partition(1, 0));
-    let with = catalog(100, &[default(), (4, partition(2, 3))]);
-    site.list(&[catalog(10, &[default()]), with, catalog(200, &[default()])]).await;
+    let with = manifest(100, &[default(), (4, partition(2, 3))]);
+    site.list(&[manifest(10, &[default()]), with, manifest(200, &[default()])]).await;
     for (time, records) in [(50, None), (60, Some(1)), (150, Some(3)), (200, None)] {
         assert_eq!(site.told(at(time)).await.get(1).map(|told| told.2), records, "{time}");
     }
@@ -157,7 +157,7 @@ async fn what_the_archive_lacks_is_told_unless_it_was_trimmed_before_the_archive
         site.write(1, ids, 5).await;
     }
     let first = ManifestPartition { start: mark(3), ..partition(1, 4) };
-    site.list(&[catalog(40, &[(0, first)]), catalog(300, &[(0, partition(1, 25))])]).await;
+    site.list(&[manifest(40, &[(0, first)]), manifest(300, &[(0, partition(1, 25))])]).await;
     for (time, told) in [
         (80, (1, 3, 8, None)),
         (120, (1, 3, 10, Some(10))),
@@ -177,7 +177,7 @@ async fn a_restored_log_lacks_nothing_before_its_start_and_a_forked_one_does() {
         site.write(name, 3..10, 5).await;
         let lineage = Lineage::new(CreationId(name), vec![(CreationId(3 - name), mark(10))]);
         let later = ManifestPartition { lineage, start: mark(3), ..partition(name, 10) };
-        site.list(&[catalog(1, &[(0, partition(1, 0))]), catalog(200, &[(0, later)])]).await;
+        site.list(&[manifest(1, &[(0, partition(1, 0))]), manifest(200, &[(0, later)])]).await;
         assert_eq!(site.told(RestoreTime::Newest).await, [(name, 3, 10, lacks)]);
     }
 }
@@ -186,10 +186,10 @@ async fn a_restored_log_lacks_nothing_before_its_start_and_a_forked_one_does() {
 async fn a_restored_cluster_has_no_restore_point_before_its_restore() {
     let site = Site::new();
     site.write(1, 0..10, 5).await;
-    let mut restored = catalog(200, &[(0, partition(1, 10)), (4, partition(2, 0))]);
+    let mut restored = manifest(200, &[(0, partition(1, 10)), (4, partition(2, 0))]);
     restored.logs[0].partitions[0].lineage =
         Lineage::new(CreationId(0), vec![(CreationId(9), mark(0))]);
-    site.list(&[catalog(100, &[(0, partition(1, 0))]), restored]).await;
+    site.list(&[manifest(100, &[(0, partition(1, 0))]), restored]).await;
     for time in [50, 100, 199] {
         let state = site.state(at(time)).await;
         assert!(
@@ -204,17 +204,17 @@ async fn a_restored_cluster_has_no_restore_point_before_its_restore() {
 async fn a_pruned_log_does_not_hide_a_later_one_with_its_number() {
     let site = Site::new();
     site.write(3, 0..3, 105).await;
-    let without = |time| catalog(time, &[(0, partition(1, 0))]);
+    let without = |time| manifest(time, &[(0, partition(1, 0))]);
     let with = |time, name| {
-        let mut with = catalog(time, &[(0, partition(1, 0)), (4, partition(name, 3))]);
+        let mut with = manifest(time, &[(0, partition(1, 0)), (4, partition(name, 3))]);
         with.logs[1].partitions[0] = partition(name, 0);
         with
     };
     site.list(&[with(10, 2), without(20), with(200, 3), with(300, 3)]).await;
     site.archive().give_up(LogId(4)).await.unwrap();
     assert_eq!(site.state(at(15)).await.unwrap().pruned, ["log-4"]);
-    for moment in [at(250), RestoreTime::Everything] {
-        assert_eq!(site.told(moment).await[1], (3, 0, 3, None));
+    for restore_time in [at(250), RestoreTime::Everything] {
+        assert_eq!(site.told(restore_time).await[1], (3, 0, 3, None));
     }
     site.list(&[without(400)]).await;
     assert_eq!(site.told(at(250)).await[1], (3, 0, 3, None), "it is deleted, but not pruned");
@@ -224,9 +224,9 @@ async fn a_pruned_log_does_not_hide_a_later_one_with_its_number() {
 async fn a_log_is_restored_to_a_time_before_it_was_excluded_from_archiving() {
     let site = Site::new();
     site.write(1, 0..10, 5).await;
-    let mut excluded = catalog(200, &[(0, partition(1, 0))]);
+    let mut excluded = manifest(200, &[(0, partition(1, 0))]);
     excluded.logs[0].is_exempt = true;
-    site.list(&[catalog(1, &[(0, partition(1, 0))]), excluded]).await;
+    site.list(&[manifest(1, &[(0, partition(1, 0))]), excluded]).await;
     assert_eq!(site.told(at(150)).await, [(1, 0, 10, None)]);
     assert_eq!(site.told(RestoreTime::Newest).await, [(1, 0, 0, None)]);
 }
@@ -237,7 +237,7 @@ async fn a_copy_that_has_begun_ends_before_a_gap() {
     for ids in [0..10, 15..20] {
         site.write(1, ids, 5).await;
     }
-    site.list(&[catalog(300, &[(0, partition(1, 20))])]).await;
+    site.list(&[manifest(300, &[(0, partition(1, 20))])]).await;
     let mut state = site.state(RestoreTime::Newest).await.unwrap();
     let one = &mut state.logs[0].partitions[3];
     assert!(one.continue_after(mark(4), false));
@@ -246,7 +246,7 @@ async fn a_copy_that_has_begun_ends_before_a_gap() {
 
 #[tokio::test]
 async fn consumer_marks_that_move_are_recorded_again_and_their_age_is_told() {
-    let of = |time, count| catalog(time, &[(0, partition(1, count))]);
+    let of = |time, count| manifest(time, &[(0, partition(1, count))]);
     let is_due = |time, count| of(time, count).is_due_after(&of(50, 5), Duration::from_micros(10));
     assert_eq!([is_due(199, 9), is_due(200, 9), is_due(9000, 5)], [false, true, false]);
     let site = Site::new();
@@ -262,7 +262,7 @@ async fn a_lost_manifest_fails_the_times_that_depend_on_it() {
     let site = Site::new();
     let of = |time, previous: Option<u64>| Manifest {
         previous: previous.map(WallTime),
-        ..catalog(time, &[(0, partition(1, 0))])
+        ..manifest(time, &[(0, partition(1, 0))])
     };
     site.list(&[of(10, None), of(200, Some(100)), of(300, Some(200))]).await;
     let error = site.state(at(150)).await.unwrap_err().to_string();
@@ -276,7 +276,7 @@ async fn a_lost_manifest_fails_the_times_that_depend_on_it() {
 async fn a_log_that_no_manifest_has_is_reported_from_its_first_transaction_on() {
     let site = Site::new();
     site.write(2, 0..3, 55).await;
-    site.list(&[10, 200].map(|time| catalog(time, &[(0, partition(1, 0))]))).await;
+    site.list(&[10, 200].map(|time| manifest(time, &[(0, partition(1, 0))]))).await;
     for (time, folders) in [(50, 0), (60, 1), (200, 0)] {
         assert_eq!(site.state(at(time)).await.unwrap().unlisted.len(), folders, "{time}");
     }
@@ -286,8 +286,8 @@ async fn a_log_that_no_manifest_has_is_reported_from_its_first_transaction_on() 
 async fn a_log_is_not_pruned_while_the_newest_restore_point_has_it() {
     let site = Site::new();
     site.write(2, 0..3, 5).await;
-    site.list(&[catalog(100, &[(0, partition(1, 0)), (4, partition(2, 3))])]).await;
-    let (archive, without) = (site.archive(), catalog(200, &[(0, partition(1, 0))]));
+    site.list(&[manifest(100, &[(0, partition(1, 0)), (4, partition(2, 3))])]).await;
+    let (archive, without) = (site.archive(), manifest(200, &[(0, partition(1, 0))]));
     let prunable =
         async || archive.deleted_logs(WallTime(300), Duration::ZERO).await.unwrap().len();
     archive.add_catalog(&without).await.unwrap();

@@ -160,7 +160,7 @@ impl Batch {
             "it has transactions up to {after} here, and had {end} then: {AHEAD}"
         );
         let previous = match after.id() {
-            Some(id) => with(wanted, id, held).await?.and_then(|(piece, _)| piece.attempt(id)),
+            Some(id) => with(wanted, id, held).await?.and_then(|(object, _)| object.attempt(id)),
             None => None,
         };
         if after == end {
@@ -236,7 +236,7 @@ async fn with<'a>(
     if held
         .part
         .as_ref()
-        .is_none_or(|(sound, last)| !sound.piece().contains(id) || !last.includes(id))
+        .is_none_or(|(verified, last)| !verified.piece().contains(id) || !last.includes(id))
     {
         held.part = wanted.chain.read_part(id, UNPACKED_BYTES, &mut held.object).await?;
     }

@@ -142,13 +142,13 @@ impl Target {
             ensure!(!describe(client).await?.partitions.is_empty(), NO_CLUSTER);
             Census::take(client).await
         });
-        if let Some(Census { catalog, .. }) = census.await? {
+        if let Some(Census { catalog: manifest, .. }) = census.await? {
             ensure!(
-                catalog.logs.len() == 1
-                    && catalog.partitions().all(|(_, it)| it.after == Mark::NONE),
+                manifest.logs.len() == 1
+                    && manifest.partitions().all(|(_, it)| it.after == Mark::NONE),
                 "the cluster has logs or transactions of its own: restore into new, empty nodes"
             );
-            let (own, wanted) = (catalog.logs[0].partitions.len(), state.logs[0].partitions.len());
+            let (own, wanted) = (manifest.logs[0].partitions.len(), state.logs[0].partitions.len());
             ensure!(
                 own <= wanted,
                 "the log default had {wanted} partitions, and has {own} in this cluster: start \
@@ -303,9 +303,9 @@ impl Target {
         for (partition, _) in known.partitions {
             self.ends.insert(partition, records::end_of(&self.asker, partition).await?);
         }
-        let terms = self.asker.client.terms().await?;
+        let holds = self.asker.client.terms().await?;
         let logs = self.ends.keys().map(|partition| partition.log());
-        self.held = logs.filter(|log| terms.of(*log).is_some_and(|terms| terms.is_held)).collect();
+        self.held = logs.filter(|log| holds.of(*log).is_some_and(|holds| holds.is_held)).collect();
         self.open().await
     }
 }

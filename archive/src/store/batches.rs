@@ -147,9 +147,9 @@ impl Archive {
     }
 
     /// The known batch that has this object, for messages.
-    pub(super) fn batch_with(&self, log: LogName, piece: ArchiveObject) -> Option<Path> {
+    pub(super) fn batch_with(&self, log: LogName, object: ArchiveObject) -> Option<Path> {
         let (batch, _) =
-            self.known_sections(log).into_iter().find(|(_, one)| one.piece == piece)?;
+            self.known_sections(log).into_iter().find(|(_, one)| one.object == object)?;
         Some(self.batch_path(batch.name))
     }
 
@@ -157,12 +157,12 @@ impl Archive {
     pub(super) async fn get_batched(
         &self,
         log: LogName,
-        piece: ArchiveObject,
+        object: ArchiveObject,
     ) -> Result<Option<Bytes>, ArchiveError> {
         for _ in 0..MAX_LISTINGS {
             let (mut damaged, mut has_moved) = (None, false);
             for (batch, section) in
-                self.known_sections(log).into_iter().filter(|(_, one)| one.piece == piece)
+                self.known_sections(log).into_iter().filter(|(_, one)| one.object == object)
             {
                 match self.get_section(&batch, &section).await {
                     Err(ArchiveError::Missing { .. }) => has_moved = true,

@@ -73,13 +73,13 @@ impl Archive {
         id: ArchiveId,
         archived: &[(LogName, Mark)],
     ) -> Result<bool, ArchiveError> {
-        let Some((log, piece)) = witness(archived, &self.logs().await?) else { return Ok(false) };
+        let Some((log, object)) = witness(archived, &self.logs().await?) else { return Ok(false) };
         let text = format!("{id}\n");
         let Some(directory) = self.in_place()? else {
             return self.create(IDENTITY, text).await.map(|()| true);
         };
         // The volume may have been unmounted since the listing, so check and write through one handle.
-        let witness = self.below(&self.holder(log, piece));
+        let witness = self.below(&self.holder(log, object));
         let written = on_disk(move || {
             if directory.read(&witness, 1)?.is_empty() {
                 return Ok(false);
@@ -95,12 +95,12 @@ impl Archive {
 fn witness(archived: &[(LogName, Mark)], objects: &Objects) -> Option<(LogName, ArchiveObject)> {
     let mut witness = None;
     for (log, mark) in archived {
-        let (Some(last), Some(pieces)) = (mark.id(), objects.get(log)) else { continue };
-        if pieces.keys().all(|piece| piece.last < last) {
+        let (Some(last), Some(names)) = (mark.id(), objects.get(log)) else { continue };
+        if names.keys().all(|object| object.last < last) {
             return None;
         }
-        let holding = pieces.keys().find(|piece| piece.contains(last));
-        witness = witness.or(holding.map(|piece| (*log, *piece)));
+        let holding = names.keys().find(|object| object.contains(last));
+        witness = witness.or(holding.map(|object| (*log, *object)));
     }
     witness
 }
@@ -110,12 +110,12 @@ mod tests {
     use waltz_core::id::{CreationId, TransactionId};
 
     use super::*;
-    use crate::testing::{LOG, piece};
+    use crate::testing::{LOG, test_object};
 
     #[test]
     fn only_an_archive_that_is_up_to_date_gets_its_id_back() {
         let other = LogName { creation: CreationId(1), ..LOG };
-        let (ten, mark) = (piece(0..10).0, |id| TransactionId(id).mark());
+        let (ten, mark) = (test_object(0..10).0, |id| TransactionId(id).mark());
         let objects = Objects::from([LOG, other].map(|log| (log, [(ten, 1)].into())));
         assert_eq!(witness(&[(LOG, mark(9)), (other, mark(4))], &objects), Some((LOG, ten)));
         assert_eq!(witness(&[(LOG, mark(9)), (other, mark(10))], &objects), None, "an older copy");

@@ -198,7 +198,7 @@ impl Archive {
         let batches = self.visible_batches().await?;
         let mut logs = self.list_in(&self.folder, None).await?;
         for section in batches.iter().flat_map(|batch| &batch.sections) {
-            logs.entry(section.log).or_default().insert(section.piece, section.bytes());
+            logs.entry(section.log).or_default().insert(section.object, section.bytes());
         }
         Ok(logs)
     }
@@ -208,11 +208,11 @@ impl Archive {
     /// # Errors
     /// When the store can't tell.
     pub async fn pieces(&self, log: LogName) -> Result<BTreeMap<ArchiveObject, u64>, ArchiveError> {
-        self.pieces_from(log, TransactionId::FIRST).await
+        self.objects_from(log, TransactionId::FIRST).await
     }
 
     /// One log's objects that begin with this id or later, in batches and in its folder.
-    async fn pieces_from(
+    async fn objects_from(
         &self,
         log: LogName,
         from: TransactionId,
@@ -220,13 +220,13 @@ impl Archive {
         let batches = self.visible_batches().await?;
         let after =
             (from > TransactionId::FIRST).then(|| self.of_log(log).join(format!("{:020}", from.0)));
-        let mut pieces =
+        let mut objects =
             self.list_in(&self.of_log(log), after.as_ref()).await?.remove(&log).unwrap_or_default();
         let sections = batches.iter().flat_map(|batch| batch.sections_of(log));
-        pieces.extend(
-            sections.filter(|one| one.piece.first >= from).map(|one| (one.piece, one.bytes())),
+        objects.extend(
+            sections.filter(|one| one.object.first >= from).map(|one| (one.object, one.bytes())),
         );
-        Ok(pieces)
+        Ok(objects)
     }
 
     /// The objects in a folder; of those whose names come after another, if one is given.
@@ -237,8 +237,8 @@ impl Archive {
     ) -> Result<BTreeMap<LogName, BTreeMap<ArchiveObject, u64>>, ArchiveError> {
         let mut logs = BTreeMap::<_, BTreeMap<_, _>>::new();
         let named = |object: ObjectMeta| Some((self.named(&object.location)?, object.size));
-        for ((log, piece), bytes) in self.select(folder, after, usize::MAX, named).await? {
-            logs.entry(log).or_default().insert(piece, bytes);
+        for ((log, name), bytes) in self.select(folder, after, usize::MAX, named).await? {
+            logs.entry(log).or_default().insert(name, bytes);
         }
         Ok(logs)
     }
@@ -365,13 +365,13 @@ impl Archive {
     }
 
     /// The location of an archive object, for messages.
-    pub fn place(&self, log: LogName, piece: ArchiveObject) -> String {
-        self.shown(&self.holder(log, piece))
+    pub fn place(&self, log: LogName, object: ArchiveObject) -> String {
+        self.shown(&self.holder(log, object))
     }
 
     /// The location of the batch that contains these records, or else of their own object.
-    fn holder(&self, log: LogName, piece: ArchiveObject) -> Path {
-        self.batch_with(log, piece).unwrap_or_else(|| self.object(log, piece))
+    fn holder(&self, log: LogName, object: ArchiveObject) -> Path {
+        self.batch_with(log, object).unwrap_or_else(|| self.object(log, object))
     }
 
     fn of_log(&self, log: LogName) -> Path {
@@ -379,8 +379,8 @@ impl Archive {
         self.folder.clone().join(partition).join(creation)
     }
 
-    fn object(&self, log: LogName, piece: ArchiveObject) -> Path {
-        self.of_log(log).join(piece.file_name())
+    fn object(&self, log: LogName, object: ArchiveObject) -> Path {
+        self.of_log(log).join(object.file_name())
     }
 
     /// A local one's directory, if it is there and is the expected archive. A listing would only be empty if not.
@@ -432,37 +432,37 @@ impl ObjectSource for Archive {
         log: LogName,
         from: TransactionId,
     ) -> Result<Vec<ArchiveObject>, ArchiveError> {
-        Ok(self.pieces_from(log, from).await?.into_keys().collect())
+        Ok(self.objects_from(log, from).await?.into_keys().collect())
     }
 
     async fn get(
         &self,
         log: LogName,
-        piece: ArchiveObject,
+        object: ArchiveObject,
         range: Option<Range<u64>>,
     ) -> Result<Bytes, ArchiveError> {
-        match self.get_batched(log, piece).await {
+        match self.get_batched(log, object).await {
             Ok(Some(bytes)) => {
                 let Range { start, end } = range.unwrap_or(0..u64::MAX);
                 let within = |offset: u64| offset.min(bytes.len() as u64) as usize;
                 Ok(bytes.slice(within(start)..within(end)))
             }
-            Ok(None) => self.fetch(&self.object(log, piece), range).await,
-            Err(error) => self.fetch(&self.object(log, piece), range).await.map_err(|_| error),
+            Ok(None) => self.fetch(&self.object(log, object), range).await,
+            Err(error) => self.fetch(&self.object(log, object), range).await.map_err(|_| error),
         }
     }
 
     async fn put(
         &self,
         log: LogName,
-        piece: ArchiveObject,
+        object: ArchiveObject,
         bytes: Bytes,
     ) -> Result<(), ArchiveError> {
-        self.put_object(&self.object(log, piece), bytes, IfExists::Replaced).await
+        self.put_object(&self.object(log, object), bytes, IfExists::Replaced).await
     }
 
-    async fn remove(&self, log: LogName, piece: ArchiveObject) -> Result<(), ArchiveError> {
-        self.delete(&self.object(log, piece)).await
+    async fn remove(&self, log: LogName, object: ArchiveObject) -> Result<(), ArchiveError> {
+        self.delete(&self.object(log, object)).await
     }
 
     async fn confirm(&self) -> Result<(), ArchiveError> {
@@ -475,11 +475,11 @@ impl ObjectSource for Archive {
         taken_over.map_or(Ok(()), |when| Err(ArchiveError::TakenOver { url, when }))
     }
 
-    fn damaged(&self, log: LogName, piece: ArchiveObject, source: StreamError) -> ArchiveError {
-        ArchiveError::Damaged { object: self.place(log, piece), source }
+    fn damaged(&self, log: LogName, object: ArchiveObject, source: StreamError) -> ArchiveError {
+        ArchiveError::Damaged { object: self.place(log, object), source }
     }
 
-    fn is_of_piece(error: &ArchiveError) -> bool {
+    fn is_object_error(error: &ArchiveError) -> bool {
         error.is_of_object()
     }
 }

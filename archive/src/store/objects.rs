@@ -27,7 +27,7 @@ pub trait ObjectSource: Send + Sync + 'static {
     fn get(
         &self,
         log: LogName,
-        piece: ArchiveObject,
+        object: ArchiveObject,
         range: Option<Range<u64>>,
     ) -> impl Future<Output = Result<Bytes, Self::Error>> + Send;
 
@@ -35,7 +35,7 @@ pub trait ObjectSource: Send + Sync + 'static {
     fn put(
         &self,
         log: LogName,
-        piece: ArchiveObject,
+        object: ArchiveObject,
         bytes: Bytes,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
@@ -43,27 +43,27 @@ pub trait ObjectSource: Send + Sync + 'static {
     fn remove(
         &self,
         log: LogName,
-        piece: ArchiveObject,
+        object: ArchiveObject,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
     /// Makes sure that it is still the archive that it was, and not an empty directory in its place.
     fn confirm(&self) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
     /// Builds the error for a damaged object.
-    fn damaged(&self, log: LogName, piece: ArchiveObject, source: StreamError) -> Self::Error;
+    fn damaged(&self, log: LogName, object: ArchiveObject, source: StreamError) -> Self::Error;
 
     /// Whether an error means that one object is missing or damaged, rather than that the store has failed.
-    fn is_of_piece(error: &Self::Error) -> bool;
+    fn is_object_error(error: &Self::Error) -> bool;
 
     /// Reads an object, and verifies all of it.
     fn read(
         &self,
         log: LogName,
-        piece: ArchiveObject,
+        object: ArchiveObject,
     ) -> impl Future<Output = Result<VerifiedObject, Self::Error>> + Send {
         async move {
-            let sound = VerifiedObject::verify(log, piece, self.get(log, piece, None).await?);
-            sound.map_err(|source| self.damaged(log, piece, source))
+            let verified = VerifiedObject::verify(log, object, self.get(log, object, None).await?);
+            verified.map_err(|source| self.damaged(log, object, source))
         }
     }
 
@@ -71,13 +71,13 @@ pub trait ObjectSource: Send + Sync + 'static {
     fn write(
         &self,
         log: LogName,
-        piece: ArchiveObject,
+        object: ArchiveObject,
         bytes: Bytes,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send {
         async move {
-            self.put(log, piece, bytes).await?;
-            let checked = VerifiedObject::check(log, piece, &self.get(log, piece, None).await?);
-            checked.map_err(|source| self.damaged(log, piece, source))
+            self.put(log, object, bytes).await?;
+            let checked = VerifiedObject::check(log, object, &self.get(log, object, None).await?);
+            checked.map_err(|source| self.damaged(log, object, source))
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::read::reader::ArchiveReader;
 use crate::statistics::ArchiveStatistics;
 use crate::store::Archive;
 use crate::store::objects::ObjectSource;
-use crate::testing::{LOG, piece, plain, record};
+use crate::testing::{LOG, plain, record, test_object};
 
 /// A server with the bucket of [`open`].
 fn server() -> S3Server {
@@ -45,17 +45,17 @@ async fn what_is_written_is_listed_and_read_back() {
     let archive = open(&server);
     assert!(archive.logs().await.unwrap().is_empty());
     for ids in [0..10, 10..14, 8..12] {
-        let (name, bytes) = piece(ids);
+        let (name, bytes) = test_object(ids);
         archive.write(LOG, name, bytes.clone()).await.unwrap();
-        let sound = archive.read(LOG, name).await.unwrap();
-        assert_eq!((sound.piece(), sound.bytes()), (name, bytes.len()));
+        let verified = archive.read(LOG, name).await.unwrap();
+        assert_eq!((verified.piece(), verified.bytes()), (name, bytes.len()));
     }
     let notes = server.directory("backups").join("of/waltz/notes.txt");
     std::fs::write(notes, "of somebody else").unwrap();
     let logs = archive.logs().await.unwrap();
     assert_eq!(logs.keys().collect::<Vec<_>>(), [&LOG]);
-    let pieces: Vec<_> = logs[&LOG].keys().map(|piece| (piece.first.0, piece.last.0)).collect();
-    assert_eq!(pieces, [(0, 9), (8, 11), (10, 13)]);
+    let objects: Vec<_> = logs[&LOG].keys().map(|object| (object.first.0, object.last.0)).collect();
+    assert_eq!(objects, [(0, 9), (8, 11), (10, 13)]);
     assert_eq!(open(&server).pieces(LOG).await.unwrap(), logs[&LOG]);
     let reader = ArchiveReader::new(archive);
     let (first, to) = (TransactionId(9), Mark::before(TransactionId(11)));
@@ -77,14 +77,14 @@ async fn a_folder_of_a_bucket_gets_one_identity_for_good() {
 async fn a_list_of_more_than_one_page_is_whole() {
     let server = server();
     let archive = open(&server);
-    let (_, bytes) = piece(0..1);
+    let (_, bytes) = test_object(0..1);
     let folder = LOG.folders().join("/");
     let folder = server.directory("backups").join("of/waltz").join(folder);
     std::fs::create_dir_all(&folder).unwrap();
     for id in 0..1500 {
-        std::fs::write(folder.join(piece(id..id + 1).0.file_name()), &bytes).unwrap();
+        std::fs::write(folder.join(test_object(id..id + 1).0.file_name()), &bytes).unwrap();
     }
-    let firsts = archive.pieces(LOG).await.unwrap().into_keys().map(|piece| piece.first.0);
+    let firsts = archive.pieces(LOG).await.unwrap().into_keys().map(|object| object.first.0);
     assert!(firsts.eq(0..1500));
 }
 
@@ -92,7 +92,7 @@ async fn a_list_of_more_than_one_page_is_whole() {
 async fn a_changed_object_is_named_and_so_is_one_that_is_gone() {
     let server = server();
     let archive = open(&server);
-    let (name, bytes) = piece(0..3);
+    let (name, bytes) = test_object(0..3);
     archive.write(LOG, name, bytes).await.unwrap();
     let file = archive.place(LOG, name);
     let file = server.directory("backups").join(file.strip_prefix("s3://backups/").unwrap());
@@ -114,7 +114,7 @@ async fn a_changed_object_is_named_and_so_is_one_that_is_gone() {
 #[tokio::test]
 async fn who_may_not_is_told_so_whatever_is_asked() {
     let server = server();
-    let (name, bytes) = piece(0..3);
+    let (name, bytes) = test_object(0..3);
     open(&server).write(LOG, name, bytes.clone()).await.unwrap();
     for (variable, wrong) in [("AWS_SECRET_ACCESS_KEY", "guessed"), ("AWS_ACCESS_KEY_ID", "nobody")]
     {
@@ -147,7 +147,7 @@ async fn a_server_that_goes_away_is_said_to_and_used_once_it_is_back() {
     let mut server = server();
     let reader = ArchiveReader::new(open(&server));
     for ids in [0..10, 10..20] {
-        let (name, bytes) = piece(ids);
+        let (name, bytes) = test_object(ids);
         open(&server).write(LOG, name, bytes).await.unwrap();
     }
     let read = async |id| {
@@ -160,7 +160,7 @@ async fn a_server_that_goes_away_is_said_to_and_used_once_it_is_back() {
     let error = read(10).await.unwrap_err();
     assert!(matches!(error, ArchiveError::Unreachable { .. }), "{error:?}");
     assert_says(&error, &["can't read", "s3://backups/of/waltz", "AWS_ENDPOINT"]);
-    let (name, bytes) = piece(20..30);
+    let (name, bytes) = test_object(20..30);
     let error = open(&server).write(LOG, name, bytes.clone()).await.unwrap_err();
     assert!(matches!(error, ArchiveError::Unreachable { .. }), "{error:?}");
     server.restart().unwrap();
@@ -185,7 +185,7 @@ async fn stalled_requests_are_counted_and_retried_a_few_times() {
     let (server, statistics) = (server(), Arc::<ArchiveStatistics>::default());
     let archive = open(&server).counting_in(statistics.clone());
     let stalls = |count| vec![(".waltz", Duration::MAX); count];
-    let (name, bytes) = piece(0..3);
+    let (name, bytes) = test_object(0..3);
     server.set_quirks(Quirks { put_delays: stalls(1), get_delays: stalls(1), ..Quirks::default() });
     let archive = archive.with_latency(Duration::from_millis(500));
     archive.write(LOG, name, bytes.clone()).await.unwrap();
@@ -202,7 +202,7 @@ async fn stalled_requests_are_counted_and_retried_a_few_times() {
 #[tokio::test]
 async fn an_object_in_glacier_is_not_blamed_on_the_keys() {
     let server = server();
-    let (archive, (name, bytes)) = (open(&server), piece(0..3));
+    let (archive, (name, bytes)) = (open(&server), test_object(0..3));
     archive.write(LOG, name, bytes).await.unwrap();
     server.set_quirks(Quirks { cold: vec![".waltz"], ..Quirks::default() });
     let error = archive.read(LOG, name).await.unwrap_err();

@@ -6,7 +6,7 @@ use waltz_core::id::TransactionId;
 use crate::error::ArchiveError;
 use crate::store::Archive;
 use crate::store::objects::ObjectSource;
-use crate::testing::{LOG, piece};
+use crate::testing::{LOG, test_object};
 
 #[tokio::test]
 async fn what_is_written_is_listed_and_read_back() {
@@ -14,16 +14,16 @@ async fn what_is_written_is_listed_and_read_back() {
     let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
     assert!(archive.pieces(LOG).await.unwrap().is_empty());
     for ids in [0..10, 10..14, 8..12] {
-        let (name, bytes) = piece(ids);
+        let (name, bytes) = test_object(ids);
         archive.write(LOG, name, bytes.clone()).await.unwrap();
-        let sound = archive.read(LOG, name).await.unwrap();
-        assert_eq!((sound.piece(), sound.bytes()), (name, bytes.len()));
+        let verified = archive.read(LOG, name).await.unwrap();
+        assert_eq!((verified.piece(), verified.bytes()), (name, bytes.len()));
     }
     std::fs::write(directory.path().join("notes.txt"), "of somebody else").unwrap();
     let logs = archive.logs().await.unwrap();
     assert_eq!(logs.keys().collect::<Vec<_>>(), [&LOG]);
-    let pieces: Vec<_> = logs[&LOG].keys().map(|piece| (piece.first.0, piece.last.0)).collect();
-    assert_eq!(pieces, [(0, 9), (8, 11), (10, 13)]);
+    let objects: Vec<_> = logs[&LOG].keys().map(|object| (object.first.0, object.last.0)).collect();
+    assert_eq!(objects, [(0, 9), (8, 11), (10, 13)]);
     let later = archive.list(LOG, TransactionId(8)).await.unwrap();
     assert_eq!(later.len(), 2, "{later:?}");
     let again = Archive::open(Url::from_file_path(directory.path()).unwrap().as_ref());
@@ -34,7 +34,7 @@ async fn what_is_written_is_listed_and_read_back() {
 async fn a_changed_object_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
-    let (name, bytes) = piece(0..3);
+    let (name, bytes) = test_object(0..3);
     archive.write(LOG, name, bytes).await.unwrap();
     let place = archive.place(LOG, name);
     std::fs::write(&place, b"WALTZARC and something else").unwrap();
@@ -53,7 +53,7 @@ async fn a_directory_that_is_not_there_is_no_empty_archive() {
     let absent = directory.path().join("absent");
     let archive = Archive::open(absent.to_str().unwrap()).unwrap();
     assert!(matches!(archive.pieces(LOG).await, Err(ArchiveError::Absent(path)) if path == absent));
-    let (name, bytes) = piece(0..3);
+    let (name, bytes) = test_object(0..3);
     assert!(matches!(archive.write(LOG, name, bytes).await, Err(ArchiveError::Absent(_))));
 }
 
@@ -65,7 +65,7 @@ async fn a_directory_may_be_named_by_way_of_another_one() {
     }
     let around = directory.path().join("beside/../archive");
     let archive = Archive::open(around.to_str().unwrap()).unwrap();
-    let (name, bytes) = piece(0..3);
+    let (name, bytes) = test_object(0..3);
     archive.write(LOG, name, bytes).await.unwrap();
     let direct = Archive::open(directory.path().join("archive").to_str().unwrap()).unwrap();
     assert_eq!(direct.pieces(LOG).await.unwrap().len(), 1);
@@ -78,7 +78,7 @@ async fn a_directory_may_be_named_by_way_of_another_one() {
 async fn an_archive_gets_one_identity_for_good() {
     let directory = tempfile::tempdir().unwrap();
     let open = || Archive::open(directory.path().to_str().unwrap()).unwrap();
-    let (name, bytes) = piece(0..3);
+    let (name, bytes) = test_object(0..3);
     open().write(LOG, name, bytes).await.unwrap();
     assert_eq!(open().identity().await.unwrap(), None, "an older version has written to it");
     let (one, other) = (open(), open());
@@ -112,7 +112,7 @@ async fn a_writer_that_knows_its_archive_uses_no_directory_in_its_place() {
     archive.confirm().await.unwrap();
     std::fs::rename(&mount, &disk).unwrap();
     std::fs::create_dir(&mount).unwrap();
-    let (name, bytes) = piece(0..3);
+    let (name, bytes) = test_object(0..3);
     for error in [
         archive.put(LOG, name, bytes.clone()).await.unwrap_err(),
         archive.give_up(waltz_core::id::LogId(1)).await.unwrap_err(),

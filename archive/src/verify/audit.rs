@@ -92,15 +92,15 @@ impl ManifestsBuilder {
             self.newest.as_ref().is_some_and(|newest| newest.previous >= horizon);
     }
 
-    pub(crate) fn add(&mut self, catalog: Manifest) {
-        if let Some(newest) = self.newest.take_if(|newest| newest.time < catalog.time) {
+    pub(crate) fn add(&mut self, manifest: Manifest) {
+        if let Some(newest) = self.newest.take_if(|newest| newest.time < manifest.time) {
             self.manifests.add(newest, true);
         }
-        if self.newest.as_ref().is_some_and(|newest| newest.is_like(&catalog)) {
+        if self.newest.as_ref().is_some_and(|newest| newest.is_like(&manifest)) {
             self.manifests.lacks_predecessor = false;
         }
-        self.manifests.stored.insert(catalog.time);
-        self.manifests.add(catalog, false);
+        self.manifests.stored.insert(manifest.time);
+        self.manifests.add(manifest, false);
     }
 
     pub(crate) fn finish(mut self) -> Manifests {
@@ -112,17 +112,17 @@ impl ManifestsBuilder {
 }
 
 impl Manifests {
-    fn add(&mut self, catalog: Manifest, is_newest: bool) {
-        self.named.extend(catalog.previous.filter(|previous| Some(*previous) >= self.horizon));
+    fn add(&mut self, manifest: Manifest, is_newest: bool) {
+        self.named.extend(manifest.previous.filter(|previous| Some(*previous) >= self.horizon));
         // Another cluster may have written to this folder before.
-        let is_first = self.last.as_ref().is_none_or(|last| !is_same_cluster(last, &catalog));
-        let is_restorable = Some(catalog.time) <= self.restore_point;
+        let is_first = self.last.as_ref().is_none_or(|last| !is_same_cluster(last, &manifest));
+        let is_restorable = Some(manifest.time) <= self.restore_point;
         for timeline in self.timelines.values_mut() {
-            timeline.ended.get_or_insert(catalog.time);
+            timeline.ended.get_or_insert(manifest.time);
         }
-        for log in &catalog.logs {
+        for log in &manifest.logs {
             for (number, partition) in (0..).map(PartitionId).zip(&log.partitions) {
-                let timeline = self.timeline(log, number, partition, catalog.time);
+                let timeline = self.timeline(log, number, partition, manifest.time);
                 if timeline.is_excluded && !log.is_exempt {
                     timeline.resumed = partition.start;
                 }
@@ -138,13 +138,13 @@ impl Manifests {
                 if is_restorable {
                     timeline.committed = timeline.committed.max(partition.before);
                 }
-                if is_newest || catalog.is_kept_point {
+                if is_newest || manifest.is_kept_point {
                     timeline.archived = timeline.archived.max(partition.after);
                 }
             }
         }
-        self.first.get_or_insert_with(|| catalog.clone());
-        self.last = Some(catalog);
+        self.first.get_or_insert_with(|| manifest.clone());
+        self.last = Some(manifest);
     }
 
     fn timeline(

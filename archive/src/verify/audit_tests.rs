@@ -41,25 +41,25 @@ fn excluded(id: u32, creation: u64) -> ManifestLog {
 
 /// The timestamped manifests are of the times 10, 20 and so on, and `newest.catalog` is of the given time.
 fn manifests(timed: &[&[ManifestLog]], newest: Option<(u64, &[ManifestLog])>) -> Manifests {
-    let catalog = |time, logs: &[ManifestLog]| Manifest::new(WallTime(time), logs.to_vec());
-    let mut builder = ManifestsBuilder::new(newest.map(|(time, logs)| catalog(time, logs)));
-    (1..).zip(timed).for_each(|(index, logs)| builder.add(catalog(10 * index, logs)));
+    let manifest = |time, logs: &[ManifestLog]| Manifest::new(WallTime(time), logs.to_vec());
+    let mut builder = ManifestsBuilder::new(newest.map(|(time, logs)| manifest(time, logs)));
+    (1..).zip(timed).for_each(|(index, logs)| builder.add(manifest(10 * index, logs)));
     builder.finish()
 }
 
-fn objects(pieces: &[(u64, Range<u64>)]) -> Objects {
+fn objects(names: &[(u64, Range<u64>)]) -> Objects {
     let mut objects = Objects::new();
-    for (creation, ids) in pieces {
-        let piece =
+    for (creation, ids) in names {
+        let object =
             ArchiveObject { first: TransactionId(ids.start), last: TransactionId(ids.end - 1) };
-        objects.entry(folder(*creation)).or_default().insert(piece, 1);
+        objects.entry(folder(*creation)).or_default().insert(object, 1);
     }
     objects
 }
 
 /// The gaps, if log 7 was pruned.
-fn gaps(manifests: &Manifests, pieces: &[(u64, Range<u64>)]) -> Vec<(u64, Range<u64>, GapCause)> {
-    let gaps = manifests.gaps(&objects(pieces), &[LogId(7)].into()).into_iter();
+fn gaps(manifests: &Manifests, names: &[(u64, Range<u64>)]) -> Vec<(u64, Range<u64>, GapCause)> {
+    let gaps = manifests.gaps(&objects(names), &[LogId(7)].into()).into_iter();
     gaps.map(|gap| (gap.folder.creation.0, gap.ids.first.0..gap.ids.last.0 + 1, gap.cause))
         .collect()
 }

@@ -120,8 +120,8 @@ impl Inventory {
         if self.has_owner || !self.manifests.is_empty() {
             return Ok(Some(Finding::NoIdentity));
         }
-        for (log, pieces) in &self.logs {
-            let Some(last) = pieces.keys().next_back() else { continue };
+        for (log, objects) in &self.logs {
+            let Some(last) = objects.keys().next_back() else { continue };
             match archive.get(*log, *last, Some(0..HEAD_BYTES)).await {
                 Ok(head) if matches!(Index::parse(*log, *last, &head), Ok(Some(_))) => {
                     return Ok(Some(Finding::NoIdentity));
@@ -135,7 +135,7 @@ impl Inventory {
 
     /// How many objects there are.
     pub fn pieces(&self) -> u64 {
-        self.logs.values().map(|pieces| pieces.len() as u64).sum()
+        self.logs.values().map(|objects| objects.len() as u64).sum()
     }
 
     /// Reads all objects, one after another, and returns their errors.
@@ -149,14 +149,14 @@ impl Inventory {
     ) -> Result<Vec<ArchiveError>, ArchiveError> {
         let archive = &archive.reopened();
         let (mut errors, mut unsound) = (damaged_batches(archive).await?, BTreeSet::new());
-        for (log, pieces) in &self.logs {
+        for (log, objects) in &self.logs {
             let mut furthest = None;
-            for piece in pieces.keys() {
-                let read = read_or_joined(archive, *log, *piece).await;
+            for object in objects.keys() {
+                let read = read_or_joined(archive, *log, *object).await;
                 match read.and_then(|read| compare(archive, *log, read, &mut furthest)) {
                     Ok(()) => {}
                     Err(error) if error.is_of_object() => {
-                        unsound.insert((*log, *piece));
+                        unsound.insert((*log, *object));
                         errors.push(error);
                     }
                     Err(error) => return Err(error),
@@ -173,18 +173,19 @@ impl Inventory {
 
     /// The logs, for people and programs.
     pub fn lines(&self) -> Vec<LogLine> {
-        self.logs.iter().filter_map(|(log, pieces)| self.line(*log, pieces)).collect()
+        self.logs.iter().filter_map(|(log, objects)| self.line(*log, objects)).collect()
     }
 
-    fn line(&self, log: LogName, pieces: &BTreeMap<ArchiveObject, u64>) -> Option<LogLine> {
-        let is_unsound = |piece: &ArchiveObject| {
-            self.unsound.as_ref().is_some_and(|unsound| unsound.contains(&(log, *piece)))
+    fn line(&self, log: LogName, objects: &BTreeMap<ArchiveObject, u64>) -> Option<LogLine> {
+        let is_corrupt = |object: &ArchiveObject| {
+            self.unsound.as_ref().is_some_and(|unsound| unsound.contains(&(log, *object)))
         };
-        let (first, last) = (pieces.keys().next()?.first.0, pieces.keys().map(|p| p.last.0).max()?);
-        let sound = pieces.keys().filter(|piece| !is_unsound(piece));
-        let absent = missing(log, first, last, pieces.keys());
+        let (first, last) =
+            (objects.keys().next()?.first.0, objects.keys().map(|p| p.last.0).max()?);
+        let intact = objects.keys().filter(|object| !is_corrupt(object));
+        let absent = missing(log, first, last, objects.keys());
         let absent: u64 = absent.iter().map(|(first, last)| last - first + 1).sum();
-        let stored = pieces.keys().map(ArchiveObject::count).fold(0, u64::saturating_add);
+        let stored = objects.keys().map(ArchiveObject::count).fold(0, u64::saturating_add);
         Some(LogLine {
             log: self.manifests.log_name(log).map(str::to_owned),
             window: self.manifests.window_of(log),
@@ -193,13 +194,13 @@ impl Inventory {
             creation: log.creation.to_string(),
             first,
             last,
-            objects: pieces.len(),
-            bytes: pieces.values().sum(),
+            objects: objects.len(),
+            bytes: objects.values().sum(),
             unsound: self
                 .unsound
                 .is_some()
-                .then(|| pieces.keys().filter(|p| is_unsound(p)).count()),
-            missing: missing(log, first, last, sound),
+                .then(|| objects.keys().filter(|p| is_corrupt(p)).count()),
+            missing: missing(log, first, last, intact),
         })
     }
 }
@@ -239,17 +240,17 @@ fn compare(
 async fn read_or_joined(
     archive: &Archive,
     log: LogName,
-    mut piece: ArchiveObject,
+    mut object: ArchiveObject,
 ) -> Result<VerifiedObject, ArchiveError> {
     loop {
-        let missing = match archive.read(log, piece).await {
+        let missing = match archive.read(log, object).await {
             Err(missing @ ArchiveError::Missing { .. }) => missing,
             read => return read,
         };
         let is_around = |one: &ArchiveObject| {
-            *one != piece && one.contains(piece.first) && one.contains(piece.last)
+            *one != object && one.contains(object.first) && one.contains(object.last)
         };
-        piece = archive.pieces(log).await?.into_keys().find(is_around).ok_or(missing)?;
+        object = archive.pieces(log).await?.into_keys().find(is_around).ok_or(missing)?;
     }
 }
 
@@ -258,9 +259,9 @@ fn missing<'a>(
     log: LogName,
     first: u64,
     last: u64,
-    pieces: impl Iterator<Item = &'a ArchiveObject>,
+    objects: impl Iterator<Item = &'a ArchiveObject>,
 ) -> Vec<(u64, u64)> {
-    let held = Resolver::of(log, pieces.copied());
+    let held = Resolver::of(log, objects.copied());
     let gaps = held.missing(Mark::before(TransactionId(first)), TransactionId(last).mark());
     gaps.into_iter().map(|ids| (ids.first.0, ids.last.0)).collect()
 }
@@ -279,10 +280,10 @@ async fn read_manifests(archive: &Archive) -> Result<(Manifests, Vec<ArchiveErro
     let listed = archive.catalogs().await?;
     builder.set_horizon(listed.horizon);
     let times = stream::iter(listed.times);
-    let mut catalogs = times.map(|time| archive.catalog(time)).buffered(CONCURRENT_READS);
-    while let Some(read) = catalogs.next().await {
-        if let Some(catalog) = skip_damaged(read.map(Some))? {
-            builder.add(catalog);
+    let mut manifests = times.map(|time| archive.catalog(time)).buffered(CONCURRENT_READS);
+    while let Some(read) = manifests.next().await {
+        if let Some(manifest) = skip_damaged(read.map(Some))? {
+            builder.add(manifest);
         }
     }
     Ok((builder.finish(), unreadable))
@@ -315,12 +316,12 @@ mod tests {
     use waltz_s3_server::S3Server;
 
     use super::*;
-    use crate::testing::{LOG, piece};
+    use crate::testing::{LOG, test_object};
 
     #[test]
     fn what_no_object_has_is_told() {
         let of = |ranges: &[(u64, u64)]| {
-            let name = |(first, last): &(u64, u64)| piece(*first..last + 1).0;
+            let name = |(first, last): &(u64, u64)| test_object(*first..last + 1).0;
             missing(LOG, 5, 20, ranges.iter().map(name).collect::<Vec<_>>().iter())
         };
         assert_eq!(of(&[(5, 20)]), []);
@@ -330,23 +331,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn pieces_that_are_joined_while_they_are_verified_are_sound() {
+    async fn objects_that_are_compacted_during_verification_are_valid() {
         let directory = tempfile::tempdir().unwrap();
         let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
-        for (name, bytes) in [0..4, 2..9].map(piece) {
+        for (name, bytes) in [0..4, 2..9].map(object) {
             archive.write(LOG, name, bytes).await.unwrap();
         }
         let mut inventory = Inventory::take(&archive).await.unwrap();
         assert_eq!(inventory.lines()[0].doubles, 2);
-        archive.remove(LOG, piece(0..4).0).await.unwrap();
+        archive.remove(LOG, test_object(0..4).0).await.unwrap();
         assert_eq!(inventory.verify(&archive, || {}).await.unwrap().len(), 1, "it is lost");
-        let (name, bytes) = piece(0..9);
+        let (name, bytes) = test_object(0..9);
         archive.write(LOG, name, bytes).await.unwrap();
         assert!(inventory.verify(&archive, || {}).await.unwrap().is_empty());
     }
 
     #[tokio::test]
-    async fn a_store_that_goes_away_makes_no_object_unsound() {
+    async fn an_unavailable_store_does_not_make_objects_count_as_corrupt() {
         let mut server = S3Server::start().unwrap();
         let folder = server.directory("backups").join("partition-3/creation-00000000000000c5");
         std::fs::create_dir_all(&folder).unwrap();

@@ -36,12 +36,12 @@ impl Claim<'_> {
     pub async fn make(&self) -> anyhow::Result<ArchiveId> {
         let Self { client, archive, consumer, log, is_whole } = *self;
         let mut logs = logs_of(client, log).await?;
-        let terms = terms(client).await?;
+        let holds = terms(client).await?;
         let obeys_exclusions = [ARCHIVE_CONSUMER, ARCHIVE_HOLD].contains(&consumer);
-        logs.retain(|(log, _)| !obeys_exclusions || !terms.is_exempt(*log));
+        logs.retain(|(log, _)| !obeys_exclusions || !holds.is_exempt(*log));
         let found = archive.identity().await?;
         for (log, name) in &logs {
-            let known = terms.archives(*log).get(consumer).map(|terms| terms.archive);
+            let known = holds.archives(*log).get(consumer).map(|holds| holds.archive);
             if let Some(known) = known.filter(|known| Some(*known) != found) {
                 return Err(other_archive(archive, found, name, (consumer, known)));
             }
@@ -49,12 +49,12 @@ impl Claim<'_> {
         let identity = archive.propose_identity().await?;
         let wanted = ArchiveHold { archive: identity, is_whole };
         let mut changes = Vec::new();
-        if log == Some(ALL_LOGS) && is_whole && !terms.new_logs().contains_key(consumer) {
+        if log == Some(ALL_LOGS) && is_whole && !holds.new_logs().contains_key(consumer) {
             let consumer = consumer.to_owned();
             changes.push(HoldsChange::ArchiveNewLogs { consumer, archive: identity });
         }
         for (log, _) in &logs {
-            let known = terms.of(*log).and_then(|terms| terms.archives.get(consumer));
+            let known = holds.of(*log).and_then(|holds| holds.archives.get(consumer));
             if known.is_none_or(|known| !known.is_whole && is_whole) {
                 let (log, consumer) = (*log, consumer.to_owned());
                 changes.push(HoldsChange::Archive { log, consumer, terms: wanted });
@@ -82,13 +82,13 @@ impl Claim<'_> {
 /// # Errors
 /// When it is another one.
 pub async fn check(client: &Client, archive: &Archive, log: Option<&str>) -> anyhow::Result<()> {
-    let terms = terms(client).await?;
+    let holds = terms(client).await?;
     let found = archive.identity().await?;
     for (log, name) in logs_of(client, log).await? {
-        let known = terms.archives(log);
-        let is_known = known.values().any(|terms| Some(terms.archive) == found);
-        if let Some((&consumer, terms)) = known.first_key_value().filter(|_| !is_known) {
-            let other = other_archive(archive, found, &name, (consumer, terms.archive));
+        let known = holds.archives(log);
+        let is_known = known.values().any(|holds| Some(holds.archive) == found);
+        if let Some((&consumer, holds)) = known.first_key_value().filter(|_| !is_known) {
+            let other = other_archive(archive, found, &name, (consumer, holds.archive));
             bail!("{other}; add --other-archive to write there as well");
         }
     }

@@ -34,10 +34,10 @@ pub(super) async fn keep(service: &ArchiveService, runtime: &impl Runtime) {
 async fn repair(service: &ArchiveService, runtime: impl Runtime) -> anyhow::Result<()> {
     let ArchiveService { archive, cluster, client, .. } = service;
     let client = Client::connect_on(runtime, client.clone(), NoDatabase::newest()).await?;
-    let terms = terms(&client).await?;
+    let holds = terms(&client).await?;
     let of_default =
-        terms.archives(LogId::DEFAULT).into_iter().map(|(name, it)| (name, it.archive));
-    let claims = of_default.chain(terms.new_logs().iter().map(|(name, id)| (name.as_str(), *id)));
+        holds.archives(LogId::DEFAULT).into_iter().map(|(name, it)| (name, it.archive));
+    let claims = of_default.chain(holds.new_logs().iter().map(|(name, id)| (name.as_str(), *id)));
     let claims: BTreeMap<_, _> =
         claims.filter(|(name, _)| listed_name(name) == ARCHIVE_CONSUMER).collect();
     // With a command's archive under the same name, it is not known which of the two this is.

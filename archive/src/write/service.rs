@@ -126,17 +126,17 @@ impl ArchiveService {
         let Self { archive, cluster, .. } = self;
         let client = Client::connect_on(runtime, self.client.clone(), NoDatabase::newest()).await;
         let client = client.context("this node does not answer its own archiver")?;
-        let (terms, owner) = (terms(&client).await?, archive.owner().await?);
+        let (holds, owner) = (terms(&client).await?, archive.owner().await?);
         let claimed = |name| {
-            let of_default = terms.archives(LogId::DEFAULT).get(name).map(|claim| claim.archive);
-            of_default.or(terms.new_logs().get(name).copied())
+            let of_default = holds.archives(LogId::DEFAULT).get(name).map(|claim| claim.archive);
+            of_default.or(holds.new_logs().get(name).copied())
         };
         // Older nodes know the archive only by its legacy name, and `keep_claim` migrates it later.
         let is_legacy =
             self.speaks < Version::HOLDS || owner.is_some() && claimed(ARCHIVE_CONSUMER).is_some();
         let consumer = match claimed(ARCHIVE_HOLD) {
             None if is_legacy => ARCHIVE_CONSUMER,
-            _ => terms.archive_hold(),
+            _ => holds.archive_hold(),
         };
         if let Some(owner) = owner {
             let (found, known) = (archive.identity().await?, claimed(consumer));
@@ -159,8 +159,8 @@ impl ArchiveService {
 /// this migrates the hold as soon as all servers are upgraded.
 async fn keep_claim(client: Client, archive: ArchiveId) {
     loop {
-        let is_settled = client.terms().await.map_or(true, |terms| {
-            terms.new_logs().contains_key(ARCHIVE_HOLD) && !terms.is_moving_archive_hold()
+        let is_settled = client.terms().await.map_or(true, |holds| {
+            holds.new_logs().contains_key(ARCHIVE_HOLD) && !holds.is_moving_archive_hold()
         });
         if !is_settled {
             let change = HoldsChange::ArchiveNewLogs { consumer: ARCHIVE_HOLD.to_owned(), archive };

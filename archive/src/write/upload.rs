@@ -133,8 +133,8 @@ impl Upload<'_> {
         objects: &Resolver,
         id: TransactionId,
     ) -> Result<Option<VerifiedObject>, ArchiveError> {
-        for piece in objects.holding(id) {
-            match self.archive.read(self.log, piece).await {
+        for object in objects.holding(id) {
+            match self.archive.read(self.log, object).await {
                 Err(error) if error.is_of_object() => {
                     tracing::warn!("{error}; its records are written again");
                 }
@@ -168,19 +168,14 @@ impl Upload<'_> {
                 "transactions {to} and {} belong to one atomic group; choose an id that ends a group",
                 to.next()
             );
-            let Some((piece, bytes)) = object.end() else { return Ok(archived) };
-            assert!(piece.last <= to, "an upload ends where it was told to");
+            let Some((name, bytes)) = object.end() else { return Ok(archived) };
+            assert!(name.last <= to, "an upload ends where it was told to");
             let archive = &archive.without_batches();
-            store(archive, (log, piece), &bytes).await?;
-            wait_until_listed(
-                archive,
-                (log, piece),
-                piece.first,
-                (client.clock(), BETWEEN_LISTINGS),
-            )
-            .await?;
+            store(archive, (log, name), &bytes).await?;
+            wait_until_listed(archive, (log, name), name.first, (client.clock(), BETWEEN_LISTINGS))
+                .await?;
             archived.bytes += bytes.len() as u64;
-            archived.records += piece.count();
+            archived.records += name.count();
             self.report(tail.next(), progress);
         }
     }

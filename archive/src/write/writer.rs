@@ -51,33 +51,33 @@ pub(super) fn check_own(
 /// Stores an object that an [`ObjectWriter`](crate::ObjectWriter) has encoded, and reads it back.
 pub(super) async fn store<S: ObjectSource>(
     store: &S,
-    (log, piece): (LogName, ArchiveObject),
+    (log, object): (LogName, ArchiveObject),
     bytes: &Bytes,
 ) -> Result<(), S::Error> {
-    store.put(log, piece, bytes.clone()).await?;
-    let found = store.get(log, piece, None).await?;
+    store.put(log, object, bytes.clone()).await?;
+    let found = store.get(log, object, None).await?;
     // Blocks were checked when they were packed. Another writer may have encoded the same transactions differently.
     if found == bytes {
         return Ok(());
     }
-    VerifiedObject::check(log, piece, &found).map_err(|source| store.damaged(log, piece, source))
+    VerifiedObject::check(log, object, &found).map_err(|source| store.damaged(log, object, source))
 }
 
 /// Waits until a listing from `from` on covers a new object. Readers find objects only by listing them.
 pub(super) async fn wait_until_listed<S: ObjectSource>(
     store: &S,
-    (log, piece): (LogName, ArchiveObject),
+    (log, object): (LogName, ArchiveObject),
     from: TransactionId,
     (clock, pause): (&Clock, Duration),
 ) -> Result<(), Unlisted<S::Error>> {
     for _ in 0..LISTINGS {
         let listed = Resolver::of(log, store.list(log, from).await.map_err(Unlisted::Store)?);
-        if listed.link(piece.first).is_some_and(|link| link.last >= piece.last) {
+        if listed.link(object.first).is_some_and(|link| link.last >= object.last) {
             return Ok(());
         }
         clock.sleep(pause).await;
     }
-    Err(Unlisted::Absent(log, piece))
+    Err(Unlisted::Absent(log, object))
 }
 
 /// Stores a batch, reads it back, and waits until the store lists it.

@@ -77,7 +77,7 @@ impl Call {
     }
 
     /// Has this thread wait for its end, at most so long.
-    pub fn wait(&mut self, patience: Duration) -> Poll<Ended> {
+    pub fn wait(&mut self, timeout: Duration) -> Poll<Ended> {
         thread_local! {
             static WAKER: Waker = Arc::new(Unpark(thread::current())).into();
         }
@@ -87,7 +87,7 @@ impl Call {
                 return Poll::Ready(ended);
             }
             let now = Instant::now();
-            match deadline.get_or_insert(now + patience).saturating_duration_since(now) {
+            match deadline.get_or_insert(now + timeout).saturating_duration_since(now) {
                 Duration::ZERO => return Poll::Pending,
                 left => thread::park_timeout(left),
             }

@@ -116,10 +116,10 @@ impl Connection {
         mut arguments: Arguments,
     ) -> Result<Call, Fault> {
         let (partition, at) = (arguments.partition()?, arguments.optional(Arguments::mark)?);
-        let patience = CallOptions::take(&mut arguments)?;
+        let options = CallOptions::take(&mut arguments)?;
         let mut draft = Draft::take(&mut arguments)?;
         let unless = draft.unless.take();
-        let request = patience.of_append(draft.into_request());
+        let request = options.of_append(draft.into_request());
         let request = at.into_iter().fold(request, AppendRequest::at);
         Ok(match (name, unless, at) {
             (_, Some(_), None) => {
@@ -156,12 +156,13 @@ impl Connection {
 
     /// The calls that ask the cluster.
     async fn ask(&self, client: Client, name: &str, mut given: Arguments) -> Result<Value, Fault> {
-        let patience = self.config.request_timeout;
+        let request_timeout = self.config.request_timeout;
         Ok(match name {
             "flush" => client.flush().await?.into(),
             "wait_until_applied" => {
                 let (partition, mark) = (given.partition()?, given.mark()?);
-                let timeout = given.optional(|it| it.duration("a timeout"))?.unwrap_or(patience);
+                let timeout =
+                    given.optional(|it| it.duration("a timeout"))?.unwrap_or(request_timeout);
                 if let Some(id) = mark.id() {
                     client.wait_until_applied(partition, id, timeout).await?;
                 }

@@ -65,23 +65,23 @@ impl Submitted {
 
     fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Ended> {
         let mut state = locked(&self.0);
-        let Some(under_way) = &mut *state else { return Poll::Ready(Err(Fault::closed())) };
-        if under_way.outcome.is_none()
-            && let Poll::Ready(outcome) = Pin::new(&mut under_way.submission).poll(cx)
+        let Some(in_flight) = &mut *state else { return Poll::Ready(Err(Fault::closed())) };
+        if in_flight.outcome.is_none()
+            && let Poll::Ready(outcome) = Pin::new(&mut in_flight.submission).poll(cx)
         {
-            under_way.outcome = Some(outcome);
+            in_flight.outcome = Some(outcome);
         }
-        while let Poll::Ready(Some(step)) = under_way.steps.poll_recv(cx) {
+        while let Poll::Ready(Some(step)) = in_flight.steps.poll_recv(cx) {
             // An execution that was not fetched before the deadline is of no use.
-            if under_way.outcome.is_none() || !is_execution(&step) {
+            if in_flight.outcome.is_none() || !is_execution(&step) {
                 return Poll::Ready(Ok(step));
             }
         }
-        let Some(outcome) = under_way.outcome.take() else {
-            under_way.waker = Some(cx.waker().clone());
+        let Some(outcome) = in_flight.outcome.take() else {
+            in_flight.waker = Some(cx.waker().clone());
             return Poll::Pending;
         };
-        let is_applied = under_way.is_applied.load(Ordering::Acquire);
+        let is_applied = in_flight.is_applied.load(Ordering::Acquire);
         *state = None;
         Poll::Ready(match outcome {
             Outcome::Committed(id) => Ok(list!["end", id, is_applied]),
@@ -102,7 +102,7 @@ impl Target for Submitted {
         match name {
             "next" => Ok(Call::polled(poll_fn(move |cx| self.poll_next(cx)))),
             "cancel" => {
-                let waker = locked(&self.0).take().and_then(|under_way| under_way.waker);
+                let waker = locked(&self.0).take().and_then(|in_flight| in_flight.waker);
                 waker.into_iter().for_each(Waker::wake);
                 Ok(Call::answer(()))
             }
@@ -119,9 +119,9 @@ struct Decision {
 }
 
 impl Decision {
-    fn report(&self, news: &str) {
+    fn report(&self, event: &str) {
         if let Some(Reporter { tasks, number }) = &self.reporter {
-            tasks.tell(list![news, self.partition, *number]);
+            tasks.tell(list![event, self.partition, *number]);
         }
     }
 }

@@ -282,15 +282,15 @@ async fn alter(args: AlterArgs) -> anyhow::Result<Exit> {
 }
 
 async fn confirm(args: ConfirmLogArgs) -> anyhow::Result<Exit> {
-    change_terms(&args.change, &args.name, |log| HoldsChange::Confirm { log }).await
+    change_holds(&args.change, &args.name, |log| HoldsChange::Confirm { log }).await
 }
 
 async fn archive(args: ArchiveLogArgs) -> anyhow::Result<Exit> {
     let is_exempt = !args.on;
-    change_terms(&args.change, &args.name, |log| HoldsChange::Exempt { log, is_exempt }).await
+    change_holds(&args.change, &args.name, |log| HoldsChange::Exempt { log, is_exempt }).await
 }
 
-async fn change_terms(
+async fn change_holds(
     args: &ChangeArgs,
     name: &str,
     change: impl FnOnce(LogId) -> HoldsChange,
@@ -325,11 +325,11 @@ async fn show(server: &ServerArgs, name: Option<&str>) -> anyhow::Result<Exit> {
         Some(_) => vec![default_log(operator.cluster().await?)],
         None => list(&operator.client, operator.cluster().await?).await?,
     };
-    let terms = terms(&operator.client).await?;
-    let is_held = |id| terms.of(id).is_some_and(|terms| terms.is_held);
+    let holds = terms(&operator.client).await?;
+    let is_held = |id| holds.of(id).is_some_and(|holds| holds.is_held);
     if operator.json {
         for (id, log) in &logs {
-            let archives = terms.listed_archives(*id).into_iter();
+            let archives = holds.listed_archives(*id).into_iter();
             let archives = archives.map(|(name, kept)| (name, kept.archive.to_string())).collect();
             let (log, held) = (LogLine::of(*id, log), is_held(*id));
             operator.output.json(&KeptLine { log, held, archives })?;
@@ -351,7 +351,7 @@ async fn show(server: &ServerArgs, name: Option<&str>) -> anyhow::Result<Exit> {
             or_default(retain_bytes.map(|bytes| bytes.to_string())),
             or_default(quota_bytes.map(|bytes| bytes.to_string())),
             region.clone().unwrap_or_else(|| "any".to_owned()),
-            archives(&terms, *id),
+            archives(&holds, *id),
             trims.to_owned(),
         ]);
     }
@@ -360,8 +360,8 @@ async fn show(server: &ServerArgs, name: Option<&str>) -> anyhow::Result<Exit> {
 }
 
 /// The archives that a log has to be in before it is trimmed, for people.
-fn archives(terms: &RetentionHolds, log: LogId) -> String {
-    match terms.listed_archives(log).into_keys().collect::<Vec<_>>() {
+fn archives(holds: &RetentionHolds, log: LogId) -> String {
+    match holds.listed_archives(log).into_keys().collect::<Vec<_>>() {
         names if names.is_empty() => "none".to_owned(),
         names => names.join(", "),
     }

@@ -86,7 +86,7 @@ impl Progress {
     }
 
     /// Whether a line about it would say more than the one before; a tenth of a copy is.
-    fn is_news(&self, former: Option<&Self>) -> bool {
+    fn is_worth_reporting(&self, former: Option<&Self>) -> bool {
         former.is_none_or(|former| {
             let rough = |progress: &Self| (progress.version, progress.state(), progress.done);
             rough(self) != rough(former)
@@ -128,7 +128,7 @@ impl Board {
             }
             return Ok(());
         }
-        if !progress.is_news(self.told.get(&progress.partition)) {
+        if !progress.is_worth_reporting(self.told.get(&progress.partition)) {
             return Ok(());
         }
         match self.json {
@@ -230,12 +230,12 @@ mod tests {
     }
 
     #[test]
-    fn a_tenth_more_is_news_and_a_record_is_none() {
+    fn progress_is_reported_per_tenth_and_not_per_record() {
         let (now, soon, later) = (199, 200, 219);
         let former = progress(now, &[1, 2, 3]);
-        assert!(!progress(soon, &[1, 2, 3]).is_news(Some(&former)));
-        assert!(progress(later, &[1, 2, 3]).is_news(Some(&former)));
-        assert!(progress(now, &[1, 2, 3, 4]).is_news(Some(&former)));
-        assert!(former.is_news(None));
+        assert!(!progress(soon, &[1, 2, 3]).is_worth_reporting(Some(&former)));
+        assert!(progress(later, &[1, 2, 3]).is_worth_reporting(Some(&former)));
+        assert!(progress(now, &[1, 2, 3, 4]).is_worth_reporting(Some(&former)));
+        assert!(former.is_worth_reporting(None));
     }
 }

@@ -44,15 +44,15 @@ async fn recorded_view(server: &ServerArgs) -> anyhow::Result<ClusterView> {
 ///
 /// # Errors
 /// When no node can be asked.
-pub(super) async fn recollection(operator: &Operator) -> anyhow::Result<MetadataCopy> {
-    Ok(MetadataCopy::of_all(recollections(operator).await?))
+pub(super) async fn metadata_copy(operator: &Operator) -> anyhow::Result<MetadataCopy> {
+    Ok(MetadataCopy::of_all(metadata_copies(operator).await?))
 }
 
 /// The same, once all nodes have read the recovered metadata. Before that, a node may still repeat lost renames.
-async fn settled_recollection(operator: &Operator) -> anyhow::Result<MetadataCopy> {
+async fn settled_metadata_copy(operator: &Operator) -> anyhow::Result<MetadataCopy> {
     let begun = Instant::now();
     loop {
-        let all = recollections(operator).await?;
+        let all = metadata_copies(operator).await?;
         let losses: BTreeSet<_> = all
             .iter()
             .filter(|one| **one != MetadataCopy::default())
@@ -65,7 +65,7 @@ async fn settled_recollection(operator: &Operator) -> anyhow::Result<MetadataCop
     }
 }
 
-async fn recollections(operator: &Operator) -> anyhow::Result<Vec<MetadataCopy>> {
+async fn metadata_copies(operator: &Operator) -> anyhow::Result<Vec<MetadataCopy>> {
     let view = operator.client.cluster().await?;
     let ask = |client: waltz_client::Client, node| async move { client.recollection(node).await };
     let answers = ask_all(&operator.client, &view, ask).await?;
@@ -77,20 +77,20 @@ async fn recollections(operator: &Operator) -> anyhow::Result<Vec<MetadataCopy>>
 /// # Errors
 /// When no node can be asked, or nothing can be printed.
 pub(super) async fn recall(operator: &mut Operator, server: &ServerArgs) -> anyhow::Result<()> {
-    let recollection = settled_recollection(operator).await?;
+    let copy = settled_metadata_copy(operator).await?;
     let survey = Survey::take(&operator.client).await?;
     let answers = inspect_all(&operator.client, &survey.view).await?;
     let inspections: Vec<_> = answers.into_values().filter_map(Result::ok).collect();
     let view = recorded_view(server).await?;
     let recorded = view.partitions.iter().map(|one| (one.partition, one.version));
-    let (partitions, untold) =
-        lacking(&inspections, &recollection, &recorded.collect(), &survey.served());
+    let (partitions, untold) = lacking(&inspections, &copy, &recorded.collect(), &survey.served());
     untold.iter().for_each(|error| tracing::warn!("{error}; then run the command again"));
     let known = operator.client.logs().await?;
     // Older versions have no retention holds.
-    let terms = operator.client.terms().await.unwrap_or_default();
-    let is_known = partitions.is_empty() && recollection.is_in(&known, &terms);
-    if is_known || !operator.ask(OperatorRequest::Recall { recollection, partitions }).await? {
+    let holds = operator.client.terms().await.unwrap_or_default();
+    let is_known = partitions.is_empty() && copy.is_in(&known, &holds);
+    if is_known || !operator.ask(OperatorRequest::Recall { recollection: copy, partitions }).await?
+    {
         return Ok(());
     }
     tell_held(operator).await
@@ -101,10 +101,10 @@ async fn tell_held(operator: &mut Operator) -> anyhow::Result<()> {
     if operator.dry_run || operator.json {
         return Ok(());
     }
-    let (terms, logs) = (operator.client.terms().await?, operator.client.logs().await?);
+    let (holds, logs) = (operator.client.terms().await?, operator.client.logs().await?);
     let named = logs.into_iter().map(|(id, log)| (id, log.name));
     let all = [(waltz_client::LogId::DEFAULT, DEFAULT_LOG.to_owned())].into_iter().chain(named);
-    let held = all.filter(|(id, _)| terms.of(*id).is_some_and(|terms| terms.is_held));
+    let held = all.filter(|(id, _)| holds.of(*id).is_some_and(|holds| holds.is_held));
     let held: Vec<_> = held.map(|(_, name)| name).collect();
     if !held.is_empty() {
         operator.output.line(format_args!(

@@ -166,8 +166,8 @@ mod tests {
     use super::*;
 
     /// All lines of an input that comes in pieces of this size.
-    async fn read(input: &[u8], piece: usize) -> io::Result<Vec<Line>> {
-        let mut lines = Lines::new(tokio::io::BufReader::with_capacity(piece, input), 9);
+    async fn read(input: &[u8], chunk_bytes: usize) -> io::Result<Vec<Line>> {
+        let mut lines = Lines::new(tokio::io::BufReader::with_capacity(chunk_bytes, input), 9);
         let mut read = Vec::new();
         while let Some(line) = lines.next().await? {
             read.push(line);
@@ -192,8 +192,12 @@ mod tests {
             (b"\xef", &[b"\xef"]),
         ];
         for (input, expected) in cases {
-            for piece in 1..9 {
-                assert_eq!(read(input, piece).await.unwrap(), data(expected), "{input:?} {piece}");
+            for chunk_bytes in 1..9 {
+                assert_eq!(
+                    read(input, chunk_bytes).await.unwrap(),
+                    data(expected),
+                    "{input:?} {chunk_bytes}"
+                );
             }
         }
     }
@@ -204,8 +208,8 @@ mod tests {
         for order in [u16::to_le_bytes, u16::to_be_bytes] {
             let input: Vec<u8> = text.encode_utf16().flat_map(order).collect();
             let expected = ["Köln", "\u{a0a}\u{10a}", "🏦"].map(str::as_bytes);
-            for piece in 1..9 {
-                assert_eq!(read(&input, piece).await.unwrap(), data(&expected));
+            for chunk_bytes in 1..9 {
+                assert_eq!(read(&input, chunk_bytes).await.unwrap(), data(&expected));
             }
             let cut = read(&input[..input.len() - 1], 4).await.unwrap_err();
             assert_eq!(cut.to_string(), "invalid UTF-16");

@@ -54,7 +54,7 @@ fn failed(action: &'static str, file: &Path) -> impl FnOnce(io::Error) -> Backup
     move |source| BackupError::Io { action, file, source }
 }
 
-fn unsound(file: &Path) -> impl FnOnce(StreamError) -> BackupError {
+fn corrupt(file: &Path) -> impl FnOnce(StreamError) -> BackupError {
     let file = file.to_owned();
     move |source| match source {
         StreamError::Io(source) => BackupError::Io { action: "read", file, source },
@@ -144,7 +144,7 @@ impl BackupReader {
         let file = File::open(path).map_err(failed("open", path))?;
         let file = BufReader::with_capacity(1 << 20, file);
         let opened = RecordReader::open(file, FORMAT, |fields| (holding(fields), ()));
-        let (records, ()) = opened.map_err(unsound(path))?;
+        let (records, ()) = opened.map_err(corrupt(path))?;
         Ok(Self { path: path.to_owned(), records })
     }
 
@@ -168,7 +168,7 @@ impl BackupReader {
     /// # Errors
     /// When it is damaged or cut short, or the disk fails.
     pub(super) fn next_record(&mut self) -> Result<Option<Bytes>, BackupError> {
-        self.records.next_record().map_err(unsound(&self.path))
+        self.records.next_record().map_err(corrupt(&self.path))
     }
 }
 
@@ -249,19 +249,19 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a");
         written(&path);
-        let sound = std::fs::read(&path).unwrap();
-        for at in 0..sound.len() {
+        let intact = std::fs::read(&path).unwrap();
+        for at in 0..intact.len() {
             for bit in [0x01, 0x80] {
-                let mut bytes = sound.clone();
+                let mut bytes = intact.clone();
                 bytes[at] ^= bit;
                 std::fs::write(&path, bytes).unwrap();
                 let error = read(&path).unwrap_err();
                 assert!(error.to_string().contains(path.to_str().unwrap()), "{at}: {error}");
             }
-            std::fs::write(&path, &sound[..at]).unwrap();
+            std::fs::write(&path, &intact[..at]).unwrap();
             assert!(read(&path).is_err(), "cut at {at}");
         }
-        std::fs::write(&path, [&sound[..], b"x"].concat()).unwrap();
+        std::fs::write(&path, [&intact[..], b"x"].concat()).unwrap();
         assert!(matches!(read(&path), Err(BackupError::Unsound { .. })));
         assert!(matches!(read(&directory.path().join("b")), Err(BackupError::Io { .. })));
     }

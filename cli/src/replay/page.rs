@@ -15,7 +15,7 @@ use waltz_core::wire::{Frame, Message, Who};
 use waltz_trace_viewer::{Event, Kind, Lane, Notes, Told, frame, write_page};
 
 /// The lane for peers that have not identified themselves yet.
-const STRANGERS: &str = "unidentified";
+const UNIDENTIFIED: &str = "unidentified";
 
 /// Takes notes of a replay.
 pub(super) struct Picture {
@@ -102,9 +102,9 @@ impl Picture {
         let unwritten = || format!("could not write {}", path.display());
         let title = recording.file_name().unwrap_or(recording.as_os_str()).to_string_lossy();
         let command = format!("waltz replay {}", recording.display());
-        let chronicle = self.notes.finish();
+        let timeline = self.notes.finish();
         let mut file = BufWriter::new(File::create(path).with_context(unwritten)?);
-        let told = Told { title: &title, command: &command, chronicle: &chronicle };
+        let told = Told { title: &title, command: &command, chronicle: &timeline };
         write_page(&mut file, &[told]).and_then(|()| file.flush()).with_context(unwritten)
     }
 
@@ -120,7 +120,7 @@ impl Picture {
 
     fn peer(&mut self, conn: ConnectionId) -> Lane {
         let known = self.peers.get(&conn).copied();
-        known.unwrap_or_else(|| self.notes.lane(STRANGERS))
+        known.unwrap_or_else(|| self.notes.lane(UNIDENTIFIED))
     }
 
     /// The first message of a connection says who is there.

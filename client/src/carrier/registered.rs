@@ -37,9 +37,9 @@ impl<R: Recipient> Carrier<R> {
         let mut progress = self.progress.subscribe();
         let mut told = None;
         loop {
-            let is_news = |now: &CarrierProgress| now.log.is_some() && told != Some(now.mark);
-            let news = progress.wait_for(is_news).await.map(|now| (now.log, now.mark));
-            let Ok((Some(log), mark)) = news else {
+            let has_advanced = |now: &CarrierProgress| now.log.is_some() && told != Some(now.mark);
+            let changed = progress.wait_for(has_advanced).await.map(|now| (now.log, now.mark));
+            let Ok((Some(log), mark)) = changed else {
                 unreachable!("the carrier owns the sender, and the awaited progress has a log")
             };
             match self.sender.advance_consumer_of(self.from, log, name, mark).await {

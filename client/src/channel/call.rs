@@ -31,7 +31,7 @@ pub(crate) enum Call {
         partition: PartitionId,
         draft: Draft,
         at: Option<Mark>,
-        patience: CallLimits,
+        limits: CallLimits,
         append: Appended,
     },
     /// The handle of a call was dropped.

@@ -31,7 +31,7 @@ pub(crate) struct CallPermits {
 struct State {
     taken: Taken,
     next_call: u64,
-    sheet: OpenSlab,
+    slab: OpenSlab,
 }
 
 /// The calls and bytes that some permits cover.
@@ -80,10 +80,10 @@ impl CallPermits {
         }
         state.taken = Taken { calls: state.taken.calls + 1, bytes: bytes_then };
         let call = state.number();
-        let sheet = state.sheet.of(call, || CompletionSlab::new(self.clone(), calls.downgrade()));
+        let slab = state.slab.of(call, || CompletionSlab::new(self.clone(), calls.downgrade()));
         drop(state);
         self.pending.increment(1);
-        Ok(ends(sheet, call, bytes))
+        Ok(ends(slab, call, bytes))
     }
 
     /// Like [`Self::admit`], but waits for a permit. Fails if the call can never fit.
@@ -164,19 +164,19 @@ pub(crate) mod tests {
     use crate::channel::queue::call_queue;
 
     /// Returns permits for `calls` calls and 100 bytes, and a queue that is never read.
-    pub(crate) fn room(calls: usize) -> (Arc<CallPermits>, CallSender) {
+    pub(crate) fn call_permits(calls: usize) -> (Arc<CallPermits>, CallSender) {
         (CallPermits::new(Taken { calls, bytes: 100 }, Gauge::noop()), call_queue().0)
     }
 
     #[test]
     fn pending_calls_are_bounded_in_number_and_bytes() {
-        let (room, calls) = room(2);
-        let first = room.admit(60, &calls).expect("room");
-        assert_eq!(room.admit(60, &calls).expect_err("too many bytes"), 1);
-        let second = room.admit(40, &calls).expect("room");
-        assert_eq!(room.admit(0, &calls).expect_err("too many"), 2);
+        let (permits, calls) = call_permits(2);
+        let first = permits.admit(60, &calls).expect("room");
+        assert_eq!(permits.admit(60, &calls).expect_err("too many bytes"), 1);
+        let second = permits.admit(40, &calls).expect("room");
+        assert_eq!(permits.admit(0, &calls).expect_err("too many"), 2);
         drop((first, second));
-        assert!(room.admit(100, &calls).is_ok(), "ended calls give their room back");
+        assert!(permits.admit(100, &calls).is_ok(), "ended calls give their room back");
     }
 
     async fn is_pending<F: Future>(mut future: Pin<&mut F>) -> bool {
@@ -184,11 +184,11 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn who_waits_for_room_gets_it_in_turn() {
-        let (room, calls) = room(2);
-        let [first, second] = [60, 10].map(|bytes| room.admit(bytes, &calls).expect("room"));
+    async fn waiting_calls_get_permits_in_order() {
+        let (permits, calls) = call_permits(2);
+        let [first, second] = [60, 10].map(|bytes| permits.admit(bytes, &calls).expect("room"));
         let [mut large, mut small] =
-            [90, 20].map(|bytes| Box::pin(room.admit_when_ready(bytes, &calls)));
+            [90, 20].map(|bytes| Box::pin(permits.admit_when_ready(bytes, &calls)));
         assert!(is_pending(large.as_mut()).await && is_pending(small.as_mut()).await);
         drop(second);
         assert!(is_pending(large.as_mut()).await, "too little for it");
@@ -196,23 +196,23 @@ pub(crate) mod tests {
         let small = small.await.expect("room");
         drop(small);
         let large = large.await.expect("room");
-        assert_eq!(room.admit_when_ready(101, &calls).await.expect_err("never"), 1);
+        assert_eq!(permits.admit_when_ready(101, &calls).await.expect_err("never"), 1);
         drop(large);
     }
 
     #[tokio::test]
-    async fn room_that_is_given_back_together_lets_as_many_go_on() {
-        let (room, calls) = room(3);
-        let mut first = [(); 3].map(|()| room.admit(10, &calls).expect("room"));
-        let mut waiting = [(); 3].map(|()| Box::pin(room.admit_when_ready(30, &calls)));
+    async fn permits_released_together_admit_as_many_calls() {
+        let (permits, calls) = call_permits(3);
+        let mut first = [(); 3].map(|()| permits.admit(10, &calls).expect("room"));
+        let mut waiting = [(); 3].map(|()| Box::pin(permits.admit_when_ready(30, &calls)));
         for one in &mut waiting {
             assert!(is_pending(one.as_mut()).await);
         }
-        room.free(first.iter_mut().filter_map(|(waiter, _)| waiter.take_room()).sum());
+        permits.free(first.iter_mut().filter_map(|(waiter, _)| waiter.take_permit()).sum());
         let mut admitted = Vec::new();
         for one in waiting {
             admitted.push(one.await.expect("room"));
         }
-        assert_eq!((room.pending(), room.waiting.load(Ordering::Relaxed)), (3, 0));
+        assert_eq!((permits.pending(), permits.waiting.load(Ordering::Relaxed)), (3, 0));
     }
 }

@@ -14,7 +14,7 @@ use tokio::task::coop;
 use crate::channel::call::Call;
 
 /// Queue capacity beyond this many calls is freed after a burst.
-const KEPT_ROOM: usize = 1024;
+const KEPT_CAPACITY: usize = 1024;
 
 /// A handle's end. The driver hears when the last one is dropped.
 #[derive(Debug, Clone)]
@@ -118,7 +118,7 @@ impl CallReceiver {
         // Senders that never pause must not keep the driver's thread from its other tasks.
         let step = ready!(coop::poll_proceed(cx));
         if self.taken.is_empty() {
-            self.taken.shrink_to(KEPT_ROOM);
+            self.taken.shrink_to(KEPT_CAPACITY);
             let mut state = self.queue.lock();
             std::mem::swap(&mut self.taken, &mut state.calls);
             if self.taken.is_empty() && !state.is_closed {

@@ -54,7 +54,7 @@ enum Note {
 pub(crate) struct CompletionSlab {
     cells: [AtomicU64; CALLS],
     notes: Mutex<[Note; CALLS]>,
-    room: Arc<CallPermits>,
+    permits: Arc<CallPermits>,
     /// A weak sender: handles don't keep a client open.
     calls: WeakCallSender,
 }
@@ -63,14 +63,14 @@ pub(crate) struct CompletionSlab {
 #[derive(Debug, Default)]
 pub(crate) struct OpenSlab {
     number: u64,
-    sheet: Weak<CompletionSlab>,
+    slab: Weak<CompletionSlab>,
 }
 
 /// Whoever waits for a call: the driver's end. Dropping it abandons the call.
 #[derive(Debug)]
 pub(crate) struct Waiter {
     /// `None` once the call has ended.
-    sheet: Option<Arc<CompletionSlab>>,
+    slab: Option<Arc<CompletionSlab>>,
     call: CallId,
     /// The bytes that the call holds; `None` once its permit was released.
     bytes: Option<usize>,
@@ -80,15 +80,15 @@ pub(crate) struct Waiter {
 #[derive(Debug)]
 pub(crate) struct Awaited {
     /// `None` once the end was taken, or the call detached.
-    sheet: Option<Arc<CompletionSlab>>,
+    slab: Option<Arc<CompletionSlab>>,
     call: CallId,
 }
 
 /// Creates both ends of a call that has a permit for `bytes` bytes.
 #[inline]
-pub(crate) fn ends(sheet: Arc<CompletionSlab>, call: CallId, bytes: usize) -> (Waiter, Awaited) {
-    let awaited = Awaited { sheet: Some(sheet.clone()), call };
-    (Waiter { sheet: Some(sheet), call, bytes: Some(bytes) }, awaited)
+pub(crate) fn ends(slab: Arc<CompletionSlab>, call: CallId, bytes: usize) -> (Waiter, Awaited) {
+    let awaited = Awaited { slab: Some(slab.clone()), call };
+    (Waiter { slab: Some(slab), call, bytes: Some(bytes) }, awaited)
 }
 
 impl OpenSlab {
@@ -100,11 +100,11 @@ impl OpenSlab {
         new: impl FnOnce() -> CompletionSlab,
     ) -> Arc<CompletionSlab> {
         let number = call.0 / CALLS as u64;
-        let open = (number == self.number).then(|| self.sheet.upgrade()).flatten();
+        let open = (number == self.number).then(|| self.slab.upgrade()).flatten();
         open.unwrap_or_else(|| {
-            let sheet = Arc::new(new());
-            *self = Self { number, sheet: Arc::downgrade(&sheet) };
-            sheet
+            let slab = Arc::new(new());
+            *self = Self { number, slab: Arc::downgrade(&slab) };
+            slab
         })
     }
 }
@@ -118,9 +118,9 @@ fn committed(cell: u64) -> Option<End> {
 }
 
 impl CompletionSlab {
-    pub(crate) fn new(room: Arc<CallPermits>, calls: WeakCallSender) -> Self {
+    pub(crate) fn new(permits: Arc<CallPermits>, calls: WeakCallSender) -> Self {
         let (cells, notes) = Default::default();
-        Self { cells, notes, room, calls }
+        Self { cells, notes, permits, calls }
     }
 
     fn notes(&self) -> MutexGuard<'_, [Note; CALLS]> {
@@ -187,23 +187,23 @@ impl Waiter {
     }
 
     pub(crate) fn has_ended(&self) -> bool {
-        self.sheet.is_none()
+        self.slab.is_none()
     }
 
     /// Releases the permit, then notifies the caller. Only the first outcome counts.
     #[inline]
     pub(crate) fn end(&mut self, end: End) {
-        let Some(sheet) = self.sheet.take() else { return };
+        let Some(slab) = self.slab.take() else { return };
         // A caller that sees the outcome must find the permit released.
-        if let Some(room) = self.take_room() {
-            sheet.room.free(room);
+        if let Some(taken) = self.take_permit() {
+            slab.permits.free(taken);
         }
-        sheet.settle(place(self.call), end);
+        slab.settle(place(self.call), end);
     }
 
     /// Takes the permit, unless it was already taken. The caller must release it.
     #[inline]
-    pub(crate) fn take_room(&mut self) -> Option<Taken> {
+    pub(crate) fn take_permit(&mut self) -> Option<Taken> {
         self.bytes.take().map(|bytes| Taken { calls: 1, bytes })
     }
 }
@@ -211,7 +211,7 @@ impl Waiter {
 impl Drop for Waiter {
     #[inline]
     fn drop(&mut self) {
-        if self.sheet.is_some() {
+        if self.slab.is_some() {
             self.end(End::Abandoned);
         }
     }
@@ -225,11 +225,11 @@ impl Awaited {
     /// Ready when the call has ended, and then not to be polled again.
     #[inline]
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
-        let sheet = self.sheet.as_ref().expect("polled after it ended");
-        let Some(end) = sheet.end_or(place(self.call), || Note::Waits(cx.waker().clone())) else {
+        let slab = self.slab.as_ref().expect("polled after it ended");
+        let Some(end) = slab.end_or(place(self.call), || Note::Waits(cx.waker().clone())) else {
             return Poll::Pending;
         };
-        self.sheet = None;
+        self.slab = None;
         Poll::Ready(end)
     }
 
@@ -240,15 +240,15 @@ impl Awaited {
 
     /// Nobody waits any more. Returns the slab if the call is still in flight.
     fn leave(&mut self) -> Option<Arc<CompletionSlab>> {
-        self.sheet.take().filter(|sheet| sheet.end_or(place(self.call), || Note::Left).is_none())
+        self.slab.take().filter(|slab| slab.end_or(place(self.call), || Note::Left).is_none())
     }
 }
 
 impl Drop for Awaited {
     #[inline]
     fn drop(&mut self) {
-        if self.sheet.is_some()
-            && let Some(calls) = self.leave().and_then(|sheet| sheet.calls.upgrade())
+        if self.slab.is_some()
+            && let Some(calls) = self.leave().and_then(|slab| slab.calls.upgrade())
         {
             // A driver that is gone has ended every call.
             let _ = calls.send(Call::Cancel { call: self.call });
@@ -264,7 +264,7 @@ mod tests {
     use std::thread;
 
     use super::*;
-    use crate::channel::permits::tests::room;
+    use crate::channel::permits::tests::call_permits;
     use crate::error::SubmitError;
 
     fn commit(id: u64) -> End {
@@ -281,26 +281,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_waits_is_told_once_the_room_is_free() {
+    async fn a_waiter_is_woken_after_its_permit_is_released() {
         for id in [0, 7, u64::MAX] {
-            let (room, calls) = room(1);
-            let (mut waiter, mut awaited) = room.admit(10, &calls).expect("room");
+            let (permits, calls) = call_permits(1);
+            let (mut waiter, mut awaited) = permits.admit(10, &calls).expect("room");
             let waiting = tokio::spawn(async move {
                 let end = poll_fn(|cx| awaited.poll(cx)).await;
-                matches!(end, End::Committed(found) if found.0 == id) && room.pending() == 0
+                matches!(end, End::Committed(found) if found.0 == id) && permits.pending() == 0
             });
             tokio::task::yield_now().await;
             waiter.end(commit(id));
             waiter.end(commit(8));
-            assert!(waiter.take_room().is_none(), "its room was given back");
+            assert!(waiter.take_permit().is_none(), "its room was given back");
             assert!(waiting.await.expect("no panic"));
         }
     }
 
     #[test]
     fn who_left_is_not_woken() {
-        let (room, calls) = room(1);
-        let (mut waiter, mut awaited) = room.admit(10, &calls).expect("room");
+        let (permits, calls) = call_permits(1);
+        let (mut waiter, mut awaited) = permits.admit(10, &calls).expect("room");
         let task = Arc::new(Woken::default());
         assert!(awaited.poll(&mut Context::from_waker(&task.clone().into())).is_pending());
         awaited.detach();
@@ -311,21 +311,22 @@ mod tests {
 
     #[tokio::test]
     async fn a_dropped_waiter_abandons_the_call() {
-        let (room, calls) = room(1);
-        let (waiter, mut awaited) = room.admit(10, &calls).expect("room");
+        let (permits, calls) = call_permits(1);
+        let (waiter, mut awaited) = permits.admit(10, &calls).expect("room");
         drop(waiter);
         assert!(matches!(poll_fn(|cx| awaited.poll(cx)).await, End::Abandoned));
-        assert_eq!(room.pending(), 0);
+        assert_eq!(permits.pending(), 0);
     }
 
     #[test]
-    fn an_error_goes_with_its_handle_although_the_sheet_stays() {
+    fn an_error_is_dropped_with_its_handle_although_the_slab_stays() {
         #[derive(Debug, thiserror::Error)]
         #[error("it owns something")]
         struct Owning(Arc<()>);
 
-        let ((room, calls), owned) = (room(3), Arc::new(()));
-        let [_stays, mut early, mut late] = [(); 3].map(|()| room.admit(0, &calls).expect("room"));
+        let ((permits, calls), owned) = (call_permits(3), Arc::new(()));
+        let [_stays, mut early, mut late] =
+            [(); 3].map(|()| permits.admit(0, &calls).expect("room"));
         let failure = || {
             let error = SubmitError::Context(Owning(owned.clone()).into());
             End::Context(Box::new(Outcome::Failed(error)))
@@ -340,7 +341,7 @@ mod tests {
 
     #[test]
     fn each_call_gets_its_own_end_and_its_task_is_woken_whichever_thread_is_first() {
-        let (room, calls) = room(1);
+        let (permits, calls) = call_permits(1);
         let (sender, waiters) = std::sync::mpsc::channel::<Waiter>();
         let end_of = |call: u64| if call.is_multiple_of(3) { End::Abandoned } else { commit(call) };
         let driver = thread::spawn(move || {
@@ -348,8 +349,8 @@ mod tests {
         });
         let mut kept = Vec::new();
         for call in 0..5000 {
-            let (waiter, mut awaited) = room.admit(1, &calls).expect("the last one has ended");
-            kept.extend(awaited.sheet.clone());
+            let (waiter, mut awaited) = permits.admit(1, &calls).expect("the last one has ended");
+            kept.extend(awaited.slab.clone());
             sender.send(waiter).expect("the driver runs");
             let mut task = Arc::new(Woken::default());
             let mut was_pending = false;

@@ -113,14 +113,14 @@ impl<R: Runtime> Driver<R> {
         if self.sender.is_none() {
             return;
         }
-        let Some(Slot::Context(seat)) = self.slots.get_mut(call) else { return };
-        let Some(context) = seat.context.take() else {
-            seat.next = Some(Next::Execute(at));
+        let Some(Slot::Context(slot)) = self.slots.get_mut(call) else { return };
+        let Some(context) = slot.context.take() else {
+            slot.next = Some(Next::Execute(at));
             return;
         };
         self.tally.add(Count::Executions, 1);
-        let span = tracing::debug_span!(parent: &seat.span, "waltz.execute", %at);
-        let partition = seat.partition;
+        let span = tracing::debug_span!(parent: &slot.span, "waltz.execute", %at);
+        let partition = slot.partition;
         self.due.push(Due { call, context, partition, at, span });
     }
 
@@ -133,11 +133,11 @@ impl<R: Runtime> Driver<R> {
     }
 
     pub(super) fn lock_failed(&mut self, call: CallId, conflict: Conflict) {
-        let (Some(Slot::Context(seat)), Some(events)) = (self.slots.get_mut(call), &self.sender)
+        let (Some(Slot::Context(slot)), Some(events)) = (self.slots.get_mut(call), &self.sender)
         else {
             return;
         };
-        let Some(mut context) = seat.context.take() else {
+        let Some(mut context) = slot.context.take() else {
             unreachable!("a context whose append met a conflict is in its slot");
         };
         let events = events.clone();
@@ -148,18 +148,18 @@ impl<R: Runtime> Driver<R> {
             // A driver that is gone has ended every context.
             let _ = events.send(Event::Back { call, context });
         };
-        self.runtime.spawn(telling.instrument(seat.span.clone()));
+        self.runtime.spawn(telling.instrument(slot.span.clone()));
     }
 
     /// A context has executed.
     pub(super) fn executed(&mut self, executed: Executed) {
         let Executed { call, context, ran } = executed;
-        let Some(Slot::Context(seat)) = self.slots.get_mut(call) else { return };
-        seat.context = context;
-        if let Some(Next::End(_)) = seat.next {
+        let Some(Slot::Context(slot)) = self.slots.get_mut(call) else { return };
+        slot.context = context;
+        if let Some(Next::End(_)) = slot.next {
             return self.go_on(call);
         }
-        let partition = seat.partition;
+        let partition = slot.partition;
         let result = match ran {
             Ran::Append { draft, at } => client::Executed::Append { draft, at },
             Ran::Ignored => client::Executed::Ignored,
@@ -167,7 +167,7 @@ impl<R: Runtime> Driver<R> {
                 client::Executed::WentBack(in_words(&error))
             }
             Ran::Failed(error) => {
-                seat.error = Some(error);
+                slot.error = Some(error);
                 client::Executed::Failed
             }
         };
@@ -176,20 +176,20 @@ impl<R: Runtime> Driver<R> {
 
     /// A context was told of a conflict.
     pub(super) fn back(&mut self, call: CallId, context: Box<dyn AnyContext>) {
-        if let Some(Slot::Context(seat)) = self.slots.get_mut(call) {
-            seat.context = Some(context);
+        if let Some(Slot::Context(slot)) = self.slots.get_mut(call) {
+            slot.context = Some(context);
             self.go_on(call);
         }
     }
 
     fn go_on(&mut self, call: CallId) {
-        let Some(Slot::Context(seat)) = self.slots.get_mut(call) else { return };
-        match seat.next.take() {
+        let Some(Slot::Context(slot)) = self.slots.get_mut(call) else { return };
+        match slot.next.take() {
             Some(Next::Execute(at)) => self.execute(call, at),
             Some(Next::End(ending)) => {
-                if let Some(Slot::Context(seat)) = self.slots.remove(call) {
-                    self.overdue -= usize::from(seat.waiter.has_ended());
-                    self.spawn_end(*seat, ending);
+                if let Some(Slot::Context(slot)) = self.slots.remove(call) {
+                    self.overdue -= usize::from(slot.waiter.has_ended());
+                    self.spawn_end(*slot, ending);
                 }
             }
             None => {}
@@ -197,31 +197,31 @@ impl<R: Runtime> Driver<R> {
     }
 
     /// Ends a context, now or when it is back. Its caller is told of a deadline at once, even while it executes.
-    pub(super) fn end_context(&mut self, call: CallId, mut seat: Box<ContextSlot>, ending: Ending) {
+    pub(super) fn end_context(&mut self, call: CallId, mut slot: Box<ContextSlot>, ending: Ending) {
         self.order.remove(call);
-        self.forget_apply_deadline(call, &seat);
-        if matches!(ending, Ending::Committed(_)) && !seat.waiter.has_ended() {
-            self.shared.telemetry.submissions.record(self.timer.now() - seat.since);
+        self.forget_apply_deadline(call, &slot);
+        if matches!(ending, Ending::Committed(_)) && !slot.waiter.has_ended() {
+            self.shared.telemetry.submissions.record(self.timer.now() - slot.since);
         }
         if let Ending::Failed(failure) = &ending
-            && let Some(reason) = self.overdue_by(seat.partition, failure)
+            && let Some(reason) = self.overdue_by(slot.partition, failure)
         {
-            let partition = seat.partition;
-            seat.span.in_scope(|| tracing::warn!(%partition, reason, "a submission was given up"));
+            let partition = slot.partition;
+            slot.span.in_scope(|| tracing::warn!(%partition, reason, "a submission was given up"));
         }
-        let away = seat.context.is_none() && seat.error.is_none();
+        let away = slot.context.is_none() && slot.error.is_none();
         if away {
             // Telling the caller frees the context's permit, so contexts that never return need their own bound.
             if matches!(ending, Ending::Failed(Failure::Deadline))
                 && self.overdue < self.config.max_pending
             {
                 self.overdue += 1;
-                seat.waiter.end(End::Context(Box::new(Outcome::Failed(SubmitError::Deadline))));
+                slot.waiter.end(End::Context(Box::new(Outcome::Failed(SubmitError::Deadline))));
             }
-            seat.next = Some(Next::End(ending));
-            self.slots.insert(call, Slot::Context(seat));
+            slot.next = Some(Next::End(ending));
+            self.slots.insert(call, Slot::Context(slot));
         } else {
-            self.spawn_end(*seat, ending);
+            self.spawn_end(*slot, ending);
         }
     }
 
@@ -232,26 +232,26 @@ impl<R: Runtime> Driver<R> {
             && deadline <= now
         {
             self.apply_deadlines.pop_first();
-            if let Some(Slot::Context(seat)) = self.slots.get_mut(call)
-                && let Some(id) = machine.queued_commit(seat.partition, call)
+            if let Some(Slot::Context(slot)) = self.slots.get_mut(call)
+                && let Some(id) = machine.queued_commit(slot.partition, call)
             {
-                self.shared.telemetry.submissions.record(now - seat.since);
-                seat.waiter.end(End::Committed(id));
+                self.shared.telemetry.submissions.record(now - slot.since);
+                slot.waiter.end(End::Committed(id));
             }
         }
     }
 
-    pub(super) fn forget_apply_deadline(&mut self, call: CallId, seat: &ContextSlot) {
-        if let Some(deadline) = seat.apply_deadline {
+    pub(super) fn forget_apply_deadline(&mut self, call: CallId, slot: &ContextSlot) {
+        if let Some(deadline) = slot.apply_deadline {
             self.apply_deadlines.remove(&(deadline, call));
         }
     }
 
     /// Application code never runs in the driver's own task.
-    fn spawn_end(&self, seat: ContextSlot, ending: Ending) {
+    fn spawn_end(&self, slot: ContextSlot, ending: Ending) {
         let events = self.sender.clone();
         self.runtime.spawn(async move {
-            seat.end(ending);
+            slot.end(ending);
             drop(events);
         });
     }

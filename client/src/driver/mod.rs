@@ -310,11 +310,11 @@ impl<R: Runtime> Driver<R> {
         call: Call,
         effects: &mut Vec<ClientEffect>,
     ) {
-        if let Call::Append { partition, draft, at, patience, append } = call {
+        if let Call::Append { partition, draft, at, limits, append } = call {
             let call = append.waiter.call();
             self.tally.add(Count::Appends, 1);
             self.slots.insert(call, Slot::Append { partition, since: now, append });
-            let input = ClientInput::Append { call, partition, draft, at, patience };
+            let input = ClientInput::Append { call, partition, draft, at, patience: limits };
             machine.step(now, input, effects);
         } else if let Some(input) = self.input_of_call(now, call) {
             machine.step(now, input, effects);
@@ -325,30 +325,30 @@ impl<R: Runtime> Driver<R> {
         let (id, slot, input) = match call {
             Call::Append { .. } => unreachable!("taken in before the other calls"),
             Call::Submit { partition, options, submission } => {
-                let (call, patience) = (submission.waiter.call(), options.patience);
+                let (call, limits) = (submission.waiter.call(), options.limits);
                 if let Some(key) = options.order_key {
                     self.order.submitted(call, (partition, key));
                 }
                 self.tally.add(Count::Submissions, 1);
-                let timeout = patience.timeout.filter(|_| options.timeout_covers_apply);
+                let timeout = limits.timeout.filter(|_| options.timeout_covers_apply);
                 let deadline = timeout.map(|timeout| now + timeout);
                 self.apply_deadlines.extend(deadline.map(|deadline| (deadline, call)));
                 let slot =
                     Slot::Context(Box::new(ContextSlot::new(partition, now, deadline, submission)));
-                (call, slot, ClientInput::Submit { call, partition, patience })
+                (call, slot, ClientInput::Submit { call, partition, patience: limits })
             }
             Call::Ask { question: Question::Seek(in_doubt), done } => {
                 self.seek(in_doubt, done);
                 return None;
             }
             Call::Ask { question, done } => {
-                let call = self.shared.room.next_call();
+                let call = self.shared.permits.next_call();
                 (call, Slot::Ask(done), input_of_question(call, question))
             }
             Call::Cancel { call } => {
                 let partition = match self.slots.get_mut(call)? {
                     Slot::Append { partition, .. } => *partition,
-                    Slot::Context(seat) => seat.partition(),
+                    Slot::Context(context_slot) => context_slot.partition(),
                     Slot::Ask(_) => unreachable!("a question has no handle to drop"),
                 };
                 return Some(ClientInput::Cancel { call, partition });
@@ -461,9 +461,9 @@ impl<R: Runtime> Driver<R> {
                 Some(Slot::Append { append, since, .. }) => {
                     committed.push(Committed::new(id, since, Owned::Append(append)));
                 }
-                Some(Slot::Context(seat)) => {
-                    self.forget_apply_deadline(call, &seat);
-                    committed.push(seat.into_committed(id));
+                Some(Slot::Context(slot)) => {
+                    self.forget_apply_deadline(call, &slot);
+                    committed.push(slot.into_committed(id));
                 }
                 Some(Slot::Ask(_)) | None => {
                     unreachable!("only appends and contexts commit, once")
@@ -494,7 +494,7 @@ impl<R: Runtime> Driver<R> {
                 Ending::InDoubt(in_doubt) => append.fail(AppendError::InDoubt(in_doubt)),
                 Ending::Ignored => unreachable!("only contexts are ignored"),
             },
-            Some(Slot::Context(seat)) => self.end_context(call, seat, ending),
+            Some(Slot::Context(slot)) => self.end_context(call, slot, ending),
             Some(Slot::Ask(_)) | None => unreachable!("only appends and contexts end, once"),
         }
     }

@@ -264,7 +264,7 @@ impl<T: Timer> Worker<T> {
             committed.report(shared, now);
             None
         });
-        shared.room.free(freed.sum());
+        shared.permits.free(freed.sum());
     }
 
     /// What is not applied by now will not be by this client.
@@ -317,7 +317,7 @@ impl Committed {
     /// When its caller stops waiting for the transaction to be applied, unless the caller was told.
     fn deadline(&self) -> Option<Time> {
         match &self.call {
-            Owned::Context(seat) => seat.apply_deadline.filter(|_| !seat.waiter.has_ended()),
+            Owned::Context(slot) => slot.apply_deadline.filter(|_| !slot.waiter.has_ended()),
             Owned::Append(_) => None,
         }
     }
@@ -329,7 +329,7 @@ impl Committed {
         let id = self.id;
         match &mut self.call {
             Owned::Append(append) => append.trace(|| tracing::debug!(%id, "committed")),
-            Owned::Context(seat) => seat
+            Owned::Context(slot) => slot
                 .tell(|| tracing::debug!(%id, "committed"), |context| context.on_completion(true)),
         }
     }
@@ -340,21 +340,21 @@ impl Committed {
         let id = self.id;
         match &mut self.call {
             Owned::Append(append) => append.trace(|| tracing::debug!(%id, "applied")),
-            Owned::Context(seat) => {
-                seat.tell(|| tracing::debug!(%id, "applied"), |context| context.on_application());
+            Owned::Context(slot) => {
+                slot.tell(|| tracing::debug!(%id, "applied"), |context| context.on_application());
             }
         }
-        let room = self.count(&shared.telemetry, now)?;
+        let taken = self.count(&shared.telemetry, now)?;
         if matches!(self.call, Owned::Append(_)) {
-            return Some(room);
+            return Some(taken);
         }
-        shared.room.free(room);
+        shared.permits.free(taken);
         None
     }
 
     /// Tells whoever waits, and how long that took, unless they know.
     pub(super) fn report(&mut self, shared: &Shared, now: Time) {
-        shared.room.free(self.count(&shared.telemetry, now).unwrap_or_default());
+        shared.permits.free(self.count(&shared.telemetry, now).unwrap_or_default());
         self.tell();
     }
 
@@ -364,8 +364,8 @@ impl Committed {
             Owned::Append(_) => &telemetry.appends,
             Owned::Context(_) => &telemetry.submissions,
         };
-        let room = self.waiter().take_room();
-        room.inspect(|_| took.record(now - self.since))
+        let taken = self.waiter().take_permit();
+        taken.inspect(|_| took.record(now - self.since))
     }
 
     fn tell(&mut self) {
@@ -376,7 +376,7 @@ impl Committed {
     fn waiter(&mut self) -> &mut Waiter {
         match &mut self.call {
             Owned::Append(append) => &mut append.waiter,
-            Owned::Context(seat) => &mut seat.waiter,
+            Owned::Context(slot) => &mut slot.waiter,
         }
     }
 }

@@ -37,7 +37,7 @@ pub(super) type Taken<M> = OwnedMutexGuard<Option<Known<M>>>;
 
 struct State<M: Model> {
     /// Each with whether it was used since it came or had its chance.
-    seats: HashMap<String, (EntitySlot<M>, bool)>,
+    slots: HashMap<String, (EntitySlot<M>, bool)>,
     order: VecDeque<String>,
     queues: HashMap<Arc<[String]>, Jobs<M>>,
 }
@@ -49,8 +49,8 @@ pub(super) struct Cache<M: Model> {
 
 impl<M: Model> Cache<M> {
     pub(super) fn new(capacity: usize) -> Self {
-        let (seats, order, queues) = Default::default();
-        Self { capacity, state: Mutex::new(State { seats, order, queues }) }
+        let (slots, order, queues) = Default::default();
+        Self { capacity, state: Mutex::new(State { slots, order, queues }) }
     }
 
     fn state(&self) -> MutexGuard<'_, State<M>> {
@@ -58,24 +58,24 @@ impl<M: Model> Cache<M> {
     }
 
     /// Returns an entity's slot. Creating a slot in a full cache evicts another.
-    fn seat(&self, key: &str) -> EntitySlot<M> {
-        let State { seats, order, .. } = &mut *self.state();
-        if let Some((seat, is_used)) = seats.get_mut(key) {
+    fn slot(&self, key: &str) -> EntitySlot<M> {
+        let State { slots, order, .. } = &mut *self.state();
+        if let Some((slot, is_used)) = slots.get_mut(key) {
             *is_used = true;
-            return seat.clone();
+            return slot.clone();
         }
         for _ in 0..2 * order.len() {
-            let Some(oldest) = order.pop_front_if(|_| seats.len() >= self.capacity) else { break };
-            let (seat, is_used) = seats.get_mut(&oldest).expect("each queued key has a slot");
-            match std::mem::take(is_used) || Arc::strong_count(seat) > 1 {
+            let Some(oldest) = order.pop_front_if(|_| slots.len() >= self.capacity) else { break };
+            let (slot, is_used) = slots.get_mut(&oldest).expect("each queued key has a slot");
+            match std::mem::take(is_used) || Arc::strong_count(slot) > 1 {
                 true => order.push_back(oldest),
-                false => drop(seats.remove(&oldest)),
+                false => drop(slots.remove(&oldest)),
             }
         }
-        let seat = EntitySlot::default();
-        seats.insert(key.to_owned(), (seat.clone(), false));
+        let slot = EntitySlot::default();
+        slots.insert(key.to_owned(), (slot.clone(), false));
         order.push_back(key.to_owned());
-        seat
+        slot
     }
 }
 
@@ -111,16 +111,16 @@ impl<M: Model> Queue<M> {
     }
 
     /// Locks the slots of its entities, in the order of its keys.
-    pub(super) async fn take_seats(&self) -> Vec<Taken<M>> {
+    pub(super) async fn take_slots(&self) -> Vec<Taken<M>> {
         // All tasks wait in the same order, so none waits for one that waits for it.
         let mut places: Vec<_> = (0..self.keys.len()).collect();
         places.sort_unstable_by_key(|place| &self.keys[*place]);
         let mut taken = Vec::with_capacity(places.len());
         for place in places {
-            taken.push((place, self.cache.seat(&self.keys[place]).lock_owned().await));
+            taken.push((place, self.cache.slot(&self.keys[place]).lock_owned().await));
         }
         taken.sort_unstable_by_key(|(place, _)| *place);
-        taken.into_iter().map(|(_, seat)| seat).collect()
+        taken.into_iter().map(|(_, slot)| slot).collect()
     }
 
     /// Takes all decisions that wait.

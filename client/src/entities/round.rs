@@ -39,16 +39,16 @@ const CHANGE_BYTES: usize = 8;
 /// After so many conflicts in a row the entities are claimed.
 const CONFLICTS: u32 = 3;
 /// How long a feed may stand still before decisions fail.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Works a queue off, round by round.
 pub(super) async fn work<M: Model>(engine: Engine<M>, partition: PartitionId, mut queue: Queue<M>) {
     while queue.goes_on() {
-        let mut seats = queue.take_seats().await;
+        let mut slots = queue.take_slots().await;
         // The slots stay empty during the round, so a panic or a failed read leaves no partly updated state cached.
-        let taken = seats.iter_mut().zip(&*queue.keys);
+        let taken = slots.iter_mut().zip(&*queue.keys);
         let known = taken
-            .map(|(seat, key)| seat.take().unwrap_or_else(|| Known::new(&engine, partition, key)));
+            .map(|(slot, key)| slot.take().unwrap_or_else(|| Known::new(&engine, partition, key)));
         let mut round = Round {
             engine: &engine,
             partition,
@@ -59,9 +59,9 @@ pub(super) async fn work<M: Model>(engine: Engine<M>, partition: PartitionId, mu
         let mut jobs = queue.take_jobs();
         let result = round.decide(&mut jobs, &queue).await;
         if matches!(result, Ok(()) | Err(EntityError::Append(_))) {
-            seats.iter_mut().zip(round.known).for_each(|(seat, known)| **seat = Some(known));
+            slots.iter_mut().zip(round.known).for_each(|(slot, known)| **slot = Some(known));
         }
-        drop(seats);
+        drop(slots);
         jobs.into_iter().for_each(|job| job.end(result.clone()));
     }
 }
@@ -218,7 +218,7 @@ impl<M: Model> Round<'_, M> {
                 feed.log.is_some() && feed.applied.is_some_and(|at| at >= needed || is_other(feed))
             };
             if !is_far(before) {
-                match self.feed_moves(before, PATIENCE).await? {
+                match self.feed_moves(before, TIMEOUT).await? {
                     true => continue,
                     false => return Err(EntityError::NotFed(partition)),
                 }
@@ -249,11 +249,11 @@ impl<M: Model> Round<'_, M> {
     /// Waits a moment for the changes of an instance that has claimed an entity.
     async fn give_way(&mut self, mut at: Mark) -> Result<Mark, EntityError> {
         let (client, partition) = (&self.engine.client, self.partition);
-        let mut moment = pin!(client.pause(BACKOFF));
+        let mut backoff = pin!(client.pause(BACKOFF));
         while self.known.iter().any(|known| known.cursor.is_claimed) {
             let moved = client.shared.watches.moved();
             let has_moved = client.shared.watches.place(partition).applied != Some(at);
-            if !has_moved && !first(moved, moment.as_mut()).await {
+            if !has_moved && !first(moved, backoff.as_mut()).await {
                 break;
             }
             at = self.catch_up(at).await?;
@@ -265,7 +265,7 @@ impl<M: Model> Round<'_, M> {
     /// Whether the feed leaves a place within some time.
     async fn feed_moves(&self, place: FeedPlace, time: Duration) -> Result<bool, EntityError> {
         let (client, partition) = (&self.engine.client, self.partition);
-        let (watches, mut patience) = (&client.shared.watches, pin!(client.pause(time)));
+        let (watches, mut timer) = (&client.shared.watches, pin!(client.pause(time)));
         loop {
             let moved = watches.moved();
             if client.calls.is_closed() {
@@ -274,7 +274,7 @@ impl<M: Model> Round<'_, M> {
             if watches.place(partition) != place {
                 return Ok(true);
             }
-            if !first(moved, patience.as_mut()).await {
+            if !first(moved, timer.as_mut()).await {
                 return Ok(false);
             }
         }

@@ -278,7 +278,7 @@ async fn an_append_meets_conflicts_as_a_value() {
 }
 
 #[tokio::test]
-async fn closing_ends_what_is_under_way() {
+async fn closing_ends_the_calls_in_flight() {
     let journal = Journal::default();
     let (loopback, client) = connected(NoDatabase::newest()).await;
     assert_eq!(client.append(P, AppendRequest::new("x")).await, Ok(TransactionId(0)));

@@ -31,7 +31,7 @@
 //! | a feed over all partitions gives each transaction once, also from stored marks, and takes up added partitions | `feed_all` |
 //! | a feed is pulled, filtered before data is loaded, on its own, with a typed end | `feed` |
 //! | two clients with one id do each other no harm: one ReqId is one transaction, and nobody is told of the other's as its own | `twins`; core `twins` |
-//! | closing ends everything once | `api`: `closing_ends_what_is_under_way`; `cancelling`: `what_executes_while_its_client_closes_is_told_before_that_is_over`; core `appends`: `closing_the_client_ends_every_call_exactly_once` |
+//! | closing ends everything once | `api`: `closing_ends_the_calls_in_flight`; `cancelling`: `what_executes_while_its_client_closes_is_told_before_that_is_over`; core `appends`: `closing_the_client_ends_every_call_exactly_once` |
 
 mod api;
 mod cancelling;

@@ -47,23 +47,23 @@ impl Survey {
     pub async fn take(client: &Client) -> anyhow::Result<Self> {
         let view = describe(client).await?;
         let ask = |client: Client, node| async move {
-            let (status, standing) =
+            let (status, info) =
                 join(client.status_with_version(Some(node)), client.standing(node)).await;
-            Ok((status?, standing.ok()))
+            Ok((status?, info.ok()))
         };
-        let (mut answers, mut versions, mut standings) =
+        let (mut answers, mut versions, mut infos) =
             (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         for (node, told) in ask_all(client, &view, ask).await? {
-            let status = told.map(|((status, version), standing)| {
+            let status = told.map(|((status, version), info)| {
                 versions.insert(node, version);
-                standings.extend(standing.map(|standing| (node, standing)));
+                infos.extend(info.map(|info| (node, info)));
                 status
             });
             answers.insert(node, status);
         }
         let logs: Vec<_> = view.partitions.iter().map(|one| one.partition.log()).collect();
         let names = names(client, &logs).await;
-        Ok(Self { view, answers, versions, standings, names })
+        Ok(Self { view, answers, versions, standings: infos, names })
     }
 
     /// Whether a node is there: nobody has seen it go, and it answers when it is asked.
@@ -74,7 +74,7 @@ impl Survey {
 
     /// Returns the future voters, if any node reports that the metadata quorum is changing.
     pub fn next_keepers(&self) -> Option<&BTreeSet<NodeId>> {
-        self.standings.values().find_map(|standing| standing.next_keepers.as_ref())
+        self.standings.values().find_map(|info| info.next_keepers.as_ref())
     }
 
     /// What a node said of itself, if it answered.
@@ -141,7 +141,7 @@ pub async fn names(client: &Client, logs: &[LogId]) -> LogNames {
 pub async fn terms(client: &Client) -> Result<RetentionHolds, ClientError> {
     match client.terms().await {
         Err(ClientError::Refused(_)) => Ok(RetentionHolds::default()),
-        terms => terms,
+        holds => holds,
     }
 }
 

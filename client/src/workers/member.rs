@@ -428,7 +428,7 @@ impl Member {
         if !flight.is_conditional {
             self.batch = Some(flight.releasing);
         }
-        request.patience = Default::default();
+        request.limits = Default::default();
         self.serial += 1;
         self.flights.insert(self.serial, flight);
         Write { flight: self.serial, request: request.retries(u32::MAX), unless, at }

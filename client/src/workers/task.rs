@@ -292,12 +292,12 @@ impl Task<'_> {
         let (mut woken, mut timer) =
             (pin!(tap.wake.notified()), pin!(self.store.client.clock().sleep(longest)));
         poll_fn(|cx| {
-            let mut has_news = woken.as_mut().poll(cx).is_ready();
+            let mut has_changed = woken.as_mut().poll(cx).is_ready();
             while let Poll::Ready(Some(event)) = self.io.poll_next_unpin(cx) {
                 self.handle(event);
-                has_news = true;
+                has_changed = true;
             }
-            if has_news { Poll::Ready(()) } else { timer.as_mut().poll(cx) }
+            if has_changed { Poll::Ready(()) } else { timer.as_mut().poll(cx) }
         })
         .await;
     }

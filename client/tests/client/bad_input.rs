@@ -231,7 +231,7 @@ async fn calls_that_can_not_be_are_refused_for_certain() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_for_room_is_not_refused() {
+async fn a_call_that_waits_for_a_permit_is_not_refused() {
     let cluster = TestCluster::start();
     let config = ClientConfig { max_pending: 2, ..cluster.client_config() };
     let client = cluster.connect(config, NoDatabase::newest()).await.expect("it runs");

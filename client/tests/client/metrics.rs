@@ -216,7 +216,7 @@ fn attempts_are_counted_by_what_failed_them() {
 }
 
 #[test]
-fn a_call_without_room_is_refused() {
+fn a_call_without_a_permit_is_refused() {
     recorded(async |recorder| {
         let cluster = TestCluster::start();
         let mut config = cluster.client_config();

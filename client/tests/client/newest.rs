@@ -60,7 +60,7 @@ async fn the_last_ones_are_found_however_far_back_they_are() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_feed_of_all_partitions_begins_at_the_end_or_at_a_moment() {
+async fn a_feed_of_all_partitions_begins_at_the_end_or_at_a_time() {
     let cluster = TestCluster::start();
     let client = cluster.client(NoDatabase::newest()).await;
     fill(&client, P, 3).await;

@@ -76,6 +76,6 @@ pub fn records(first: u64, by: &[(ClientId, u64)]) -> Bytes {
     run.freeze()
 }
 
-pub fn patience(timeout: Option<u64>, retries: Option<u32>) -> CallLimits {
+pub fn call_limits(timeout: Option<u64>, retries: Option<u32>) -> CallLimits {
     CallLimits { timeout: timeout.map(seconds), retries }
 }

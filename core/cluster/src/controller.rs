@@ -193,7 +193,7 @@ impl Controller {
         heal_after: Option<Duration>,
         planted: Planted,
     ) -> Vec<Write> {
-        let set = |facts: Vec<MetadataEntry>| facts.into_iter().map(Write::Set).collect();
+        let set = |entries: Vec<MetadataEntry>| entries.into_iter().map(Write::Set).collect();
         self.watch_servers(cx.now, &mirror.directory);
         if let Some(after) = heal_after {
             self.healing.watch(cx.now, &mirror.directory, after);
@@ -209,11 +209,11 @@ impl Controller {
             self.freed_at.clear();
         }
         if !is_formed {
-            let facts = match holds_off {
+            let entries = match holds_off {
                 true => Vec::new(),
                 false => self.bootstrap(cx, &mirror.directory, &processes),
             };
-            return set(facts);
+            return set(entries);
         }
         let Some(cluster) = mirror.directory.cluster() else { return Vec::new() };
         self.compare_figures(cx, cluster);
@@ -288,12 +288,12 @@ impl Controller {
         processes: &Processes,
     ) -> Vec<MetadataEntry> {
         let Some(config) = self.bootstrap else { return Vec::new() };
-        let disks = directory.facts.storages.len();
-        let count = processes.count(directory.facts.storages.keys().copied());
+        let disks = directory.entries.storages.len();
+        let count = processes.count(directory.entries.storages.keys().copied());
         if count < config.storages || disks < config.storages + config.further {
             return Vec::new();
         }
-        if let Some((node, _)) = directory.facts.storages.iter().find(|(_, record)| record.used) {
+        if let Some((node, _)) = directory.entries.storages.iter().find(|(_, record)| record.used) {
             if !std::mem::replace(&mut self.reported, true) {
                 let text = format!(
                     "the disk of {node} belongs to a cluster that this coordinator does not \
@@ -346,7 +346,7 @@ impl Controller {
             // What its own node has taken over is recorded first.
             .filter(|(partition, _)| !directory.claims.contains_key(partition))
             .filter_map(|(partition, server)| {
-                let former = directory.facts.assignments.get(&partition);
+                let former = directory.entries.assignments.get(&partition);
                 let generation =
                     former.map_or(Some(1), |former| former.generation.0.checked_add(1));
                 let generation = Generation(generation?);
@@ -405,22 +405,22 @@ fn create_partitions(
     let missing: BTreeMap<_, _> = partitions.filter(|(partition, _)| missing(partition)).collect();
     let mut storages = directory.placement();
     let registered = processes.count(storages.iter().map(|one| one.node));
-    let wish = |(&partition, &replicas): (&PartitionId, &u32)| PlacementRequest {
+    let request = |(&partition, &replicas): (&PartitionId, &u32)| PlacementRequest {
         partition,
         replicas: growth::at_first(replicas, registered),
         current: ReplicaSet(Vec::new()),
     };
-    let wishes: Vec<_> = missing.iter().map(wish).collect();
-    let Some(most) = wishes.iter().map(|wish| wish.replicas as usize).max() else {
+    let requests: Vec<_> = missing.iter().map(request).collect();
+    let Some(most) = requests.iter().map(|request| request.replicas as usize).max() else {
         return Vec::new();
     };
     fill_up(&mut storages, directory, processes, most);
-    let placed = place(&storages, processes, &directory.replicas_on_nodes(), &wishes);
+    let placed = place(&storages, processes, &directory.replicas_on_nodes(), &requests);
     let placed = placed.into_iter().filter_map(|(partition, set)| Some((partition, set.ok()?.0)));
-    let facts = placed.flat_map(|(partition, mut members)| {
+    let entries = placed.flat_map(|(partition, mut members)| {
         let wanted = missing[&partition];
         let grows = (members.len() as u32) < wanted;
-        let is_known = directory.facts.growths.get(&partition) == Some(&wanted);
+        let is_known = directory.entries.growths.get(&partition) == Some(&wanted);
         let growth = (grows && !is_known).then_some(MetadataEntry::Growth(partition, wanted));
         // The first is asked first: by turns another one.
         let first = partition.0 as usize % members.len();
@@ -431,7 +431,7 @@ fn create_partitions(
         // It grows even if the controller ends between the two.
         growth.into_iter().chain([MetadataEntry::Partition(partition, meta)])
     });
-    facts.collect()
+    entries.collect()
 }
 
 /// Has further storages take new replicas while too few do for so many: drained and dead ones, and suspect ones

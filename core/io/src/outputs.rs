@@ -65,13 +65,13 @@ impl<Event> Outputs<Event> {
     }
 
     /// Queues an outbound message.
-    pub fn send(&mut self, letter: OutboundMessage) {
-        self.letters.push(letter);
+    pub fn send(&mut self, message: OutboundMessage) {
+        self.letters.push(message);
     }
 
     /// Queues an event for the owning component.
-    pub fn push(&mut self, news: Event) {
-        self.news.push(news);
+    pub fn push(&mut self, event: Event) {
+        self.news.push(event);
     }
 
     /// Forwards the outbound messages of a nested state machine, and returns its events.
@@ -93,7 +93,7 @@ impl<Event> Default for Outputs<Event> {
 }
 
 impl<Event> Extend<Event> for Outputs<Event> {
-    fn extend<All: IntoIterator<Item = Event>>(&mut self, news: All) {
-        self.news.extend(news);
+    fn extend<All: IntoIterator<Item = Event>>(&mut self, events: All) {
+        self.news.extend(events);
     }
 }

@@ -13,7 +13,7 @@ const FORMED: Duration = Duration::from_secs(4);
 const SOON: Duration = Duration::from_millis(500);
 
 /// Three nodes, and a fourth process with the number of the second; it does not run yet.
-fn with_namesake() -> Rig {
+fn with_duplicate_id() -> Rig {
     let mut rig = Rig::with(4, 3, |config: &mut NodeConfig| {
         if config.node == NodeId(4) {
             config.node = NodeId(2);
@@ -30,7 +30,7 @@ fn is_told(rig: &Rig, text: &str) -> bool {
 
 #[test]
 fn a_second_process_with_a_number_that_runs_is_refused() {
-    let mut rig = with_namesake();
+    let mut rig = with_duplicate_id();
     let client = Mounted::new(&mut rig);
     client.grow(&mut rig, 0, 10);
     let session = rig.partition().session;
@@ -53,7 +53,7 @@ fn a_second_process_with_a_number_that_runs_is_refused() {
 
 #[test]
 fn a_node_that_is_started_again_elsewhere_comes_up_at_once() {
-    let mut rig = with_namesake();
+    let mut rig = with_duplicate_id();
     rig.kill(1);
     rig.boot(3, 33);
     rig.run(SOON);

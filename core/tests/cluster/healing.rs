@@ -62,7 +62,7 @@ fn a_cluster_that_began_with_one_node_gets_three_replicas_when_there_are_three()
 }
 
 #[test]
-fn a_drained_node_gives_up_its_seat_in_the_council() {
+fn a_drained_node_leaves_the_metadata_quorum() {
     let mut rig = Rig::with(4, 1, |_| {});
     rig.run(Duration::from_secs(5));
     let has_moved = |rig: &Rig| {

@@ -45,8 +45,8 @@ fn claim_all(consumer: &str) -> OperatorRequest {
 }
 
 fn claim(consumer: &str, archive: ArchiveId, is_whole: bool) -> OperatorRequest {
-    let (consumer, terms) = (consumer.to_owned(), ArchiveHold { archive, is_whole });
-    let change = HoldsChange::Archive { log: LogId::DEFAULT, consumer, terms };
+    let (consumer, hold) = (consumer.to_owned(), ArchiveHold { archive, is_whole });
+    let change = HoldsChange::Archive { log: LogId::DEFAULT, consumer, terms: hold };
     OperatorRequest::ChangeTerms { change }
 }
 
@@ -75,9 +75,9 @@ fn assert_denied(rig: &mut Rig, request: OperatorRequest) {
     assert!(matches!(reply, ServerReply::Denied { .. }), "{request:?}: {reply:?}");
 }
 
-fn terms(rig: &mut Rig) -> RetentionHolds {
+fn holds(rig: &mut Rig) -> RetentionHolds {
     match ask(rig, None, ClientRequest::Terms { call: 0 }) {
-        ServerReply::Terms { terms, .. } => terms,
+        ServerReply::Terms { terms: holds, .. } => holds,
         other => panic!("{other:?}"),
     }
 }
@@ -114,7 +114,7 @@ fn a_consumer_named_archive_does_not_move_the_hold() {
     let refusal = rig.operate(0, remove(ARCHIVE_CONSUMER)).expect_err("only the hold is left");
     assert!(refusal.to_string().contains("turn archiving off"), "{refusal}");
     assert_listed(&mut rig, &[(ARCHIVE_CONSUMER, mark(9))]);
-    assert_eq!(terms(&mut rig).new_logs().get(ARCHIVE_HOLD), Some(&ARCHIVE));
+    assert_eq!(holds(&mut rig).new_logs().get(ARCHIVE_HOLD), Some(&ARCHIVE));
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn only_an_admin_changes_the_hold_and_that_is_audited() {
         assert_denied(&mut rig, request);
     }
     assert!(rig.operate(0, claim(ARCHIVE_CONSUMER, ArchiveId(0), false)).is_err());
-    assert!(!terms(&mut rig).is_exempt(LogId::DEFAULT));
+    assert!(!holds(&mut rig).is_exempt(LogId::DEFAULT));
 
     rig.reports.clear();
     assert_eq!(as_admin(&mut rig, advance(ARCHIVE_HOLD, 12)), Ok(()));
@@ -211,7 +211,7 @@ fn once_archiving_is_off_an_admin_removes_the_hold_by_its_listed_name() {
     assert_denied(&mut rig, remove(ARCHIVE_CONSUMER));
     assert_eq!(as_admin(&mut rig, remove(ARCHIVE_CONSUMER)), Ok(()));
     assert_listed(&mut rig, &[]);
-    assert_eq!(terms(&mut rig), RetentionHolds::default());
+    assert_eq!(holds(&mut rig), RetentionHolds::default());
 }
 
 #[test]
@@ -242,7 +242,7 @@ fn the_hold_leaves_its_legacy_name_once_all_servers_are_upgraded() {
     assert_eq!(as_admin(&mut rig, claim_all(ARCHIVE_HOLD)), Ok(()));
     assert_denied(&mut rig, advance(ARCHIVE_CONSUMER, 19));
     assert_eq!(as_admin(&mut rig, claim_all(ARCHIVE_HOLD)), Ok(()));
-    assert!(terms(&mut rig).archives(LogId::DEFAULT).into_keys().eq([ARCHIVE_HOLD]));
+    assert!(holds(&mut rig).archives(LogId::DEFAULT).into_keys().eq([ARCHIVE_HOLD]));
     assert_eq!(rig.operate(0, advance(ARCHIVE_CONSUMER, 19)), Ok(()));
     assert_listed(&mut rig, &[(ARCHIVE_HOLD, mark(9)), (ARCHIVE_CONSUMER, mark(19))]);
 }

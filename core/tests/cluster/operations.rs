@@ -131,10 +131,10 @@ fn a_recovered_record_is_told_where_replicas_have_moved() {
     let served = statuses.iter().map(|status| (status.partition, status)).collect();
     let recorded = rig.status(2).cluster.partitions;
     let recorded = recorded.iter().map(|view| (view.partition, view.version)).collect();
-    let recollection = MetadataCopy::default();
-    let (partitions, untold) = lacking(&inspections, &recollection, &recorded, &served);
+    let copy = MetadataCopy::default();
+    let (partitions, untold) = lacking(&inspections, &copy, &recorded, &served);
     assert_eq!(untold, []);
-    let recall = OperatorRequest::Recall { recollection, partitions };
+    let recall = OperatorRequest::Recall { recollection: copy, partitions };
     assert_eq!(rig.operate(2, recall), Ok(()));
     rig.run(Duration::from_secs(1));
     let status = rig.partition_as_told_by(2);

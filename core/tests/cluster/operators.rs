@@ -205,7 +205,7 @@ fn consumers_are_not_overtaken_and_outlive_their_server() {
 
 /// A log that is trimmed as soon as it can be, but for its retention holds.
 #[test]
-fn a_log_is_kept_as_its_terms_say() {
+fn a_log_is_kept_as_its_retention_holds_require() {
     let mut rig = Rig::with(3, 3, |config| config.partition.retention.bytes = Some(1));
     let change = |change| OperatorRequest::ChangeTerms { change };
     let (log, logs) = (LogId::DEFAULT, [LogId::DEFAULT].into());
@@ -218,9 +218,9 @@ fn a_log_is_kept_as_its_terms_say() {
     assert_eq!(rig.operate(client.owner, trim(4)), Ok(()), "an operator may");
     assert_eq!(rig.partition().start, mark(4));
 
-    let terms = ArchiveHold { archive: ArchiveId(7), is_whole: true };
+    let hold = ArchiveHold { archive: ArchiveId(7), is_whole: true };
     let consumer = "archive".to_owned();
-    let archive = HoldsChange::Archive { log, consumer: consumer.clone(), terms };
+    let archive = HoldsChange::Archive { log, consumer: consumer.clone(), terms: hold };
     assert_eq!(rig.operate(2, change(archive)), Ok(()));
     assert_eq!(rig.operate(2, advance("audit", 25)), Ok(()));
     assert_eq!(rig.operate(1, change(HoldsChange::Confirm { log })), Ok(()));
@@ -398,7 +398,7 @@ fn a_session_whose_replicas_do_not_answer_is_begun_anew() {
 }
 
 #[test]
-fn wrong_wishes_are_refused_by_name() {
+fn invalid_admin_requests_are_refused_by_name() {
     let mut rig = Rig::with(5, 3, |config| config.roles.storage = config.node != NodeId(4));
     rig.run(Duration::from_secs(3));
     let cases = [

@@ -10,7 +10,7 @@ use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG, listed_archive_hold};
 use waltz_core::id::SHARD_NUMBERS;
 
-use crate::{Day, PATIENCE, until};
+use crate::{Day, TIMEOUT, until};
 
 /// The transactions in the sample of 0.1.0 (01b2313).
 const OLD_TRANSACTIONS: u64 = 52;
@@ -149,7 +149,7 @@ impl Day {
         }
         self.site.waltz("archive follow archive --log=* --once").await?;
         for number in self.site.numbers() {
-            self.site.node(number).stop(PATIENCE).await?;
+            self.site.node(number).stop(TIMEOUT).await?;
             self.site.waltz(&format!("disk verify node-{number}")).await?;
         }
         self.site.waltz("archive verify archive").await

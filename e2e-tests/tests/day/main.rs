@@ -31,7 +31,7 @@ use waltz_core::text::duration::parse_duration;
 use waltz_core::time::Random;
 
 /// How long anything may take to come about.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// How often the operator looks whether it has.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
@@ -112,7 +112,7 @@ async fn until<T>(mut look: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::R
     let began = Instant::now();
     loop {
         match look().await {
-            Err(_) if began.elapsed() < PATIENCE => tokio::time::sleep(LOOK_EVERY).await,
+            Err(_) if began.elapsed() < TIMEOUT => tokio::time::sleep(LOOK_EVERY).await,
             found => return found,
         }
     }

@@ -14,7 +14,7 @@ use waltz_client::{
 };
 
 use crate::database::Database;
-use crate::{PATIENCE, until};
+use crate::{TIMEOUT, until};
 
 /// Submissions in flight in each partition.
 const LANES: u32 = 2;
@@ -73,7 +73,7 @@ impl Service {
     pub(crate) async fn stop(&mut self) -> anyhow::Result<()> {
         let Running { client, lanes, is_over } = self.running.take().expect("it runs");
         is_over.store(true, Ordering::Relaxed);
-        timeout(PATIENCE, lanes.join_all()).await.context("a submission does not end")?;
+        timeout(TIMEOUT, lanes.join_all()).await.context("a submission does not end")?;
         client.close().await;
         Ok(())
     }
@@ -103,7 +103,7 @@ impl Service {
             ledger.told(name, told);
         }
         for partition in (0..self.partitions).map(PartitionId) {
-            let read = timeout(PATIENCE, ledger.read(reader, partition, async |_| Ok(()))).await;
+            let read = timeout(TIMEOUT, ledger.read(reader, partition, async |_| Ok(()))).await;
             read.with_context(|| format!("the feed of {partition} does not end"))??;
             until(async || compare_history(reader, partition).await).await?;
         }

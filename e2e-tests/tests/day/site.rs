@@ -18,7 +18,7 @@ use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
 use waltz_databases::Held;
 
 use crate::small_disk::SmallDisk;
-use crate::{PATIENCE, first_release};
+use crate::{TIMEOUT, first_release};
 
 const WALTZ: &str = env!("CARGO_BIN_EXE_waltz-tested");
 /// How large a disk is while nobody fills it on purpose.
@@ -148,8 +148,8 @@ impl Site {
 
     /// The settings of a patient client of a log.
     pub(crate) fn config(&self, log: &str) -> ClientConfig {
-        let config = ClientConfig::new(self.addresses()).log(log).connect_timeout(PATIENCE);
-        config.mount_timeout(PATIENCE).request_timeout(PATIENCE)
+        let config = ClientConfig::new(self.addresses()).log(log).connect_timeout(TIMEOUT);
+        config.mount_timeout(TIMEOUT).request_timeout(TIMEOUT)
     }
 
     /// A client that only asks and reads.
@@ -163,7 +163,7 @@ impl Site {
         let mut command = Command::new(WALTZ);
         command.args(words.split(' ')).env("WALTZ_SERVER", self.addresses().join(","));
         command.current_dir(&self.plan.directory).stdin(Stdio::null()).kill_on_drop(true);
-        let ended = timeout(2 * PATIENCE, command.output()).await;
+        let ended = timeout(2 * TIMEOUT, command.output()).await;
         let output = ended.with_context(|| format!("`waltz {words}` does not end"))??;
         let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         let log = self.plan.directory.join("commands.log");
@@ -211,7 +211,7 @@ impl Machine {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.health.number())).await?;
         stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;
         let mut answer = String::new();
-        timeout(PATIENCE, stream.read_to_string(&mut answer)).await??;
+        timeout(TIMEOUT, stream.read_to_string(&mut answer)).await??;
         ensure!(answer.split(' ').nth(1) == Some("200"), "{path}: {answer}");
         Ok(answer)
     }

@@ -13,7 +13,7 @@ use super::machines::{Machines, host};
 
 const NODES: usize = 3;
 /// How long a cluster may take to stop.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const CLIENT: Machine = NODES;
 
 /// Cuts servers off, one after the other, so many times in all.
@@ -51,7 +51,7 @@ async fn cut(
         links.change(&all, &[server], |link| link.is_cut = true);
         outcomes.push(appender.end_after(lost_at).await?);
         links.heal();
-        cluster.stop(PATIENCE).await?;
+        cluster.stop(TIMEOUT).await?;
     }
     print(false, &[Report::new("cut off", &outcomes)])?;
     Ok(ExitCode::SUCCESS)

@@ -11,7 +11,7 @@ use super::machines::{Machines, host};
 /// How long nothing must come over a link that is cut.
 const SILENCE: Duration = Duration::from_millis(200);
 /// How long a packet may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const DELAY: Duration = Duration::from_millis(50);
 
 /// Sends packets between two machines over links in every state.
@@ -21,25 +21,25 @@ const DELAY: Duration = Duration::from_millis(50);
 pub(crate) fn check(machines: &Machines, links: &Links) -> anyhow::Result<()> {
     let (one, two) = (socket(machines, 0)?, socket(machines, 1)?);
     let (there, back) = (two.local_addr()?, one.local_addr()?);
-    let passes = |from: &UdpSocket, to: &UdpSocket, address, patience| -> anyhow::Result<bool> {
-        to.set_read_timeout(Some(patience))?;
+    let passes = |from: &UdpSocket, to: &UdpSocket, address, timeout| -> anyhow::Result<bool> {
+        to.set_read_timeout(Some(timeout))?;
         from.send_to(b"packet", address)?;
         Ok(to.recv(&mut [0; 16]).is_ok())
     };
-    ensure!(passes(&one, &two, there, PATIENCE)?, "a link that is whole passes nothing");
+    ensure!(passes(&one, &two, there, TIMEOUT)?, "a link that is whole passes nothing");
     links.change(&[0], &[1], |link| link.is_cut = true);
     ensure!(!passes(&one, &two, there, SILENCE)?, "a link that is cut passes something");
-    ensure!(passes(&two, &one, back, PATIENCE)?, "a cut link is cut both ways");
+    ensure!(passes(&two, &one, back, TIMEOUT)?, "a cut link is cut both ways");
     links.heal();
     links.change(&[0], &[1], |link| link.loss = 100);
     ensure!(!passes(&one, &two, there, SILENCE)?, "a link that loses everything passes something");
     links.heal();
     links.change(&[1], &[0], |link| link.delay = DELAY);
     let began = Instant::now();
-    ensure!(passes(&two, &one, back, PATIENCE)?, "a slow link passes nothing");
+    ensure!(passes(&two, &one, back, TIMEOUT)?, "a slow link passes nothing");
     ensure!(began.elapsed() >= DELAY, "a slow link is fast");
     links.heal();
-    ensure!(passes(&one, &two, there, PATIENCE)?, "a healed link passes nothing");
+    ensure!(passes(&one, &two, there, TIMEOUT)?, "a healed link passes nothing");
     Ok(())
 }
 

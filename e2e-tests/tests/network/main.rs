@@ -117,9 +117,9 @@ fn main() -> anyhow::Result<ExitCode> {
     for coordinator in coordinators {
         let seed = arguments.seed.unwrap_or_else(waltz_runtime_tokio::runtime::random);
         say(format_args!("{coordinator:?}, seed {seed}, {:?}", arguments.duration));
-        let is_sound = run(coordinator, seed, &arguments)
+        let has_passed = run(coordinator, seed, &arguments)
             .with_context(|| format!("{coordinator:?}, seed {seed}"))?;
-        if !is_sound {
+        if !has_passed {
             bail!("{coordinator:?}, seed {seed}: what must hold does not");
         }
     }

@@ -17,7 +17,7 @@ use super::faults::{Event, Fault, Faults};
 use super::links::{Links, Machine};
 
 /// How long a cluster may take to be whole once nothing is wrong.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Nodes on the first machines, members of the coordinator on the next ones, clients on the last.
 #[derive(Debug)]
@@ -126,8 +126,8 @@ impl Scene {
             }
             let found = String::from_utf8_lossy(&verified.stdout);
             ensure!(
-                begun.elapsed() < PATIENCE,
-                "after {PATIENCE:?} the cluster is not whole:\n{found}"
+                begun.elapsed() < TIMEOUT,
+                "after {TIMEOUT:?} the cluster is not whole:\n{found}"
             );
         }
     }

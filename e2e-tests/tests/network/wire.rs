@@ -83,8 +83,8 @@ fn deliver(devices: &[SyncDevice], arriving: &Receiver<Late>) {
     let mut waiting = BinaryHeap::new();
     loop {
         let next = waiting.peek().map(|Reverse(late): &Reverse<Late>| late.due);
-        let patience = next.map_or(IDLE, |due| due.saturating_duration_since(Instant::now()));
-        match arriving.recv_timeout(patience) {
+        let timeout = next.map_or(IDLE, |due| due.saturating_duration_since(Instant::now()));
+        match arriving.recv_timeout(timeout) {
             Ok(late) => waiting.push(Reverse(late)),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,

@@ -136,8 +136,8 @@ fn a_damaged_object_is_never_fed_and_the_operator_hears_of_it() {
     restart(&mut node, directory.path(), Stdio::null());
     let before = log(&node);
     let [object] = &objects(&archive)[..] else { panic!("one object") };
-    let sound = fs::read(object).unwrap();
-    let mut bytes = sound.clone();
+    let intact = fs::read(object).unwrap();
+    let mut bytes = intact.clone();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(object, bytes).unwrap();
@@ -161,7 +161,7 @@ fn a_damaged_object_is_never_fed_and_the_operator_hears_of_it() {
     assert!(fs::read_to_string(&said).unwrap().contains("can't be read from the archive"));
     assert_eq!(fs::read_to_string(&fed).unwrap(), "", "nothing that is not sound is fed");
     // Once the object is repaired, the waiting reader gets it.
-    fs::write(object, sound).unwrap();
+    fs::write(object, intact).unwrap();
     assert!(feed.wait().unwrap().success());
     let lines = fs::read_to_string(&fed).unwrap();
     let lines: Vec<Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();

@@ -57,8 +57,8 @@ impl Site {
         let count = |line: &Value| {
             let is_whole = line["first"] == 0 && line["missing"] == Value::Array(vec![]);
             // Only the objects in a partition's folder are rid of duplicates at once.
-            let is_tidy = line["doubles"] == 0 || self.path("archive/batches").exists();
-            line["last"].as_u64().filter(|_| is_whole && is_tidy).map(|last| last + 1)
+            let is_compacted = line["doubles"] == 0 || self.path("archive/batches").exists();
+            line["last"].as_u64().filter(|_| is_whole && is_compacted).map(|last| last + 1)
         };
         let is_so = || {
             let mut counts: Vec<_> = self.lines().iter().map(count).collect();

@@ -189,8 +189,8 @@ fn an_object_that_was_changed_is_named_and_never_fed() {
     assert!(rig.trim(&rig.variables, ARCHIVE, 399).status.success());
     rig.restart(&rig.variables.clone());
     let object = rig.object();
-    let sound = fs::read(&object).unwrap();
-    let mut bytes = sound.clone();
+    let intact = fs::read(&object).unwrap();
+    let mut bytes = intact.clone();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(&object, bytes).unwrap();
@@ -200,7 +200,7 @@ fn an_object_that_was_changed_is_named_and_never_fed() {
     assert_fails(&verified, 1, &name);
     assert_eq!(json_lines(&verified)[0]["unsound"], 1);
     let feed = rig.feed_in_vain(&name);
-    fs::write(&object, sound).unwrap();
+    fs::write(&object, intact).unwrap();
     assert_eq!(feed.end()[..500], before);
 }
 

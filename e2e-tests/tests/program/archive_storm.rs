@@ -27,7 +27,7 @@ const MOST_KEPT: u64 = 8 << 10;
 const KEEP: u64 = 1 << 30;
 /// From this length on a storm is long.
 const LONG: Duration = Duration::from_secs(1800);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The space that the files of a directory take, as far as they are not removed meanwhile.
 fn taken(directory: &Path) -> u64 {
@@ -78,7 +78,7 @@ async fn weather(url: &str, variables: &[(String, String)], take_away: impl Fn(b
     })
     .await;
     assert!(!is_long || most_taken <= KEEP + KEEP / 10, "a journal took {most_taken} bytes");
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let (status, archived) = (status(), json_lines(&run(&["archive", "list", url, "--json"])));
         let kept = status["hwm"].as_u64().zip(status["start"].as_u64()).map(|(to, from)| to - from);

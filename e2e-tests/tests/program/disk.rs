@@ -127,6 +127,7 @@ fn the_journals_of_all_shards_are_verified() {
     fs::remove_dir_all(data.path().join("shards/1/journal")).unwrap();
     let verdicts = verify();
     assert_eq!(verdicts.status.code(), Some(1));
-    let sound: Vec<_> = json_lines(&verdicts).iter().map(|line| line["sound"].clone()).collect();
-    assert_eq!(sound, [true, false]);
+    let is_intact: Vec<_> =
+        json_lines(&verdicts).iter().map(|line| line["sound"].clone()).collect();
+    assert_eq!(is_intact, [true, false]);
 }

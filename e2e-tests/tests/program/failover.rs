@@ -16,7 +16,7 @@ use super::support::{json_lines, waltz};
 const NODES: u32 = 3;
 /// On which node the coordinator is.
 const COORDINATOR: usize = 0;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Three nodes, and a partition whose server is not the first node, on which the coordinator is unless
 /// it is outside.
@@ -122,7 +122,7 @@ async fn a_hung_replica_costs_nothing_and_catches_up() {
     assert_eq!(failed, 0, "nobody waited for the replica, and nothing was tried again");
     scene.catch_up().await;
     assert_eq!(scene.status()["session"], session);
-    scene.cluster.stop(PATIENCE).await.unwrap();
+    scene.cluster.stop(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,7 +143,7 @@ async fn the_coordinator_away_for_a_while_costs_nothing() {
     assert_eq!(failed, 0);
     scene.catch_up().await;
     assert_eq!(scene.status()["session"], session);
-    scene.cluster.stop(PATIENCE).await.unwrap();
+    scene.cluster.stop(TIMEOUT).await.unwrap();
 }
 
 /// It may find on its return that leases ended, and move partitions: appends can fail then.
@@ -159,14 +159,14 @@ async fn a_hung_coordinator_loses_nothing() {
     })
     .await;
     scene.catch_up().await;
-    scene.cluster.stop(PATIENCE).await.unwrap();
+    scene.cluster.stop(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_node_takes_over_from_a_server_that_is_gone() {
     let mut scene = Scene::new().await;
     lose_a_server(&mut scene).await;
-    scene.cluster.stop(PATIENCE).await.unwrap();
+    scene.cluster.stop(TIMEOUT).await.unwrap();
 }
 
 async fn lose_a_server(scene: &mut Scene) {
@@ -207,7 +207,7 @@ async fn the_nodes_need_it_for_changes_only(kind: CoordinatorKind) {
     assert_eq!(scene.status()["session"], session);
     scene.turn_to(COORDINATOR + 2).await;
     lose_a_server(&mut scene).await;
-    scene.cluster.stop(PATIENCE).await.unwrap();
+    scene.cluster.stop(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -45,7 +45,7 @@ fn record(number: u64) -> AppendRequest {
 struct Appends {
     client: Client,
     next: u64,
-    under_way: JoinSet<(u64, Result<TransactionId, AppendError>)>,
+    in_flight: JoinSet<(u64, Result<TransactionId, AppendError>)>,
     acknowledged: BTreeMap<u64, u64>,
 }
 
@@ -53,7 +53,7 @@ impl Appends {
     /// Appends until one is refused because disks are full. What was numbered before is in flight.
     async fn until_full(&mut self) {
         loop {
-            while self.under_way.len() < AT_ONCE {
+            while self.in_flight.len() < AT_ONCE {
                 self.begin_one();
             }
             match timeout(Duration::from_secs(1), self.one_ends()).await {
@@ -68,12 +68,12 @@ impl Appends {
     fn begin_one(&mut self) {
         let (number, append) = (self.next, self.client.append(P, record(self.next)));
         self.next += 1;
-        self.under_way.spawn(async move { (number, append.await) });
+        self.in_flight.spawn(async move { (number, append.await) });
     }
 
     /// Waits for the next end of one; false if that is its refusal for want of space.
     async fn one_ends(&mut self) -> bool {
-        let (number, ended) = self.under_way.join_next().await.unwrap().unwrap();
+        let (number, ended) = self.in_flight.join_next().await.unwrap().unwrap();
         match ended {
             Ok(id) => {
                 assert_eq!(self.acknowledged.insert(id.0, number), None);
@@ -97,7 +97,7 @@ async fn appends_are_refused_while_disks_are_full_and_go_on_once_they_have_room(
     let mut appends = Appends {
         client: client.clone(),
         next: 0,
-        under_way: JoinSet::new(),
+        in_flight: JoinSet::new(),
         acknowledged: BTreeMap::new(),
     };
 
@@ -113,7 +113,7 @@ async fn appends_are_refused_while_disks_are_full_and_go_on_once_they_have_room(
     // A majority has room: what was in flight ends, and more is taken.
     disks[1].resize(900);
     disks[2].resize(900);
-    while !appends.under_way.is_empty() {
+    while !appends.in_flight.is_empty() {
         appends.one_ends().await;
     }
     let after = appends.acknowledged.len() + AT_ONCE;

@@ -14,10 +14,10 @@ const SOON: Duration = Duration::from_secs(60);
 pub(super) const HEALTH: &str = "--health=127.0.0.1:0";
 
 /// Asks a node's endpoint; the status and the body, or nothing if it does not answer in time.
-fn ask(node: &Node, path: &str, patience: Duration) -> Option<(u16, String)> {
+fn ask(node: &Node, path: &str, timeout: Duration) -> Option<(u16, String)> {
     let address = node.health.as_deref().expect("the node has an endpoint");
     let mut stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(patience)).unwrap();
+    stream.set_read_timeout(Some(timeout)).unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).ok()?;
     let mut answer = String::new();

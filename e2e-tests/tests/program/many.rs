@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::support::{Node, json_lines};
 
 const PARTITIONS: usize = 10_000;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How many partitions are open, as the node tells.
 fn open(node: &Node) -> usize {
@@ -25,7 +25,7 @@ fn ten_thousand_partitions_are_made_and_opened_again() {
         let mut node = Node::start(directory.path(), &["--partitions=10000"]);
         let started = Instant::now();
         while open(&node) < PARTITIONS {
-            assert!(started.elapsed() < PATIENCE, "{} are open", open(&node));
+            assert!(started.elapsed() < TIMEOUT, "{} are open", open(&node));
         }
         for partition in [0, PARTITIONS - 1] {
             let partition = format!("--partition={partition}");

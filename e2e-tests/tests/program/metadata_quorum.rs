@@ -23,7 +23,7 @@ use waltz_runtime_tokio::TokioTimer;
 
 use crate::load;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A cluster, and whether its coordinator can be reached.
 struct MetadataQuorum {
@@ -202,8 +202,8 @@ impl Link {
 async fn pass(cluster: &LocalCluster) {
     let (is_cut, _) = watch::channel(false);
     let addresses = cluster.addresses();
-    let mut council = MetadataQuorum { addresses, is_cut, opened: AtomicU32::new(0) };
-    conformance::run(&mut council, |_| {}).await;
+    let mut quorum = MetadataQuorum { addresses, is_cut, opened: AtomicU32::new(0) };
+    conformance::run(&mut quorum, |_| {}).await;
 }
 
 async fn start(directory: &std::path::Path) -> LocalCluster {
@@ -217,7 +217,7 @@ async fn three_nodes_conform() {
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = start(directory.path()).await;
     pass(&cluster).await;
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -226,5 +226,5 @@ async fn two_nodes_conform_that_have_lost_the_third() {
     let mut cluster = start(directory.path()).await;
     cluster.kill(0).await.unwrap();
     pass(&cluster).await;
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }

@@ -12,7 +12,7 @@ use waltz_databases::Held;
 use super::load;
 use super::support::{Node, WALTZ, assert_fails, json_lines, stdout, waltz};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// What no command may take that could tell at once what is known. A busy machine is slow.
 const LONG: Duration = Duration::from_secs(8);
 
@@ -69,7 +69,7 @@ async fn commands_tell_what_is_known_and_what_is_not() {
     let list = waltz(["admin", "log", "list", "--timeout=1s", "--server", &addresses[0]]);
     assert_fails(&list, 1, "reaches no coordinator");
     assert_fails(&soon(["status", "--server", &addresses[1]]), 1, "is a node running there?");
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }
 
 /// Starts one more process with the number of a node.
@@ -117,7 +117,7 @@ async fn a_second_process_with_the_number_of_a_node_ends_unless_that_one_is_dead
     }
     second.kill().unwrap();
     second.wait().unwrap();
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }
 
 #[test]

@@ -70,7 +70,7 @@ fn a_node_goes_on_with_its_data() {
 }
 
 #[test]
-fn a_backup_and_an_archive_are_sound_and_come_back() {
+fn a_backup_and_an_archive_are_valid_and_can_be_restored() {
     let (backup, archive) = (sample("partition-0.backup"), sample("archive"));
     let verified = waltz(["backup", "verify", text(&backup)]);
     assert!(stdout(&verified).contains("50 transactions"), "{verified:?}");

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::load;
 use crate::support::{Node, WALTZ, fed, waltz};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn append(address: &str, data: &str) {
     let output = waltz(["append", "--partition=0", &format!("--data={data}"), "--server", address]);
@@ -36,8 +36,8 @@ fn serve(data: &Path, coordinator: &str) -> Child {
 async fn last_words(node: &mut Child) -> String {
     let mut text = String::new();
     let mut said = node.stderr.take().unwrap();
-    timeout(PATIENCE, said.read_to_string(&mut text)).await.expect("it ends").unwrap();
-    assert!(!timeout(PATIENCE, node.wait()).await.unwrap().unwrap().success());
+    timeout(TIMEOUT, said.read_to_string(&mut text)).await.expect("it ends").unwrap();
+    assert!(!timeout(TIMEOUT, node.wait()).await.unwrap().unwrap().success());
     text
 }
 

@@ -11,7 +11,7 @@ use super::load;
 use super::support::{Node, assert_fails, json_lines, stdout, waltz};
 
 const PARTITION: PartitionId = PartitionId(0);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Kills a node and takes its disk away.
 async fn lose(cluster: &mut LocalCluster, index: usize) {
@@ -77,7 +77,7 @@ async fn five_replicas_lose_two_for_good_get_two_new_ones_and_lose_two_others() 
     .await;
     let status = partition(&coordinator);
     assert_eq!((nodes(&status), &status["open"]), (vec![1, 2, 3, 6, 7], &json!(true)));
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }
 
 /// Runs a command beside what goes on.
@@ -109,7 +109,7 @@ async fn a_wiped_node_is_filled_again_without_a_command() {
         load::grow(cluster.addresses(), PARTITION, 500).await;
     })
     .await;
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -145,7 +145,7 @@ async fn a_lost_majority_is_recovered_from_by_force_after_it_was_told_what_is_lo
     let append = waltz(["append", "--partition=0", "--data=more", "--server", &addresses[0]]);
     assert!(append.status.success(), "{}", String::from_utf8_lossy(&append.stderr));
     assert_eq!(nodes(&partition(&addresses[0])), [1]);
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }
 
 fn node(data: &Path, args: &[&str]) -> Node {
@@ -210,7 +210,7 @@ fn consumers_are_registered_shown_and_removed() {
 }
 
 #[test]
-fn wishes_that_can_not_be_granted_are_refused_by_name() {
+fn impossible_admin_requests_are_refused_by_name() {
     let data = tempfile::tempdir().unwrap();
     let node = node(data.path(), &["--partitions=2"]);
     let assign = |partition, set| node.run(["admin", "partition", "assign", partition, set]);

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use crate::support::{Node, WALTZ, stdout, waltz};
 
 /// How long a node may take to hear of a signal.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Makes a token; the line that nodes know it by.
 fn token(role: &str, file: &Path) -> String {
@@ -41,7 +41,7 @@ fn follow(node: &Node, token: &Path) -> Child {
 fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !is_so() {
-        assert!(begun.elapsed() < PATIENCE, "waited in vain until {what}");
+        assert!(begun.elapsed() < TIMEOUT, "waited in vain until {what}");
     }
 }
 

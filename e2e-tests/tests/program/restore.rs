@@ -51,8 +51,8 @@ impl Site {
     pub(crate) fn newest(&self, name: &str) -> Option<(SystemTime, u64)> {
         let told = waltz(["backup", "verify", &self.archive(name), "--json"]);
         let told = json_lines(&told).pop()?;
-        let moment = humantime::parse_rfc3339(told["moment"].as_str()?).unwrap();
-        Some((moment, told["records"].as_u64()?))
+        let restore_time = humantime::parse_rfc3339(told["moment"].as_str()?).unwrap();
+        Some((restore_time, told["records"].as_u64()?))
     }
 
     pub(crate) fn until_whole(&self, name: &str, records: u64) {
@@ -114,7 +114,7 @@ fn read_after(node: &Node, mark: u64, log: &str) -> Output {
 }
 
 #[test]
-fn a_cluster_with_a_past_comes_back_as_it_was_at_a_moment_and_so_does_its_copy() {
+fn a_cluster_with_a_past_is_restored_to_a_point_in_time_and_so_is_its_copy() {
     let site = Site::new();
     let before = site.plain("old");
     append(&before, 0, 200);
@@ -133,7 +133,7 @@ fn a_cluster_with_a_past_comes_back_as_it_was_at_a_moment_and_so_does_its_copy()
     append(&old, 2, 300);
     order(&old, "orders", "first");
     site.until_whole("old", 451);
-    let (moment, logs_then, orders_then) = (now(), logs(&old), orders(&old, "orders"));
+    let (restore_time, logs_then, orders_then) = (now(), logs(&old), orders(&old, "orders"));
     let then = [0, 2].map(|partition| log(&old, partition));
     append(&old, 0, 100);
     order(&old, "orders", "second");
@@ -145,7 +145,7 @@ fn a_cluster_with_a_past_comes_back_as_it_was_at_a_moment_and_so_does_its_copy()
     assert_fails(&too_early, 1, "has nothing that old");
     // Its first manifest describes an empty cluster, in which nothing is trimmed.
     site.until_whole("new", 0);
-    let restored = done(new.run(["restore", &site.archive("old"), &moment, "--json"]));
+    let restored = done(new.run(["restore", &site.archive("old"), &restore_time, "--json"]));
     assert_eq!(json_lines(&restored)[0]["copied"], 451);
     assert_eq!([0, 2].map(|partition| log(&new, partition)), then, "with their times");
     assert_eq!((logs(&new), orders(&new, "orders")), (logs_then, orders_then));
@@ -170,7 +170,7 @@ fn a_cluster_with_a_past_comes_back_as_it_was_at_a_moment_and_so_does_its_copy()
 
     site.until_whole("new", 551);
     let third = site.plain("third");
-    let refused = third.run(["restore", &site.archive("new"), &moment]);
+    let refused = third.run(["restore", &site.archive("new"), &restore_time]);
     assert_fails(&refused, 1, "is the archive of a restored cluster");
     let restored = done(third.run(["restore", &site.archive("new")]));
     assert!(stdout(&restored).contains("waltz admin log confirm"), "{restored:?}");
@@ -304,20 +304,20 @@ fn a_deleted_log_is_restored_until_it_is_pruned_after_its_time_of_grace() {
         order(&old, name, name);
     }
     site.until_whole("old", 2);
-    let moment = now();
+    let restore_time = now();
     done(old.run(["admin", "log", "delete", "drafts", "--yes"]));
     site.until_whole("old", 1);
     let prune = |grace, yes| json_lines(&done(waltz(["archive", "prune", &archive, grace, yes])));
     assert_eq!(prune("--json", "--yes"), [] as [Value; 0], "a week has not passed");
     assert_eq!(prune("--grace=0s", "--json")[0]["log"], "drafts");
     let new = site.plain("new");
-    done(new.run(["restore", &archive, &moment]));
+    done(new.run(["restore", &archive, &restore_time]));
     assert_eq!(orders(&new, "drafts")[0]["data"], "drafts");
 
     done(waltz(["archive", "prune", &archive, "--grace=0s", "--yes"]));
     assert_eq!(json_lines(&waltz(["archive", "list", &archive, "--json"])).len(), 1);
     let last = site.plain("last");
-    assert_fails(&last.run(["restore", &archive, &moment]), 0, "log drafts is left out");
+    assert_fails(&last.run(["restore", &archive, &restore_time]), 0, "log drafts is left out");
     assert_eq!(logs(&last), logs(&old));
 }
 

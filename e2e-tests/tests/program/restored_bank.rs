@@ -14,7 +14,7 @@ use super::support::{Node, archiving_prefix, json_lines};
 
 const BRANCHES: u32 = 4;
 const ROUNDS: u32 = 300;
-const MOMENTS: usize = 100;
+const RESTORES: usize = 100;
 
 fn branches() -> impl Iterator<Item = PartitionId> {
     (0..BRANCHES).map(PartitionId)
@@ -63,7 +63,7 @@ async fn round(client: &Client, purses: &Purses, round: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_money_is_lost_or_made_at_any_moment_once_the_carriers_have_run() {
+async fn no_money_is_lost_or_made_at_any_restore_point_once_the_carriers_have_run() {
     let (site, directory) = (Site::new(), tempfile::tempdir().unwrap());
     let archive = site.archive("bank");
     let arguments = [&format!("--archive={archive}"), "--archive-keep=4K", "--archive-lag=400ms"];
@@ -92,12 +92,13 @@ async fn no_money_is_lost_or_made_at_any_moment_once_the_carriers_have_run() {
     drop((client, cluster));
 
     let (mut random, mut on_their_way) = (Random::new(39), 0);
-    for _ in 0..MOMENTS {
+    for _ in 0..RESTORES {
         let (began, took) = rounds[random.bits() as usize % (rounds.len() - 1)];
-        let moment = humantime::format_rfc3339_micros(began + random.between(Duration::ZERO, took));
+        let restore_time =
+            humantime::format_rfc3339_micros(began + random.between(Duration::ZERO, took));
         let data = tempfile::tempdir().unwrap();
         let node = Node::start(data.path(), &["--partitions=1"]);
-        let restored = node.run(["restore", &archive, &format!("--at={moment}"), "--json"]);
+        let restored = node.run(["restore", &archive, &format!("--at={restore_time}"), "--json"]);
         assert!(restored.status.success(), "{restored:?}");
         let (client, purses) = service(vec![node.address.clone()]).await;
         let applied = branches().filter_map(|branch| client.high_water_mark(branch));
@@ -105,13 +106,13 @@ async fn no_money_is_lost_or_made_at_any_moment_once_the_carriers_have_run() {
         let state = purses.state().clone();
         for origin in state.received.values() {
             let sent = state.applied.get(&origin.partition).copied().unwrap_or_default();
-            assert!(sent.includes(origin.id), "{moment}: {origin} was given, and not sent");
+            assert!(sent.includes(origin.id), "{restore_time}: {origin} was given, and not sent");
         }
         on_their_way += usize::from(surplus(&purses) < 0);
         carried(&client, &purses, round(&client, &purses, 0)).await;
-        assert_eq!(surplus(&purses), 0, "{moment}");
+        assert_eq!(surplus(&purses), 0, "{restore_time}");
     }
-    assert!(on_their_way > MOMENTS / 2, "money was on its way at {on_their_way} moments only");
+    assert!(on_their_way > RESTORES / 2, "money was on its way at {on_their_way} moments only");
 }
 
 /// A restore cuts all partitions at one time. That keeps each cause with its effect only if this holds.

@@ -16,7 +16,7 @@ use super::load;
 
 const SERVICES: usize = 10;
 const PARTITIONS: u32 = 2;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a service has applied.
 type Records = BTreeMap<(PartitionId, TransactionId), String>;
@@ -89,8 +89,8 @@ async fn serve(service: usize, client: Client, until: Instant) -> Database {
 async fn ten_services_keep_their_logs_apart_while_nodes_are_killed() {
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = load::start(directory.path(), 3, 1).await;
-    let config = ClientConfig::new(cluster.addresses()).request_timeout(PATIENCE);
-    let config = config.mount_timeout(PATIENCE);
+    let config = ClientConfig::new(cluster.addresses()).request_timeout(TIMEOUT);
+    let config = config.mount_timeout(TIMEOUT);
     let operator = config.clone().partitions(Partitions::none());
     let operator = Client::connect(operator, NoDatabase::newest()).await.unwrap();
     for name in (0..SERVICES).map(name) {
@@ -142,5 +142,5 @@ async fn ten_services_keep_their_logs_apart_while_nodes_are_killed() {
         let (read, whole) = (others.records(), &replays[(service + 1) % SERVICES]);
         assert!(!read.is_empty() && read.iter().all(|(at, text)| whole.get(at) == Some(text)));
     }
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }

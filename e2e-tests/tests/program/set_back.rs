@@ -12,10 +12,10 @@ use super::load;
 use super::support::{json_lines, waltz};
 
 const P: PartitionId = PartitionId(0);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn append(cluster: &LocalCluster, numbers: std::ops::Range<u64>) -> Client {
-    let config = ClientConfig::new(cluster.addresses()).request_timeout(PATIENCE);
+    let config = ClientConfig::new(cluster.addresses()).request_timeout(TIMEOUT);
     let client = Client::connect(config, NoDatabase::newest()).await.unwrap();
     for number in numbers {
         client.append(P, AppendRequest::new(number.to_le_bytes().to_vec())).await.unwrap();
@@ -37,7 +37,7 @@ async fn catch_up(cluster: &LocalCluster) {
         if replicas.len() == 3 && replicas.iter().all(has_all) {
             return;
         }
-        assert!(begun.elapsed() < PATIENCE, "{status}");
+        assert!(begun.elapsed() < TIMEOUT, "{status}");
         tokio::task::yield_now().await;
     }
 }
@@ -77,5 +77,5 @@ async fn it_does_not_vote_and_nothing_that_was_acknowledged_is_lost() {
     let expected: BTreeMap<u64, u64> = (0..15).map(|number| (number, number)).collect();
     assert_eq!(load::read_numbers(&client, P).await, expected);
     client.close().await;
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }

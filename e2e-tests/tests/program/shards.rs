@@ -16,7 +16,7 @@ use super::support::{Node, WALTZ, assert_fails, json_lines, waltz};
 
 const PARTITIONS: u32 = 4;
 /// How long something may take that is bound to come.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The cluster as a node describes it.
 fn status(address: &str) -> Value {
@@ -42,7 +42,7 @@ fn places(address: &str) -> Option<Vec<(BTreeSet<u64>, u64)>> {
 fn wait_for(address: &str, expected: impl Fn(&[(BTreeSet<u64>, u64)]) -> bool) {
     let began = Instant::now();
     while !places(address).is_some_and(|places| expected(&places)) {
-        assert!(began.elapsed() < PATIENCE, "{:#}", status(address));
+        assert!(began.elapsed() < TIMEOUT, "{:#}", status(address));
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -124,7 +124,7 @@ fn shards_come_and_go_and_nothing_is_lost() {
             !directory.exists() || directory.join("left-out").exists()
         };
         while !(shards..3).all(is_left_out) {
-            assert!(began.elapsed() < PATIENCE, "no shard says that it keeps nothing");
+            assert!(began.elapsed() < TIMEOUT, "no shard says that it keeps nothing");
             std::thread::sleep(Duration::from_millis(50));
         }
         assert_eq!(node.stop(), Some(0));
@@ -170,7 +170,7 @@ async fn three_processes_of_two_shards_lose_nothing_with_one_of_them() {
         })
     };
     tokio::task::spawn_blocking(move || wait_for(&address, are_apart)).await.unwrap();
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }
 
 #[test]
@@ -209,5 +209,5 @@ async fn a_partition_on_further_shards_is_recovered_with_the_record_that_first_o
     cluster.kill(2).await.unwrap();
     succeeds("admin partition recover --partition=0 --survivors=1001 --yes");
     succeeds("append --partition=0 --data=after");
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }

@@ -83,8 +83,8 @@ impl CoordinatorPort for Port {
             // The task is gone for good, with its runtime.
             0 => Poll::Pending,
             _ => {
-                let news = events[before..].iter_mut();
-                news.for_each(|event| self.leases.translate_event(event));
+                let added = events[before..].iter_mut();
+                added.for_each(|event| self.leases.translate_event(event));
                 Poll::Ready(())
             }
         }

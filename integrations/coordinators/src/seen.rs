@@ -13,7 +13,7 @@ pub(crate) struct Seen(HashMap<Key, Revision>);
 
 impl Seen {
     /// Whether a change still has to be reported. A change older than the last reported one does not.
-    pub(crate) fn is_news(&mut self, key: &Key, revision: Revision) -> bool {
+    pub(crate) fn is_new(&mut self, key: &Key, revision: Revision) -> bool {
         match self.0.get_mut(key) {
             Some(last) if *last >= revision => false,
             Some(last) => {
@@ -33,12 +33,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_newer_is_news() {
+    fn only_a_higher_revision_is_new() {
         let (mut seen, key) = (Seen::default(), Key::from("nodes/1"));
-        assert!(seen.is_news(&key, Revision(4)));
-        assert!(!seen.is_news(&key, Revision(4)), "told already");
-        assert!(!seen.is_news(&key, Revision(3)), "what was before is over");
-        assert!(seen.is_news(&key, Revision(5)));
-        assert!(seen.is_news(&Key::from("nodes/2"), Revision(1)), "another key");
+        assert!(seen.is_new(&key, Revision(4)));
+        assert!(!seen.is_new(&key, Revision(4)), "told already");
+        assert!(!seen.is_new(&key, Revision(3)), "what was before is over");
+        assert!(seen.is_new(&key, Revision(5)));
+        assert!(seen.is_new(&Key::from("nodes/2"), Revision(1)), "another key");
     }
 }

@@ -44,7 +44,9 @@ pub(crate) trait Service: Send {
     ) -> Result<Option<Call<Self::Outcome>>, String>;
 
     /// Waits for a notification. Cancel-safe.
-    fn news(&mut self) -> impl Future<Output = Result<Self::Notification, String>> + Send;
+    fn next_notification(
+        &mut self,
+    ) -> impl Future<Output = Result<Self::Notification, String>> + Send;
 
     /// Handles a notification.
     ///
@@ -52,7 +54,7 @@ pub(crate) trait Service: Send {
     /// When the session has to end.
     fn hear(
         &mut self,
-        news: Self::Notification,
+        notification: Self::Notification,
         told: &mut Vec<FromCoordinator>,
     ) -> Result<(), String>;
 }
@@ -105,7 +107,7 @@ impl<E: Service> Session<E> {
             Some((key, outcome)) = self.in_flight.next(), if !self.in_flight.is_empty() => {
                 self.go_on(node, key, outcome).await?;
             }
-            news = self.engine.news() => self.hear(node, news).await?,
+            notification = self.engine.next_notification() => self.hear(node, notification).await?,
         }
         while self.in_flight.len() < MAX_IN_FLIGHT {
             match self.backlog.pop_front() {
@@ -205,10 +207,10 @@ impl<E: Service> Session<E> {
     async fn hear(
         &mut self,
         node: &NodeEnd,
-        news: Result<E::Notification, String>,
+        notification: Result<E::Notification, String>,
     ) -> Result<(), Ended> {
-        let news = news.map_err(Ended::Failed)?;
-        self.engine.hear(news, &mut self.told).map_err(Ended::Failed)?;
+        let notification = notification.map_err(Ended::Failed)?;
+        self.engine.hear(notification, &mut self.told).map_err(Ended::Failed)?;
         self.tell(node).await
     }
 
@@ -250,7 +252,7 @@ mod tests {
             Ok(None)
         }
 
-        async fn news(&mut self) -> Result<(), String> {
+        async fn next_notification(&mut self) -> Result<(), String> {
             pending().await
         }
 

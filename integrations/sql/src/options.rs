@@ -58,8 +58,8 @@ impl SqlOptions {
     /// Sets how long transient database errors are retried before they are reported; 30 s by default. The client
     /// continues to retry the transaction after the report.
     #[must_use]
-    pub fn patience(mut self, patience: Duration) -> Self {
-        self.patience = patience;
+    pub fn patience(mut self, timeout: Duration) -> Self {
+        self.patience = timeout;
         self
     }
 }

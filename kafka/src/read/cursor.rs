@@ -58,7 +58,7 @@ struct ReadAhead {
     batch_bytes: usize,
     allowance: Allowance,
     /// Bounds the bytes in the channel.
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     items: mpsc::UnboundedSender<Item>,
     end: Arc<End>,
 }
@@ -83,7 +83,7 @@ impl Cursor {
             epoch,
             key_label: broker.config.key_label.clone(),
             batch_bytes: max_bytes.min(BATCH_BYTES).min(allowance.window()),
-            room: Arc::new(Semaphore::new(allowance.window())),
+            permits: Arc::new(Semaphore::new(allowance.window())),
             allowance,
             items: sender.clone(),
             end: end.clone(),
@@ -175,7 +175,7 @@ impl ReadAhead {
             while records.next_if(|record| builder.push(record, self.batch_bytes)).is_some() {}
             let batch = builder.finish(self.epoch);
             let cost = (batch.bytes.len() + BATCH_OVERHEAD).min(self.allowance.window());
-            let permit = self.room.clone().acquire_many_owned(cost as u32).await.ok();
+            let permit = self.permits.clone().acquire_many_owned(cost as u32).await.ok();
             // If the cursor was dropped, this task is about to be cancelled.
             let _ = self.items.send(Ok((batch, permit)));
         }

@@ -172,7 +172,7 @@ impl Engine {
         self.connections.values().filter(open).count()
     }
 
-    pub(super) fn most_under_way(&self) -> Option<(u64, Address, Address)> {
+    pub(super) fn most_in_flight(&self) -> Option<(u64, Address, Address)> {
         let ends = self.connections.values().flat_map(|connection| {
             Side::BOTH.map(|side| {
                 let taken = connection.end(side.other()).incoming.taken();

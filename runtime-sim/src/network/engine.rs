@@ -19,9 +19,9 @@ use crate::alarm::VirtualTime;
 use crate::trace::{Event as Traced, Trace, name_of};
 
 /// A dial that has not succeeded by then fails.
-const DIAL_PATIENCE: Duration = Duration::from_secs(3);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// An end whose packet has not come through by then closes.
-const SEND_PATIENCE: Duration = Duration::from_secs(10);
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// A packet is sent again after up to this, then after up to twice as long, and so on.
 const FIRST_RETRY: Duration = Duration::from_millis(200);
 const LONGEST_RETRY: Duration = Duration::from_secs(2);
@@ -161,7 +161,7 @@ impl Engine {
         let key = Key(self.dialed);
         self.connections.insert(key, connection);
         self.send(key, Side::Dialer, Content::Knock);
-        self.schedule(DIAL_PATIENCE, Event::DialDeadline(key));
+        self.schedule(DIAL_TIMEOUT, Event::DialDeadline(key));
         key
     }
 
@@ -204,7 +204,7 @@ impl Engine {
         }
         // A dial has a deadline of its own.
         let is_knock = matches!(packet.content, Content::Knock);
-        if !is_knock && self.time.now().since(packet.first_sent) >= SEND_PATIENCE {
+        if !is_knock && self.time.now().since(packet.first_sent) >= SEND_TIMEOUT {
             let (key, side) = (packet.connection, packet.from);
             return self.end(key, side, "timed out: the peer does not acknowledge");
         }

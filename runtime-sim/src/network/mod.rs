@@ -160,8 +160,8 @@ impl Network {
 
     /// The most bytes that any end of a connection has sent and the other has not taken in, and
     /// from where to where.
-    pub fn most_under_way(&self) -> Option<(u64, Address, Address)> {
-        self.lock().most_under_way()
+    pub fn most_in_flight(&self) -> Option<(u64, Address, Address)> {
+        self.lock().most_in_flight()
     }
 
     /// How many connections somebody still takes for open.

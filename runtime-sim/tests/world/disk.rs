@@ -99,7 +99,7 @@ fn a_sync_that_failed_loses_what_the_next_one_seems_to_save() {
 fn faults_strike_the_operation_they_name() {
     simulate(2, HOUR, |world| async move {
         let mut disk = boot(&world, "a").disk();
-        let sound = DiskQuality::default();
+        let healthy = DiskQuality::default();
         let file = disk.create_zeroed("file", 10).expect("there is room");
         let mut outcomes = |quality| {
             world.disks().set_quality(&address("a"), quality);
@@ -111,21 +111,21 @@ fn faults_strike_the_operation_they_name() {
             ]
         };
         let always = Chance::ALWAYS;
-        assert_eq!(outcomes(sound), [true; 4]);
+        assert_eq!(outcomes(healthy), [true; 4]);
         assert_eq!(
-            outcomes(DiskQuality { capacity_bytes: 25, ..sound }),
+            outcomes(DiskQuality { capacity_bytes: 25, ..healthy }),
             [false, true, true, true]
         );
         assert_eq!(
-            outcomes(DiskQuality { failing_write: always, ..sound }),
+            outcomes(DiskQuality { failing_write: always, ..healthy }),
             [true, false, true, true]
         );
         assert_eq!(
-            outcomes(DiskQuality { failing_sync: always, ..sound }),
+            outcomes(DiskQuality { failing_sync: always, ..healthy }),
             [true, true, false, true]
         );
         assert_eq!(
-            outcomes(DiskQuality { failing_read: always, ..sound }),
+            outcomes(DiskQuality { failing_read: always, ..healthy }),
             [true, true, true, false]
         );
     });
@@ -163,7 +163,7 @@ fn names_follow_their_files() {
 }
 
 #[test]
-fn rot_is_there_at_once_and_for_good() {
+fn corruption_is_immediate_and_permanent() {
     simulate(5, HOUR, |world| async move {
         let host = address("a");
         let mut disk = boot(&world, "a").disk();

@@ -181,10 +181,10 @@ fn what_is_flushed_during_a_sync_is_the_next_batch() {
 #[test]
 fn a_failed_write_or_sync_is_told_once_and_ends_the_journal() {
     let always = Chance::ALWAYS;
-    let sound = DiskQuality::default();
+    let healthy = DiskQuality::default();
     for broken in [
-        DiskQuality { failing_write: always, ..sound },
-        DiskQuality { failing_sync: always, ..sound },
+        DiskQuality { failing_write: always, ..healthy },
+        DiskQuality { failing_sync: always, ..healthy },
     ] {
         simulate(2, HOUR, move |world| async move {
             let (mut journal, _) = open(&boot(&world, "a")).expect("the disk is empty");

@@ -234,7 +234,7 @@ fn the_peer_of_a_host_that_lost_power_learns_of_it_when_it_sends() {
 }
 
 #[test]
-fn a_crash_loses_what_was_under_way_in_some_runs_and_not_in_others() {
+fn a_crash_loses_frames_in_flight_in_some_runs_and_not_in_others() {
     let arrived = |seed| {
         simulate(seed, HOUR, |world| async move {
             let (mut a, mut b) = connected(&world).await;

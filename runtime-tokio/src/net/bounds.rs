@@ -64,7 +64,7 @@ pub(super) struct Bounds {
     meter: Option<SharedMeter>,
     /// That of all connections of its client.
     of_client: Option<Arc<SharedMeter>>,
-    room: Arc<FramePermits>,
+    permits: Arc<FramePermits>,
     /// What it has of that, for the frame that it brings.
     taken: Option<OwnedSemaphorePermit>,
     lifted: watch::Receiver<bool>,
@@ -74,11 +74,11 @@ impl Bounds {
     pub(super) fn new(
         rates: Rates,
         of_client: Option<Arc<SharedMeter>>,
-        room: Arc<FramePermits>,
+        permits: Arc<FramePermits>,
         lifted: watch::Receiver<bool>,
     ) -> Self {
         let meter = (rates != Rates::default()).then(|| SharedMeter::new(rates));
-        Self { meter, of_client, room, taken: None, lifted }
+        Self { meter, of_client, permits, taken: None, lifted }
     }
 
     /// Whether it is bound no longer.
@@ -111,12 +111,12 @@ impl Bounds {
     /// Waits until it may hold a frame of this length, or is bound no longer.
     pub(super) async fn make_room(&mut self, bytes: usize) {
         if self.taken.is_none() {
-            self.taken = unless_lifted(&mut self.lifted, self.room.take(bytes)).await;
+            self.taken = unless_lifted(&mut self.lifted, self.permits.take(bytes)).await;
         }
     }
 
     /// It holds nothing to speak of any more.
-    pub(super) fn release_room(&mut self) {
+    pub(super) fn release_permits(&mut self) {
         self.taken = None;
     }
 }

@@ -102,7 +102,7 @@ fn long_frame(number: u32) -> Frame {
 }
 
 #[tokio::test]
-async fn many_unfinished_frames_take_no_more_than_their_room_and_hold_up_nobody_else() {
+async fn many_unfinished_frames_take_no_more_than_their_permits_and_hold_up_nobody_else() {
     let (incoming_bytes_in_all, room) = (8 << 20, 4 << 20);
     // A closed connection is drained for longer than this test takes, so its permits must be released earlier.
     let close_timeout = Duration::from_secs(3600);
@@ -115,7 +115,7 @@ async fn many_unfinished_frames_take_no_more_than_their_room_and_hold_up_nobody_
         unfinished.push(sends(&mut server, &address, bytes).await);
     }
     server.while_polled(idle()).await;
-    assert_eq!(server.net.room.taken_bytes(), room, "all of it, and no more");
+    assert_eq!(server.net.permits.taken_bytes(), room, "all of it, and no more");
 
     // Clients with shorter frames go on, and so do nodes.
     for number in 0..20 {
@@ -137,15 +137,15 @@ async fn many_unfinished_frames_take_no_more_than_their_room_and_hold_up_nobody_
     let waiting = sends(&mut server, &address, encoded(&long_frame(8))).await;
     server.while_polled(idle()).await;
     assert!(server.events.is_empty(), "{:?}", server.events);
-    assert_eq!(server.net.room.taken_bytes(), room);
+    assert_eq!(server.net.permits.taken_bytes(), room);
     unfinished.into_iter().for_each(|conn| server.net.close(conn));
     assert_eq!(server.received().await, (waiting, long_frame(8)));
     server.while_polled(idle()).await;
-    assert_eq!(server.net.room.taken_bytes(), 0);
+    assert_eq!(server.net.permits.taken_bytes(), 0);
 }
 
 #[tokio::test]
-async fn a_frame_longer_than_the_whole_room_takes_it_alone() {
+async fn a_frame_longer_than_the_limit_takes_all_permits() {
     let config = NetConfig { incoming_bytes_in_all: 100_000, ..NetConfig::default() };
     let (mut server, address) = End::listening(config);
     let mut peers = Vec::new();

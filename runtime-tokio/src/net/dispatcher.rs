@@ -30,7 +30,7 @@ pub struct Dispatcher {
     shards: Vec<mpsc::Sender<Dispatched>>,
     most: usize,
     most_per_address: usize,
-    patience: Duration,
+    timeout: Duration,
 }
 
 /// The queue from which one shard receives its inbound connections.
@@ -74,9 +74,9 @@ impl Dispatcher {
     ) -> (Self, Vec<Entrance>) {
         let (shards, entrances) =
             (0..shards).map(|_| mpsc::channel(QUEUED)).unzip::<_, _, Vec<_>, Vec<_>>();
-        let (most_per_address, patience) =
+        let (most_per_address, timeout) =
             (config.connections_per_address, config.handshake_timeout);
-        let dispatcher = Self { listener, shards, most, most_per_address, patience };
+        let dispatcher = Self { listener, shards, most, most_per_address, timeout };
         (dispatcher, entrances.into_iter().map(Entrance).collect())
     }
 
@@ -85,7 +85,7 @@ impl Dispatcher {
     /// # Errors
     /// When the listener can't be used without blocking, or registered with the runtime.
     pub async fn run(self) -> io::Result<()> {
-        let Self { listener, shards, most, most_per_address, patience } = self;
+        let Self { listener, shards, most, most_per_address, timeout } = self;
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
         let admission = Admission::new(most, most_per_address);
@@ -96,9 +96,9 @@ impl Dispatcher {
                     let shards = shards.clone();
                     tokio::spawn(async move {
                         let asked =
-                            tokio::time::timeout(patience, dispatch(stream, from, place, &shards));
+                            tokio::time::timeout(timeout, dispatch(stream, from, place, &shards));
                         let outcome = asked.await.unwrap_or_else(|_| {
-                            Err(format!("the peer did not select a shard within {patience:?}"))
+                            Err(format!("the peer did not select a shard within {timeout:?}"))
                         });
                         if let Err(reason) = outcome {
                             tracing::warn!(from = %from.ip(), "closed a connection: {reason}");

@@ -100,23 +100,23 @@ impl InProcessTransport {
 #[derive(Debug)]
 pub(super) struct Offer {
     ends: Ends,
-    shortcut: Arc<InProcessTransport>,
+    transport: Arc<InProcessTransport>,
     delivery: LocalDelivery,
 }
 
 impl Offer {
     /// Offers an in-process transport to the peer, which may be another process and never take it.
     pub(super) fn new(ends: Ends, delivery: LocalDelivery) -> Self {
-        let shortcut = Arc::<InProcessTransport>::default();
-        lock(&OFFERED).insert(ends, shortcut.clone());
-        Self { ends, shortcut, delivery }
+        let transport = Arc::<InProcessTransport>::default();
+        lock(&OFFERED).insert(ends, transport.clone());
+        Self { ends, transport, delivery }
     }
 
     /// Waits until frames are due. It may be dropped meanwhile.
     pub(super) async fn due(&self) {
         let due = || {
             poll_fn(|cx| {
-                let mut state = lock(&self.shortcut.0);
+                let mut state = lock(&self.transport.0);
                 if state.is_due() {
                     return Poll::Ready(());
                 }
@@ -124,17 +124,17 @@ impl Offer {
                 Poll::Pending
             })
         };
-        let is_resting = lock(&self.shortcut.0).is_resting;
+        let is_resting = lock(&self.transport.0).is_resting;
         if is_resting {
             let _ = tokio::time::timeout(REST, due()).await;
-            lock(&self.shortcut.0).is_resting = false;
+            lock(&self.transport.0).is_resting = false;
         }
         due().await;
     }
 
     /// Takes all frames that were passed on.
     pub(super) fn frames(&self) -> Vec<Frame> {
-        let mut state = lock(&self.shortcut.0);
+        let mut state = lock(&self.transport.0);
         let is_resting = self.delivery == LocalDelivery::MemoryInBatches
             && state.frames.last().is_some_and(|last| !last.payload.is_empty());
         std::mem::replace(&mut *state, State { is_resting, ..State::default() }).frames
@@ -170,12 +170,12 @@ mod tests {
     async fn a_reader_rests_after_records_unless_a_reply_or_plenty_comes() {
         let [here, there] = ["192.0.2.1:1", "[::ffff:192.0.2.1]:2"].map(|end| end.parse().unwrap());
         let offer = Offer::new(Ends::new(here, there), LocalDelivery::MemoryInBatches);
-        let shortcut =
+        let transport =
             InProcessTransport::take(Ends::new(here, "192.0.2.1:2".parse().unwrap())).unwrap();
         let (soon, late) = (Duration::ZERO, REST);
         for (bytes, waits) in [(9, soon), (9, late), (PLENTY_BYTES, soon), (0, soon), (9, soon)] {
             let began = Instant::now();
-            tokio::join!(biased; offer.due(), async { shortcut.pass([frame(0, bytes)].into_iter()) });
+            tokio::join!(biased; offer.due(), async { transport.pass([frame(0, bytes)].into_iter()) });
             assert_eq!((began.elapsed(), offer.frames()), (waits, vec![frame(0, bytes)]));
         }
     }

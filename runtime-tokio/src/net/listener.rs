@@ -53,9 +53,9 @@ impl TcpNet {
     fn accepting(source: Source, config: NetConfig) -> Self {
         let half = config.incoming_bytes_in_all / 2;
         let mut net = Self::new(config.incoming_bytes_in_all - half, config);
-        let (inbox, config, room) = (net.inbox.clone(), net.config.clone(), net.room.clone());
+        let (inbox, config, permits) = (net.inbox.clone(), net.config.clone(), net.permits.clone());
         let meters = Arc::new(Meters::new(config.client_rates));
-        let accepting = Accepting { inbox, config, room, meters };
+        let accepting = Accepting { inbox, config, permits, meters };
         net.accepting = Some(tokio::spawn(accept(source, accepting)));
         net
     }
@@ -130,7 +130,7 @@ async fn accept(mut source: Source, accepting: Accepting) {
 struct Accepting {
     inbox: Arc<Inbox>,
     config: Arc<NetConfig>,
-    room: Arc<FramePermits>,
+    permits: Arc<FramePermits>,
     meters: Arc<Meters>,
 }
 
@@ -190,14 +190,14 @@ fn take_in(
     begun: Vec<u8>,
     accepting: Accepting,
 ) -> impl Future<Output = ()> {
-    let Accepting { inbox, config, room, meters } = accepting;
+    let Accepting { inbox, config, permits, meters } = accepting;
     let identity = stream.identity();
     let ends = stream.addresses().map(|(here, there)| Ends::new(there, here));
     let (read, write) = stream.split();
     let (stop, stopped) = oneshot::channel();
     let (lifted, is_lifted) = watch::channel(false);
     let of_client = meters.of(identity.as_ref(), from.ip());
-    let bounds = Bounds::new(config.rates, of_client, room, is_lifted);
+    let bounds = Bounds::new(config.rates, of_client, permits, is_lifted);
     inbox.leave(Arrival::Accepted { conn, from, ends, write, identity, stop, lifted });
     async move {
         let reader = Reader::bound(conn, read, &inbox, &config, bounds).having(&begun);

@@ -147,7 +147,7 @@ pub struct TcpNet {
     accepting: Option<JoinHandle<()>>,
     /// What accepted connections share for long frames.
     #[cfg(feature = "node")]
-    room: Arc<bounds::FramePermits>,
+    permits: Arc<bounds::FramePermits>,
     /// Applies to the connections that it dials.
     local_delivery: LocalDelivery,
 }
@@ -165,7 +165,9 @@ impl TcpNet {
         Self {
             inbox: Arc::new(Inbox::new(config.incoming_bytes, whole_bytes)),
             #[cfg(feature = "node")]
-            room: Arc::new(bounds::FramePermits::new(config.incoming_bytes_in_all - whole_bytes)),
+            permits: Arc::new(bounds::FramePermits::new(
+                config.incoming_bytes_in_all - whole_bytes,
+            )),
             config: Arc::new(config),
             connections: HashMap::new(),
             queued: Vec::new(),

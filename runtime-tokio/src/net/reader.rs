@@ -271,7 +271,7 @@ impl<'a> Reader<'a> {
         }
         self.leave(due).await;
         if let Some(bounds) = &mut self.bounds {
-            bounds.release_room();
+            bounds.release_permits();
         }
     }
 

@@ -190,8 +190,8 @@ async fn a_frame_sent_while_dialling_goes_out_once_connected() {
 #[tokio::test]
 async fn garbage_closes_its_connection_and_no_other() {
     let (mut server, address) = End::listening(NetConfig::default());
-    let mut sound = TcpStream::connect(&address.0).await.unwrap();
-    let sound_conn = server.opened().await;
+    let mut healthy = TcpStream::connect(&address.0).await.unwrap();
+    let healthy_conn = server.opened().await;
     let mut garbled = TcpStream::connect(&address.0).await.unwrap();
     let garbled_conn = server.opened().await;
     garbled.write_all(&encoded(&frame(1, 1))).await.unwrap();
@@ -200,8 +200,8 @@ async fn garbage_closes_its_connection_and_no_other() {
     let (closed, reason) = server.closed().await;
     assert_eq!(closed, garbled_conn);
     assert!(reason.contains("checksum"), "{reason}");
-    sound.write_all(&encoded(&frame(2, 2))).await.unwrap();
-    assert_eq!(server.received().await, (sound_conn, frame(2, 2)));
+    healthy.write_all(&encoded(&frame(2, 2))).await.unwrap();
+    assert_eq!(server.received().await, (healthy_conn, frame(2, 2)));
 }
 
 #[tokio::test]
@@ -348,8 +348,8 @@ async fn hung() -> (TcpListener, Vec<TcpStream>) {
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let listener = socket.listen(1).unwrap();
     let (address, mut waiting) = (listener.local_addr().unwrap(), Vec::new());
-    let patience = Duration::from_millis(200);
-    while let Ok(connected) = tokio::time::timeout(patience, TcpStream::connect(address)).await {
+    let timeout = Duration::from_millis(200);
+    while let Ok(connected) = tokio::time::timeout(timeout, TcpStream::connect(address)).await {
         waiting.push(connected.unwrap());
     }
     (listener, waiting)

@@ -114,9 +114,9 @@ async fn who_connects_needs_a_certificate_of_the_authority_unless_it_is_optional
     let reason = refused(secured(node()), secured(ours.anonymous())).await;
     assert!(reason.contains("CertificateRequired"), "{reason}");
     // It trusts this authority, and has a certificate of the other.
-    let stranger = other.certificate("service", "service.example").certificate.unwrap();
-    let stranger = ours.anonymous().certificate(stranger.chain, stranger.key);
-    let reason = refused(secured(node()), secured(stranger)).await;
+    let untrusted = other.certificate("service", "service.example").certificate.unwrap();
+    let untrusted = ours.anonymous().certificate(untrusted.chain, untrusted.key);
+    let reason = refused(secured(node()), secured(untrusted)).await;
     assert!(reason.contains("alert"), "{reason}");
     let reason = refused(secured(node()), secured(ours.expired("service", "a"))).await;
     assert!(reason.contains("CertificateExpired"), "{reason}");
@@ -215,7 +215,7 @@ async fn new_certificates_are_used_without_a_restart_and_old_connections_stay() 
 }
 
 #[tokio::test]
-async fn a_shortcut_is_taken_once_both_ends_have_proved_who_they_are() {
+async fn the_in_process_transport_is_used_once_both_ends_are_authenticated() {
     let (mut client, to_server, mut server, to_client) =
         pair_of(&Authority::new("ours"), true).await;
     assert!(super::in_process_tests::is_not_copied(&mut client, &mut server, to_client).await);

@@ -28,7 +28,7 @@ impl Bounds {
         match *self {}
     }
 
-    pub(super) fn release_room(&mut self) {
+    pub(super) fn release_permits(&mut self) {
         match *self {}
     }
 }

@@ -44,8 +44,12 @@ fn seal(contents: &[u8], number: u64) -> Range<usize> {
 }
 
 /// What is found when one byte of one segment is another.
-pub(super) fn with_body_hit(sound: &RecoveredEntries, segment: u32, at: usize) -> RecoveredEntries {
-    let mut found = sound.clone();
+pub(super) fn with_body_hit(
+    intact: &RecoveredEntries,
+    segment: u32,
+    at: usize,
+) -> RecoveredEntries {
+    let mut found = intact.clone();
     for one in &mut found.entries {
         let is_hit = one.place.is_some_and(|place| {
             let body = place.offset as usize..(place.offset + place.length) as usize;
@@ -68,13 +72,13 @@ fn batch_fault(damage: &Damage) -> (u64, BatchFault) {
 #[test]
 fn a_changed_byte_in_a_sealed_batch_hides_the_body_it_hits_and_nothing_else() {
     let (disk, places) = three_batches();
-    let (_, _, sound) = opened(&disk.fork(), 8);
+    let (_, _, intact) = opened(&disk.fork(), 8);
     for (number, batch) in (1..).zip(extents(&places)) {
         for at in samples(&batch) {
             let damaged = disk.fork();
             damaged.flip(&segment_name(1), at);
             let (mut journal, recovery, found) = opened(&damaged, 9);
-            let expected = with_body_hit(&sound, 1, at);
+            let expected = with_body_hit(&intact, 1, at);
             assert_eq!(found, expected, "byte {at}");
             let [damage] = &recovery.damaged[..] else { panic!("byte {at}: {recovery:?}") };
             assert_eq!((damage.segment, damage.offset as usize), (1, batch.start));
@@ -97,13 +101,13 @@ fn a_changed_byte_in_a_sealed_batch_hides_the_body_it_hits_and_nothing_else() {
 #[test]
 fn a_changed_byte_in_a_seal_hides_nothing() {
     let (disk, _) = three_batches();
-    let (_, _, sound) = opened(&disk.fork(), 8);
+    let (_, _, intact) = opened(&disk.fork(), 8);
     for number in 1..=3 {
         for at in seal(&disk.contents(&segment_name(1)), number) {
             let damaged = disk.fork();
             damaged.flip(&segment_name(1), at);
             let (_, recovery, found) = opened(&damaged, 9);
-            assert_eq!(found, sound, "byte {at}");
+            assert_eq!(found, intact, "byte {at}");
             assert_eq!((recovery.damaged.len(), recovery.torn), (0, None));
         }
     }
@@ -211,14 +215,14 @@ fn three_segments() -> MemoryDisk {
 #[test]
 fn a_damaged_header_is_read_from_its_copy() {
     let disk = three_segments();
-    let (_, _, sound) = opened(&disk.fork(), 10);
+    let (_, _, intact) = opened(&disk.fork(), 10);
     let copy = (SEGMENT_BYTES - BLOCK_BYTES) as usize;
     for segment in 1..=3 {
         for at in 0..92 {
             let damaged = disk.fork();
             damaged.flip(&segment_name(segment), at);
             let (_, recovery, found) = opened(&damaged, 11);
-            assert_eq!(found, sound);
+            assert_eq!(found, intact);
             let [damage] = &recovery.damaged[..] else { panic!("it is reported") };
             assert_eq!((damage.segment, damage.fault), (segment, Fault::SegmentHeader));
             assert_eq!(damage.lost, Lost::Nothing);
@@ -226,13 +230,13 @@ fn a_damaged_header_is_read_from_its_copy() {
             let damaged = disk.fork();
             damaged.flip(&segment_name(segment), copy + at);
             let (_, recovery, found) = opened(&damaged, 11);
-            assert_eq!((found, recovery.damaged.len()), (sound.clone(), 0));
+            assert_eq!((found, recovery.damaged.len()), (intact.clone(), 0));
         }
     }
 }
 
 #[test]
-fn a_header_without_a_sound_copy_makes_the_journal_suspect() {
+fn a_header_without_an_intact_copy_makes_the_journal_suspect() {
     let disk = three_segments();
     let copy = (SEGMENT_BYTES - BLOCK_BYTES) as usize;
     let spoil = |disk: &MemoryDisk, segment| {

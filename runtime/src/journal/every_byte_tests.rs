@@ -51,7 +51,7 @@ fn journal() -> (MemoryDisk, String, Vec<u8>) {
 /// With one byte changed everything is found, and at most one body is not as it was, which is told.
 fn changed(change: impl Fn(u8) -> u8) {
     let (disk, name, bytes) = journal();
-    let (_, _, sound) = opened(&disk.fork(), 7);
+    let (_, _, intact) = opened(&disk.fork(), 7);
     let mut damages = 0;
     for at in 0..bytes.len() {
         let mut other = bytes.clone();
@@ -62,7 +62,7 @@ fn changed(change: impl Fn(u8) -> u8) {
         let damaged = MemoryDisk::default();
         damaged.put(&name, other);
         let (seen, found) = examined(&damaged);
-        let expected = with_body_hit(&sound, 1, at);
+        let expected = with_body_hit(&intact, 1, at);
         assert!(found == expected, "byte {at}: what is looked at is what was written");
         let (_, recovery, found) = open(&damaged, 8).expect("it opens all the same");
         assert!(found == expected, "byte {at}: what is opened is what was written");

@@ -64,9 +64,9 @@ impl Fold for Ledger {
             }
             EntryHead::Checkpoint { number, .. } => {
                 self.checkpoint = self.checkpoint.max(number.0);
-                let sound = entry.body.try_into().ok().map(u64::from_le_bytes);
-                self.coming = sound.zip(entry.place).map(|(_, place)| (number, place.segment));
-                if let Some(last) = sound.filter(|_| !self.is_founded) {
+                let intact = entry.body.try_into().ok().map(u64::from_le_bytes);
+                self.coming = intact.zip(entry.place).map(|(_, place)| (number, place.segment));
+                if let Some(last) = intact.filter(|_| !self.is_founded) {
                     (self.last, self.counts) = (last, true);
                 }
             }

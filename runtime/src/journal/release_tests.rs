@@ -121,14 +121,14 @@ fn without_room_for_a_new_segment_nothing_is_released_yet() {
 
 #[test]
 fn a_crash_at_any_point_of_a_release_leaves_a_journal_that_opens() {
-    let sound = MemoryDisk::default();
-    let (journal, written, segments) = many_segments(&sound);
+    let intact = MemoryDisk::default();
+    let (journal, written, segments) = many_segments(&intact);
     drop(journal);
     let kept = segments.iter().position(|&segment| segment == 4).expect("it has entries");
     let mut outcomes = Vec::new();
     for operations in 0..30 {
         for power in [false, true] {
-            let disk = sound.fork();
+            let disk = intact.fork();
             let (mut journal, ..) = opened(&disk, 8);
             disk.stop_after(operations);
             let released = journal.release(4).unwrap_or_default();

@@ -83,7 +83,7 @@ fn parts(disk: &MemoryDisk) -> Vec<(u32, usize)> {
 }
 
 /// Damages the body of a part, which its seal can't give back.
-fn rot(disk: &MemoryDisk, (segment, batch): (u32, usize)) {
+fn corrupt(disk: &MemoryDisk, (segment, batch): (u32, usize)) {
     let name = segment_name(segment);
     let at = find(disk, segment, b"WBAT", BLOCK_BYTES as usize)[batch];
     let contents = disk.contents(&name);
@@ -118,18 +118,18 @@ fn a_single_checkpoint_is_begun_with_too() {
     let last = clerk.ledger.last;
     assert_eq!(opened(&disk).ledger.begun, [true]);
     assert_eq!(opened(&disk).ledger.last, last);
-    rot(&disk, parts(&disk)[0]);
+    corrupt(&disk, parts(&disk)[0]);
     let clerk = opened(&disk);
     assert_eq!((clerk.ledger.last, &clerk.ledger.begun[..]), (last, &[true, false][..]));
 }
 
 #[test]
-fn a_rotten_checkpoint_leaves_the_next_one_and_rotten_ones_leave_the_beginning() {
+fn replay_skips_corrupted_checkpoints_and_falls_back_to_the_beginning() {
     let (disk, last) = checkpointed();
     let parts = parts(&disk);
-    rot(&disk, parts[1]);
+    corrupt(&disk, parts[1]);
     assert_eq!((opened(&disk).ledger.last, opened(&disk).ledger.begun), (last, vec![true]));
-    rot(&disk, parts[2]);
+    corrupt(&disk, parts[2]);
     let clerk = opened(&disk);
     assert_eq!((clerk.ledger.last, clerk.ledger.begun), (last, vec![true, false]));
     let abandoned = clerk.recovery.abandoned.expect("it is told");

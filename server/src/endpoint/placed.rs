@@ -24,7 +24,7 @@ pub(crate) struct Placed<S> {
     stream: S,
     /// Set once this end has shut down its writing side.
     drain: Option<Drain>,
-    patience: Duration,
+    timeout: Duration,
     silence: Pin<Box<Sleep>>,
     _place: OwnedSemaphorePermit,
 }
@@ -37,9 +37,9 @@ struct Drain {
 
 impl<S> Placed<S> {
     /// Gives a connection its place. It may say and take nothing for so long.
-    pub(crate) fn new(stream: S, place: OwnedSemaphorePermit, patience: Duration) -> Self {
-        let silence = Box::pin(sleep(patience));
-        Self { stream, drain: None, patience, silence, _place: place }
+    pub(crate) fn new(stream: S, place: OwnedSemaphorePermit, timeout: Duration) -> Self {
+        let silence = Box::pin(sleep(timeout));
+        Self { stream, drain: None, timeout, silence, _place: place }
     }
 
     /// What came of reading or writing, or what silence makes of it.
@@ -50,7 +50,7 @@ impl<S> Placed<S> {
         silent: impl FnOnce() -> io::Result<T>,
     ) -> Poll<io::Result<T>> {
         if moved.is_ready() {
-            self.silence.as_mut().reset(Instant::now() + self.patience);
+            self.silence.as_mut().reset(Instant::now() + self.timeout);
             return moved;
         }
         self.silence.as_mut().poll(cx).map(|()| silent())

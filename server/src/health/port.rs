@@ -13,9 +13,9 @@ const QUESTIONS: usize = 16;
 type Answer = oneshot::Sender<Measurements>;
 
 /// Two ends: who is asked, and who asks and waits at most this long for an answer.
-pub fn observer(patience: Duration) -> (ObserverPort, Watcher) {
+pub fn observer(timeout: Duration) -> (ObserverPort, Watcher) {
     let (ask, asked) = mpsc::channel(QUESTIONS);
-    (ObserverPort { asked }, Watcher { ask, patience })
+    (ObserverPort { asked }, Watcher { ask, timeout })
 }
 
 /// The event loop's end of the channel.
@@ -50,7 +50,7 @@ pub enum Silent {
 #[derive(Debug, Clone)]
 pub struct Watcher {
     ask: mpsc::Sender<Answer>,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl Watcher {
@@ -62,13 +62,13 @@ impl Watcher {
         let (answer, answered) = oneshot::channel();
         match self.ask.try_send(answer) {
             Ok(()) => {}
-            Err(mpsc::error::TrySendError::Full(_)) => return Err(Silent::Late(self.patience)),
+            Err(mpsc::error::TrySendError::Full(_)) => return Err(Silent::Late(self.timeout)),
             Err(mpsc::error::TrySendError::Closed(_)) => return Err(Silent::Ended),
         }
-        match tokio::time::timeout(self.patience, answered).await {
+        match tokio::time::timeout(self.timeout, answered).await {
             Ok(Ok(measurements)) => Ok(measurements),
             Ok(Err(_)) => Err(Silent::Ended),
-            Err(_) => Err(Silent::Late(self.patience)),
+            Err(_) => Err(Silent::Late(self.timeout)),
         }
     }
 }

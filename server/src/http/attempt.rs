@@ -16,7 +16,7 @@ use super::history::PartitionReader;
 use super::refusal::{Conflict, Refusal};
 
 /// How long to try. Who asks is told after that, so that they can ask again.
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A transaction in the log, as its caller is told.
 #[derive(Debug, Clone, Serialize)]
@@ -40,13 +40,9 @@ pub(super) async fn append(
     partition: PartitionId,
     wanted: &Wanted,
 ) -> Result<InLog, Refusal> {
-    let attempt = Attempt::prepare(
-        caller,
-        partition,
-        std::slice::from_ref(wanted),
-        Instant::now() + PATIENCE,
-    )
-    .await?;
+    let attempt =
+        Attempt::prepare(caller, partition, std::slice::from_ref(wanted), Instant::now() + TIMEOUT)
+            .await?;
     attempt.settle(attempt.send().await).await
 }
 

@@ -26,7 +26,7 @@ use super::workers::Hosted;
 /// How long a client stays whose token nobody uses.
 const IDLE: Duration = Duration::from_secs(600);
 /// How long to wait for a partition that nobody serves at the moment.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// How often to look whether somebody does.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
@@ -34,7 +34,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(super) struct Callers {
     config: ClientConfig,
-    seats: Mutex<HashMap<Who, CallerSlot>>,
+    slots: Mutex<HashMap<Who, CallerSlot>>,
 }
 
 /// A token, if one was presented, and the log that its bearer asks about.
@@ -53,7 +53,7 @@ struct CallerSlot {
 
 impl Callers {
     pub(super) fn new(config: ClientConfig) -> Self {
-        Self { config, seats: Mutex::default() }
+        Self { config, slots: Mutex::default() }
     }
 
     /// The client of a log that presents this token, or none.
@@ -66,12 +66,12 @@ impl Callers {
         log: &str,
     ) -> Result<Arc<Caller>, Refusal> {
         let who = Who { token, log: log.to_owned() };
-        let caller = self.seat(&who);
+        let caller = self.slot(&who);
         match caller.get_or_try_init(|| Caller::connect(self.config(&who), log)).await {
             Ok(caller) => Ok(caller.clone()),
             Err(refusal) => {
                 // Guesses take no memory.
-                lock(&self.seats).retain(|_, seat| !Arc::ptr_eq(&seat.caller, &caller));
+                lock(&self.slots).retain(|_, slot| !Arc::ptr_eq(&slot.caller, &caller));
                 Err(self.real_cause(&who, refusal).await)
             }
         }
@@ -121,24 +121,24 @@ impl Callers {
     /// Has the next request with this token about this log connect anew: the cluster may not talk to its client
     /// any more, as when the token was taken back. Returns whether that client has lost its role or its log.
     pub(super) fn forget(&self, token: Option<Secret>, log: String) -> bool {
-        let seat = lock(&self.seats).remove(&Who { token, log });
-        seat.is_some_and(|seat| seat.caller.get().is_some_and(|caller| caller.client.is_spent()))
+        let slot = lock(&self.slots).remove(&Who { token, log });
+        slot.is_some_and(|slot| slot.caller.get().is_some_and(|caller| caller.client.is_spent()))
     }
 
-    fn seat(&self, who: &Who) -> Arc<OnceCell<Arc<Caller>>> {
-        let (now, mut seats) = (Instant::now(), lock(&self.seats));
-        seats.retain(|_, seat| {
-            let is_lost = seat.caller.get().is_some_and(|caller| caller.is_lost());
+    fn slot(&self, who: &Who) -> Arc<OnceCell<Arc<Caller>>> {
+        let (now, mut slots) = (Instant::now(), lock(&self.slots));
+        slots.retain(|_, slot| {
+            let is_lost = slot.caller.get().is_some_and(|caller| caller.is_lost());
             // A slot stays empty when its request was cancelled while the client connected.
-            let is_stale = now - seat.used > IDLE || !seat.caller.initialized();
-            let is_unused = is_stale && Arc::strong_count(&seat.caller) == 1;
+            let is_stale = now - slot.used > IDLE || !slot.caller.initialized();
+            let is_unused = is_stale && Arc::strong_count(&slot.caller) == 1;
             !is_lost && !is_unused
         });
-        let seat = seats
+        let slot = slots
             .entry(who.clone())
             .or_insert_with(|| CallerSlot { used: now, caller: Arc::default() });
-        seat.used = now;
-        seat.caller.clone()
+        slot.used = now;
+        slot.caller.clone()
     }
 }
 
@@ -244,7 +244,7 @@ impl Caller {
     /// # Errors
     /// When there is no such partition, or that takes too long.
     pub(super) async fn end_of(&self, partition: PartitionId) -> Result<Mark, FetchError> {
-        self.end_within(partition, PATIENCE).await
+        self.end_within(partition, TIMEOUT).await
     }
 
     /// Like [`Self::end_of`], but waits for `wait` if that is longer than usual.
@@ -253,7 +253,7 @@ impl Caller {
         partition: PartitionId,
         wait: Duration,
     ) -> Result<Mark, FetchError> {
-        let until = Instant::now() + wait.max(PATIENCE);
+        let until = Instant::now() + wait.max(TIMEOUT);
         loop {
             let left = until.saturating_duration_since(Instant::now());
             match timeout(left, self.ends.read(&self.client, partition)).await {

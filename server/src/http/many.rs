@@ -11,7 +11,7 @@ use waltz_client::PartitionId;
 
 use super::answer::json;
 use super::append_request::{Posted, Wanted};
-use super::attempt::{Attempt, InLog, PATIENCE, Sent};
+use super::attempt::{Attempt, InLog, Sent, TIMEOUT};
 use super::bounds::TRANSACTIONS;
 use super::callers::Caller;
 use super::lists::List;
@@ -115,7 +115,7 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Envelope<T>, Refusal> {
 
 /// Sends them together, in their order. What has to search the log does so one at a time.
 pub(super) async fn append(caller: &Caller, all: &[Unit]) -> Response {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     let mut attempts = Vec::with_capacity(all.len());
     for (partition, wanted) in all {
         attempts.push(Attempt::prepare(caller, *partition, wanted, until).await);

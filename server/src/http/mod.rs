@@ -89,8 +89,8 @@ pub(crate) fn start(
     endpoint.serve("http", move |listener| async move {
         let feeds = places as usize * 3 / 4;
         let front = Front::new(Callers::new(config), guard, longest, feeds);
-        let door = HttpListener::open(listener, places, SILENCE, tls)?;
-        axum::serve(door, router(Arc::new(front))).await
+        let http_listener = HttpListener::open(listener, places, SILENCE, tls)?;
+        axum::serve(http_listener, router(Arc::new(front))).await
     })
 }
 

@@ -14,7 +14,7 @@ use super::callers::Caller;
 use super::path_params::named_log;
 use super::query::Query;
 use super::refusal::Refusal;
-use crate::serve::own_client::PATIENCE;
+use crate::serve::own_client::TIMEOUT;
 
 #[derive(Serialize)]
 struct Answer {
@@ -63,7 +63,7 @@ impl OperationRequest {
     pub(super) async fn carry_out(&self, caller: &Caller) -> Result<Response, Refusal> {
         let Self { operation, dry_run } = self;
         let Outcome { done, text } =
-            match operation.run(caller.client.clone(), PATIENCE, *dry_run).await {
+            match operation.run(caller.client.clone(), TIMEOUT, *dry_run).await {
                 Ok(outcome) => outcome,
                 Err(error) => Outcome { done: false, text: what_hinders(error)? },
             };

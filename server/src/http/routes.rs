@@ -38,9 +38,9 @@ use super::{
 const DESCRIPTION: &str = include_str!("openapi.json");
 
 /// How many KiB of requests are held at once.
-const ROOM: u32 = 64 << 10;
+const BODY_PERMITS: u32 = 64 << 10;
 /// How long a request may wait for memory permits, and then for its body to arrive.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What requests are answered with.
 pub(super) struct Front {
@@ -49,7 +49,7 @@ pub(super) struct Front {
     /// The longest body that appends, in bytes.
     longest: usize,
     /// For requests that append, in KiB.
-    room: Arc<Semaphore>,
+    body_permits: Arc<Semaphore>,
     /// For the partitions of feeds. There are more connections, so that feeds leave some to others.
     feeds: Arc<Semaphore>,
 }
@@ -59,8 +59,8 @@ type Shared = State<Arc<Front>>;
 
 impl Front {
     pub(super) fn new(callers: Callers, guard: Guard, longest: usize, feeds: usize) -> Self {
-        let (room, feeds) = (Semaphore::new(ROOM as usize), Semaphore::new(feeds));
-        Self { callers, guard, longest, room: Arc::new(room), feeds: Arc::new(feeds) }
+        let (permits, feeds) = (Semaphore::new(BODY_PERMITS as usize), Semaphore::new(feeds));
+        Self { callers, guard, longest, body_permits: Arc::new(permits), feeds: Arc::new(feeds) }
     }
 
     /// The client of who asks about a log.
@@ -78,8 +78,10 @@ impl Front {
         if length > longest {
             return Err(too_long());
         }
-        let room = u32::try_from(length >> 10).unwrap_or(ROOM).saturating_add(1).min(ROOM);
-        let Ok(Ok(_room)) = timeout(PATIENCE, self.room.acquire_many(room)).await else {
+        let permits =
+            u32::try_from(length >> 10).unwrap_or(BODY_PERMITS).saturating_add(1).min(BODY_PERMITS);
+        let Ok(Ok(_permit)) = timeout(TIMEOUT, self.body_permits.acquire_many(permits)).await
+        else {
             return Err(Refusal::busy("too many requests are in flight; try again"));
         };
         let read = async {
@@ -97,7 +99,7 @@ impl Front {
             }
             Ok(all.into())
         };
-        timeout(PATIENCE, read).await.unwrap_or_else(|_| {
+        timeout(TIMEOUT, read).await.unwrap_or_else(|_| {
             Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body"))
         })
     }

@@ -54,7 +54,7 @@ struct SearchResponse<'a> {
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Upto {
     Mark(LogMark),
-    Moment(SystemTime),
+    Time(SystemTime),
 }
 
 /// Answers with the newest transactions up to a point that are wanted.
@@ -81,7 +81,7 @@ pub(super) async fn backwards(
     let upto = match upto {
         None => newest,
         Some(Upto::Mark(mark)) => history.compare(mark).await?.min(newest),
-        Some(Upto::Moment(moment)) => caller.client.mark_before(partition, moment).await?,
+        Some(Upto::Time(time)) => caller.client.mark_before(partition, time).await?,
     };
     let until = Instant::now() + TIME_LIMIT;
     let mut search = search(&caller.client, partition, (upto, limit), wanted, text);
@@ -139,10 +139,10 @@ fn search(
 }
 
 fn read_upto(text: &str) -> Result<Upto, String> {
-    let moment = || parse_moment(text).map(Upto::Moment);
+    let time = || parse_moment(text).map(Upto::Time);
     text.parse()
         .map(Upto::Mark)
-        .or_else(|_| moment())
+        .or_else(|_| time())
         .map_err(|_| format!("write a transaction's id, {TIME_FORMS}; in a URL, write + as %2B"))
 }
 
@@ -158,10 +158,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_search_begins_at_an_id_or_a_moment() {
+    fn a_search_begins_at_an_id_or_a_time() {
         assert_eq!(read_upto("17"), Ok(Upto::Mark(Mark::at(TransactionId(17)).into())));
-        let moment = SystemTime::UNIX_EPOCH + Duration::from_secs(86_400);
-        assert_eq!(read_upto("1970-01-02T00:00:00Z"), Ok(Upto::Moment(moment)));
+        let time = SystemTime::UNIX_EPOCH + Duration::from_secs(86_400);
+        assert_eq!(read_upto("1970-01-02T00:00:00Z"), Ok(Upto::Time(time)));
         assert!(read_upto("90min").is_ok());
         assert!(read_upto("yesterday").is_err());
     }

@@ -24,7 +24,7 @@ use waltz_core::text::duration::parse_duration;
 use waltz_core::time::Time;
 
 use super::answer::json;
-use super::attempt::PATIENCE;
+use super::attempt::TIMEOUT;
 use super::bounds::ADDRESS_BYTES;
 use super::callers::Caller;
 use super::history::PartitionReader;
@@ -246,7 +246,7 @@ pub(super) async fn fail(caller: &Caller, request: &Parts) -> Answer {
 }
 
 async fn outcome(completion: Completion) -> Answer {
-    let Err(error) = timeout(PATIENCE, completion).await.unwrap_or(Err(JobError::InDoubt)) else {
+    let Err(error) = timeout(TIMEOUT, completion).await.unwrap_or(Err(JobError::InDoubt)) else {
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
     let status = match error {

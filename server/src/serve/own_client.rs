@@ -9,7 +9,7 @@ use waltz_client::{ClientConfig, Partitions, TlsFiles};
 use crate::config::Settings;
 
 /// How long such a client waits for the cluster.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client of the node that listens here. It mounts nothing, and has no certificate.
 pub(crate) fn config(settings: &Settings, node: SocketAddr) -> ClientConfig {
@@ -31,9 +31,9 @@ pub(crate) fn config(settings: &Settings, node: SocketAddr) -> ClientConfig {
     let config = ClientConfig::new(addresses)
         .cluster(cluster_key(&settings.cluster.name))
         .partitions(Partitions::none())
-        .connect_timeout(PATIENCE)
-        .mount_timeout(PATIENCE)
-        .request_timeout(PATIENCE);
+        .connect_timeout(TIMEOUT)
+        .mount_timeout(TIMEOUT)
+        .request_timeout(TIMEOUT);
     match &settings.tls.authorities {
         Some(authorities) => config.tls(TlsFiles::new(authorities)),
         None => config,

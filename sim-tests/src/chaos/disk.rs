@@ -38,7 +38,7 @@ impl Injector {
         let index = self.index();
         let host = address(index);
         self.begins(&[&host], format_args!("{}", fault.name()));
-        let (used, sound) = (self.world.disks().used_bytes(&host), DiskQuality::default());
+        let (used, healthy) = (self.world.disks().used_bytes(&host), DiskQuality::default());
         self.world.disks().change_quality(&host, |quality| match fault {
             FaultKind::FailingSync => quality.failing_sync = Chance::percent(50),
             FaultKind::FailingWrite => quality.failing_write = Chance::percent(50),
@@ -49,11 +49,11 @@ impl Injector {
         self.wait(200, 4_000).await;
         self.ends(&[&host], format_args!("{} no more", fault.name()));
         self.world.disks().change_quality(&host, |quality| match fault {
-            FaultKind::FailingSync => quality.failing_sync = sound.failing_sync,
-            FaultKind::FailingWrite => quality.failing_write = sound.failing_write,
-            FaultKind::FailingRead => quality.failing_read = sound.failing_read,
-            FaultKind::FullDisk => quality.capacity_bytes = sound.capacity_bytes,
-            _ => quality.sync = sound.sync,
+            FaultKind::FailingSync => quality.failing_sync = healthy.failing_sync,
+            FaultKind::FailingWrite => quality.failing_write = healthy.failing_write,
+            FaultKind::FailingRead => quality.failing_read = healthy.failing_read,
+            FaultKind::FullDisk => quality.capacity_bytes = healthy.capacity_bytes,
+            _ => quality.sync = healthy.sync,
         });
         self.cluster.revive(index);
     }

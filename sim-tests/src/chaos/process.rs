@@ -28,8 +28,8 @@ impl Injector {
         else {
             return;
         };
-        let moment = self.random.between(Duration::ZERO, Duration::from_micros(500));
-        sleep(moment).await;
+        let delay = self.random.between(Duration::ZERO, Duration::from_micros(500));
+        sleep(delay).await;
         let index = disk.node.0 - 1;
         self.note(&[&address(index)], format_args!("power, on the brink"));
         self.cluster.crash(index, Crash::Power);

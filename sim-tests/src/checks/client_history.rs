@@ -132,8 +132,8 @@ fn acknowledged(
 }
 
 /// What was known before a moment.
-fn known_before(known: &[(Time, Mark)], moment: Time) -> Mark {
-    let before = known.partition_point(|(at, _)| *at < moment);
+fn known_before(known: &[(Time, Mark)], time: Time) -> Mark {
+    let before = known.partition_point(|(at, _)| *at < time);
     before.checked_sub(1).map_or(Mark::NONE, |last| known[last].1)
 }
 
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_that_the_log_bears_out_is_sound() {
+    fn a_history_that_agrees_with_the_log_is_valid() {
         let clients = history(&[
             (1, 0, 5, committed(1)),
             (2, 3, 9, committed(0)),

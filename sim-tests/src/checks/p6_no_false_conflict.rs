@@ -41,7 +41,7 @@ pub(super) fn check(evidence: &Evidence) -> Vec<String> {
             window.max(evidence.start(met.partition))
         });
         let is_lacking = evidence.start(met.partition) > met.computed_at
-            || evidence.plan.rots()
+            || evidence.plan.corrupts_disks()
             || evidence.plan.faults.contains_key(&FaultKind::Roll);
         judge(met, log, if met.looks_up && !is_lacking { Mark::NONE } else { floor })
     });

@@ -13,17 +13,17 @@ pub(super) fn check(evidence: &Evidence) -> Vec<String> {
     let clients = &evidence.clients;
     let mut broken = Vec::new();
     let mut seen: BTreeMap<u32, bool> = BTreeMap::new();
-    let mut is_sound = |data: &[u8]| {
+    let mut is_intact = |data: &[u8]| {
         let checksum = crc32c::crc32c(data);
         *seen.entry(checksum).or_insert_with(|| was_sent(clients, data, checksum))
     };
     for (partition, log) in evidence.longest_logs() {
-        for stored in log.iter().filter(|stored| !is_sound(stored.record().data())) {
+        for stored in log.iter().filter(|stored| !is_intact(stored.record().data())) {
             broken.push(format!("{partition} {} holds what nobody sent", stored.record().id()));
         }
     }
     for ((partition, id), shown) in &evidence.shown {
-        if !is_sound(&shown.data) {
+        if !is_intact(&shown.data) {
             broken.push(format!("{partition} {id} was shown with data that nobody sent"));
         }
     }

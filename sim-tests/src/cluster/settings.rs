@@ -10,7 +10,7 @@ use waltz_core::storage::{CheckpointConfig, ScrubConfig, SpaceConfig, StorageCon
 use waltz_core::wire::Version;
 
 use super::{CLUSTER, Cluster, LIMITS, address, host_of};
-use crate::calm::{Calm, SHORT_PATIENCE};
+use crate::calm::{Calm, SHORT_TIMEOUT};
 use crate::disasters;
 use crate::disasters::Past;
 use crate::shards::of_process;
@@ -42,7 +42,7 @@ impl Cluster {
         let shape = self.plan.shape;
         // Whoever comes back as a founder must not have to wait for others.
         let (replicas, storages) =
-            if self.plan.upheaval.is_some() { (1, 1) } else { (shape.replicas, shape.storages) };
+            if self.plan.disasters.is_some() { (1, 1) } else { (shape.replicas, shape.storages) };
         let cluster = ControllerConfig::new(shape.partitions, replicas, storages);
         let cluster = cluster.expect("a plan's cluster can be");
         let cluster = cluster.with_shards(of_process(&self.plan, index).count() as u32);
@@ -65,7 +65,7 @@ impl Cluster {
             Roles { storage: index < shape.storages, server: index >= shape.nodes - shape.servers };
         config.kafka = crate::kafka::listener(&self.plan, index);
         if self.lock().old.contains(&index) {
-            config.newest = match (self.plan.upheaval, self.plan.past) {
+            config.newest = match (self.plan.disasters, self.plan.past) {
                 (Some(_), Past::Released(version)) => version,
                 _ => Version::OLDEST,
             };
@@ -76,10 +76,10 @@ impl Cluster {
         config.partition.locks = self.plan.locks;
         config.partition.retention = self.plan.retention;
         if self.plan.calm == Some(Calm::Busy) {
-            config.partition.patience = SHORT_PATIENCE;
+            config.partition.patience = SHORT_TIMEOUT;
         }
         config.storage = self.storage_config();
-        if let Some(pace) = self.plan.upheaval {
+        if let Some(pace) = self.plan.disasters {
             pace.quieten(&mut config);
             config.access = disasters::access();
         }

@@ -24,7 +24,7 @@ use waltz_core::time::Random;
 use waltz_runtime_sim::SimHost;
 
 use crate::plan::{FaultKind, Plan};
-use crate::workloads::{PATIENCE, Stage, service_host};
+use crate::workloads::{Stage, TIMEOUT, service_host};
 
 const PARTITIONS: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(200);
@@ -60,7 +60,7 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     }
     database.calm();
     let last = (0..stage.plan.services).map(|instance| start(stage, &database, instance, finish));
-    let finished = timeout(2 * PATIENCE, join_all(last.collect::<Vec<_>>())).await;
+    let finished = timeout(2 * TIMEOUT, join_all(last.collect::<Vec<_>>())).await;
     let mut violations = database.violations();
     if !finished.is_ok_and(|ended| ended.iter().all(Result::is_ok)) {
         violations.push("promise 9: an instance does not get its last decision applied".to_owned());

@@ -46,7 +46,7 @@ const SERVICES: u32 = 2;
 /// How often to look whether all services are at work.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How long everything may take to end once the operator has done its work.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Adapts a plan to the disaster scenario, which disables all other faults.
 pub(crate) fn prepare(plan: &mut Plan, pace: Pace) {
@@ -58,7 +58,7 @@ pub(crate) fn prepare(plan: &mut Plan, pace: Pace) {
         // In smaller segments, a journal would move all its records every few minutes.
         plan.segment_bytes = 1 << 20;
     }
-    (plan.upheaval, plan.archive, plan.calm) = (Some(pace), true, None);
+    (plan.disasters, plan.archive, plan.calm) = (Some(pace), true, None);
     (plan.old, plan.shards) = (matches!(plan.past, Past::Released(_)), plan.past == Past::Sharded);
     plan.retention = RetentionConfig::default();
 }
@@ -111,7 +111,7 @@ pub(crate) async fn happen(
     // Nobody listens any more if every service has failed.
     let _ = over.send(true);
     for service in services {
-        match timeout(PATIENCE + 3 * pace.decisions(), service).await {
+        match timeout(TIMEOUT + 3 * pace.decisions(), service).await {
             Ok(ended) => violations.extend(ended.expect("nobody ends its process").err()),
             Err(_) => violations.push("a service does not come to an end".to_owned()),
         }

@@ -142,13 +142,13 @@ impl Operator {
         let mut fewest = STEPS.0 + self.below(STEPS.1);
         while fewest > 0 || self.world.now() < pace.end() {
             fewest = fewest.saturating_sub(1);
-            let upheavals = match pace {
+            let scenarios = match pace {
                 Pace::Seconds => SOON,
                 Pace::Hours(_) => &[SOON, IN_TIME].concat(),
             };
-            let upheaval = upheavals[self.below(upheavals.len() as u32) as usize];
-            self.note(format_args!("begins: {upheaval:?}"));
-            let done = match upheaval {
+            let scenario = scenarios[self.below(scenarios.len() as u32) as usize];
+            self.note(format_args!("begins: {scenario:?}"));
+            let done = match scenario {
                 Disaster::Restart => self.restart().await,
                 Disaster::Move => self.move_replicas().await,
                 Disaster::Rename => self.rename().await,
@@ -164,7 +164,7 @@ impl Operator {
                 Ok(()) => self.settle().await,
                 Err(error) => Err(error),
             };
-            settled.map_err(|error| format!("{upheaval:?}: {error}"))?;
+            settled.map_err(|error| format!("{scenario:?}: {error}"))?;
             self.rest(pace).await;
         }
         Ok(())

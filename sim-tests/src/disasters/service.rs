@@ -25,7 +25,7 @@ use super::{P, Pace};
 use crate::cluster::Cluster;
 
 /// How long a decision may take before it is given up.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// So many decisions are made by one client, on average: the next one comes with what is stored.
 const DECISIONS: u64 = 12;
 /// How long a connection may take before another one is tried.
@@ -206,7 +206,7 @@ impl Service {
                     break;
                 }
                 if self.random.bits().is_multiple_of(DECISIONS) {
-                    drop(timeout(PATIENCE, self.compare_histories(&client)).await);
+                    drop(timeout(TIMEOUT, self.compare_histories(&client)).await);
                     break;
                 }
                 self.pause().await;
@@ -249,9 +249,9 @@ impl Service {
             author: format!("{}.{}", self.app.name, self.decisions),
             decision: Arc::clone(&decision),
         };
-        let options = SubmitOptions::default().timeout(PATIENCE);
+        let options = SubmitOptions::default().timeout(TIMEOUT);
         // A client may keep what is in doubt for longer.
-        let Ok(outcome) = timeout(2 * PATIENCE, client.submit_with(context, options)).await else {
+        let Ok(outcome) = timeout(2 * TIMEOUT, client.submit_with(context, options)).await else {
             return false;
         };
         let Outcome::Committed(id) = outcome else { return false };

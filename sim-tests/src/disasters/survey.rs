@@ -16,7 +16,7 @@ pub(super) struct Survey {
     statuses: Vec<NodeStatus>,
     pub(super) inspections: Vec<NodeInspection>,
     /// The logs in their on-disk copies of the metadata.
-    pub(super) recollection: MetadataCopy,
+    pub(super) metadata_copy: MetadataCopy,
 }
 
 impl Survey {
@@ -31,14 +31,13 @@ impl Survey {
             .collect();
         let (mut statuses, mut inspections, mut known) = (Vec::new(), Vec::new(), Vec::new());
         for answer in asked {
-            if let Some((status, inspection, recollection)) = answer.await.expect("an answer ends")
-            {
+            if let Some((status, inspection, copy)) = answer.await.expect("an answer ends") {
                 statuses.push(status);
                 inspections.push(inspection);
-                known.push(recollection);
+                known.push(copy);
             }
         }
-        Some(Self { view, statuses, inspections, recollection: MetadataCopy::of_all(known) })
+        Some(Self { view, statuses, inspections, metadata_copy: MetadataCopy::of_all(known) })
     }
 
     /// Each partition as its newest server sees it.

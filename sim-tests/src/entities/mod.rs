@@ -24,7 +24,7 @@ use waltz_core::time::Random;
 use waltz_runtime_sim::SimHost;
 
 use crate::plan::{FaultKind, Plan};
-use crate::workloads::{PATIENCE, Stage, service_host};
+use crate::workloads::{Stage, TIMEOUT, service_host};
 
 const PARTITIONS: u32 = 3;
 const CALLERS: usize = 3;
@@ -90,7 +90,7 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
         drop(start(stage, &oracle, (random.bits() % u64::from(stage.plan.services)) as u32, false));
     }
     let last = (0..stage.plan.services).map(|instance| start(stage, &oracle, instance, true));
-    let finished = timeout(2 * PATIENCE, join_all(last.collect::<Vec<_>>())).await;
+    let finished = timeout(2 * TIMEOUT, join_all(last.collect::<Vec<_>>())).await;
     if !finished.is_ok_and(|ended| ended.iter().all(Result::is_ok)) {
         oracle.accuse("a new instance can't change every entity".to_owned());
     }

@@ -19,7 +19,7 @@ use waltz_kafka::ErrorCode;
 use waltz_kafka::group::{MemberName, Membership};
 
 use crate::plan::{FaultKind, Plan};
-use crate::workloads::{PATIENCE, Stage, late_host, service_host};
+use crate::workloads::{Stage, TIMEOUT, late_host, service_host};
 
 const PARTITIONS: u32 = 4;
 const CONSUMERS: usize = 3;
@@ -62,7 +62,7 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     }
     // One member after the other dies, and the rest must take its partitions.
     while let Some(victim) = running.pop() {
-        if timeout(PATIENCE, oracle.until_all_advance()).await.is_err() {
+        if timeout(TIMEOUT, oracle.until_all_advance()).await.is_err() {
             oracle.accuse(format!("{} consumers don't commit all partitions", running.len() + 1));
         }
         victim.abort();
@@ -72,7 +72,7 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
         let client = Client::connect_on(host.runtime(), config, NoDatabase::newest()).await;
         replace_log(&client.expect("nobody gives up"), tool).await
     });
-    match timeout(PATIENCE, replaced).await {
+    match timeout(TIMEOUT, replaced).await {
         Ok(Ok([Ok(7), Err(ErrorCode::PolicyViolation), Ok(3)])) => {}
         seen => oracle.accuse(format!(
             "before a log is replaced, after it, and after a reset, a group gets {seen:?}"

@@ -12,10 +12,10 @@ use crate::archive::Archive;
 use crate::workloads::WorkloadKind;
 
 /// Records per archive object: few, so that readers cross object boundaries.
-const PIECE_RECORDS: u64 = 8;
+const OBJECT_RECORDS: u64 = 8;
 
 /// After so long the operator gives up: nothing is trimmed then.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Operator {
     /// Has everything up to a mark in the archive, verified there. Whether it is.
@@ -25,7 +25,7 @@ impl Operator {
         partition: PartitionId,
         to: Mark,
     ) -> bool {
-        let archived = timeout(PATIENCE, self.upload(archive, partition, to)).await;
+        let archived = timeout(TIMEOUT, self.upload(archive, partition, to)).await;
         let reason = match archived {
             Ok(Ok(())) => return true,
             Ok(Err(reason)) => reason,
@@ -44,8 +44,8 @@ impl Operator {
         let client = self.lock().client.clone().ok_or("there is no client yet")?;
         let creation = self.history.creation(partition).ok_or("there is no log yet")?;
         let log = LogName { partition, creation };
-        let pieces = archive.list(log, TransactionId::FIRST).await;
-        let next = end(pieces.map_err(|error| error.to_string())?);
+        let objects = archive.list(log, TransactionId::FIRST).await;
+        let next = end(objects.map_err(|error| error.to_string())?);
         let mut options = FeedOptions::new().until_now();
         if self.plan.workload == WorkloadKind::Histories {
             // Commands take what a server gives that was rolled back. Histories are judged by labels and times.
@@ -59,7 +59,7 @@ impl Operator {
             let next = next.map_err(|error| error.to_string())?;
             writer.push(&next.view());
             let following = writer.next();
-            if following.0 - first.0 == PIECE_RECORDS || !to.includes(following) {
+            if following.0 - first.0 == OBJECT_RECORDS || !to.includes(following) {
                 // Readers meet both formats.
                 let next = ObjectWriter::new(ObjectFormat::Compressed, log, following);
                 let full = std::mem::replace(&mut writer, next);
@@ -72,10 +72,10 @@ impl Operator {
 }
 
 /// The first record after the contiguous archive objects at the start of the log.
-fn end(mut pieces: Vec<ArchiveObject>) -> TransactionId {
-    pieces.sort_unstable();
-    pieces.iter().fold(TransactionId::FIRST, |next, piece| match piece.first <= next {
-        true => next.max(TransactionId(piece.last.0 + 1)),
+fn end(mut objects: Vec<ArchiveObject>) -> TransactionId {
+    objects.sort_unstable();
+    objects.iter().fold(TransactionId::FIRST, |next, object| match object.first <= next {
+        true => next.max(TransactionId(object.last.0 + 1)),
         false => next,
     })
 }

@@ -155,7 +155,7 @@ pub struct Plan {
     pub logs: bool,
     /// Whether an operator recovers, restores, deletes and renames, how soon one after the other, and nothing
     /// else happens.
-    pub(crate) upheaval: Option<Pace>,
+    pub(crate) disasters: Option<Pace>,
     /// The cluster's initial state in the disaster scenario.
     pub(crate) past: Past,
     /// Whether processes have two shards.
@@ -221,7 +221,7 @@ impl Plan {
             carriers: false,
             retention: retention::draw(seed, is_trimmed),
             logs: false,
-            upheaval: None,
+            disasters: None,
             past: Past::of(seed),
             shards: false,
             calm: None,
@@ -237,7 +237,7 @@ impl Plan {
     /// does not know which copy is the last valid one.
     fn draw_healing(&self, seed: u64) -> Option<Duration> {
         let random = &mut Random::new(seed ^ HEALING);
-        let heals = below(random, 100) < HEALS && !self.rots();
+        let heals = below(random, 100) < HEALS && !self.corrupts_disks();
         heals.then(|| Duration::from_millis(between(random, 1_000, 6_000).into()))
     }
 
@@ -265,7 +265,7 @@ impl Plan {
     }
 
     /// Whether anything is damaged at rest.
-    pub(crate) fn rots(&self) -> bool {
+    pub(crate) fn corrupts_disks(&self) -> bool {
         [FaultKind::Rot, FaultKind::Misdirect, FaultKind::Smear]
             .iter()
             .any(|kind| self.faults.contains_key(kind))

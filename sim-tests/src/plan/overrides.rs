@@ -84,7 +84,7 @@ pub struct Overrides {
     /// colliding keys and request names.
     pub groups: Option<u32>,
     /// Any number selects the disaster scenario: recoveries, restores, deletions and renames, without other faults.
-    pub upheaval: Option<u32>,
+    pub disasters: Option<u32>,
     /// The same for so many hours, with quiet times between.
     pub hours: Option<u32>,
     /// Each process has two shards: 1 or 0. No disk is lost alone then, as the operator knows first shards only.
@@ -190,7 +190,7 @@ impl Overrides {
         }
         match self.hours {
             Some(hours) => disasters::prepare(plan, Pace::Hours(hours)),
-            None if self.upheaval.is_some() => disasters::prepare(plan, Pace::Seconds),
+            None if self.disasters.is_some() => disasters::prepare(plan, Pace::Seconds),
             None => {}
         }
     }
@@ -222,7 +222,7 @@ impl Overrides {
             ("histories", self.histories),
             ("writers", self.writers),
             ("groups", self.groups),
-            ("disasters", self.upheaval),
+            ("disasters", self.disasters),
             ("hours", self.hours),
             ("shards", self.shards),
             ("heal_ms", self.heal_ms),
@@ -257,7 +257,7 @@ impl Overrides {
             "histories" => Some(&mut self.histories),
             "groups" => Some(&mut self.groups),
             // `upheaval` is the older name, which saved commands may still use.
-            "disasters" | "upheaval" => Some(&mut self.upheaval),
+            "disasters" | "upheaval" => Some(&mut self.disasters),
             "hours" => Some(&mut self.hours),
             "shards" => Some(&mut self.shards),
             "heal_ms" => Some(&mut self.heal_ms),

@@ -22,8 +22,8 @@ use super::{TIMEOUT, retry};
 /// How many objects are lost or damaged in a run, one after the other.
 const DAMAGES: usize = 2;
 
-async fn image_at(archive: &Archive, moment: RestoreTime) -> anyhow::Result<Image> {
-    Image::of_state(State::of(archive, moment, &BTreeMap::new()).await?).await
+async fn image_at(archive: &Archive, restore_time: RestoreTime) -> anyhow::Result<Image> {
+    Image::of_state(State::of(archive, restore_time, &BTreeMap::new()).await?).await
 }
 
 /// Does what `waltz archive verify` does.

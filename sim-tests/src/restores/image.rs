@@ -80,13 +80,13 @@ impl Shape {
 
     /// The logs of a cluster, as one of its nodes knows them.
     pub(super) async fn of_all(client: &Client) -> anyhow::Result<BTreeMap<LogId, Self>> {
-        let (named, terms) = (client.logs().await?, client.terms().await?);
+        let (named, holds) = (client.logs().await?, client.terms().await?);
         let known = client.lineages(None).await?.partitions;
         let default = (LogId::DEFAULT, DEFAULT_LOG.to_owned(), LogSettings::default());
         let all = named.into_iter().map(|(id, log)| (id, log.name, log.settings)).chain([default]);
         let shape = |(id, name, settings)| {
             let partitions = known.iter().filter(|(one, _)| one.log() == id).count() as u32;
-            (id, Self { name, partitions, settings, is_excluded: terms.is_exempt(id) })
+            (id, Self { name, partitions, settings, is_excluded: holds.is_exempt(id) })
         };
         Ok(all.map(shape).collect())
     }

@@ -22,15 +22,16 @@ impl Operator {
             .scene
             .pick(&Vec::from_iter(self.folder().published()))
             .expect("it has a restore point");
-        let moment = RestoreTime::At(time);
-        let state =
-            retry(async || Ok(State::of(&self.folder().open(), moment, &BTreeMap::new()).await?))
-                .await?;
+        let restore_time = RestoreTime::At(time);
+        let state = retry(async || {
+            Ok(State::of(&self.folder().open(), restore_time, &BTreeMap::new()).await?)
+        })
+        .await?;
         let archived: Vec<_> = state.logs.iter().filter(|log| !log.is_exempt).collect();
         let log = self.scene.pick(&archived).expect("`default` is archived");
         self.restore_checked(
             log.id,
-            LogRestore { name: &log.name, new_name: &new_name, moment },
+            LogRestore { name: &log.name, new_name: &new_name, moment: restore_time },
             &Expected::within(time..=time),
         )
         .await

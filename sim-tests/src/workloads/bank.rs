@@ -17,7 +17,7 @@ use waltz_runtime_sim::SimRuntime;
 use super::app::{App, Callbacks};
 use super::drive::{UNTIL_ROOM, is_full};
 use super::queue::{Queue, spread};
-use super::{Finished, PATIENCE, Stage, service_host};
+use super::{Finished, Stage, TIMEOUT, service_host};
 use crate::operations::{Ending, Number, Operations};
 
 /// What accounts open with.
@@ -38,7 +38,7 @@ pub(crate) async fn perform(stage: &Stage) -> Finished {
         shared: in_memory(Projection::Balances),
         derived: in_memory(Projection::Statements),
     };
-    let unfinished = match timeout(stage.plan.storm + PATIENCE, staff(stage, &bank)).await {
+    let unfinished = match timeout(stage.plan.storm + TIMEOUT, staff(stage, &bank)).await {
         Ok(staff) => work(stage, &bank, staff).await,
         Err(_) => vec!["some client never connected".to_owned()],
     };
@@ -107,12 +107,12 @@ async fn look_on(stage: &Stage, app: Arc<App<()>>) -> Client {
 /// Submits every transfer, spread over the storm, and waits for every end and every follower.
 /// Says what did not end.
 async fn work(stage: &Stage, bank: &Bank, mut staff: Staff) -> Vec<String> {
-    let patience = stage.plan.storm + Duration::from_secs(10) + PATIENCE;
-    if timeout(patience, transfer(stage, &staff.services)).await.is_err() {
+    let time_limit = stage.plan.storm + Duration::from_secs(10) + TIMEOUT;
+    if timeout(time_limit, transfer(stage, &staff.services)).await.is_err() {
         return vec![format!("some submits did not end: {:?}", bank.tally.totals())];
     }
     let late = super::late(stage, &staff.onlooker);
-    match timeout(PATIENCE, look_on(stage, late)).await {
+    match timeout(TIMEOUT, look_on(stage, late)).await {
         Ok(late) => staff.followers.push(late),
         Err(_) => return vec!["a late consumer never connected".to_owned()],
     }
@@ -180,13 +180,13 @@ async fn prove_alive(stage: &Stage, staff: &Staff) -> Vec<String> {
                 }
             }
         };
-        match timeout(PATIENCE, entered).await {
+        match timeout(TIMEOUT, entered).await {
             Ok(BankEnding::Committed(_)) => {}
             other => unfinished.push(format!("an entry in p{partition}: {other:?}")),
         }
     }
     for (index, client) in staff.followers.iter().enumerate() {
-        match timeout(PATIENCE, client.flush()).await {
+        match timeout(TIMEOUT, client.flush()).await {
             Ok(Ok(())) => {}
             other => {
                 let marks = (0..partitions).map(|p| client.high_water_mark(PartitionId(p)));

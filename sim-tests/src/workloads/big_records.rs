@@ -27,12 +27,12 @@ impl Workload for BigRecords {
             _ => LARGEST + 1 + step.below(100),
         };
         let body = (0..length).map(|at| (at * 31 + length) as u8).collect();
-        let wish =
+        let intent =
             Intent { body, ..Intent::default() }.lock(LockKind::Write, "page", step.below(8));
         let ending = if step.below(2) == 0 {
-            instance.append(partition, Timeout::Endless, |()| wish).await
+            instance.append(partition, Timeout::Endless, |()| intent).await
         } else {
-            instance.submit(partition, Timeout::Endless, move |()| Some(wish.clone())).await
+            instance.submit(partition, Timeout::Endless, move |()| Some(intent.clone())).await
         };
         if length > LARGEST && !matches!(ending, Ending::Never(_)) {
             let text = format!("a body of {length} bytes, over the limit of {LARGEST}: {ending:?}");

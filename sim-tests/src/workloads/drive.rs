@@ -13,7 +13,7 @@ use super::app::{App, State};
 use super::instance::Instance;
 use super::intent::{Intent, Numbers, Timeout};
 use super::queue::{Queue, spread};
-use super::{PATIENCE, Stage, late, loss, service_host};
+use super::{Stage, TIMEOUT, late, loss, service_host};
 use crate::operations::{Ending, Number};
 
 /// In so many steps of any work an instance makes sure once that it is current.
@@ -59,7 +59,7 @@ impl Step {
 
     /// How long to wait for what is asked for: to the end, or up to so many milliseconds, and often
     /// only as long as a message is on its way.
-    pub(crate) fn patience(&mut self, longest_ms: u64) -> Timeout {
+    pub(crate) fn random_timeout(&mut self, longest_ms: u64) -> Timeout {
         let longest_ms = if self.below(2) == 0 { longest_ms } else { SHORT_MS };
         let time = Duration::from_millis(1 + self.below(longest_ms));
         match self.below(4) {
@@ -83,7 +83,7 @@ pub(crate) async fn drive<W: Workload>(stage: &Stage, workload: W) -> Vec<String
         let app = App::new(service_host(index), stage.witness.clone(), pace);
         let app = if workload.is_append_only(index) { app.append_only() } else { app };
         let starting = start(stage, config, app, numbers.clone());
-        match timeout(stage.plan.storm + PATIENCE, starting).await {
+        match timeout(stage.plan.storm + TIMEOUT, starting).await {
             Ok(instance) => instances.push(instance),
             Err(_) => return vec![format!("{} never connected", service_host(index))],
         }
@@ -93,11 +93,11 @@ pub(crate) async fn drive<W: Workload>(stage: &Stage, workload: W) -> Vec<String
     let onlooker = start(stage, stage.client_config(), onlooker, numbers.clone()).await;
     stage.followers.complete();
     let work = work(stage, &workload, &instances);
-    if timeout(stage.plan.storm + Duration::from_secs(10) + PATIENCE, work).await.is_err() {
+    if timeout(stage.plan.storm + Duration::from_secs(10) + TIMEOUT, work).await.is_err() {
         return endless(stage);
     }
     let late = start(stage, stage.client_config(), late(stage, instances[0].app()), numbers);
-    let Ok(late) = timeout(PATIENCE, late).await else {
+    let Ok(late) = timeout(TIMEOUT, late).await else {
         return vec!["a late consumer never connected".to_owned()];
     };
     let mut unfinished = prove_alive(stage, &instances[0]).await;
@@ -106,7 +106,7 @@ pub(crate) async fn drive<W: Workload>(stage: &Stage, workload: W) -> Vec<String
     }
     unfinished.extend(reach_the_end(stage, &onlooker).await);
     for instance in &instances {
-        if timeout(PATIENCE, instance.settle()).await.is_err() {
+        if timeout(TIMEOUT, instance.settle()).await.is_err() {
             unfinished.push(format!("{} waits for what became of doubts", instance.host()));
         }
     }
@@ -176,7 +176,7 @@ async fn work<W: Workload>(stage: &Stage, workload: &W, instances: &[Instance<W:
 async fn prove_alive<S: State>(stage: &Stage, instance: &Instance<S>) -> Vec<String> {
     let mut unfinished = Vec::new();
     for partition in (0..stage.plan.shape.partitions).map(PartitionId) {
-        match timeout(PATIENCE, submit_last(instance, partition)).await {
+        match timeout(TIMEOUT, submit_last(instance, partition)).await {
             Ok(Ending::Committed(_)) => {}
             other => unfinished.push(format!("a last record in {partition}: {other:?}")),
         }
@@ -190,8 +190,8 @@ pub(super) async fn submit_last<S: State>(
     partition: PartitionId,
 ) -> Ending {
     loop {
-        let wish = |_: &S| Some(Intent { header: LAST, ..Intent::default() });
-        match instance.submit(partition, Timeout::Endless, wish).await {
+        let intent = |_: &S| Some(Intent { header: LAST, ..Intent::default() });
+        match instance.submit(partition, Timeout::Endless, intent).await {
             Ending::Never(reason) if is_full(&reason) => sleep(UNTIL_ROOM).await,
             ending => return ending,
         }
@@ -213,7 +213,7 @@ pub(crate) const LAST: u32 = u32::MAX;
 /// The instance applies everything that is committed.
 async fn reach_the_end<S: State>(stage: &Stage, instance: &Instance<S>) -> Option<String> {
     let partitions = stage.plan.shape.partitions;
-    match timeout(PATIENCE, instance.flush(partitions)).await {
+    match timeout(TIMEOUT, instance.flush(partitions)).await {
         Ok(Ok(())) => None,
         other => {
             let marks = (0..partitions).map(|p| instance.app().mark(PartitionId(p)).count());

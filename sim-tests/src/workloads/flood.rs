@@ -24,9 +24,9 @@ impl Workload for Flood {
         let mut appends = Vec::new();
         for _ in 0..RECORDS {
             let (instance, partition) = (instance.clone(), step.partition());
-            let wish = Intent { body: vec![step.below(256) as u8; 20], ..Intent::default() };
+            let intent = Intent { body: vec![step.below(256) as u8; 20], ..Intent::default() };
             appends.push(madsim::task::spawn(async move {
-                drop(instance.append(partition, Timeout::Endless, |()| wish).await);
+                drop(instance.append(partition, Timeout::Endless, |()| intent).await);
             }));
             sleep(PAUSE).await;
         }

@@ -41,7 +41,7 @@ fn query(step: &mut Step) -> Query {
     (0..alternatives).map(alternative).collect()
 }
 
-fn wish(step: &mut Step) -> Intent {
+fn random_intent(step: &mut Step) -> Intent {
     let kinds = [LockKind::Append, LockKind::Append, LockKind::Write, LockKind::Read];
     let locks =
         (0..step.below(3)).map(|_| (kinds[step.below(4) as usize], lock(step).into())).collect();
@@ -75,23 +75,24 @@ impl Workload for Histories {
     type State = ();
 
     async fn step(&self, instance: &Instance<()>, mut step: Step) {
-        let (partition, mut wish) = (step.partition(), wish(&mut step));
+        let (partition, mut intent) = (step.partition(), random_intent(&mut step));
         if self.has_groups {
-            wish.following =
-                (0..step.below(MOST_MEMBERS)).map(|_| self::wish(&mut step).locks).collect();
+            intent.following = (0..step.below(MOST_MEMBERS))
+                .map(|_| self::random_intent(&mut step).locks)
+                .collect();
             // Large members are stored one by one, and exceed small credits and reads.
-            wish.body.resize([wish.body.len(), 5000][step.below(2) as usize], 7);
+            intent.body.resize([intent.body.len(), 5000][step.below(2) as usize], 7);
             match step.below(8) {
                 0 => return collide(instance, partition, &mut step).await,
-                1 => return instance.append_named(partition, wish).await,
+                1 => return instance.append_named(partition, intent).await,
                 _ => {}
             }
         }
         let (applied, mut search) = (instance.app().mark(partition), Search::new(query(&mut step)));
         let earlier = Mark::before(TransactionId(step.below(applied.count() + 1)));
-        let conditional = Intent { unless: Some(search.query.clone()), ..wish.clone() };
+        let conditional = Intent { unless: Some(search.query.clone()), ..intent.clone() };
         match step.below(8) {
-            0..2 => drop(instance.append(partition, Timeout::Endless, |()| wish).await),
+            0..2 => drop(instance.append(partition, Timeout::Endless, |()| intent).await),
             2 => {
                 let compute = move |(): &()| Some(conditional.clone());
                 drop(instance.submit(partition, Timeout::Endless, compute).await);
@@ -101,8 +102,8 @@ impl Workload for Histories {
             }
             4..6 => {
                 if let Some(History { mark, .. }) = self.read(instance, partition, search).await {
-                    let patience = step.patience(2_000);
-                    drop(instance.append_at((partition, mark), patience, conditional).await);
+                    let timeout = step.random_timeout(2_000);
+                    drop(instance.append_at((partition, mark), timeout, conditional).await);
                 }
             }
             _ => {

@@ -43,13 +43,13 @@ impl Workload for HotLock {
 
     async fn step(&self, instance: &Instance<Counter>, mut step: Step) {
         let partition = step.partition();
-        let patience = step.patience(2_000);
+        let timeout = step.random_timeout(2_000);
         if step.below(2) == 0 {
             // One try, which conflicts often.
-            drop(instance.append(partition, patience, Counter::increment).await);
+            drop(instance.append(partition, timeout, Counter::increment).await);
         } else {
             let increment = |counter: &Counter| Some(counter.increment());
-            drop(instance.submit(partition, patience, increment).await);
+            drop(instance.submit(partition, timeout, increment).await);
         }
     }
 }

@@ -149,7 +149,7 @@ impl<S: State> Instance<S> {
     pub(crate) async fn submit(
         &self,
         partition: PartitionId,
-        patience: Timeout,
+        timeout: Timeout,
         compute: impl Fn(&S) -> Option<Intent> + Send + Sync + 'static,
     ) -> Ending {
         let number = self.numbers.next();
@@ -166,11 +166,11 @@ impl<S: State> Instance<S> {
             unless: None,
         };
         let mut options = SubmitOptions::default();
-        if let Timeout::Until(time) = patience {
+        if let Timeout::Until(time) = timeout {
             options = options.timeout(time);
         }
         let submission = client.submit_with(context, options);
-        let ending = match await_for(patience, submission).await {
+        let ending = match await_for(timeout, submission).await {
             Some(Outcome::Committed(id)) => Ending::Committed(id),
             Some(Outcome::Ignored) => Ending::Never("ignored".to_owned()),
             Some(Outcome::Failed(error)) => Ending::Never(error.to_string()),
@@ -185,39 +185,39 @@ impl<S: State> Instance<S> {
     pub(crate) async fn append(
         &self,
         partition: PartitionId,
-        patience: Timeout,
+        timeout: Timeout,
         compute: impl FnOnce(&S) -> Intent,
     ) -> Ending {
         // The mark first: the state may be newer, which is safe.
         let computed_at = self.app.mark(partition);
-        let wish = self.app.with(partition, compute);
-        self.append_at((partition, computed_at), patience, wish).await
+        let intent = self.app.with(partition, compute);
+        self.append_at((partition, computed_at), timeout, intent).await
     }
 
     /// Appends an intent once, computed at this mark.
     pub(crate) async fn append_at(
         &self,
         (partition, computed_at): (PartitionId, Mark),
-        patience: Timeout,
-        wish: Intent,
+        timeout: Timeout,
+        intent: Intent,
     ) -> Ending {
         let number = self.numbers.next();
         let Living { client, life } = self.clients.now();
         self.operations.begin(number, partition, life);
-        let data = wish.data(number);
+        let data = intent.data(number);
         self.operations.sends(number, &data);
         let event = self.app.event_in(&data);
-        let mut request = wish.request(data, event, computed_at);
-        if let Timeout::Until(time) = patience {
+        let mut request = intent.request(data, event, computed_at);
+        if let Timeout::Until(time) = timeout {
             request = request.timeout(time);
         }
         let append = async {
-            match &wish.unless {
+            match &intent.unless {
                 Some(query) => client.append_unless(partition, request, query, computed_at).await,
                 None => client.append(partition, request).await,
             }
         };
-        let ending = match await_for(patience, append).await {
+        let ending = match await_for(timeout, append).await {
             Some(Ok(id)) => Ending::Committed(id),
             Some(Err(AppendError::Abandoned)) => return Ending::InDoubt,
             Some(Err(AppendError::InDoubt(in_doubt))) => {
@@ -228,7 +228,7 @@ impl<S: State> Instance<S> {
             Some(Err(error)) => {
                 if let AppendError::Conflict { id, lock, exact } = error {
                     let conflict = Conflict { id, lock, exact };
-                    let (unless, looks_up) = (wish.checked(), wish.unless.is_some());
+                    let (unless, looks_up) = (intent.checked(), intent.unless.is_some());
                     self.operations.meets(Met {
                         partition,
                         computed_at,
@@ -247,16 +247,16 @@ impl<S: State> Instance<S> {
     }
 
     /// Sends an intent three times under one request name: twice concurrently, and then with a newer mark.
-    pub(crate) async fn append_named(&self, partition: PartitionId, wish: Intent) {
+    pub(crate) async fn append_named(&self, partition: PartitionId, intent: Intent) {
         let number = self.numbers.next();
         let Living { client, life } = self.clients.now();
         self.operations.begin(number, partition, life);
-        let data = wish.data(number);
+        let data = intent.data(number);
         self.operations.sends(number, &data);
         let name = RequestName::new(&number.0.to_string()).since(self.app.mark(partition));
         let attempt = || {
             let request =
-                wish.request(data.clone(), self.app.event_in(&data), self.app.mark(partition));
+                intent.request(data.clone(), self.app.event_in(&data), self.app.mark(partition));
             client.append_once(partition, request, name, None)
         };
         let (first, second) = futures_util::future::join(attempt(), attempt()).await;
@@ -320,8 +320,8 @@ impl<S: State> Instance<S> {
 }
 
 /// Waits for the end; `None` when it was withdrawn before.
-async fn await_for<F: IntoFuture>(patience: Timeout, handle: F) -> Option<F::Output> {
-    match patience {
+async fn await_for<F: IntoFuture>(time_limit: Timeout, handle: F) -> Option<F::Output> {
+    match time_limit {
         Timeout::Withdrawn(time) => timeout(time, handle.into_future()).await.ok(),
         Timeout::Endless | Timeout::Until(_) => Some(handle.await),
     }

@@ -14,7 +14,7 @@ use waltz_core::io::Address;
 use waltz_core::time::Random;
 use waltz_runtime::Runtime;
 
-use super::{PATIENCE, Stage};
+use super::{Stage, TIMEOUT};
 use crate::history::JournalHistory;
 
 const NAMES: [&str; 2] = ["orders", "payments"];
@@ -50,7 +50,7 @@ pub(crate) async fn keep(stage: &Stage, random: Random) -> Vec<String> {
         let _ = done.send(broken);
         std::future::pending::<()>().await;
     }));
-    match timeout(stage.plan.storm + 2 * PATIENCE, end).await {
+    match timeout(stage.plan.storm + 2 * TIMEOUT, end).await {
         Ok(broken) => broken.expect("nobody ends its process"),
         Err(_) => vec!["whoever keeps the named logs did not come to an end".to_owned()],
     }
@@ -72,7 +72,7 @@ pub(crate) async fn are_gone(history: &JournalHistory) -> Vec<String> {
             sleep(PAUSE).await;
         }
     };
-    match timeout(PATIENCE, gone).await {
+    match timeout(TIMEOUT, gone).await {
         Ok(()) => Vec::new(),
         Err(_) => left(),
     }
@@ -133,7 +133,7 @@ impl<R: Runtime + Clone> Keeper<R> {
             }
             None
         };
-        match timeout(PATIENCE, end).await {
+        match timeout(TIMEOUT, end).await {
             Ok(Some(_)) => {}
             other => broken.push(format!("who followed log {name} when it was deleted: {other:?}")),
         }

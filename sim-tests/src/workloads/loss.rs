@@ -10,7 +10,7 @@ use waltz_runtime_sim::{Crash, Event};
 use super::app::State;
 use super::drive::submit_last;
 use super::instance::Instance;
-use super::{PATIENCE, Stage, hosts};
+use super::{Stage, TIMEOUT, hosts};
 use crate::cluster::address;
 use crate::operations::Ending;
 use crate::shards::of_process;
@@ -34,7 +34,7 @@ pub(super) async fn survive<S: State>(stage: &Stage, instance: &Instance<S>) -> 
     let Stage { world, cluster, plan, .. } = stage;
     let mut whole = stage.whole.clone();
     // What does not settle is told of where the storm ends.
-    let operator = match timeout(3 * PATIENCE, whole.wait_for(Option::is_some)).await {
+    let operator = match timeout(3 * TIMEOUT, whole.wait_for(Option::is_some)).await {
         Ok(Ok(operator)) if plan.calm.is_none() && plan.quota_bytes().is_none() => operator.clone(),
         _ => return Vec::new(),
     };

@@ -13,26 +13,28 @@ const LOCKS: (u64, u64) = (4, 60);
 pub(super) struct ManyPartitions;
 
 /// A record with up to three locks of any kind.
-pub(super) fn any_wish(step: &mut Step) -> Intent {
-    let mut wish = Intent { header: step.below(1_000) as u32, ..Intent::default() };
+pub(super) fn any_intent(step: &mut Step) -> Intent {
+    let mut intent = Intent { header: step.below(1_000) as u32, ..Intent::default() };
     for _ in 0..step.below(4) {
         let kind = [LockKind::Write, LockKind::Read, LockKind::Append][step.below(3) as usize];
         let locks = if step.below(3) == 0 { LOCKS.1 } else { LOCKS.0 };
-        wish = wish.lock(kind, "thing", step.below(locks));
+        intent = intent.lock(kind, "thing", step.below(locks));
     }
-    wish.body = vec![step.below(256) as u8; step.below(200) as usize];
-    wish
+    intent.body = vec![step.below(256) as u8; step.below(200) as usize];
+    intent
 }
 
 impl Workload for ManyPartitions {
     type State = ();
 
     async fn step(&self, instance: &Instance<()>, mut step: Step) {
-        let (partition, wish) = (step.partition(), any_wish(&mut step));
+        let (partition, intent) = (step.partition(), any_intent(&mut step));
         if step.below(2) == 0 {
-            drop(instance.append(partition, Timeout::Endless, |()| wish).await);
+            drop(instance.append(partition, Timeout::Endless, |()| intent).await);
         } else {
-            drop(instance.submit(partition, Timeout::Endless, move |()| Some(wish.clone())).await);
+            drop(
+                instance.submit(partition, Timeout::Endless, move |()| Some(intent.clone())).await,
+            );
         }
     }
 }

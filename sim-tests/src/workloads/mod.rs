@@ -44,7 +44,7 @@ use crate::plan::{FaultKind, Plan};
 use crate::witness::Witness;
 
 /// How long, after the faults have stopped, everything begun may take to end.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(90);
 /// Longer than any run: in the simulation nobody gives up.
 const FOR_EVER: Duration = Duration::from_secs(3_600);
 

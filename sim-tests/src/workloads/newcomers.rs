@@ -11,7 +11,7 @@ use waltz_core::time::Random;
 
 use super::app::App;
 use super::instance::start_client;
-use super::{PATIENCE, Stage};
+use super::{Stage, TIMEOUT};
 
 /// How long after one the next one comes, at least and at most.
 const BETWEEN: (Duration, Duration) = (Duration::from_millis(500), Duration::from_millis(4_000));
@@ -33,7 +33,7 @@ pub(crate) async fn come(stage: &Stage, mut random: Random) -> Vec<String> {
         sleep(pause).await;
     }
     let app = new();
-    match timeout(stage.plan.storm + PATIENCE, async { start(&app).await.flush().await }).await {
+    match timeout(stage.plan.storm + TIMEOUT, async { start(&app).await.flush().await }).await {
         Ok(Ok(())) => Vec::new(),
         other => {
             let marks = (0..stage.plan.shape.partitions).map(|p| app.mark(PartitionId(p)).count());

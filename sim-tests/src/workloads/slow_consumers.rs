@@ -7,7 +7,7 @@ use waltz_client::ClientConfig;
 use super::drive::{Step, Workload};
 use super::instance::Instance;
 use super::intent::Timeout;
-use super::many_partitions::any_wish;
+use super::many_partitions::any_intent;
 
 #[derive(Clone)]
 pub(super) struct SlowConsumers;
@@ -25,14 +25,14 @@ impl Workload for SlowConsumers {
     }
 
     async fn step(&self, instance: &Instance<()>, mut step: Step) {
-        let (partition, wish) = (step.partition(), any_wish(&mut step));
-        match step.patience(500) {
+        let (partition, intent) = (step.partition(), any_intent(&mut step));
+        match step.random_timeout(500) {
             // Tried once: only a record without checked locks is sure to be committed by a client
             // that lags.
-            patience @ Timeout::Withdrawn(_) if step.below(2) == 0 => {
-                drop(instance.submit(partition, patience, move |()| Some(wish.clone())).await);
+            timeout @ Timeout::Withdrawn(_) if step.below(2) == 0 => {
+                drop(instance.submit(partition, timeout, move |()| Some(intent.clone())).await);
             }
-            patience => drop(instance.append(partition, patience, |()| wish).await),
+            timeout => drop(instance.append(partition, timeout, |()| intent).await),
         }
     }
 }

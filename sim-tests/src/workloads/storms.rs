@@ -9,7 +9,7 @@ use waltz_client::{FetchError, Mark, Partitions, TransactionId};
 use super::app::{Applied, State};
 use super::drive::{Step, Workload};
 use super::instance::Instance;
-use super::many_partitions::any_wish;
+use super::many_partitions::any_intent;
 
 #[derive(Clone)]
 pub(super) struct Storms;
@@ -32,17 +32,17 @@ impl Workload for Storms {
         let partition = step.partition();
         match step.below(20) {
             0..9 => {
-                let wish = any_wish(&mut step);
-                let patience = step.patience(1_000);
+                let intent = any_intent(&mut step);
+                let timeout = step.random_timeout(1_000);
                 // Whoever took long computed at an old mark.
                 let age = if step.below(3) == 0 { step.below(60) } else { 0 };
                 let applied = instance.app().mark(partition).count();
                 let at = Mark::before(TransactionId(applied.saturating_sub(age)));
-                drop(instance.append_at((partition, at), patience, wish).await);
+                drop(instance.append_at((partition, at), timeout, intent).await);
             }
             9..12 => {
-                let (wish, patience) = (any_wish(&mut step), step.patience(1_000));
-                drop(instance.submit(partition, patience, move |_| Some(wish.clone())).await);
+                let (intent, timeout) = (any_intent(&mut step), step.random_timeout(1_000));
+                drop(instance.submit(partition, timeout, move |_| Some(intent.clone())).await);
             }
             12..15 => drop(instance.flush(step.partitions).await),
             15..17 => fetch(instance, &mut step).await,

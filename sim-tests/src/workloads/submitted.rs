@@ -35,12 +35,12 @@ impl<S: State, F: Fn(&S) -> Option<Intent> + Send + Sync + 'static> TransactionC
 
     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
         self.computed_at = builder.high_water_mark();
-        let Some(wish) = self.app.with(self.partition, &self.compute) else { return Ok(false) };
-        self.unless = wish.checked();
-        let data = wish.data(self.number);
+        let Some(intent) = self.app.with(self.partition, &self.compute) else { return Ok(false) };
+        self.unless = intent.checked();
+        let data = intent.data(self.number);
         self.operations.sends(self.number, &data);
         let event = self.app.event_in(&data);
-        wish.build(data, event, builder);
+        intent.build(data, event, builder);
         Ok(true)
     }
 

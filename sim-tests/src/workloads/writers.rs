@@ -7,7 +7,7 @@ use super::app::State;
 use super::drive::{Step, Workload};
 use super::instance::Instance;
 use super::intent::Intent;
-use super::many_partitions::any_wish;
+use super::many_partitions::any_intent;
 use super::storms::unmount;
 
 #[derive(Clone)]
@@ -25,7 +25,9 @@ impl Workload for Writers {
             0..14 => append_burst(instance, &mut step).await,
             14..17 => drop(
                 instance
-                    .submit(step.partition(), step.patience(1_000), |()| Some(Intent::default()))
+                    .submit(step.partition(), step.random_timeout(1_000), |()| {
+                        Some(Intent::default())
+                    })
                     .await,
             ),
             17 => unmount(instance, &mut step).await,
@@ -38,6 +40,6 @@ async fn append_burst(instance: &Instance<impl State>, step: &mut Step) {
     let partition = step.partition();
     let at = instance.client().high_water_mark(partition).unwrap_or_default();
     let appends = (0..=step.below(4))
-        .map(|_| instance.append_at((partition, at), step.patience(1_000), any_wish(step)));
+        .map(|_| instance.append_at((partition, at), step.random_timeout(1_000), any_intent(step)));
     join_all(Vec::from_iter(appends)).await;
 }

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use waltz_core::diagnostics::recorder::Recording;
 use waltz_sim_tests::{PINNED, Request, run};
 
 #[test]
@@ -35,4 +36,17 @@ fn traces_match_their_pinned_hashes() {
         "traces (seed, hash, events) changed; if they should, pin them anew: \
          cargo run -p waltz-sim-tests --release -- --pin > sim-tests/tests/pinned.txt"
     );
+}
+
+#[test]
+fn recording_does_not_change_a_run_and_recordings_replay_exactly() {
+    let recorded = run(Request { is_recorded: true, ..Request::new(3) });
+    let plain = run(Request::new(3));
+    assert_eq!(recorded.summary, plain.summary);
+    assert!(plain.recordings.is_empty() && plain.timeline.is_none());
+    assert!(!recorded.recordings.is_empty());
+    for (name, bytes) in recorded.recordings {
+        let recording = Recording::decode(&bytes).expect("it is whole");
+        assert!(!recording.replay().any(|played| played.differs()), "{name}");
+    }
 }

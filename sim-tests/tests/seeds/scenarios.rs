@@ -48,7 +48,7 @@ impl Runs {
 
 #[test]
 fn random_workloads_and_faults_break_no_invariant() {
-    let Runs { outcomes, .. } = assert_passes("", 120, 0..2_000);
+    let Runs { outcomes, .. } = assert_passes("", 120, 0..2_050);
     assert_servers_trim_and_wait_for_consumers(&outcomes);
     if is_long() {
         assert_archives_are_read_and_fail(&outcomes);
@@ -202,7 +202,7 @@ fn assert_archives_are_read_and_fail(outcomes: &BTreeMap<u64, Outcome>) {
         }
     }
     assert!(runs > 40, "records come from the archive in {runs} of 400 runs");
-    assert!(used.pieces > 300 && used.reads > 350 && used.records > 1_000, "{used}");
+    assert!(used.objects > 300 && used.reads > 350 && used.records > 1_000, "{used}");
     assert!(used.failed > 35 && used.unanswered > 0, "{used}");
     let never: Vec<_> = FaultKind::ALL.iter().filter(|fault| !faults.contains(fault)).collect();
     assert!(never.is_empty(), "never together with reads of an archive: {never:?}");

@@ -8,18 +8,18 @@ use waltz_core::limits::Limits;
 use waltz_core::wire::{Frame, Message, announced_frame_bytes, split_frame, Version};
 
 fuzz_target!(|input: &[u8]| {
-    let Some((piece, bytes)) = input.split_first() else { return };
-    frames(bytes, usize::from(*piece).max(1));
+    let Some((chunk_bytes, bytes)) = input.split_first() else { return };
+    frames(bytes, usize::from(*chunk_bytes).max(1));
     // A frame's checksum keeps the fuzzer from messages; so it also writes heads itself.
     message(bytes);
 });
 
 /// Takes frames off a stream that comes in chunks, as a connection does.
-fn frames(bytes: &[u8], piece: usize) {
+fn frames(bytes: &[u8], chunk_bytes: usize) {
     let limits = Limits { frame_head: 1 << 10, frame_payload: 1 << 12, ..Limits::default() };
     let mut buffer = BytesMut::new();
-    for piece in bytes.chunks(piece) {
-        buffer.put_slice(piece);
+    for chunk_bytes in bytes.chunks(chunk_bytes) {
+        buffer.put_slice(chunk_bytes);
         loop {
             let announced = announced_frame_bytes(&buffer);
             match split_frame(&mut buffer, &limits) {

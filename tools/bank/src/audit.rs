@@ -234,7 +234,7 @@ mod tests {
     }
 
     impl Run {
-        fn sound() -> Self {
+        fn valid() -> Self {
             let (from, to) = (AccountId(0), AccountId(1));
             let operation = Operation::Transfer { number: 1, from, to, cents: 10 };
             let mut replay = Replay::new(OPENING);
@@ -264,13 +264,13 @@ mod tests {
     }
 
     #[test]
-    fn a_sound_run_has_no_violations() {
-        assert_eq!(Run::sound().violations(), [""; 0]);
+    fn a_valid_run_has_no_violations() {
+        assert_eq!(Run::valid().violations(), [""; 0]);
     }
 
     #[test]
     fn each_lie_about_an_ending_is_found() {
-        let run = Run::sound();
+        let run = Run::valid();
         run.tally.submitted(3);
         run.tally.ended(4, Ending::Committed(TransactionId(9)));
         run.tally.told(4, Callback::Committed);
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn what_rose_from_the_dead_is_found() {
-        let mut run = Run::sound();
+        let mut run = Run::valid();
         let operation =
             Operation::Transfer { number: 2, from: AccountId(0), to: AccountId(1), cents: 0 };
         run.replay.apply(PartitionId(0), TransactionId(1), &operation).unwrap();
@@ -297,7 +297,7 @@ mod tests {
 
     #[test]
     fn operations_that_nobody_submitted_are_found() {
-        let mut run = Run::sound();
+        let mut run = Run::valid();
         let operation =
             Operation::Transfer { number: 8, from: AccountId(0), to: AccountId(1), cents: 0 };
         run.replay.apply(PartitionId(0), TransactionId(1), &operation).unwrap();
@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     fn wrong_balances_and_statements_are_found() {
-        let mut run = Run::sound();
+        let mut run = Run::valid();
         run.shared.insert(AccountId(1), 111);
         run.derived.remove(&AccountId(0));
         run.statements[1].balance = 112;

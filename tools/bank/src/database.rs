@@ -120,8 +120,8 @@ impl Database {
             books.enter(&lines);
             return Ok(applied);
         };
-        let (mut turn, news) = file.turn()?;
-        news.iter().for_each(|piece| books.enter(&Line::decode_all(piece)));
+        let (mut turn, new_chunks) = file.turn()?;
+        new_chunks.iter().for_each(|chunk| books.enter(&Line::decode_all(chunk)));
         let (applied, lines) = books.lines_of(partition, batch)?;
         if applied > 0 {
             turn.append(&Line::encode_all(&lines))?;
@@ -163,7 +163,7 @@ impl Instance {
     /// The books, with all that other instances wrote.
     fn books(&mut self) -> io::Result<&Books> {
         if let Some(file) = &mut self.file {
-            file.news()?.iter().for_each(|piece| self.books.enter(&Line::decode_all(piece)));
+            file.read_new()?.iter().for_each(|chunk| self.books.enter(&Line::decode_all(chunk)));
         }
         Ok(&self.books)
     }

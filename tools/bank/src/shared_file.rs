@@ -30,17 +30,17 @@ impl SharedFile {
     }
 
     /// The chunks that this instance does not know yet.
-    pub(crate) fn news(&mut self) -> io::Result<Vec<Vec<u8>>> {
+    pub(crate) fn read_new(&mut self) -> io::Result<Vec<Vec<u8>>> {
         let mut bytes = Vec::new();
         self.file.seek(SeekFrom::Start(self.known))?;
         self.file.read_to_end(&mut bytes)?;
-        let (mut pieces, mut rest) = (Vec::new(), &bytes[..]);
-        while let Some((piece, after)) = split_piece(rest) {
-            pieces.push(piece.to_vec());
+        let (mut chunks, mut rest) = (Vec::new(), &bytes[..]);
+        while let Some((chunk, after)) = split_chunk(rest) {
+            chunks.push(chunk.to_vec());
             rest = after;
         }
         self.known += (bytes.len() - rest.len()) as u64;
-        Ok(pieces)
+        Ok(chunks)
     }
 
     /// Takes the exclusive right to append, waiting if necessary. Also returns the unread chunks, so that the caller
@@ -48,8 +48,8 @@ impl SharedFile {
     pub(crate) fn turn(&mut self) -> io::Result<(Turn<'_>, Vec<Vec<u8>>)> {
         self.file.lock()?;
         let turn = Turn(self);
-        let news = turn.0.news()?;
-        Ok((turn, news))
+        let new_chunks = turn.0.read_new()?;
+        Ok((turn, new_chunks))
     }
 }
 
@@ -78,11 +78,11 @@ impl Drop for Turn<'_> {
     }
 }
 
-fn split_piece(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+fn split_chunk(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     let (expected, rest) = rest.split_first_chunk()?;
-    let (piece, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-    (checksum(*length, piece) == u32::from_le_bytes(*expected)).then_some((piece, rest))
+    let (chunk, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+    (checksum(*length, chunk) == u32::from_le_bytes(*expected)).then_some((chunk, rest))
 }
 
 fn checksum(length: [u8; 4], bytes: &[u8]) -> u32 {
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_piece_cut_short_is_not_read_and_makes_way_for_the_next() {
+    fn a_truncated_chunk_is_not_read_and_makes_way_for_the_next() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file");
         let mut writer = SharedFile::open(&path).unwrap();
@@ -104,14 +104,14 @@ mod tests {
         let first = HEAD_BYTES + b"first".len();
         for cut in first..whole.len() {
             std::fs::write(&path, &whole[..cut]).unwrap();
-            let (mut reader, mut heir) =
+            let (mut reader, mut successor) =
                 (SharedFile::open(&path).unwrap(), SharedFile::open(&path).unwrap());
-            assert_eq!(reader.news().unwrap(), [b"first"]);
-            let (mut turn, news) = heir.turn().unwrap();
-            assert_eq!(news, [b"first"]);
+            assert_eq!(reader.read_new().unwrap(), [b"first"]);
+            let (mut turn, new_chunks) = successor.turn().unwrap();
+            assert_eq!(new_chunks, [b"first"]);
             turn.append(b"third").unwrap();
-            assert_eq!(reader.news().unwrap(), [b"third"]);
-            assert!(reader.news().unwrap().is_empty());
+            assert_eq!(reader.read_new().unwrap(), [b"third"]);
+            assert!(reader.read_new().unwrap().is_empty());
         }
     }
 
@@ -125,9 +125,12 @@ mod tests {
             let mut damaged = whole.clone();
             damaged[index] ^= 1;
             std::fs::write(&path, damaged).unwrap();
-            assert!(SharedFile::open(&path).unwrap().news().unwrap().is_empty());
+            assert!(SharedFile::open(&path).unwrap().read_new().unwrap().is_empty());
         }
         std::fs::write(&path, [0; 100]).unwrap();
-        assert!(SharedFile::open(&path).unwrap().news().unwrap().is_empty(), "zeros are no pieces");
+        assert!(
+            SharedFile::open(&path).unwrap().read_new().unwrap().is_empty(),
+            "zeros are no pieces"
+        );
     }
 }

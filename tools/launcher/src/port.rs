@@ -1,7 +1,7 @@
 //! Reserves a server's port, so that the server can reuse it after a kill.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::OwnedFd;
 
 use crate::error::ServerError;
@@ -66,6 +66,8 @@ impl Held {
 
 #[cfg(target_os = "linux")]
 fn reserve(host: IpAddr) -> io::Result<(u16, Option<OwnedFd>)> {
+    use std::net::SocketAddr;
+
     use rustix::net::{
         AddressFamily, SocketFlags, SocketType, bind, getsockname, socket_with, sockopt,
     };

@@ -15,7 +15,7 @@ use crate::error::ServerError;
 use crate::place::Place;
 
 /// Recovering from a crash on a busy machine takes a while.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How many lines are kept of what a server says.
 const LAST_WORDS: usize = 40;
@@ -70,7 +70,7 @@ impl ServerProcess {
         let words = Arc::<Mutex<VecDeque<String>>>::default();
         // It is read to its end, as a server whose log is full waits.
         let said = listen(log, ready, Arc::clone(&words));
-        if ready.is_none() || said.recv_timeout(PATIENCE).is_ok() {
+        if ready.is_none() || said.recv_timeout(TIMEOUT).is_ok() {
             return Ok(server);
         }
         let words = words.lock().unwrap_or_else(PoisonError::into_inner);

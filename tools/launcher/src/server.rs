@@ -14,7 +14,7 @@ use crate::programs::Program;
 use crate::running::{Running, directory};
 
 /// How long the processes of a killed server may take to end, and how often it is looked.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Which database.
@@ -154,7 +154,7 @@ impl Server {
                     match postgres.start(directory, self.account) {
                         // The killed server's own processes end a moment later, and hold its memory.
                         Err(ServerError::NotReady { output, .. })
-                            if output.contains("shared memory") && killed.elapsed() < PATIENCE =>
+                            if output.contains("shared memory") && killed.elapsed() < TIMEOUT =>
                         {
                             std::thread::sleep(LOOK_EVERY);
                         }

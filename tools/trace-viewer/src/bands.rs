@@ -25,13 +25,13 @@ pub(crate) struct Band {
 }
 
 /// All of a run, in the order of their ends.
-pub(crate) fn of(chronicle: &Timeline) -> Vec<Band> {
+pub(crate) fn of(timeline: &Timeline) -> Vec<Band> {
     let mut bands = Vec::new();
     let mut down: BTreeMap<Lane, usize> = BTreeMap::new();
     let mut faults: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     let band =
         |host, kind, name: &str, (from, to)| Band { host, kind, name: name.to_owned(), from, to };
-    for (number, event) in chronicle.events.iter().enumerate() {
+    for (number, event) in timeline.events.iter().enumerate() {
         match (event.kind, event.host) {
             (Kind::Crash, Some(host)) => {
                 down.entry(host).or_insert(number);
@@ -44,24 +44,24 @@ pub(crate) fn of(chronicle: &Timeline) -> Vec<Band> {
             (Kind::Ends(name), _) => {
                 let began = faults.get_mut(name).filter(|began| !began.is_empty());
                 if let Some(from) = began.map(|began| began.remove(0)) {
-                    let hosts = hosts(&chronicle.events[from]);
+                    let hosts = hosts(&timeline.events[from]);
                     bands.extend(hosts.map(|host| band(host, "fault", name, (from, number))));
                 }
             }
             _ => {}
         }
     }
-    let end = chronicle.events.len().saturating_sub(1);
+    let end = timeline.events.len().saturating_sub(1);
     for (host, from) in down {
         bands.push(band(Some(host), "down", "down", (from, end)));
     }
     for (name, began) in faults {
         for from in began {
-            let hosts = hosts(&chronicle.events[from]);
+            let hosts = hosts(&timeline.events[from]);
             bands.extend(hosts.map(|host| band(host, "fault", name, (from, end))));
         }
     }
-    bands.extend(sessions(chronicle, end));
+    bands.extend(sessions(timeline, end));
     bands
 }
 
@@ -71,9 +71,9 @@ fn hosts(event: &Event) -> impl Iterator<Item = Option<Lane>> {
     std::iter::once(event.host).chain(peer.map(Some))
 }
 
-fn sessions(chronicle: &Timeline, end: usize) -> Vec<Band> {
+fn sessions(timeline: &Timeline, end: usize) -> Vec<Band> {
     let mut bands = Vec::new();
-    let serving = chronicle.states.all().filter(|((.., gauge), _)| *gauge == Gauge::Serving);
+    let serving = timeline.states.all().filter(|((.., gauge), _)| *gauge == Gauge::Serving);
     for ((partition, host, _), series) in serving {
         let ends = series.iter().skip(1).map(|(from, _)| *from).chain([end]);
         let open = series
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_session_is_a_band() {
-        let bands = of(&testing::sound_acknowledgement());
+        let bands = of(&testing::valid_acknowledgement());
         assert_eq!(bands.len(), 1);
         assert_eq!((bands[0].kind, bands[0].name.as_str()), ("session", "serves p0"));
     }

@@ -143,23 +143,23 @@ fn of_violation(events: &[Event], number: usize) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use crate::event::Kind;
-    use crate::testing::{early_acknowledgement, panic, sound_acknowledgement};
+    use crate::testing::{early_acknowledgement, panic, valid_acknowledgement};
 
     #[test]
     fn an_acknowledgement_leads_back_to_the_disk_or_to_what_came_too_early() {
-        for (chronicle, expected) in
-            [(sound_acknowledgement(), Kind::Durable), (early_acknowledgement(), Kind::Message)]
+        for (timeline, expected) in
+            [(valid_acknowledgement(), Kind::Durable), (early_acknowledgement(), Kind::Message)]
         {
-            let acknowledged = chronicle.number_of("acked 0");
-            let cause = chronicle.causes(acknowledged).next().expect("it has one");
-            assert_eq!(chronicle.events()[cause].kind, expected, "{}", chronicle.line(cause));
+            let acknowledged = timeline.number_of("acked 0");
+            let cause = timeline.causes(acknowledged).next().expect("it has one");
+            assert_eq!(timeline.events()[cause].kind, expected, "{}", timeline.line(cause));
         }
     }
 
     #[test]
     fn a_panic_leads_back_to_what_was_taken_in_last() {
-        let chronicle = panic();
-        let cause = chronicle.causes(chronicle.number_of("a panic")).next().expect("it has one");
-        assert!(chronicle.line(cause).contains("is shown p0 0"), "{}", chronicle.line(cause));
+        let timeline = panic();
+        let cause = timeline.causes(timeline.number_of("a panic")).next().expect("it has one");
+        assert!(timeline.line(cause).contains("is shown p0 0"), "{}", timeline.line(cause));
     }
 }

@@ -22,10 +22,10 @@ pub struct Filter {
 
 impl Filter {
     /// The numbers of the events that pass, in order.
-    pub(crate) fn choose(&self, chronicle: &Timeline) -> Vec<usize> {
-        let events = &chronicle.events;
-        let story = self.transaction.map(|(partition, id)| story(chronicle, partition, id));
-        let lane = |name: &String| chronicle.hosts.iter().position(|host| host == name).map(Lane);
+    pub(crate) fn choose(&self, timeline: &Timeline) -> Vec<usize> {
+        let events = &timeline.events;
+        let story = self.transaction.map(|(partition, id)| story(timeline, partition, id));
+        let lane = |name: &String| timeline.hosts.iter().position(|host| host == name).map(Lane);
         let host = self.host.as_ref().map(lane);
         let passes = |number: &usize| {
             let event = &events[*number];
@@ -44,8 +44,8 @@ impl Filter {
 /// Everything that names a transaction or says something of all up to it, and what befell the hosts
 /// concerned meanwhile. Of marks that grow on one connection, the first that covers it: later ones bring
 /// no news of it. What led to a broken promise belongs to it in any case.
-fn story(chronicle: &Timeline, partition: PartitionId, id: TransactionId) -> BTreeSet<usize> {
-    let events = &chronicle.events;
+fn story(timeline: &Timeline, partition: PartitionId, id: TransactionId) -> BTreeSet<usize> {
+    let events = &timeline.events;
     let (mut story, mut said) = (BTreeSet::new(), BTreeSet::new());
     for (number, event) in events.iter().enumerate() {
         let Event { host, peer, connection, about, .. } = event;
@@ -61,7 +61,7 @@ fn story(chronicle: &Timeline, partition: PartitionId, id: TransactionId) -> BTr
         }
     }
     let broken = story.iter().filter(|number| events[**number].kind == Kind::Violation);
-    let causes: Vec<usize> = broken.flat_map(|number| chronicle.causes(*number)).collect();
+    let causes: Vec<usize> = broken.flat_map(|number| timeline.causes(*number)).collect();
     story.extend(causes);
     let hosts: BTreeSet<Lane> = story
         .iter()
@@ -104,8 +104,8 @@ mod tests {
 
     #[test]
     fn the_message_that_caused_a_violation_belongs_to_the_transaction() {
-        let chronicle = early_acknowledgement();
-        let told = chronicle.lines(&Filter { transaction: of(0), ..Filter::default() });
+        let timeline = early_acknowledgement();
+        let told = timeline.lines(&Filter { transaction: of(0), ..Filter::default() });
         assert!(told.iter().any(|line| line.contains("n1 < n2 #2 p0 s1: acked 0")), "{told:#?}");
     }
 

@@ -46,8 +46,8 @@ fn accused(event: &Event) -> Option<(PartitionId, TransactionId, LockId)> {
 }
 
 /// For each broken promise about a lock: the transactions that name it, and the servers that took them.
-pub(crate) fn of(chronicle: &Timeline) -> BTreeMap<usize, Vec<Line>> {
-    let events = chronicle.events.iter().enumerate();
+pub(crate) fn of(timeline: &Timeline) -> BTreeMap<usize, Vec<Line>> {
+    let events = timeline.events.iter().enumerate();
     let accused: Vec<_> =
         events.clone().filter_map(|(number, event)| Some((number, accused(event)?))).collect();
     let mut uses: BTreeMap<(PartitionId, LockId), Vec<(TransactionId, Line)>> =
@@ -60,9 +60,9 @@ pub(crate) fn of(chronicle: &Timeline) -> BTreeMap<usize, Vec<Line>> {
         let (Some(partition), Some(server)) = (event.about.partition, event.host) else { continue };
         for used in &event.about.locks {
             let Some(lines) = uses.get_mut(&(partition, used.lock)) else { continue };
-            let id = chronicle.became.get(&used.attempt);
+            let id = timeline.became.get(&used.attempt);
             if let Some(id) = id.filter(|_| seen.insert((used.attempt, used.lock))) {
-                lines.push((*id, taken(chronicle, (number, partition, server), *id, used)));
+                lines.push((*id, taken(timeline, (number, partition, server), *id, used)));
             }
         }
     }
@@ -72,7 +72,7 @@ pub(crate) fn of(chronicle: &Timeline) -> BTreeMap<usize, Vec<Line>> {
         lines.drain(..lines.len().saturating_sub(MOST));
         let first = lines.first().map_or(number, |line| line.event);
         let last = lines.last().map_or(number, |line| line.event);
-        lines.extend(openings(chronicle, partition, first..last));
+        lines.extend(openings(timeline, partition, first..last));
         lines.sort_by_key(|line| line.event);
         (number, lines)
     });
@@ -81,14 +81,14 @@ pub(crate) fn of(chronicle: &Timeline) -> BTreeMap<usize, Vec<Line>> {
 
 /// A server takes a record that names the lock.
 fn taken(
-    chronicle: &Timeline,
+    timeline: &Timeline,
     (event, partition, server): (usize, PartitionId, Lane),
     id: TransactionId,
     used: &LockUse,
 ) -> Line {
     let (verb, computed_at) = (verb(used.kind), used.computed_at);
-    let committed = chronicle.states.at(event, (partition, server, Gauge::Committed)).text();
-    let server = &chronicle.hosts[server.0];
+    let committed = timeline.states.at(event, (partition, server, Gauge::Committed)).text();
+    let server = &timeline.hosts[server.0];
     let text = format!(
         "{server} takes {id}, which {verb} it, computed at {computed_at}; committed is {committed}"
     );
@@ -97,12 +97,12 @@ fn taken(
 
 /// Servers that open the partition meanwhile, and how much of the locks they know.
 fn openings(
-    chronicle: &Timeline,
+    timeline: &Timeline,
     partition: PartitionId,
     within: std::ops::Range<usize>,
 ) -> impl Iterator<Item = Line> {
     let opens = Value::Word(ServingState::Open.word());
-    let servers = chronicle
+    let servers = timeline
         .states
         .all()
         .filter(move |((of, _, gauge), _)| *of == partition && *gauge == Gauge::Serving);
@@ -111,11 +111,11 @@ fn openings(
             series.iter().filter(|(event, value)| within.contains(event) && *value == opens);
         let events: Vec<usize> = opened.map(|(event, _)| *event).collect();
         let line = |event| {
-            let known = match chronicle.states.at(event, (partition, *server, Gauge::Locks)) {
+            let known = match timeline.states.at(event, (partition, *server, Gauge::Locks)) {
                 Value::Count(0) => "no change of any lock".to_owned(),
                 known => format!("{} changes of locks", known.text()),
             };
-            let server = &chronicle.hosts[server.0];
+            let server = &timeline.hosts[server.0];
             let text = format!("{server} begins to serve {partition}, and knows {known}");
             Line { event, text, is_wrong: false }
         };

@@ -90,7 +90,7 @@ impl Notes {
 
     /// A node says this of itself after a turn.
     pub fn measure(&mut self, at: Time, node: Lane, measured: &Measurements) {
-        let event = self.moment(at, node);
+        let event = self.event_at(at, node);
         let mut shown: BTreeMap<_, _> =
             measured.replicas.iter().map(|replica| states::of_replica(node, replica)).collect();
         if self.booted.remove(&node) {
@@ -108,10 +108,10 @@ impl Notes {
             let before = self.states.now(key);
             let (partition, replica, gauge) = key;
             let disk = self.states.now((partition, replica, Gauge::Disk));
-            let is_news = self.states.set(event, key, value) && value.is_ahead_of(before);
+            let is_new = self.states.set(event, key, value) && value.is_ahead_of(before);
             // A node's recording knows no disk but its own.
             let is_wrong = disk != Value::Gone && value.is_ahead_of(disk);
-            if is_news && matches!(gauge, Gauge::Believed(_)) && is_wrong {
+            if is_new && matches!(gauge, Gauge::Believed(_)) && is_wrong {
                 self.suspect(at, node, (key, value, disk));
             }
         }
@@ -125,7 +125,7 @@ impl Notes {
     }
 
     /// The event that a change belongs to: the host's last one, if that was just now.
-    fn moment(&self, at: Time, host: Lane) -> usize {
+    fn event_at(&self, at: Time, host: Lane) -> usize {
         let own = self.latest.get(&host).copied().filter(|event| self.events[*event].at == at);
         own.unwrap_or(self.events.len().saturating_sub(1))
     }
@@ -195,24 +195,24 @@ fn is_told_by((_, lane, gauge): &states::Key, host: Lane) -> bool {
 #[cfg(test)]
 mod tests {
     use crate::event::Kind;
-    use crate::testing::{early_acknowledgement, sound_acknowledgement};
+    use crate::testing::{early_acknowledgement, valid_acknowledgement};
 
-    fn beliefs(chronicle: &crate::Timeline) -> Vec<&str> {
-        let beliefs = chronicle.events().iter().filter(|event| event.kind == Kind::Belief);
+    fn beliefs(timeline: &crate::Timeline) -> Vec<&str> {
+        let beliefs = timeline.events().iter().filter(|event| event.kind == Kind::Belief);
         beliefs.map(|event| event.text.as_str()).collect()
     }
 
     #[test]
     fn a_belief_that_is_ahead_of_a_disk_is_an_event() {
-        assert_eq!(beliefs(&sound_acknowledgement()), [""; 0]);
+        assert_eq!(beliefs(&valid_acknowledgement()), [""; 0]);
         let text = "takes n2 to have p0 up to 0 on its disk, which ends at none";
         assert_eq!(beliefs(&early_acknowledgement()), [text]);
     }
 
     #[test]
     fn an_append_is_about_the_transaction_that_it_became() {
-        let chronicle = sound_acknowledgement();
-        let append = &chronicle.events()[chronicle.number_of("append a record")];
+        let timeline = valid_acknowledgement();
+        let append = &timeline.events()[timeline.number_of("append a record")];
         let first = append.about.ids.map(|(first, _)| first.0);
         assert_eq!((append.host.is_some(), first), (true, Some(0)));
     }

@@ -163,8 +163,8 @@ impl<T: Ord + Clone> Index<T> {
 
 impl<'a> Run<'a> {
     fn new(told: &Told<'a>) -> Self {
-        let chronicle = told.chronicle;
-        let Timeline { hosts, events, states, .. } = chronicle;
+        let timeline = told.chronicle;
+        let Timeline { hosts, events, states, .. } = timeline;
         let mut run = Self { title: told.title, command: told.command, hosts, ..Self::default() };
         let (mut words, mut sentences) = (Index::default(), Index::default());
         let mut before = 0;
@@ -180,9 +180,9 @@ impl<'a> Run<'a> {
             run.what.push(whole(what));
             run.push(number, event);
         }
-        run.bands = bands::of(chronicle).into_iter().map(Band::new).collect();
+        run.bands = bands::of(timeline).into_iter().map(Band::new).collect();
         run.gauges = states.all().map(|(key, series)| Column::new(*key, series)).collect();
-        (run.sessions, run.locks) = (said(sessions::of(chronicle)), said(locks::of(chronicle)));
+        (run.sessions, run.locks) = (said(sessions::of(timeline)), said(locks::of(timeline)));
         run
     }
 
@@ -266,9 +266,9 @@ mod tests {
     use crate::testing::early_acknowledgement;
     use crate::{Kind, Notes};
 
-    fn page_of(chronicle: &Timeline) -> String {
+    fn page_of(timeline: &Timeline) -> String {
         let mut page = Vec::new();
-        let told = Told { title: "a run", command: "replay", chronicle };
+        let told = Told { title: "a run", command: "replay", chronicle: timeline };
         write_page(&mut page, &[told]).expect("memory takes it");
         String::from_utf8(page).expect("it is text")
     }
@@ -281,16 +281,16 @@ mod tests {
 
     #[test]
     fn a_page_holds_the_violation_and_leads_back_to_its_cause() {
-        let chronicle = early_acknowledgement();
-        let run = run_of(&page_of(&chronicle));
+        let timeline = early_acknowledgement();
+        let run = run_of(&page_of(&timeline));
         let word = |number: usize| &run["words"][run["kind"][number].as_u64().unwrap() as usize];
-        let violation = chronicle.events().len() - 1;
+        let violation = timeline.events().len() - 1;
         assert_eq!(word(violation), "violation");
         let step = |number: usize| number - run["cause"][number].as_u64().unwrap() as usize;
         let (mut at, mut told) = (violation, Vec::new());
         for _ in 0..4 {
             at = step(at);
-            told.push(chronicle.events()[at].text.clone());
+            told.push(timeline.events()[at].text.clone());
         }
         assert!(told[2].contains("acked 0") && told[3].contains("append 0..0"), "{told:#?}");
         let believed =

@@ -54,14 +54,14 @@ struct Vote<'a> {
 }
 
 /// The sessions of all partitions, in the order in which they began.
-pub(crate) fn of(chronicle: &Timeline) -> BTreeMap<PartitionId, Vec<Line>> {
+pub(crate) fn of(timeline: &Timeline) -> BTreeMap<PartitionId, Vec<Line>> {
     let mut lines: BTreeMap<PartitionId, Vec<Line>> = BTreeMap::new();
     let mut joined: BTreeMap<(PartitionId, Lane), Vec<SessionId>> = BTreeMap::new();
     // With the event of the first vote: the server's own replica has voted before that.
     let mut votes: BTreeMap<(PartitionId, SessionId), (usize, Vec<Vote<'_>>)> = BTreeMap::new();
     // Who votes later is told the same choice, and has no part in it.
     let mut chosen: BTreeSet<(PartitionId, SessionId)> = BTreeSet::new();
-    for (number, event) in chronicle.events.iter().enumerate() {
+    for (number, event) in timeline.events.iter().enumerate() {
         let (Some(partition), Some(beginning)) = (event.about.partition, &event.about.beginning)
         else {
             continue;
@@ -81,14 +81,14 @@ pub(crate) fn of(chronicle: &Timeline) -> BTreeMap<PartitionId, Vec<Line>> {
                 if !chosen.insert(name) {
                     continue;
                 }
-                let own = chronicle.states.at(first, (partition, server, Gauge::Disk));
+                let own = timeline.states.at(first, (partition, server, Gauge::Disk));
                 if let Value::Mark(last) = own {
                     // By now it may have joined this one.
                     let before = joined.get(&(partition, server)).into_iter().flatten();
                     let joined = before.rev().find(|one| *one != session).copied();
                     votes.push(Vote { replica: server, joined, last, log: None });
                 }
-                let (text, is_wrong) = told(&chronicle.hosts, server, session, &votes, log);
+                let (text, is_wrong) = told(&timeline.hosts, server, session, &votes, log);
                 lines.entry(partition).or_default().push(Line { event: number, text, is_wrong });
             }
             _ => {}
@@ -188,10 +188,10 @@ mod tests {
 
     #[test]
     fn a_session_has_to_go_on_with_the_log_of_who_joined_the_latest_one() {
-        let sound = beginning(0);
+        let valid = beginning(0);
         let votes = "n2 (s1, up to 0), n3 (s2, up to none), n1 (none, up to none)";
-        assert_eq!(sound.text, format!("s3 of n1 goes on up to none, of {votes}"));
-        assert!(!sound.is_wrong);
+        assert_eq!(valid.text, format!("s3 of n1 goes on up to none, of {votes}"));
+        assert!(!valid.is_wrong);
         let wrong = beginning(1);
         assert!(wrong.is_wrong && wrong.text.contains("not with the log of n3"), "{}", wrong.text);
     }

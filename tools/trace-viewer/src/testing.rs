@@ -171,7 +171,7 @@ fn acknowledgement(is_early: bool) -> Notes {
 }
 
 /// A replica acknowledges what is on its disk.
-pub(crate) fn sound_acknowledgement() -> Timeline {
+pub(crate) fn valid_acknowledgement() -> Timeline {
     acknowledgement(false).finish()
 }
 

@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_that_is_under_way_goes_on() {
+    fn a_move_in_progress_continues() {
         let begun = layout(&[1, 2, 3, 4], Some(&[2, 3, 4]));
         let rest = planned(&[1, 2, 3, 4], &[2, 3, 4]);
         assert_eq!(begun.exchange(PARTITION, NodeId(1), NodeId(4)), rest);

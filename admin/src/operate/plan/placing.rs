@@ -40,19 +40,19 @@ impl<'a> Placing<'a> {
         partitions: impl IntoIterator<Item = PartitionId>,
         replicas: Option<u32>,
     ) -> Result<Vec<Move>, PlanError> {
-        let wish = |partition| {
+        let request = |partition| {
             let current = self.layout.wanted_set(partition);
             let count = u32::try_from(current.0.len()).unwrap_or(u32::MAX);
             PlacementRequest { partition, replicas: replicas.unwrap_or(count), current }
         };
-        let wishes: Vec<_> = partitions.into_iter().map(wish).collect();
+        let requests: Vec<_> = partitions.into_iter().map(request).collect();
         let others = self
             .layout
             .partitions()
-            .filter(|partition| wishes.iter().all(|wish| wish.partition != *partition));
+            .filter(|partition| requests.iter().all(|request| request.partition != *partition));
         let load = self.load(others);
         let mut moves = Vec::new();
-        for (partition, set) in place(&self.storages, &self.layout.processes, &load, &wishes) {
+        for (partition, set) in place(&self.storages, &self.layout.processes, &load, &requests) {
             let nodes = set?.nodes().collect();
             moves.extend(self.layout.set(partition, &nodes)?);
         }

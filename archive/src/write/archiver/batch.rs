@@ -79,8 +79,9 @@ impl<'a> Round<'a> {
         archived: Mark,
     ) -> Option<(&Archive, ArchiveObject)> {
         let archive = &self.batching?.archive;
-        let mut pieces = archive.known_sections(log).into_iter().map(|(_, section)| section.piece);
-        Some((archive, pieces.find(|piece| piece.contains(archived.next()))?))
+        let mut objects =
+            archive.known_sections(log).into_iter().map(|(_, section)| section.object);
+        Some((archive, objects.find(|object| object.contains(archived.next()))?))
     }
 
     /// Adds a small tail to the batch. Returns the tail if it needs an object of its own.
@@ -94,10 +95,10 @@ impl<'a> Round<'a> {
         if self.batching.is_none() || !(1..=most).contains(&unpacked) {
             return Some(tail);
         }
-        let (piece, bytes) = tail.cut().end().expect("it has a transaction");
+        let (object, bytes) = tail.cut().end().expect("it has a transaction");
         self.collected.fetch_add(bytes.len() as u64, Relaxed);
-        followed.record_bytes = unpacked / piece.count();
-        followed.section = Some(((log, piece), bytes));
+        followed.record_bytes = unpacked / object.count();
+        followed.section = Some(((log, object), bytes));
         None
     }
 }
@@ -119,10 +120,10 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
                 // Its next transaction waits for the next batch.
                 one.due = one.due.max(round.next);
             }
-            let Some(((log, piece), _)) = one.section.take() else { continue };
+            let Some(((log, object), _)) = one.section.take() else { continue };
             advances.push(async move {
                 let result = match stored {
-                    Ok(()) => self.advance(one, log, piece.last.mark()).await,
+                    Ok(()) => self.advance(one, log, object.last.mark()).await,
                     Err(reason) => Err(Failure::Store(reason.clone())),
                 };
                 self.end_turn(one, round.now, result)
@@ -155,21 +156,21 @@ async fn check_overlaps(
     name: BatchName,
     sections: &Sections,
 ) -> anyhow::Result<()> {
-    for (&(log, piece), bytes) in sections {
+    for (&(log, object), bytes) in sections {
         for (batch, section) in archive.known_sections(log) {
-            if batch.name == name || !section.piece.overlaps(piece) {
+            if batch.name == name || !section.object.overlaps(object) {
                 continue;
             }
             let other = match archive.get_section(&batch, &section).await {
                 Err(error) if error.is_of_object() => continue,
-                read => VerifiedObject::verify(log, section.piece, read?)?,
+                read => VerifiedObject::verify(log, section.object, read?)?,
             };
-            let id = piece.last.min(section.piece.last);
+            let id = object.last.min(section.object.last);
             check_own(
                 log,
                 &other,
                 id,
-                VerifiedObject::verify(log, piece, bytes.clone())?.attempt(id),
+                VerifiedObject::verify(log, object, bytes.clone())?.attempt(id),
             )?;
         }
     }

@@ -20,7 +20,7 @@ use crate::write::writer::check_own;
 const NEWEST: usize = 256;
 
 impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
-    pub(super) async fn tidy(
+    pub(super) async fn compact_objects(
         &self,
         followed: &mut Followed,
         log: LogName,
@@ -37,7 +37,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         }
         if let Some(oldest) = listing.needed().iter().rev().take(newest.len()).next_back() {
             followed.settled = oldest.first;
-            followed.bytes.retain(|piece, _| piece.first >= oldest.first);
+            followed.bytes.retain(|object, _| object.first >= oldest.first);
         }
         Ok(())
     }
@@ -50,17 +50,18 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         listing: &Listing,
     ) -> Result<Vec<u64>, Failure> {
         let mut newest = Vec::new();
-        for piece in listing.needed().iter().rev().take(NEWEST).map(|ids| ArchiveObject::from(*ids))
+        for object in
+            listing.needed().iter().rev().take(NEWEST).map(|ids| ArchiveObject::from(*ids))
         {
             if newest.iter().sum::<u64>() > 8 * self.config.sizes.bytes {
                 break;
             }
-            let bytes = match followed.bytes.get(&piece) {
+            let bytes = match followed.bytes.get(&object) {
                 Some(bytes) => *bytes,
-                None => match self.unpacked_bytes(log, piece).await {
-                    Ok(bytes) => *followed.bytes.entry(piece).or_insert(bytes),
+                None => match self.unpacked_bytes(log, object).await {
+                    Ok(bytes) => *followed.bytes.entry(object).or_insert(bytes),
                     // Another writer has compacted the object, or else `waltz archive verify` will report it.
-                    Err(error) if S::is_of_piece(&error) => break,
+                    Err(error) if S::is_object_error(&error) => break,
                     Err(error) => return Err(of_store(error)),
                 },
             };
@@ -69,12 +70,12 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         Ok(newest)
     }
 
-    async fn unpacked_bytes(&self, log: LogName, piece: ArchiveObject) -> Result<u64, S::Error> {
-        let head = self.store.get(log, piece, Some(0..HEAD_BYTES)).await?;
-        match Index::parse(log, piece, &head) {
+    async fn unpacked_bytes(&self, log: LogName, object: ArchiveObject) -> Result<u64, S::Error> {
+        let head = self.store.get(log, object, Some(0..HEAD_BYTES)).await?;
+        match Index::parse(log, object, &head) {
             Ok(Some(index)) => Ok(index.unpacked_bytes() as u64),
-            Ok(None) => Ok(self.store.read(log, piece).await?.unpacked_bytes()),
-            Err(source) => Err(self.store.damaged(log, piece, source)),
+            Ok(None) => Ok(self.store.read(log, object).await?.unpacked_bytes()),
+            Err(source) => Err(self.store.damaged(log, object, source)),
         }
     }
 
@@ -93,27 +94,27 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         );
         let mut former: Option<VerifiedObject> = None;
         for part in parts.iter().map(|ids| ArchiveObject::from(*ids)) {
-            let sound = self.store.read(log, part).await.map_err(of_store)?;
+            let verified = self.store.read(log, part).await.map_err(of_store)?;
             if let Some(former) = former.filter(|former| former.piece().last >= part.first) {
-                agree(log, &former, &sound)?;
+                agree(log, &former, &verified)?;
             }
-            sound.views(writer.next()).for_each(|record| writer.push(&record));
+            verified.views(writer.next()).for_each(|record| writer.push(&record));
             assert_eq!(writer.next(), part.last.next(), "compaction leaves no gap");
-            former = Some(sound);
+            former = Some(verified);
         }
-        self.store_piece(followed, log, writer).await.map(drop)
+        self.store_object(followed, log, writer).await.map(drop)
     }
 
     /// Removes objects that one other object covers, after checking that it is intact and contains their records.
     async fn remove(&self, log: LogName, spares: &[(IdRange, IdRange)]) -> Result<(), Failure> {
         let around = match self.store.read(log, spares[0].1.into()).await {
             // They may be all that is left of it.
-            Err(error) if S::is_of_piece(&error) => return Ok(()),
+            Err(error) if S::is_object_error(&error) => return Ok(()),
             read => read.map_err(of_store)?,
         };
         for spare in spares.iter().map(|(spare, _)| ArchiveObject::from(*spare)) {
             match self.store.read(log, spare).await {
-                Err(error) if S::is_of_piece(&error) => {}
+                Err(error) if S::is_object_error(&error) => {}
                 read => agree(log, &read.map_err(of_store)?, &around)?,
             }
             self.store.remove(log, spare).await.map_err(of_store)?;

@@ -203,13 +203,13 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         let (mut reported, mut is_told_of) = (None::<Time>, false);
         loop {
             // A node that does not answer serves nothing.
-            let (served, partitions, terms) = self.served().await.unwrap_or_default();
+            let (served, partitions, holds) = self.served().await.unwrap_or_default();
             let share = self.config.urgent_bytes / partitions.max(1) as u64;
             let (now, urgent) = (clock.now(), share.clamp(1, self.config.sizes.bytes));
             follow(&mut followed, served, now);
             // The hold has this name once all servers can read batches.
             let batching =
-                batching.as_ref().filter(|_| terms.new_logs().contains_key(ARCHIVE_HOLD));
+                batching.as_ref().filter(|_| holds.new_logs().contains_key(ARCHIVE_HOLD));
             let round = Round::new(self.config, batching, now, self.client.clock().wall_time());
             let failure = self.take_turns(&mut followed, &round, urgent, &report).await;
             let may_report = reported.is_none_or(|last| now.since(last) >= BETWEEN_REPORTS);
@@ -247,15 +247,15 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
     /// retention holds. Removes the hold from logs that are excluded from the archive.
     async fn served(&self) -> Option<(Vec<PartitionStatus>, usize, RetentionHolds)> {
         let node = self.client.status(Some(self.config.node)).await.ok()?;
-        let terms = match self.client.terms().await {
+        let holds = match self.client.terms().await {
             // Older versions have no retention holds.
             Err(ClientError::Refused(_)) => RetentionHolds::default(),
-            terms => terms.ok()?,
+            holds => holds.ok()?,
         };
         let (exempt, mut served): (Vec<_>, _) =
-            node.partitions.into_iter().partition(|one| terms.is_exempt(one.partition.log()));
+            node.partitions.into_iter().partition(|one| holds.is_exempt(one.partition.log()));
         for one in exempt {
-            if one.consumers.iter().any(|(name, _)| name == terms.archive_hold()) {
+            if one.consumers.iter().any(|(name, _)| name == holds.archive_hold()) {
                 // What fails is seen again.
                 let _ = self.client.remove_consumer(one.partition, ARCHIVE_HOLD).await;
             }
@@ -264,7 +264,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         let views = node.cluster.partitions.iter();
         let forks: BTreeMap<_, _> = views.map(|one| (one.partition, one.version.fork())).collect();
         served.retain(|one| forks.get(&one.partition) == Some(&one.version.fork()));
-        Some((served, node.cluster.partitions.len(), terms))
+        Some((served, node.cluster.partitions.len(), holds))
     }
 
     /// Gives a turn to each partition that is due. Returns the first failure that is worth a report.

@@ -21,9 +21,9 @@ use crate::write::tail::Tail;
 use crate::write::writer::{check_own, store, wait_until_listed};
 
 /// A turn ends after so many objects, so that a partition that is far behind holds up no other.
-const PIECES: usize = 4;
+const MAX_OBJECTS: usize = 4;
 /// A feed that gives nothing for so long has no server.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// A partition is busy if it fills an object within this time.
 const BUSY_WITHIN: Duration = Duration::from_secs(16);
 
@@ -69,7 +69,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         if followed.status.open {
             self.catch_up(followed, log, &listing, round, report).await?;
         }
-        self.tidy(followed, log, &listing).await
+        self.compact_objects(followed, log, &listing).await
     }
 
     /// Which log the session has. Its server says that to every reader.
@@ -86,8 +86,8 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
     }
 
     async fn listing(&self, log: LogName, from: TransactionId) -> Result<Listing, Failure> {
-        let pieces = self.store.list(log, from).await.map_err(of_store)?;
-        Ok(Listing::new(pieces.into_iter().map(Into::into), self.config.planted))
+        let objects = self.store.list(log, from).await.map_err(of_store)?;
+        Ok(Listing::new(objects.into_iter().map(Into::into), self.config.planted))
     }
 
     /// Takes over the objects that come next, and writes those that nobody has.
@@ -101,7 +101,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
     ) -> Result<(), Failure> {
         let (start, committed) = (followed.status.start, followed.status.committed);
         followed.tail.take_if(|_| followed.archived.unwrap_or(start) >= committed);
-        for written in 0..PIECES {
+        for written in 0..MAX_OBJECTS {
             let archived = followed.archived.unwrap_or(start);
             // The rest of a busy partition begins its next object.
             let may_wait = followed.tail.is_some() && !followed.lacks(self.config.sizes.bytes);
@@ -123,21 +123,21 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
             if self.config.planted.has(PlantedBug::TrimUnarchived) {
                 self.advance(followed, log, committed).await?;
             }
-            if let Some((batches, piece)) = round.section_after(log, archived) {
+            if let Some((batches, object)) = round.section_after(log, archived) {
                 // It is only checked. Its writer may still withdraw it, so its transactions are written again.
-                self.take_over(batches, followed, log, piece).await?;
+                self.take_over(batches, followed, log, object).await?;
             }
             let found = match listing.after(archived) {
-                Some(piece) => self.take_over(&self.store, followed, log, piece.into()).await?,
+                Some(object) => self.take_over(&self.store, followed, log, object.into()).await?,
                 None => None,
             };
-            let piece = match found {
-                Some(piece) => Some(piece),
+            let object = match found {
+                Some(object) => Some(object),
                 None => self.write(followed, log, archived, round).await?,
             };
-            let Some(piece) = piece else { return Ok(()) };
+            let Some(object) = object else { return Ok(()) };
             self.store.confirm().await.map_err(of_store)?;
-            self.advance(followed, log, piece.last.mark()).await?;
+            self.advance(followed, log, object.last.mark()).await?;
             followed.looks = followed.looks.max(1);
         }
         // More is left, and does not wait.
@@ -151,22 +151,22 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         store: &T,
         followed: &Followed,
         log: LogName,
-        piece: ArchiveObject,
+        object: ArchiveObject,
     ) -> Result<Option<ArchiveObject>, Failure> {
-        let sound = match store.read(log, piece).await {
-            Err(error) if T::is_of_piece(&error) => return Ok(None),
+        let verified = match store.read(log, object).await {
+            Err(error) if T::is_object_error(&error) => return Ok(None),
             read => read.map_err(of_store)?,
         };
-        let id = piece.last.min(followed.status.committed.id().unwrap_or(piece.last));
+        let id = object.last.min(followed.status.committed.id().unwrap_or(object.last));
         if !followed.status.start.includes(id) {
             let (partition, after) = (followed.status.partition, Mark::before(id).into());
             let mut feed = self.open(partition, after, whole(log).until_now()).await?;
             let runs = self.next_runs(&mut feed).await?;
             let own = runs.iter().flat_map(Run::records).next();
             let own = own.ok_or_else(|| of_cluster(format_args!("its log ends before {id}")))?;
-            check_own(log, &sound, id, Some(own.req_id())).map_err(of_store)?;
+            check_own(log, &verified, id, Some(own.req_id())).map_err(of_store)?;
         }
-        Ok(Some(ArchiveObject { last: id, ..piece }))
+        Ok(Some(ArchiveObject { last: id, ..object }))
     }
 
     /// Writes the next object after a mark. Returns `None` if it is left for the batch.
@@ -187,13 +187,13 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         let took = followed.cut_at.replace(now).map(|former| now.since(former));
         let is_busy = took.is_some_and(|took| took <= BUSY_WITHIN.mul_f64(filled));
         followed.tail = is_busy.then_some(tail);
-        let piece = self.store_piece(followed, log, writer).await?;
-        followed.record_bytes = followed.bytes[&piece] / piece.count();
-        let (from, pause) = (followed.settled.min(piece.first), self.config.pause());
+        let object = self.store_object(followed, log, writer).await?;
+        followed.record_bytes = followed.bytes[&object] / object.count();
+        let (from, pause) = (followed.settled.min(object.first), self.config.pause());
         let listed =
-            wait_until_listed(&self.store, (log, piece), from, (self.client.clock(), pause));
+            wait_until_listed(&self.store, (log, object), from, (self.client.clock(), pause));
         listed.await.map_err(of_store)?;
-        Ok(Some(piece))
+        Ok(Some(object))
     }
 
     /// Reads the records of the next object: up to what is committed, or until it is full.
@@ -223,18 +223,18 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
     }
 
     /// Writes an object and reads it back.
-    pub(super) async fn store_piece(
+    pub(super) async fn store_object(
         &self,
         followed: &mut Followed,
         log: LogName,
         writer: ObjectWriter,
     ) -> Result<ArchiveObject, Failure> {
         let unpacked = writer.unpacked_bytes();
-        let (piece, bytes) = writer.end().ok_or_else(|| of_cluster("its server sent no data"))?;
-        store(&self.store, (log, piece), &bytes).await.map_err(of_store)?;
+        let (object, bytes) = writer.end().ok_or_else(|| of_cluster("its server sent no data"))?;
+        store(&self.store, (log, object), &bytes).await.map_err(of_store)?;
         self.statistics.written(bytes.len());
-        followed.bytes.insert(piece, unpacked);
-        Ok(piece)
+        followed.bytes.insert(object, unpacked);
+        Ok(object)
     }
 
     pub(super) async fn advance(
@@ -276,7 +276,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         &self,
         read: impl Future<Output = Result<T, FeedError>>,
     ) -> Result<T, Failure> {
-        let read = self.client.clock().timeout(PATIENCE, read).await;
+        let read = self.client.clock().timeout(TIMEOUT, read).await;
         read.ok_or_else(|| of_cluster("its server does not answer"))?.map_err(of_cluster)
     }
 }

@@ -130,7 +130,7 @@ impl Compactor<'_> {
             .iter()
             .flat_map(|batch| batch.sections.iter().map(|one| (&**batch, one)))
             .collect();
-        inputs.sort_by_key(|(_, section)| (section.log, section.piece));
+        inputs.sort_by_key(|(_, section)| (section.log, section.object));
         let mut rest = &inputs[..];
         while !rest.is_empty() {
             let sums = rest.iter().scan(0, |sum, (_, section)| {
@@ -167,7 +167,7 @@ impl Compactor<'_> {
             let (offset, bytes) = &parts[&batch.name];
             let verified = section
                 .cut(bytes, *offset)
-                .and_then(|bytes| VerifiedObject::verify(section.log, section.piece, bytes));
+                .and_then(|bytes| VerifiedObject::verify(section.log, section.object, bytes));
             if let Err(source) = verified.and_then(|records| joiner.add(section.log, records)) {
                 self.damaged.insert(batch.name);
                 return Err(self.archive.damaged_batch(batch.name, source));
@@ -191,9 +191,9 @@ impl Compactor<'_> {
             .map(drop);
         }
         let folders = &self.archive.without_batches();
-        let writes = stream::iter(joined).map(|((log, piece), bytes)| async move {
-            store(folders, (log, piece), &bytes).await?;
-            Ok(wait_until_listed(folders, (log, piece), piece.first, waiting).await?)
+        let writes = stream::iter(joined).map(|((log, object), bytes)| async move {
+            store(folders, (log, object), &bytes).await?;
+            Ok(wait_until_listed(folders, (log, object), object.first, waiting).await?)
         });
         writes.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
     }
@@ -223,32 +223,32 @@ struct SectionMerger {
 
 impl SectionMerger {
     fn add(&mut self, log: LogName, section: VerifiedObject) -> Result<(), StreamError> {
-        let piece = section.piece();
+        let object = section.piece();
         if let Some((_, _, last)) = self.open.as_ref().filter(|(open, ..)| *open == log) {
             section.check_agrees(last)?;
-            if piece.last <= last.piece().last {
+            if object.last <= last.piece().last {
                 return Ok(());
             }
         }
         let continued = self.open.take_if(|(open, writer, _)| {
             *open == log
-                && piece.contains(writer.next())
+                && object.contains(writer.next())
                 && writer.unpacked_bytes() < self.most_bytes
         });
         self.cut();
         let mut writer = match continued {
             Some((_, writer, _)) => writer,
-            None => ObjectWriter::new(ObjectFormat::Compressed, log, piece.first),
+            None => ObjectWriter::new(ObjectFormat::Compressed, log, object.first),
         };
         section.views(writer.next()).for_each(|record| writer.push(&record));
-        assert_eq!(writer.next(), piece.last.next(), "a compaction leaves no transaction out");
+        assert_eq!(writer.next(), object.last.next(), "a compaction leaves no transaction out");
         self.open = Some((log, writer, section));
         Ok(())
     }
 
     fn cut(&mut self) {
         let Some((log, writer, _)) = self.open.take() else { return };
-        self.joined.extend(writer.end().map(|(piece, bytes)| ((log, piece), bytes)));
+        self.joined.extend(writer.end().map(|(object, bytes)| ((log, object), bytes)));
     }
 }
 

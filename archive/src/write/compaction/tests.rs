@@ -8,11 +8,11 @@ use waltz_core::record::RecordView;
 use waltz_core::time::WallTime;
 
 use super::*;
-use crate::testing::{LOG, piece, record};
+use crate::testing::{LOG, record, test_object};
 use crate::{ArchiveObject, Chain, Inventory};
 
-fn sound(ids: Range<u64>) -> VerifiedObject {
-    let (name, bytes) = piece(ids);
+fn verified(ids: Range<u64>) -> VerifiedObject {
+    let (name, bytes) = test_object(ids);
     VerifiedObject::verify(LOG, name, bytes).unwrap()
 }
 
@@ -33,15 +33,15 @@ fn foreign() -> (ArchiveObject, bytes::Bytes) {
 #[test]
 fn overlapping_sections_are_joined_and_holes_are_kept() {
     let mut joiner = SectionMerger { most_bytes: u64::MAX, open: None, joined: Sections::new() };
-    joiner.add(LOG, sound(0..4)).unwrap();
+    joiner.add(LOG, verified(0..4)).unwrap();
     let (name, bytes) = foreign();
     assert!(joiner.add(LOG, VerifiedObject::verify(LOG, name, bytes).unwrap()).is_err());
     for ids in [1..2, 2..6, 6..7, 8..9] {
-        joiner.add(LOG, sound(ids)).unwrap();
+        joiner.add(LOG, verified(ids)).unwrap();
     }
     joiner.cut();
     assert_eq!(
-        Vec::from_iter(joiner.joined.keys().map(|(_, piece)| (piece.first.0, piece.last.0))),
+        Vec::from_iter(joiner.joined.keys().map(|(_, object)| (object.first.0, object.last.0))),
         [(0, 6), (8, 8)]
     );
 }
@@ -50,7 +50,7 @@ fn overlapping_sections_are_joined_and_holes_are_kept() {
 async fn a_section_that_contradicts_an_object_fails_restore_and_verification() {
     let directory = tempfile::tempdir().unwrap();
     let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
-    let ((own, bytes), (other, contradiction)) = (piece(0..6), foreign());
+    let ((own, bytes), (other, contradiction)) = (test_object(0..6), foreign());
     archive.write(LOG, own, bytes).await.unwrap();
     archive.put_batch((0, WallTime(1)), &[((LOG, other), contradiction)].into()).await.unwrap();
     let mut chain = Chain::new(&archive, LOG.partition, &Lineage::unforked(LOG.creation));

@@ -16,7 +16,7 @@ use waltz_core::metadata_quorum::{Restoration, RestorationError, restoration};
 
 use super::super::LOOK_EVERY;
 use super::super::operator::ChangeArgs;
-use super::super::recall::{recall, recollection};
+use super::super::recall::{metadata_copy, recall};
 use super::opening::wait_until_open;
 
 #[derive(Debug, Args)]
@@ -75,7 +75,7 @@ async fn from_disks(operator: &Operator) -> anyhow::Result<Restoration> {
         let view = operator.client.cluster().await.context("could not list the cluster's nodes")?;
         let answers = inspect_all(&operator.client, &view).await?;
         let inspections = answers.into_values().filter_map(Result::ok).collect();
-        match restoration(inspections, &recollection(operator).await?) {
+        match restoration(inspections, &metadata_copy(operator).await?) {
             Err(RestorationError::Disputed { .. }) if begun.elapsed() < operator.timeout => {
                 tokio::time::sleep(LOOK_EVERY).await;
             }

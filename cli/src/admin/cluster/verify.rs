@@ -46,11 +46,11 @@ pub(super) async fn run(args: &VerifyArgs) -> anyhow::Result<Exit> {
     let mut checks = check(&survey, &inspections, args.max_lag);
     // A cluster that is not formed yet has no metadata to read, and has failed a check above.
     if !survey.view.partitions.is_empty() {
-        let terms = terms(&operator.client).await?;
+        let holds = terms(&operator.client).await?;
         let lags = consumer_lags(&operator.client, &survey.view).await?;
-        checks.push(archives_keep_up(&survey, &terms, &lags, args.max_archive_lag));
+        checks.push(archives_keep_up(&survey, &holds, &lags, args.max_archive_lag));
         if let Some(url) = &args.archive {
-            checks.push(archive_is_own(&terms, &Archive::open(url)?).await);
+            checks.push(archive_is_own(&holds, &Archive::open(url)?).await);
         }
     }
     let outcome = checks.iter().map(|check| check.outcome).max().unwrap_or(Outcome::Fail);

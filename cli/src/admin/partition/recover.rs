@@ -144,7 +144,7 @@ async fn voters_of_restarted(
     args: &RecoverArgs,
 ) -> anyhow::Result<Option<Vec<NodeId>>> {
     let own = client.inspect(None).await?;
-    let (None, Ok(standing)) = (own.cluster, client.standing(own.node).await) else {
+    let (None, Ok(info)) = (own.cluster, client.standing(own.node).await) else {
         return Ok(None);
     };
     let log = match args.change.server.log.as_deref() {
@@ -161,7 +161,7 @@ async fn voters_of_restarted(
     // The first shard of a process is its voter.
     let is_shard_of =
         |node: u32, voter: &NodeId| node == voter.0 || node % SHARD_NUMBERS == voter.0;
-    let (left, gone): (Vec<_>, Vec<_>) = standing
+    let (left, gone): (Vec<_>, Vec<_>) = info
         .keepers
         .into_iter()
         .partition(|voter| args.survivors.iter().any(|node| is_shard_of(*node, voter)));

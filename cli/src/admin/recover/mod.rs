@@ -239,7 +239,7 @@ async fn ask(server: ServerArgs, address: String) -> anyhow::Result<Answer> {
     let voters = match client.standing(inspection.node).await {
         // Nodes name no voters before protocol version 12.
         Err(ClientError::Refused(_)) => BTreeSet::new(),
-        standing => standing?.keepers,
+        info => info?.keepers,
     };
     client.close().await;
     Ok(Answer { address, inspection, voters })

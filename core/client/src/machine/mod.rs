@@ -156,8 +156,8 @@ impl ClientMachine {
         match input {
             input if self.closed => self.on_late(input),
             // Most inputs are appends. Destructuring them here, inlined into the caller, saves copies.
-            ClientInput::Append { call, partition, draft, at, patience } => {
-                self.append(call, partition, draft, at, patience);
+            ClientInput::Append { call, partition, draft, at, patience: limits } => {
+                self.append(call, partition, draft, at, limits);
             }
             input => self.on_input(input),
         }
@@ -235,9 +235,9 @@ impl ClientMachine {
                     self.touched.insert(id);
                 }
             }
-            ClientInput::Submit { call, partition: id, patience } => {
+            ClientInput::Submit { call, partition: id, patience: limits } => {
                 match self.partitions.get_mut(&id) {
-                    Some(partition) => partition.submit(base, call, patience),
+                    Some(partition) => partition.submit(base, call, limits),
                     None => base.end(call, Ending::Failed(Failure::NotMounted)),
                 }
                 self.touched.insert(id);
@@ -337,10 +337,10 @@ impl ClientMachine {
         id: PartitionId,
         draft: Draft,
         at: Option<Mark>,
-        patience: CallLimits,
+        limits: CallLimits,
     ) {
         match self.partitions.get_mut(&id) {
-            Some(partition) => partition.append(&mut self.base, call, draft, at, patience),
+            Some(partition) => partition.append(&mut self.base, call, draft, at, limits),
             None => self.base.end(call, Ending::Failed(Failure::NotMounted)),
         }
         self.touched.insert(id);

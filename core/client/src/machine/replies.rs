@@ -117,17 +117,17 @@ impl ClientMachine {
                 self.requests.on_told(base, conn, call, Answer::Logs(logs));
                 self.stirred = true;
             }
-            ServerReply::Terms { call, terms } => {
-                self.requests.on_told(base, conn, call, Answer::Terms(terms));
+            ServerReply::Terms { call, terms: holds } => {
+                self.requests.on_told(base, conn, call, Answer::Terms(holds));
                 self.stirred = true;
             }
-            ServerReply::Recollection { call, recollection } => {
-                let answer = Answer::Recollection(Box::new(recollection));
+            ServerReply::Recollection { call, recollection: copy } => {
+                let answer = Answer::Recollection(Box::new(copy));
                 self.requests.on_told(base, conn, call, answer);
                 self.stirred = true;
             }
-            ServerReply::Standing { call, standing } => {
-                self.requests.on_told(base, conn, call, Answer::Standing(Box::new(standing)));
+            ServerReply::Standing { call, standing: info } => {
+                self.requests.on_told(base, conn, call, Answer::Standing(Box::new(info)));
                 self.stirred = true;
             }
             ServerReply::Operated { call, result } => {

@@ -172,11 +172,11 @@ impl Partition {
 
     // Calls.
 
-    pub(super) fn submit(&mut self, base: &mut Base, call: CallId, patience: CallLimits) {
+    pub(super) fn submit(&mut self, base: &mut Base, call: CallId, limits: CallLimits) {
         if let Some(failure) = self.broken.clone() {
             return base.end(call, Ending::Failed(failure));
         }
-        self.window.submit(base, call, patience);
+        self.window.submit(base, call, limits);
         self.pump(base);
     }
 
@@ -186,13 +186,13 @@ impl Partition {
         call: CallId,
         draft: Draft,
         at: Option<Mark>,
-        patience: CallLimits,
+        limits: CallLimits,
     ) {
         if let Some(failure) = &self.broken {
             return base.end(call, Ending::Failed(failure.clone()));
         }
         let gate = self.gate();
-        self.window.append(base, gate.as_ref(), call, draft, at, patience);
+        self.window.append(base, gate.as_ref(), call, draft, at, limits);
         if gate.is_none() || self.window.waits() {
             self.pump(base);
         }

@@ -4,7 +4,7 @@ use waltz_protocol::id::{Mark, MountId, TransactionId};
 use waltz_protocol::limits::Limits;
 use waltz_protocol::wire::{AppendRefusal, Message, MountRefusal, ServerReply};
 
-use super::rig::{ME, OTHER, P, Rig, applied, conn, executed, patience, seconds, view};
+use super::rig::{ME, OTHER, P, Rig, applied, call_limits, conn, executed, seconds, view};
 use crate::{CallId, CallLimits, ClientConfig, ClientInput, Draft, Executed};
 
 fn refused(mount: u64, first: u64, last: u64, reason: AppendRefusal) -> ServerReply {
@@ -90,8 +90,8 @@ fn outstanding_appends_are_lost_once_a_newer_mount_is_ready() {
 #[test]
 fn a_lost_append_with_retries_is_resent_through_the_next_mount() {
     let mut rig = Rig::ready();
-    let patience = CallLimits { retries: Some(1), ..CallLimits::default() };
-    let calls = [rig.append_with(patience), rig.append_with(patience)];
+    let limits = CallLimits { retries: Some(1), ..CallLimits::default() };
+    let calls = [rig.append_with(limits), rig.append_with(limits)];
     rig.turn(calls);
     let reason = MountRefusal::SessionEnded;
     rig.reply(1, ServerReply::Unmounted { partition: P, mount: MountId(1), reason });
@@ -241,7 +241,7 @@ fn a_record_over_the_size_limit_fails_without_being_sent() {
         partition: P,
         draft,
         at: None,
-        patience: patience(None, None),
+        patience: call_limits(None, None),
     };
     let fits = rig.append();
     assert_eq!(
@@ -279,7 +279,7 @@ fn a_context_that_declines_or_fails_ends_exactly_once() {
 #[test]
 fn a_context_fails_when_its_retry_limit_is_reached() {
     let mut rig = Rig::ready();
-    let call = rig.submit_with(patience(None, Some(1)));
+    let call = rig.submit_with(call_limits(None, Some(1)));
     rig.turn([call]);
     rig.turn([executed(1)]);
     assert_eq!(rig.conflict(1, 1, 0, 0), ["c1 met 0"]);
@@ -295,7 +295,7 @@ fn a_context_fails_when_its_retry_limit_is_reached() {
 #[test]
 fn a_deadline_fails_unsent_calls_and_leaves_sent_calls_in_doubt() {
     let mut rig = Rig::ready();
-    let soon = patience(Some(1), None);
+    let soon = call_limits(Some(1), None);
     let calls = [rig.append_with(soon), rig.submit_with(soon), rig.submit_with(soon)];
     rig.turn(calls);
     rig.turn([executed(3)]);
@@ -316,7 +316,7 @@ fn a_deadline_fails_unsent_calls_and_leaves_sent_calls_in_doubt() {
 #[test]
 fn a_call_with_a_zero_timeout_is_neither_executed_nor_sent() {
     let mut rig = Rig::ready();
-    let over = patience(Some(0), None);
+    let over = call_limits(Some(0), None);
     let calls = [rig.append_with(over), rig.submit_with(over)];
     assert_eq!(
         rig.turn(calls),
@@ -412,7 +412,7 @@ fn closing_the_client_ends_every_call_exactly_once() {
 #[test]
 fn a_lost_context_never_resends_the_draft_of_an_earlier_execution() {
     let mut rig = Rig::ready();
-    let call = rig.submit_with(patience(None, Some(5)));
+    let call = rig.submit_with(call_limits(None, Some(5)));
     rig.turn([call]);
     // The first execution ends while no mount is ready, so its draft is queued like a plain append.
     rig.reply(1, ServerReply::Cluster(view(2, 1)));

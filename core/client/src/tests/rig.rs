@@ -11,7 +11,7 @@ use waltz_protocol::record::{RecordView, parse};
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{ClientRequest, Message, ServerReply, Version, Welcome};
 
-pub(super) use crate::testing::{ME, OTHER, P, mark, patience, records, seconds, session, view};
+pub(super) use crate::testing::{ME, OTHER, P, call_limits, mark, records, seconds, session, view};
 use crate::{
     Answer, Attachment, CallId, CallLimits, ClientConfig, ClientEffect, ClientInput, ClientMachine,
     Draft, Ending, Executed, FeedStart, InDoubt, NotApplied, Partitions,
@@ -186,17 +186,17 @@ impl Rig {
         self.submit_with(CallLimits::default())
     }
 
-    pub(super) fn submit_with(&mut self, patience: CallLimits) -> ClientInput {
-        ClientInput::Submit { call: self.call(), partition: P, patience }
+    pub(super) fn submit_with(&mut self, limits: CallLimits) -> ClientInput {
+        ClientInput::Submit { call: self.call(), partition: P, patience: limits }
     }
 
     pub(super) fn append(&mut self) -> ClientInput {
         self.append_with(CallLimits::default())
     }
 
-    pub(super) fn append_with(&mut self, patience: CallLimits) -> ClientInput {
+    pub(super) fn append_with(&mut self, limits: CallLimits) -> ClientInput {
         let draft = Draft { data: Bytes::from_static(b"x"), ..Draft::default() };
-        ClientInput::Append { call: self.call(), partition: P, draft, at: None, patience }
+        ClientInput::Append { call: self.call(), partition: P, draft, at: None, patience: limits }
     }
 }
 

@@ -110,11 +110,11 @@ pub fn edits_of(
         OperatorRequest::CreateLog { log } => logs::create(directory, log)?,
         OperatorRequest::AlterLog { name, change } => return logs::alter(directory, name, change),
         OperatorRequest::DeleteLog { name, id } => return logs::delete(directory, name, id),
-        OperatorRequest::Recall { recollection, partitions } => {
-            return cluster::recall(directory, recollection, partitions);
+        OperatorRequest::Recall { recollection: copy, partitions } => {
+            return cluster::recall(directory, copy, partitions);
         }
         OperatorRequest::ChangeTerms { change } => {
-            return consumers::change_terms(directory, change);
+            return consumers::change_holds(directory, change);
         }
         OperatorRequest::Copy { step } => return copying::steps(directory, step),
         OperatorRequest::Seal { sealed } => Edit::Seal(sealed),
@@ -138,7 +138,7 @@ fn chooses_number(
     members: &ReplicaSet,
 ) -> bool {
     let now = wanted(directory, partition, meta).unwrap_or(&meta.replicas);
-    directory.facts.growths.contains_key(&partition) && now.0.len() != members.0.len()
+    directory.entries.growths.contains_key(&partition) && now.0.len() != members.0.len()
 }
 
 fn set_replicas(
@@ -276,16 +276,16 @@ mod tests {
             let storage = (node < 6).then_some(StorageId(node.into()));
             let preferred = BTreeSet::new();
             let record = NodeRecord { address: None, storage, server: true, preferred };
-            directory.facts.nodes.insert(NodeId(node), record);
+            directory.entries.nodes.insert(NodeId(node), record);
         }
         for node in 1..=5 {
             let storage = StorageId(node.into());
             let record = StorageRecord { storage, address: None, used: true };
-            directory.facts.storages.insert(NodeId(node), record);
+            directory.entries.storages.insert(NodeId(node), record);
         }
         let replicas = ReplicaSet(vec![member(1, 1), member(2, 2), member(3, 33), member(5, 5)]);
         let meta = PartitionMeta { creation: CreationId(1), version: SetVersion(4), replicas };
-        directory.facts.partitions.insert(PARTITION, meta);
+        directory.entries.partitions.insert(PARTITION, meta);
         directory
     }
 
@@ -352,10 +352,10 @@ mod tests {
             let request = OperatorRequest::Recover { partition: PARTITION, survivors, version };
             edit_of(directory, request)
         };
-        directory.facts.nodes.remove(&NodeId(1));
+        directory.entries.nodes.remove(&NodeId(1));
         let left = OperatorRefusal::NoReplica { node: NodeId(4) };
         assert_eq!(recover(&directory, 4), Err(left), "node 2 has one");
-        directory.facts.nodes.remove(&NodeId(2));
+        directory.entries.nodes.remove(&NodeId(2));
         for node in [3, 4] {
             let anew = target(&[member(node, node.into())], Some(SetVersion(4)));
             assert_eq!(recover(&directory, node), anew);
@@ -367,7 +367,7 @@ mod tests {
     fn a_new_replica_needs_a_node_that_runs_and_an_old_one_may_stay() {
         assert_eq!(set(&[1, 5]), target(&[member(1, 1), member(5, 5)], None));
         let mut directory = directory();
-        directory.facts.nodes.remove(&NodeId(4));
+        directory.entries.nodes.remove(&NodeId(4));
         let request = OperatorRequest::SetReplicas { partition: PARTITION, nodes: nodes(&[1, 4]) };
         let down = OperatorRefusal::NotLive { node: NodeId(4) };
         assert_eq!(edit_of(&directory, request), Err(down));
@@ -378,14 +378,14 @@ mod tests {
         let mut directory = directory();
         let set =
             |nodes: &[u32]| ReplicaSet(nodes.iter().map(|n| member(*n, (*n).into())).collect());
-        let meta = directory.facts.partitions.get_mut(&PARTITION).expect("it is there");
+        let meta = directory.entries.partitions.get_mut(&PARTITION).expect("it is there");
         meta.replicas = set(&[1, 2]);
         let request = OperatorRequest::SetReplicas { partition: PARTITION, nodes: nodes(&[2, 1]) };
         let unchanged = Err(OperatorRefusal::Unchanged);
         assert_eq!(edit_of(&directory, request.clone()), unchanged);
         // Another target is being pursued: going back is a change.
         let other = Target { members: set(&[1, 4]), force_above: None };
-        directory.facts.targets.insert(PARTITION, other);
+        directory.entries.targets.insert(PARTITION, other);
         let back = Target { members: set(&[2, 1]), force_above: None };
         let edit = Edit::Target { partition: PARTITION, target: back };
         assert_eq!(edit_of(&directory, request), Ok(edit));

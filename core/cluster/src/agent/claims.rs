@@ -14,7 +14,7 @@ use super::{AT_ONCE, Agent};
 use crate::metadata::directory::{Claim, Lost};
 use crate::metadata::edit_queue::Write;
 use crate::metadata::{Assignment, Directory, MetadataEntry, Name};
-use crate::placement::failover::heirs;
+use crate::placement::failover::failover_candidates;
 
 impl Agent {
     /// Notes a node's failure. Unless it was already known, returns whether the node's partitions need a failover.
@@ -48,8 +48,8 @@ impl Agent {
             return Vec::new();
         }
         let server = self.config.node;
-        let ours = heirs(directory).into_iter().filter(|(partition, heir)| {
-            *heir == server
+        let ours = failover_candidates(directory).into_iter().filter(|(partition, candidate)| {
+            *candidate == server
                 && !self.yielded.contains(partition)
                 && self.mirror.is_readable(Name::Assignment(*partition))
         });
@@ -97,7 +97,7 @@ impl Agent {
         }
         let directory = &mut self.mirror.directory;
         let recorded =
-            directory.facts.assignments.get(&partition).map(|recorded| recorded.generation);
+            directory.entries.assignments.get(&partition).map(|recorded| recorded.generation);
         let is_newer = |claim: &Claim| recorded < Some(claim.assignment.generation);
         if !directory.claims.get(&partition).is_some_and(is_newer)
             && !self.planted.has(PlantedBug::KeepTakeover)
@@ -110,10 +110,10 @@ impl Agent {
     pub(super) fn on_all_recorded(&mut self, former: &Directory) {
         let lost: Vec<_> = self.mirror.directory.lost.keys().copied().collect();
         lost.into_iter().for_each(|node| self.on_node_recorded(node));
-        let partitions: Vec<_> = self.mirror.directory.facts.partitions.keys().copied().collect();
+        let partitions: Vec<_> = self.mirror.directory.entries.partitions.keys().copied().collect();
         for partition in partitions {
-            let recorded = self.mirror.directory.facts.assignments.get(&partition);
-            if recorded != former.facts.assignments.get(&partition) {
+            let recorded = self.mirror.directory.entries.assignments.get(&partition);
+            if recorded != former.entries.assignments.get(&partition) {
                 self.on_recorded(partition);
             }
         }
@@ -144,7 +144,8 @@ impl Agent {
         let renews = is_live && !self.planted.has(PlantedBug::GiveWayForEver);
         let renewed = self.renewals.iter().filter(|(_, one)| one.until.is_none() && renews);
         let renewed = renewed.filter_map(|(partition, _)| {
-            let Assignment { server, generation } = *directory.facts.assignments.get(partition)?;
+            let Assignment { server, generation } =
+                *directory.entries.assignments.get(partition)?;
             let generation = Generation(generation.0.checked_add(2)?);
             (server == self.config.node).then_some((*partition, Assignment { server, generation }))
         });
@@ -153,14 +154,14 @@ impl Agent {
             assignments.map(|(partition, one)| MetadataEntry::Assignment(partition, one));
         let epochs =
             self.untold.iter().map(|(partition, epoch)| MetadataEntry::Epoch(*partition, *epoch));
-        let facts = assignments.chain(epochs).map(Write::Set);
+        let entries = assignments.chain(epochs).map(Write::Set);
         let gone = directory.lost.iter().filter(|(_, lost)| lost.lease.is_some());
         let gone = gone.flat_map(|(node, lost)| {
             let controls = self.mirror.controller() == lost.lease;
             [Some(Name::Node(*node)), controls.then_some(Name::Controller)]
         });
         let gone = gone.flatten().map(Write::Delete);
-        let room = AT_ONCE.saturating_sub(self.under_way.count());
-        facts.chain(gone).filter(|write| !self.under_way.has(write.name())).take(room).collect()
+        let room = AT_ONCE.saturating_sub(self.in_flight.count());
+        entries.chain(gone).filter(|write| !self.in_flight.has(write.name())).take(room).collect()
     }
 }

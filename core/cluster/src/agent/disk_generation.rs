@@ -39,7 +39,7 @@ enum DiskStatus {
     /// The metadata has no disk generation from this run of the node.
     Unknown,
     /// It has forgotten nothing.
-    Sound,
+    Valid,
     /// It has.
     Suspect,
 }
@@ -51,7 +51,7 @@ pub(super) struct DiskGenerations {
     kept: Vec<DiskGeneration>,
     /// Whether the newest generation is durable. `None`: it is from before the last restart.
     is_durable: Option<bool>,
-    standing: DiskStatus,
+    status: DiskStatus,
     taken_at: Time,
     renews_at: Option<Time>,
 }
@@ -59,8 +59,8 @@ pub(super) struct DiskGenerations {
 impl DiskGenerations {
     /// The disk generations that a disk has when its node starts, and whether its journal has lost entries.
     pub(super) fn new(kept: Vec<DiskGeneration>, is_suspect: bool) -> Self {
-        let standing = if is_suspect { DiskStatus::Suspect } else { DiskStatus::Unknown };
-        Self { kept, is_durable: None, standing, taken_at: Time::ZERO, renews_at: None }
+        let status = if is_suspect { DiskStatus::Suspect } else { DiskStatus::Unknown };
+        Self { kept, is_durable: None, status, taken_at: Time::ZERO, renews_at: None }
     }
 
     /// Whether this generation in the metadata is consistent with a disk that was not rolled back.
@@ -82,23 +82,25 @@ impl DiskGenerations {
 impl Agent {
     /// Whether the replicas on this node's disk may promise and acknowledge, as far as disk generations tell.
     pub fn is_disk_known(&self) -> bool {
-        self.stamps.as_ref().is_none_or(|stamps| stamps.standing != DiskStatus::Unknown)
+        self.generations
+            .as_ref()
+            .is_none_or(|generations| generations.status != DiskStatus::Unknown)
     }
 
     /// Notes that the disk generations are durable.
     pub fn on_stamped(&mut self) {
-        if let Some(stamps) = &mut self.stamps {
-            stamps.is_durable = Some(true);
+        if let Some(generations) = &mut self.generations {
+            generations.is_durable = Some(true);
             self.is_stirred = true;
         }
     }
 
     /// The replicas on this node's disk have kept something.
     pub fn on_kept(&mut self) {
-        if let Some(stamps) = &mut self.stamps
-            && stamps.standing == DiskStatus::Sound
+        if let Some(generations) = &mut self.generations
+            && generations.status == DiskStatus::Valid
         {
-            stamps.renews_at.get_or_insert(stamps.taken_at + RENEW);
+            generations.renews_at.get_or_insert(generations.taken_at + RENEW);
         }
     }
 
@@ -108,14 +110,14 @@ impl Agent {
         cx: &mut Context<'_>,
         events: &mut Vec<AgentEvent>,
     ) -> Option<MetadataEntry> {
-        let (stamps, disk) = (self.stamps.as_mut()?, self.config.storage?);
-        let recorded = self.mirror.directory.facts.disks.get(&disk).copied().unwrap_or_default();
-        let is_foreign = recorded.newest.is_some_and(|newest| !stamps.may_be_named(newest));
+        let (generations, disk) = (self.generations.as_mut()?, self.config.storage?);
+        let recorded = self.mirror.directory.entries.disks.get(&disk).copied().unwrap_or_default();
+        let is_foreign = recorded.newest.is_some_and(|newest| !generations.may_be_named(newest));
         if is_foreign
-            && stamps.standing != DiskStatus::Suspect
+            && generations.status != DiskStatus::Suspect
             && !self.planted.has(PlantedBug::TrustSetBack)
         {
-            (stamps.standing, stamps.renews_at) = (DiskStatus::Suspect, None);
+            (generations.status, generations.renews_at) = (DiskStatus::Suspect, None);
             let text = "this node's disk was rolled back to an older state, for example from a snapshot, \
              and has lost writes that it acknowledged. Its replicas can be read but do not \
              count towards a quorum; once the other replicas are complete, start this node \
@@ -123,26 +125,27 @@ impl Agent {
             cx.report(Level::Error, None, text.to_owned());
             events.push(AgentEvent::DiskSetBack);
         }
-        if stamps.standing == DiskStatus::Suspect {
+        if generations.status == DiskStatus::Suspect {
             let suspect = DiskRecord { is_suspect: true, ..recorded };
             return (recorded != suspect).then_some(MetadataEntry::Disk(disk, suspect));
         }
-        if stamps.is_due(cx.now) {
-            let newest = stamps.kept.last().copied().max(recorded.newest);
+        if generations.is_due(cx.now) {
+            let newest = generations.kept.last().copied().max(recorded.newest);
             let number = newest.map_or(1, |newest| newest.number + 1);
-            stamps.kept.push(DiskGeneration { number, nonce: cx.random.bits() });
-            (stamps.is_durable, stamps.taken_at, stamps.renews_at) = (Some(false), cx.now, None);
-            events.push(AgentEvent::Stamp { kept: stamps.kept.clone() });
+            generations.kept.push(DiskGeneration { number, nonce: cx.random.bits() });
+            (generations.is_durable, generations.taken_at, generations.renews_at) =
+                (Some(false), cx.now, None);
+            events.push(AgentEvent::Stamp { kept: generations.kept.clone() });
             return None;
         }
-        let newest = *stamps.kept.last().filter(|_| stamps.is_durable == Some(true))?;
-        let sound = DiskRecord { newest: Some(newest), is_suspect: false };
-        if recorded != sound {
-            return Some(MetadataEntry::Disk(disk, sound));
+        let newest = *generations.kept.last().filter(|_| generations.is_durable == Some(true))?;
+        let valid = DiskRecord { newest: Some(newest), is_suspect: false };
+        if recorded != valid {
+            return Some(MetadataEntry::Disk(disk, valid));
         }
-        stamps.kept = vec![newest];
-        if stamps.standing == DiskStatus::Unknown {
-            stamps.standing = DiskStatus::Sound;
+        generations.kept = vec![newest];
+        if generations.status == DiskStatus::Unknown {
+            generations.status = DiskStatus::Valid;
             events.push(AgentEvent::DiskKnown);
         }
         None

@@ -16,7 +16,7 @@ impl Agent {
         if holder == self.lease || self.gone == Some(holder) {
             return None;
         }
-        let address = self.mirror.directory.facts.nodes.get(&node)?.address.as_ref();
+        let address = self.mirror.directory.entries.nodes.get(&node)?.address.as_ref();
         // Nobody else can listen where this process does.
         address.filter(|address| Some(*address) != self.config.address.as_ref())
     }

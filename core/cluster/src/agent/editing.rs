@@ -31,7 +31,7 @@ impl Agent {
     ) {
         cx.report(Level::Error, None, format!("the coordinator refused a request: {reason}"));
         let Some(request) = request else { return self.prolonged.refused() };
-        let Some(pending) = self.under_way.end(request) else { return };
+        let Some(pending) = self.in_flight.end(request) else { return };
         self.paused.insert(pending.write.name(), cx.now + RETRY);
         for edit in pending.edits {
             let reason = format!("the coordinator rejected the write: {reason}");
@@ -59,11 +59,11 @@ impl Agent {
         out: &mut Vec<ToCoordinator>,
         events: &mut Vec<AgentEvent>,
     ) {
-        let is_known = !self.under_way.has(name) && self.mirror.is_readable(name);
+        let is_known = !self.in_flight.has(name) && self.mirror.is_readable(name);
         if !is_known {
             return;
         }
-        let Folded { write, made, refused } = self.edits.fold(name, &self.mirror.directory.facts);
+        let Folded { write, made, refused } = self.edits.fold(name, &self.mirror.directory.entries);
         for (edit, refusal) in refused {
             self.end_edit(edit, Err(refusal), events);
         }

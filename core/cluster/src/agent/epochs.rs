@@ -17,7 +17,7 @@ use super::{AT_ONCE, Agent, AgentEvent};
 
 /// How far above all that it knows a node numbers a session that takes over: who has not heard of the takeover
 /// takes a lower epoch, and finds out.
-const LEAP: u64 = 1 << 10;
+const BUMP: u64 = 1 << 10;
 
 /// How long a server that was overtaken waits for the metadata to name another one.
 const GIVE_WAY: Duration = Duration::from_millis(1500);
@@ -72,7 +72,7 @@ impl Agent {
             is_next || claims.contains_key(partition)
         };
         for partition in self.unnumbered.extract_if(.., &mut ready) {
-            let step = if claims.contains_key(&partition) { LEAP } else { 1 };
+            let step = if claims.contains_key(&partition) { BUMP } else { 1 };
             let known = self.highest.get(&partition).copied().max(self.mirror.epoch(partition));
             // After the last number there is no other: the partition can't be opened again.
             let next = known.map_or(0, |known| known.0).checked_add(step);

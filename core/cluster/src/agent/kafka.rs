@@ -10,7 +10,7 @@ use crate::metadata::{MetadataEntry, Name};
 impl Agent {
     /// Returns the live listeners. An entry under another lease than its node's is left from an earlier process.
     pub fn kafka_brokers(&self) -> Vec<(NodeId, Address)> {
-        let live = self.directory().facts.brokers.iter().filter(|(node, _)| {
+        let live = self.directory().entries.brokers.iter().filter(|(node, _)| {
             self.directory().is_up(**node)
                 && self.mirror.lease(Name::Broker(**node)) == self.mirror.holder(**node)
         });
@@ -31,7 +31,7 @@ impl Agent {
         before: &GroupOffsets,
         events: &mut Vec<AgentEvent>,
     ) {
-        let Some(now) = self.directory().facts.groups.get(&key) else { return };
+        let Some(now) = self.directory().entries.groups.get(&key) else { return };
         let moved =
             now.offsets.iter().filter(|(at, offset)| before.offsets.get(at) != Some(offset));
         let partitions = moved.map(|(number, _)| PartitionId::of(now.log, *number));

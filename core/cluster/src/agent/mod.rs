@@ -126,7 +126,7 @@ pub struct Agent {
     link: Link,
     keep_alive_at: Time,
     prolonged: Prolonged,
-    under_way: InFlight,
+    in_flight: InFlight,
     /// Names that are let be until a time.
     paused: BTreeMap<Name, Time>,
     /// Whether this life's registration stood.
@@ -153,7 +153,7 @@ pub struct Agent {
     /// The epochs that it has given way to and got no answer from the metadata.
     passed: BTreeMap<PartitionId, Epoch>,
     edits: Edits,
-    stamps: Option<DiskGenerations>,
+    generations: Option<DiskGenerations>,
     controller: Option<Controller>,
     /// Something may have to be asked for.
     is_stirred: bool,
@@ -170,7 +170,7 @@ impl Agent {
             link: Link::Down,
             keep_alive_at: Time::ZERO,
             prolonged: Prolonged::default(),
-            under_way: InFlight::default(),
+            in_flight: InFlight::default(),
             paused: BTreeMap::new(),
             registered: false,
             was_registered: false,
@@ -185,7 +185,10 @@ impl Agent {
             renewals: BTreeMap::new(),
             passed: BTreeMap::new(),
             edits: Edits::default(),
-            stamps: config.stamps.clone().map(|kept| DiskGenerations::new(kept, config.is_suspect)),
+            generations: config
+                .stamps
+                .clone()
+                .map(|kept| DiskGenerations::new(kept, config.is_suspect)),
             controller: match config.control {
                 Control::Hosting { .. } => None,
                 Control::Elected { bootstrap } => Some(Controller::new(bootstrap)),
@@ -217,8 +220,8 @@ impl Agent {
         if now <= known.map(|known| known.age).unwrap_or_default() {
             return None;
         }
-        let (logs, terms) = (directory.logs().clone(), directory.terms().clone());
-        let recorded = MetadataCopy { age: now, logs, terms };
+        let (logs, holds) = (directory.logs().clone(), directory.terms().clone());
+        let recorded = MetadataCopy { age: now, logs, terms: holds };
         // The node remembers what the metadata has lost until an operator gives it back.
         Some(match known {
             Some(known) if known.age.0 < now.0 => recorded.with(known),
@@ -356,13 +359,13 @@ impl Agent {
         }
         // A plan that is in flight is answered first: until then its deadline asks for nothing.
         let waits =
-            self.under_way.is_planning() && !self.planted.has(PlantedBug::SpinWhilePlanning);
+            self.in_flight.is_planning() && !self.planted.has(PlantedBug::SpinWhilePlanning);
         let plans = self.controls() && !waits;
         let controller = self.controller.as_ref().filter(|_| plans);
         let settles_at = controller.and_then(Controller::deadline);
-        let stamps = self.stamps.as_ref().and_then(DiskGenerations::deadline);
+        let generations = self.generations.as_ref().and_then(DiskGenerations::deadline);
         let waits = self.paused.values().copied().chain(settles_at).chain(self.renews_at());
-        let waits = waits.chain(stamps);
+        let waits = waits.chain(generations);
         let waits = waits.filter(|_| self.link == Link::Synced);
         waits.chain([self.keep_alive_at]).chain(gives_up_at).min()
     }
@@ -390,7 +393,7 @@ impl Agent {
     fn forget_connection(&mut self) {
         self.link = Link::Down;
         self.prolonged.forget();
-        self.under_way.clear();
+        self.in_flight.clear();
         self.paused.clear();
     }
 
@@ -402,7 +405,7 @@ impl Agent {
     }
 
     fn on_set(&mut self, request: u64, events: &mut Vec<AgentEvent>) {
-        let Some(pending) = self.under_way.end(request) else { return };
+        let Some(pending) = self.in_flight.end(request) else { return };
         for edit in pending.edits {
             self.end_edit(edit, Ok(()), events);
         }
@@ -415,7 +418,7 @@ impl Agent {
         current: Option<Versioned>,
         events: &mut Vec<AgentEvent>,
     ) {
-        let Some(Pending { write, expected, .. }) = self.under_way.end(request) else { return };
+        let Some(Pending { write, expected, .. }) = self.in_flight.end(request) else { return };
         let name = write.name();
         if current.as_ref().map(|versioned| versioned.revision) == expected {
             // As expected, and still a conflict: the lease is not alive. The next attempt starts
@@ -455,13 +458,13 @@ impl Agent {
             return;
         }
         if let Name::Group(key) = name {
-            let before = self.mirror.directory.facts.groups.remove(&key).unwrap_or_default();
+            let before = self.mirror.directory.entries.groups.remove(&key).unwrap_or_default();
             self.mirror.learn(cx, name, current);
             return self.on_group_recorded(key, &before, events);
         }
         let partition = name.partition();
         let assignment = |mirror: &Mirror| {
-            partition.and_then(|one| mirror.directory.facts.assignments.get(&one).copied())
+            partition.and_then(|one| mirror.directory.entries.assignments.get(&one).copied())
         };
         let former = assignment(&self.mirror);
         self.mirror.learn(cx, name, current);
@@ -494,7 +497,7 @@ impl Agent {
         let directory = &self.mirror.directory;
         let is_gone = |partition: &PartitionId| {
             directory.logs().is_deleted(partition.log())
-                && !directory.facts.assignments.contains_key(partition)
+                && !directory.entries.assignments.contains_key(partition)
         };
         let gone: Vec<_> = directory.generations.keys().copied().filter(is_gone).collect();
         for partition in gone {
@@ -520,8 +523,8 @@ impl Agent {
         if self.link != Link::Synced {
             return;
         }
-        for fact in self.wanted_registration().into_iter().chain(self.wanted_control()) {
-            self.propose(cx, Write::Set(fact), Vec::new(), out);
+        for entry in self.wanted_registration().into_iter().chain(self.wanted_control()) {
+            self.propose(cx, Write::Set(entry), Vec::new(), out);
         }
         if let Some(disk) = self.wanted_disk(cx, events) {
             self.propose(cx, Write::Set(disk), Vec::new(), out);
@@ -532,7 +535,7 @@ impl Agent {
         for name in self.edits.names() {
             self.propose_edits(cx, name, out, events);
         }
-        let plans = self.controls() && !self.under_way.is_planning();
+        let plans = self.controls() && !self.in_flight.is_planning();
         let heal_after = self.config.heal_after;
         let heal_after = heal_after.filter(|_| !self.planted.has(PlantedBug::NeverHeal));
         if let Some(controller) = &mut self.controller
@@ -568,7 +571,7 @@ impl Agent {
     /// When something does not.
     pub fn assert_sound(&self) {
         self.mirror.assert_sound();
-        self.under_way.assert_sound();
+        self.in_flight.assert_sound();
         let Directory { claims, lost, .. } = &self.mirror.directory;
         let node = self.config.node;
         assert_eq!(
@@ -595,7 +598,7 @@ impl Agent {
         out: &mut Vec<ToCoordinator>,
     ) {
         let name = write.name();
-        if self.under_way.has(name)
+        if self.in_flight.has(name)
             || self.paused.contains_key(&name)
             || !self.mirror.is_readable(name)
         {
@@ -608,11 +611,11 @@ impl Agent {
             self.keep_alive(cx, out);
         }
         let value = match &write {
-            Write::Set(fact) => Some(fact.value()),
+            Write::Set(entry) => Some(entry.value()),
             Write::Delete(_) => None,
         };
         let expected = self.mirror.revision(name);
-        let request = self.under_way.add(Pending { write, expected, edits });
+        let request = self.in_flight.add(Pending { write, expected, edits });
         out.push(ToCoordinator::CompareAndSet { request, key: name.key(), expected, value, lease });
     }
 }

@@ -81,7 +81,7 @@ impl InFlight {
 /// deleted log's partitions.
 fn is_awaited(write: &Write) -> bool {
     match write {
-        Write::Set(fact) => fact.name().has(Role::Planned),
+        Write::Set(entry) => entry.name().has(Role::Planned),
         Write::Delete(name) => name.has(Role::Planned) || name.partition().is_some(),
     }
 }

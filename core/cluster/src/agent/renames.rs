@@ -18,7 +18,7 @@ impl Agent {
         );
         let is_behind =
             |survived: &Survived| survived.fork == own.fork && survived.revision < own.revision;
-        if !self.is_synced() || !directory.facts.survived.get(&()).is_some_and(is_behind) {
+        if !self.is_synced() || !directory.entries.survived.get(&()).is_some_and(is_behind) {
             return false;
         }
         let (renames, mut renamed) = (lost_renames(directory, known), directory.logs().clone());
@@ -36,7 +36,7 @@ impl Agent {
 }
 
 fn lost_renames(directory: &Directory, known: &MetadataCopy) -> Vec<Rename> {
-    let is_unconfirmed = |log| directory.terms().of(log).is_some_and(|terms| terms.is_held);
+    let is_unconfirmed = |log| directory.terms().of(log).is_some_and(|holds| holds.is_held);
     let outdated = directory.logs().iter().filter(|(id, log)| {
         is_unconfirmed(*id) && (log.is_staging() || known.terms.has_given_up(*id, &log.name))
     });

@@ -54,7 +54,8 @@ impl Agent {
         // The node before its disk: whoever counts disks then knows the node as well.
         let record =
             NodeRecord { address: address.clone(), storage: *storage, server: *server, preferred };
-        if self.mirror.holder(*node) != Some(self.lease) || directory.facts.nodes[node] != record {
+        if self.mirror.holder(*node) != Some(self.lease) || directory.entries.nodes[node] != record
+        {
             wanted.push(MetadataEntry::Node(*node, record));
         }
         wanted.extend(self.wanted_broker());
@@ -63,7 +64,7 @@ impl Agent {
         }
         if let Some(storage) = *storage {
             let record = StorageRecord { storage, address, used: *used };
-            if directory.facts.storages.get(node) != Some(&record) {
+            if directory.entries.storages.get(node) != Some(&record) {
                 wanted.push(MetadataEntry::Storage(*node, record));
             }
         }
@@ -82,7 +83,7 @@ impl Agent {
     fn stays_away(&self) -> bool {
         let node = self.config.node;
         let is_out = self.was_registered && self.mirror.holder(node).is_none();
-        let has_others = self.mirror.directory.facts.nodes.keys().any(|other| *other != node);
+        let has_others = self.mirror.directory.entries.nodes.keys().any(|other| *other != node);
         let is_alone = self.heard_at <= self.out_since;
         is_out && is_alone && has_others && !self.planted.has(PlantedBug::ReturnAlone)
     }

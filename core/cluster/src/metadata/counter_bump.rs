@@ -10,44 +10,46 @@ use crate::metadata::{Assignment, MetadataEntry, Name, Survived};
 /// Returns the entries to write after the metadata log has forked, or none if this fork was already handled. They raise
 /// the counters far enough that no number is reused, and suspend automatic trimming of each log until an operator
 /// confirms its settings.
-pub fn leap<'a>(
+pub fn bump_counters<'a>(
     left: impl Iterator<Item = (&'a Key, &'a Versioned)>,
     fork: Fork,
 ) -> Vec<MetadataEntry> {
-    let (mut facts, mut logs, mut terms) = (Vec::new(), Logs::default(), RetentionHolds::default());
+    let (mut entries, mut logs, mut holds) =
+        (Vec::new(), Logs::default(), RetentionHolds::default());
     let mut logs_revision = Revision::default();
     let left = left.filter_map(|(key, now)| {
         Some((MetadataEntry::decode(Name::parse(key)?, &now.value).ok()?, now.revision))
     });
-    for (fact, revision) in left {
-        match fact {
+    for (entry, revision) in left {
+        match entry {
             MetadataEntry::Epoch(partition, Epoch(last)) => {
-                facts.push(MetadataEntry::Epoch(partition, Epoch(last.saturating_add(RESTORED))));
+                entries.push(MetadataEntry::Epoch(partition, Epoch(last.saturating_add(RESTORED))));
             }
             MetadataEntry::Assignment(partition, Assignment { server, generation }) => {
                 let generation = Generation(generation.0.saturating_add(RESTORED));
-                facts.push(MetadataEntry::Assignment(partition, Assignment { server, generation }));
+                entries
+                    .push(MetadataEntry::Assignment(partition, Assignment { server, generation }));
             }
             MetadataEntry::Logs(known) => (logs, logs_revision) = (known, revision),
-            MetadataEntry::Terms(known) => terms = known,
+            MetadataEntry::Terms(known) => holds = known,
             _ => {}
         }
     }
     let held = logs.iter().map(|(log, _)| log).chain([LogId::DEFAULT]).collect();
-    facts.push(MetadataEntry::Survived(Survived {
-        fork: terms.metadata_fork(),
+    entries.push(MetadataEntry::Survived(Survived {
+        fork: holds.metadata_fork(),
         revision: logs_revision,
     }));
-    if !terms.follow_record(fork) {
+    if !holds.follow_record(fork) {
         return Vec::new();
     }
     // Holding logs is a change that can't be refused.
-    if terms.change(&HoldsChange::Hold { logs: held }).is_ok() {
-        facts.push(MetadataEntry::Terms(terms));
+    if holds.change(&HoldsChange::Hold { logs: held }).is_ok() {
+        entries.push(MetadataEntry::Terms(holds));
     }
-    logs.leap();
-    facts.push(MetadataEntry::Logs(logs));
-    facts
+    logs.bump_last_id();
+    entries.push(MetadataEntry::Logs(logs));
+    entries
 }
 
 #[cfg(test)]
@@ -76,16 +78,16 @@ mod tests {
             MetadataEntry::Assignment(partition, assignment),
             MetadataEntry::Logs(logs),
         ];
-        let entry = |fact: &MetadataEntry| {
-            let value: Bytes = fact.value();
-            (fact.name().key(), Versioned { revision: Revision(1), value, lease: None })
+        let entry = |metadata_entry: &MetadataEntry| {
+            let value: Bytes = metadata_entry.value();
+            (metadata_entry.name().key(), Versioned { revision: Revision(1), value, lease: None })
         };
         let left = left.each_ref().map(entry);
-        assert_eq!(leap(left.iter().map(|(key, value)| (key, value)), Fork::NONE), []);
-        let facts = leap(left.iter().map(|(key, value)| (key, value)), Fork(7));
-        assert_eq!(facts.len(), 5, "{facts:?}");
-        for fact in facts {
-            match fact {
+        assert_eq!(bump_counters(left.iter().map(|(key, value)| (key, value)), Fork::NONE), []);
+        let entries = bump_counters(left.iter().map(|(key, value)| (key, value)), Fork(7));
+        assert_eq!(entries.len(), 5, "{entries:?}");
+        for metadata_entry in entries {
+            match metadata_entry {
                 MetadataEntry::Epoch(_, epoch) => assert!(epoch > Epoch(1 << 30)),
                 MetadataEntry::Assignment(_, now) => {
                     assert!(now.server == NodeId(1) && now.generation > Generation(1 << 30));
@@ -93,8 +95,8 @@ mod tests {
                 MetadataEntry::Logs(mut logs) => {
                     assert!(logs.create(log("new")).is_ok_and(|id| id > LogId(1000)));
                 }
-                MetadataEntry::Terms(terms) => {
-                    let is_held = |log| terms.of(log).is_some_and(|terms| terms.is_held);
+                MetadataEntry::Terms(holds) => {
+                    let is_held = |log| holds.of(log).is_some_and(|holds| holds.is_held);
                     assert!(is_held(orders) && is_held(LogId::DEFAULT));
                 }
                 MetadataEntry::Survived(survived) => assert_eq!(survived.revision, Revision(1)),

@@ -22,12 +22,12 @@ use crate::metadata::{Assignment, Consumers, NodeRecord, Processes, StorageRecor
 
 /// Where the metadata says nothing of logs.
 static NO_LOGS: LazyLock<Logs> = LazyLock::new(Logs::default);
-static NO_TERMS: LazyLock<RetentionHolds> = LazyLock::new(RetentionHolds::default);
+static NO_HOLDS: LazyLock<RetentionHolds> = LazyLock::new(RetentionHolds::default);
 
 /// A node's cache of the cluster metadata. It stays in use, possibly stale, while the coordinator is unavailable.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Directory {
-    pub(crate) facts: MetadataEntries,
+    pub(crate) entries: MetadataEntries,
     /// Where each node was last known to listen; outlives its lease.
     pub(crate) addresses: BTreeMap<NodeId, Address>,
     /// The highest generation seen of each partition; outlives what the coordinator knows.
@@ -41,17 +41,17 @@ pub struct Directory {
 impl Directory {
     /// The cluster's figures, once it is bootstrapped.
     pub fn cluster(&self) -> Option<Cluster> {
-        self.facts.cluster.get(&()).copied()
+        self.entries.cluster.get(&()).copied()
     }
 
     /// The named logs.
     pub fn logs(&self) -> &Logs {
-        self.facts.logs.get(&()).unwrap_or(&NO_LOGS)
+        self.entries.logs.get(&()).unwrap_or(&NO_LOGS)
     }
 
     /// The retention holds.
     pub fn terms(&self) -> &RetentionHolds {
-        self.facts.terms.get(&()).unwrap_or(&NO_TERMS)
+        self.entries.terms.get(&()).unwrap_or(&NO_HOLDS)
     }
 
     /// How many partitions a log is to have.
@@ -93,17 +93,17 @@ impl Directory {
 
     /// The nodes whose leases are alive, ascending.
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &NodeRecord)> {
-        self.facts.nodes.iter().map(|(node, record)| (*node, record))
+        self.entries.nodes.iter().map(|(node, record)| (*node, record))
     }
 
     /// A node whose lease is alive.
     pub fn node(&self, node: NodeId) -> Option<&NodeRecord> {
-        self.facts.nodes.get(&node)
+        self.entries.nodes.get(&node)
     }
 
     /// Whether a node's lease is alive.
     pub fn is_live(&self, node: NodeId) -> bool {
-        self.facts.nodes.contains_key(&node)
+        self.entries.nodes.contains_key(&node)
     }
 
     /// Whether a node is there, as far as is known here: its lease is alive, and it was not seen to go.
@@ -118,34 +118,34 @@ impl Directory {
 
     /// The disk a node last registered.
     pub fn storage(&self, node: NodeId) -> Option<&StorageRecord> {
-        self.facts.storages.get(&node)
+        self.entries.storages.get(&node)
     }
 
     /// All partitions, ascending.
     pub fn partitions(&self) -> impl Iterator<Item = (PartitionId, &PartitionMeta)> {
-        self.facts.partitions.iter().map(|(partition, meta)| (*partition, meta))
+        self.entries.partitions.iter().map(|(partition, meta)| (*partition, meta))
     }
 
     /// A partition's creation and newest known replica set.
     pub fn partition(&self, partition: PartitionId) -> Option<&PartitionMeta> {
-        self.facts.partitions.get(&partition)
+        self.entries.partitions.get(&partition)
     }
 
     /// A partition's server and the assignment's version: a takeover before what it takes over.
     pub fn assignment(&self, partition: PartitionId) -> Option<(NodeId, Generation)> {
         let claim = self.claims.get(&partition).map(|claim| &claim.assignment);
-        let assignment = claim.or_else(|| self.facts.assignments.get(&partition))?;
+        let assignment = claim.or_else(|| self.entries.assignments.get(&partition))?;
         Some((assignment.server, assignment.generation))
     }
 
     /// The replicas that an operator wants a partition to have, if one has said so.
     pub fn target(&self, partition: PartitionId) -> Option<&Target> {
-        self.facts.targets.get(&partition)
+        self.entries.targets.get(&partition)
     }
 
     /// A partition's registered consumers, if it ever had one.
     pub fn consumers(&self, partition: PartitionId) -> Option<&Consumers> {
-        self.facts.consumers.get(&partition)
+        self.entries.consumers.get(&partition)
     }
 
     /// The names that a partition's log has had.
@@ -163,12 +163,12 @@ impl Directory {
 
     /// Which log a partition is a copy of, if it is one.
     pub fn descent(&self, partition: PartitionId) -> Option<&Descent> {
-        self.facts.descents.get(&partition)
+        self.entries.descents.get(&partition)
     }
 
     /// The archive that the cluster is being copied from.
     pub fn source(&self) -> Option<ArchiveId> {
-        self.facts.source.get(&()).copied()
+        self.entries.source.get(&()).copied()
     }
 
     /// Whether a restore is filling this log alone.
@@ -178,7 +178,7 @@ impl Directory {
 
     /// Whether an operator has stopped all appends.
     pub fn is_sealed(&self) -> bool {
-        self.facts.sealed.get(&()) == Some(&true)
+        self.entries.sealed.get(&()) == Some(&true)
     }
 
     /// The log that a registered consumer's mark is of, if it is another one than the partition's.
@@ -196,7 +196,7 @@ impl Directory {
         partition: PartitionId,
         consumer: &str,
     ) -> CreationId {
-        let log = self.facts.consumer_logs.get(&partition).and_then(|logs| logs.get(consumer));
+        let log = self.entries.consumer_logs.get(&partition).and_then(|logs| logs.get(consumer));
         log.copied().unwrap_or(meta.creation)
     }
 
@@ -228,39 +228,39 @@ impl Directory {
 
     /// Returns what operators want of a node, if they ever said.
     pub fn operations(&self, node: NodeId) -> Option<&Operations> {
-        self.facts.operations.get(&node)
+        self.entries.operations.get(&node)
     }
 
     /// Where a node stands, if it ever said.
     pub fn locality(&self, node: NodeId) -> Option<&Locality> {
-        self.facts.localities.get(&node)
+        self.entries.localities.get(&node)
     }
 
     /// The region that a partition is to be served in: its own, or that of its log.
     pub(crate) fn region(&self, partition: PartitionId) -> Option<&str> {
-        let own = self.facts.regions.get(&partition);
+        let own = self.entries.regions.get(&partition);
         let region = own.or_else(|| self.logs().get(partition.log())?.settings.region.as_ref());
         region.map(String::as_str)
     }
 
     /// The partitions that are to be served in a region of their own, ascending.
     pub fn regions(&self) -> impl Iterator<Item = (PartitionId, &str)> {
-        self.facts.regions.iter().map(|(partition, region)| (*partition, region.as_str()))
+        self.entries.regions.iter().map(|(partition, region)| (*partition, region.as_str()))
     }
 
     /// How busy partitions are, as measured last; empty where nobody measured.
     pub fn loads(&self) -> &Loads {
-        self.facts.loads.get(&()).unwrap_or(const { &Loads::new() })
+        self.entries.loads.get(&()).unwrap_or(const { &Loads::new() })
     }
 
     /// The node that controls, where that is elected.
     pub fn controller(&self) -> Option<NodeId> {
-        self.facts.controller.get(&()).copied()
+        self.entries.controller.get(&()).copied()
     }
 
     /// Returns the voters, unless the coordinator is external.
     pub fn council(&self) -> Option<&Voters> {
-        self.facts.council.get(&())
+        self.entries.council.get(&())
     }
 
     /// The highest generation of each partition that was seen, ascending.
@@ -277,7 +277,7 @@ impl Directory {
             let locality = self.locality(node).cloned().unwrap_or_default();
             PlacementStorage::registered(member, locality, self.is_live(node), drained)
         };
-        self.facts.storages.iter().map(storage).collect()
+        self.entries.storages.iter().map(storage).collect()
     }
 
     /// Which nodes are shards of one process.
@@ -287,9 +287,9 @@ impl Directory {
 
     /// Every node that is recorded in some way, or that was live.
     pub fn known_nodes(&self) -> BTreeSet<NodeId> {
-        let live = self.facts.nodes.keys().chain(self.addresses.keys());
-        let recorded = self.facts.storages.keys().chain(self.facts.operations.keys());
-        live.chain(recorded).chain(self.facts.localities.keys()).copied().collect()
+        let live = self.entries.nodes.keys().chain(self.addresses.keys());
+        let recorded = self.entries.storages.keys().chain(self.entries.operations.keys());
+        live.chain(recorded).chain(self.entries.localities.keys()).copied().collect()
     }
 
     /// How many replicas the recorded sets have on each node.
@@ -311,12 +311,15 @@ impl Directory {
 
     /// Whether a disk has forgotten something, so that its replicas count for nothing.
     pub fn is_suspect(&self, disk: StorageId) -> bool {
-        self.facts.disks.get(&disk).is_some_and(|record| record.is_suspect)
+        self.entries.disks.get(&disk).is_some_and(|record| record.is_suspect)
     }
 
     /// Whether a replica's node has come back with another disk: this replica is gone.
     pub fn is_replaced(&self, member: Member) -> bool {
-        self.facts.storages.get(&member.node).is_some_and(|record| record.storage != member.storage)
+        self.entries
+            .storages
+            .get(&member.node)
+            .is_some_and(|record| record.storage != member.storage)
     }
 
     /// What clients are told who see these partitions: them and their servers, and every node that ever
@@ -325,7 +328,7 @@ impl Directory {
     /// assigned before that either: partitions with a server can be told meanwhile.
     pub fn view(&self, scope: Scope) -> ClusterView {
         let mut counts: BTreeMap<LogId, u32> = BTreeMap::new();
-        for partition in self.facts.partitions.keys() {
+        for partition in self.entries.partitions.keys() {
             *counts.entry(partition.log()).or_default() += 1;
         }
         let is_told = |partition: &PartitionId| {
@@ -333,15 +336,15 @@ impl Directory {
             scope.has(*partition)
                 && wanted.is_some_and(|wanted| {
                     counts[&partition.log()] >= wanted
-                        || self.facts.assignments.contains_key(partition)
+                        || self.entries.assignments.contains_key(partition)
                 })
         };
-        let told = self.facts.partitions.iter().filter(|(partition, _)| is_told(partition));
+        let told = self.entries.partitions.iter().filter(|(partition, _)| is_told(partition));
         let partitions = told.map(|(&partition, meta)| {
             // A takeover is told once it has a session: a quorum knows of it then.
             let claim = self.claims.get(&partition).filter(|claim| claim.is_open);
             let claim = claim.map(|claim| &claim.assignment);
-            let assignment = claim.or_else(|| self.facts.assignments.get(&partition));
+            let assignment = claim.or_else(|| self.entries.assignments.get(&partition));
             PartitionView {
                 partition,
                 generation: assignment.map_or(Generation(0), |assignment| assignment.generation),
@@ -354,7 +357,7 @@ impl Directory {
             node,
             address: address.clone(),
             live: self.is_up(node),
-            storage: self.facts.storages.get(&node).map(|record| record.storage),
+            storage: self.entries.storages.get(&node).map(|record| record.storage),
         });
         ClusterView { partitions: partitions.collect(), nodes: nodes.collect() }
     }

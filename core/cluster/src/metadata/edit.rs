@@ -196,7 +196,7 @@ impl Edit {
             Self::Terms(_) | Self::Fork { .. } | Self::MoveHoldClaims => Name::Terms,
             Self::Delete(name) | Self::Fence(name) => *name,
             Self::WhileCopying(edit) => edit.name(),
-            Self::Restore(fact) => fact.name(),
+            Self::Restore(entry) => entry.name(),
         }
     }
 
@@ -204,10 +204,10 @@ impl Edit {
     ///
     /// # Errors
     /// When it can't be made; what it would have changed may be left as anything.
-    pub(crate) fn apply(&self, facts: &mut MetadataEntries) -> Result<(), OperatorRefusal> {
+    pub(crate) fn apply(&self, entries: &mut MetadataEntries) -> Result<(), OperatorRefusal> {
         match self {
             Self::Committed { partition, creation, version, replicas } => {
-                let known = facts.partitions.get_mut(partition);
+                let known = entries.partitions.get_mut(partition);
                 let older = |meta: &&mut PartitionMeta| {
                     meta.creation == *creation && meta.version < *version
                 };
@@ -216,43 +216,43 @@ impl Edit {
                 }
             }
             Self::Target { partition, target } => {
-                facts.targets.insert(*partition, target.clone());
+                entries.targets.insert(*partition, target.clone());
             }
             Self::AdvanceConsumer { partition, consumer, mark } => {
-                facts.consumers.entry(*partition).or_default().advance(consumer, *mark)?;
+                entries.consumers.entry(*partition).or_default().advance(consumer, *mark)?;
             }
             Self::SetConsumer { partition, consumer, mark, back_from } => {
-                let consumers = facts.consumers.entry(*partition).or_default();
+                let consumers = entries.consumers.entry(*partition).or_default();
                 consumers.set(consumer, *mark, *back_from)?;
             }
             Self::RemoveConsumer { partition, consumer } => {
-                facts.consumers.entry(*partition).or_default().remove(consumer)?;
+                entries.consumers.entry(*partition).or_default().remove(consumer)?;
             }
             Self::ConsumerLog { partition, consumer, log } => {
-                let logs = facts.consumer_logs.entry(*partition).or_default();
+                let logs = entries.consumer_logs.entry(*partition).or_default();
                 match log {
                     Some(log) => logs.insert(consumer.clone(), *log),
                     None => logs.remove(consumer),
                 };
             }
             Self::MoveHold { partition } => {
-                let consumers = facts.consumers.entry(*partition);
+                let consumers = entries.consumers.entry(*partition);
                 consumers.and_modify(|all| all.rename(ARCHIVE_CONSUMER, ARCHIVE_HOLD));
             }
             Self::MoveHoldLog { partition } => {
-                let logs = facts.consumer_logs.entry(*partition).or_default();
+                let logs = entries.consumer_logs.entry(*partition).or_default();
                 if let Some(log) = logs.remove(ARCHIVE_CONSUMER) {
                     logs.entry(ARCHIVE_HOLD.to_owned()).or_insert(log);
                 }
             }
-            Self::MoveHoldClaims => facts.terms.entry(()).or_default().move_archive_claims(),
+            Self::MoveHoldClaims => entries.terms.entry(()).or_default().move_archive_claims(),
             Self::CreateCluster(cluster) => {
-                if let Some(Cluster { partitions, .. }) = facts.cluster.insert((), *cluster) {
+                if let Some(Cluster { partitions, .. }) = entries.cluster.insert((), *cluster) {
                     return Err(OperatorRefusal::ClusterExists { partitions });
                 }
             }
             Self::AddPartitions { partitions: count } => {
-                let cluster = facts.cluster.get_mut(&()).ok_or(OperatorRefusal::NoCluster)?;
+                let cluster = entries.cluster.get_mut(&()).ok_or(OperatorRefusal::NoCluster)?;
                 let (count, now) = (*count, cluster.partitions);
                 if count <= now {
                     return Err(OperatorRefusal::NotMorePartitions { count, now });
@@ -260,87 +260,90 @@ impl Edit {
                 cluster.partitions = count;
             }
             Self::Operate { node, operation } => {
-                operation.apply(facts.operations.entry(*node).or_default());
+                operation.apply(entries.operations.entry(*node).or_default());
             }
             Self::Region { partition, region: Some(region) } => {
-                facts.regions.insert(*partition, region.clone());
+                entries.regions.insert(*partition, region.clone());
             }
             Self::Region { partition, region: None } => {
-                facts.regions.remove(partition);
+                entries.regions.remove(partition);
             }
             Self::Loads(loads) => {
-                facts.loads.insert((), loads.clone());
+                entries.loads.insert((), loads.clone());
             }
             Self::CreateLog(log) => {
-                facts.logs.entry(()).or_default().create(log.clone())?;
+                entries.logs.entry(()).or_default().create(log.clone())?;
             }
             Self::AlterLog { name, change } => {
-                facts.logs.entry(()).or_default().alter(name, change)?;
+                entries.logs.entry(()).or_default().alter(name, change)?;
             }
-            Self::DeleteLog { name, id } => facts.logs.entry(()).or_default().delete(name, *id)?,
+            Self::DeleteLog { name, id } => {
+                entries.logs.entry(()).or_default().delete(name, *id)?
+            }
             Self::RestoreLogs(logs) => {
-                facts.logs.insert((), logs.clone());
+                entries.logs.insert((), logs.clone());
             }
-            Self::RecallLogs(remembered) => facts.logs.entry(()).or_default().recall(remembered),
-            Self::Terms(change) => facts.terms.entry(()).or_default().change(change)?,
+            Self::RecallLogs(remembered) => entries.logs.entry(()).or_default().recall(remembered),
+            Self::Terms(change) => entries.terms.entry(()).or_default().change(change)?,
             Self::Fork { partition, point } => {
-                facts.terms.entry(()).or_default().fork(*partition, *point);
+                entries.terms.entry(()).or_default().fork(*partition, *point);
             }
             Self::Source(archive) => {
-                if let Some(other) = facts.source.insert((), *archive).filter(|it| it != archive) {
+                if let Some(other) = entries.source.insert((), *archive).filter(|it| it != archive)
+                {
                     let reason = format!("the cluster is a copy of archive {other}");
                     return Err(OperatorRefusal::Refused { reason });
                 }
             }
             Self::CopyLog { id, log } => {
-                facts.logs.entry(()).or_default().create_as(*id, log.clone())?;
+                entries.logs.entry(()).or_default().create_as(*id, log.clone())?;
             }
             Self::Descend { partition, original, start } => {
-                let known = facts.descents.get(partition);
+                let known = entries.descents.get(partition);
                 let begun = known.map(|known| known.start).filter(|start| *start > Mark::NONE);
                 let end = known.filter(|known| known.original == *original).and_then(|it| it.end);
                 let (original, start) = (original.clone(), begun.unwrap_or(*start));
                 let descent = Descent { original, start, end };
-                facts.descents.insert(*partition, descent);
+                entries.descents.insert(*partition, descent);
             }
             Self::Copied { partition, end } => {
-                facts.descents.entry(*partition).and_modify(|descent| descent.end = Some(*end));
+                entries.descents.entry(*partition).and_modify(|descent| descent.end = Some(*end));
             }
-            Self::WhileCopying(edit) => edit.apply(facts)?,
+            Self::WhileCopying(edit) => edit.apply(entries)?,
             Self::Fence(_) => {}
             Self::Group { log, change } => {
-                let changed = change.apply(*log, facts.groups.remove(&change.key()))?;
-                facts.groups.insert(change.key(), changed);
+                let changed = change.apply(*log, entries.groups.remove(&change.key()))?;
+                entries.groups.insert(change.key(), changed);
             }
             Self::EvictGroup { key, token } => {
-                facts.groups.retain(|other, entry| other != key || entry.token != *token)
+                entries.groups.retain(|other, entry| other != key || entry.token != *token)
             }
             Self::ResetGroup { log, change } => {
-                let changed = change.force(*log, facts.groups.remove(&change.key()))?;
-                facts.groups.insert(change.key(), changed);
+                let changed = change.force(*log, entries.groups.remove(&change.key()))?;
+                entries.groups.insert(change.key(), changed);
             }
             Self::MoveConsumer { partition, consumer, mark } => {
-                if let Some(consumers) = facts.consumers.get_mut(partition)
+                if let Some(consumers) = entries.consumers.get_mut(partition)
                     && let Some(applied) = consumers.applied(consumer)
                 {
                     consumers.set(consumer, *mark, Some(applied))?;
                 }
             }
             Self::StageLog(log) => {
-                facts.logs.entry(()).or_default().stage(log.clone())?;
+                entries.logs.entry(()).or_default().stage(log.clone())?;
             }
-            Self::RepeatRenames(renames) => facts.logs.entry(()).or_default().rename_all(renames),
-            Self::Seal(is_sealed) => facts.put(MetadataEntry::Sealed(*is_sealed)),
-            Self::Delete(name) => facts.remove(*name),
-            Self::Restore(fact) if facts.is_newer_than(fact) => {}
-            Self::Restore(fact) => facts.put(fact.clone()),
+            Self::RepeatRenames(renames) => entries.logs.entry(()).or_default().rename_all(renames),
+            Self::Seal(is_sealed) => entries.put(MetadataEntry::Sealed(*is_sealed)),
+            Self::Delete(name) => entries.remove(*name),
+            Self::Restore(restored) if entries.is_newer_than(restored) => {}
+            Self::Restore(restored) => entries.put(restored.clone()),
         }
         // What says nothing is not recorded.
-        facts.consumer_logs.retain(|_, logs| !logs.is_empty());
-        facts.operations.retain(|_, operations| *operations != Operations::default());
-        facts.loads.retain(|(), loads| !loads.is_empty());
-        facts.logs.retain(|(), logs| *logs != Logs::default());
-        facts.terms.retain(|(), terms| *terms != RetentionHolds::default());
+        entries.consumer_logs.retain(|_, logs| !logs.is_empty());
+        entries.operations.retain(|_, operations| *operations != Operations::default());
+        entries.loads.retain(|(), loads| !loads.is_empty());
+        entries.logs.retain(|(), logs| *logs != Logs::default());
+        entries.terms.retain(|(), holds| *holds != RetentionHolds::default());
         Ok(())
     }
 }
@@ -371,8 +374,8 @@ impl MetadataEntries {
     }
 
     /// Whether what is recorded is newer than a metadata entry that is to be restored.
-    fn is_newer_than(&self, fact: &MetadataEntry) -> bool {
-        match fact {
+    fn is_newer_than(&self, entry: &MetadataEntry) -> bool {
+        match entry {
             MetadataEntry::Partition(partition, then) => self
                 .partitions
                 .get(partition)

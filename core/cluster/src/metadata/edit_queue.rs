@@ -41,7 +41,7 @@ impl Write {
     /// The key.
     pub(crate) fn name(&self) -> Name {
         match self {
-            Self::Set(fact) => fact.name(),
+            Self::Set(entry) => entry.name(),
             Self::Delete(name) => *name,
         }
     }
@@ -105,22 +105,22 @@ impl Edits {
     }
 
     /// Folds the edits of a key into one, given what stands there.
-    pub(crate) fn fold(&self, name: Name, facts: &MetadataEntries) -> Folded {
-        let current = facts.get(name);
+    pub(crate) fn fold(&self, name: Name, entries: &MetadataEntries) -> Folded {
+        let current = entries.get(name);
         let mut changed = MetadataEntries::default();
-        current.clone().into_iter().for_each(|fact| changed.put(fact));
+        current.clone().into_iter().for_each(|entry| changed.put(entry));
         if let Name::ConsumerLogs(partition) = name {
-            changed.drop_orphaned_logs(partition, facts);
+            changed.drop_orphaned_logs(partition, entries);
         }
         let (mut made, mut refused, mut is_fenced) = (Vec::new(), Vec::new(), false);
         for (&id, waiting) in self.waiting.iter().filter(|(_, one)| one.edit.name() == name) {
-            if matches!(waiting.edit, Edit::WhileCopying(_)) && !facts.is_copying() {
+            if matches!(waiting.edit, Edit::WhileCopying(_)) && !entries.is_copying() {
                 refused.push((id, OperatorRefusal::NoCopy));
                 continue;
             }
             is_fenced |= matches!(waiting.edit, Edit::Fence(_));
-            let (mut next, edit) = (changed.clone(), waiting.edit.with_stored_name(facts));
-            match edit.apply(&mut next).and_then(|()| waiting.edit.check_share(&changed, facts)) {
+            let (mut next, edit) = (changed.clone(), waiting.edit.with_stored_name(entries));
+            match edit.apply(&mut next).and_then(|()| waiting.edit.check_share(&changed, entries)) {
                 Ok(()) => {
                     changed = next;
                     made.push(id);
@@ -128,9 +128,9 @@ impl Edits {
                 Err(refusal) => refused.push((id, refusal)),
             }
         }
-        let fact = changed.get(name);
-        let write = (fact != current || is_fenced && fact.is_some())
-            .then(|| fact.map_or(Write::Delete(name), Write::Set));
+        let entry = changed.get(name);
+        let write = (entry != current || is_fenced && entry.is_some())
+            .then(|| entry.map_or(Write::Delete(name), Write::Set));
         Folded { write, made, refused }
     }
 
@@ -198,7 +198,7 @@ mod tests {
         let mut directory = Directory::default();
         let (version, replicas) = (SetVersion(2), set(&[1, 2]));
         let meta = PartitionMeta { creation: CREATION, version, replicas };
-        directory.facts.partitions.insert(PARTITION, meta);
+        directory.entries.partitions.insert(PARTITION, meta);
         directory
     }
 
@@ -213,7 +213,7 @@ mod tests {
         for (edit, expected) in cases {
             let mut edits = Edits::default();
             let id = edits.add(edit, None).expect("there is room");
-            let folded = edits.fold(Name::Partition(PARTITION), &directory().facts);
+            let folded = edits.fold(Name::Partition(PARTITION), &directory().entries);
             let version = folded.write.map(|write| match write {
                 Write::Set(MetadataEntry::Partition(_, meta)) => meta.version,
                 other => panic!("{other:?} is no partition"),
@@ -233,7 +233,7 @@ mod tests {
         for edit in [advance("a", 4), remove("b"), advance("a", 7), advance("c", 1), remove("c")] {
             ids.push(edits.add(edit, None).expect("there is room"));
         }
-        let folded = edits.fold(Name::Consumers(PARTITION), &directory().facts);
+        let folded = edits.fold(Name::Consumers(PARTITION), &directory().entries);
         let Some(Write::Set(MetadataEntry::Consumers(_, consumers))) = folded.write else {
             panic!("consumers change")
         };
@@ -247,10 +247,10 @@ mod tests {
     fn what_stands_already_is_not_written_again() {
         let mut directory = directory();
         let target = Target { members: set(&[1, 4]), force_above: None };
-        directory.facts.targets.insert(PARTITION, target.clone());
+        directory.entries.targets.insert(PARTITION, target.clone());
         let mut edits = Edits::default();
         let id = edits.add(Edit::Target { partition: PARTITION, target }, None).expect("room");
-        let folded = edits.fold(Name::Target(PARTITION), &directory.facts);
+        let folded = edits.fold(Name::Target(PARTITION), &directory.entries);
         assert_eq!((folded.write, folded.made), (None, vec![id]));
     }
 
@@ -289,16 +289,16 @@ mod tests {
     #[test]
     fn consumers_of_applications_stay_within_their_share_of_the_metadata() {
         let mut directory = directory();
-        let meta = directory.facts.partitions[&PARTITION].clone();
+        let meta = directory.entries.partitions[&PARTITION].clone();
         let all = (0..MAX_PARTITIONS).map(|number| (PartitionId(number), meta.clone()));
-        directory.facts.partitions.extend(all);
+        directory.entries.partitions.extend(all);
         let mut edits = Edits::default();
         for number in 0..64 {
             edits.add(advance(&format!("{number:064}"), 1), None).expect("there is room");
         }
         let again = edits.add(advance(&format!("{:064}", 0), 2), None).expect("there is room");
         let hold = edits.add(advance(ARCHIVE_HOLD, 1), None).expect("there is room");
-        let folded = edits.fold(Name::Consumers(PARTITION), &directory.facts);
+        let folded = edits.fold(Name::Consumers(PARTITION), &directory.entries);
         assert_eq!(folded.made, [EditId(1), EditId(2), again, hold]);
         assert!(folded.refused[0].1.to_string().contains("their share is 153"), "{folded:?}");
     }
@@ -306,28 +306,28 @@ mod tests {
     #[test]
     fn archives_of_one_log_stay_within_their_share_of_the_metadata() {
         let mut directory = directory();
-        let logs = directory.facts.logs.entry(()).or_default();
+        let logs = directory.entries.logs.entry(()).or_default();
         for number in 0..99 {
             let (name, settings) = (format!("team-{number}"), LogSettings::default());
             logs.create(Log { name, partitions: 1, replicas: 1, settings }).expect("it is new");
         }
         let mut edits = Edits::default();
         for number in 0..64 {
-            let terms = ArchiveHold { archive: ArchiveId(7), is_whole: false };
+            let hold = ArchiveHold { archive: ArchiveId(7), is_whole: false };
             let (log, consumer) = (LogId(1), format!("{number:064}"));
-            let edit = Edit::Terms(HoldsChange::Archive { log, consumer, terms });
+            let edit = Edit::Terms(HoldsChange::Archive { log, consumer, terms: hold });
             edits.add(edit, None).expect("there is room");
         }
-        assert_eq!(edits.fold(Name::Terms, &directory.facts).made.len(), 4);
+        assert_eq!(edits.fold(Name::Terms, &directory.entries).made.len(), 4);
     }
 
     #[test]
     fn interrupted_removals_do_not_pile_up() {
         let mut directory = directory();
-        advance("a", 1).apply(&mut directory.facts).expect("there is room");
+        advance("a", 1).apply(&mut directory.entries).expect("there is room");
         let logs = ["a", "b", "c", "d"].map(|name| (name.to_owned(), CREATION));
-        directory.facts.consumer_logs.insert(PARTITION, logs.clone().into());
-        let folded = Edits::default().fold(Name::ConsumerLogs(PARTITION), &directory.facts);
+        directory.entries.consumer_logs.insert(PARTITION, logs.clone().into());
+        let folded = Edits::default().fold(Name::ConsumerLogs(PARTITION), &directory.entries);
         let left = MetadataEntry::ConsumerLogs(PARTITION, [logs[0].clone()].into());
         assert_eq!(folded.write, Some(Write::Set(left)));
     }
@@ -339,8 +339,8 @@ mod tests {
         for name in [ARCHIVE_CONSUMER, ARCHIVE_HOLD] {
             let (consumer, archive) = (name.to_owned(), ArchiveId(7));
             let claim = Edit::Terms(HoldsChange::ArchiveNewLogs { consumer, archive });
-            claim.apply(&mut directory.facts).expect("the name is free");
-            let folded = edits.fold(Name::Consumers(PARTITION), &directory.facts);
+            claim.apply(&mut directory.entries).expect("the name is free");
+            let folded = edits.fold(Name::Consumers(PARTITION), &directory.entries);
             let Some(Write::Set(MetadataEntry::Consumers(_, consumers))) = folded.write else {
                 panic!("consumers change")
             };

@@ -50,7 +50,7 @@ impl Mirror {
 
     /// The last epoch handed out in a partition.
     pub(crate) fn epoch(&self, partition: PartitionId) -> Option<Epoch> {
-        self.directory.facts.epochs.get(&partition).copied()
+        self.directory.entries.epochs.get(&partition).copied()
     }
 
     /// The lease that a key is tied to.
@@ -99,31 +99,31 @@ impl Mirror {
     pub(crate) fn learn(&mut self, cx: &mut Context<'_>, name: Name, current: Option<Versioned>) {
         let Some(Versioned { revision, value, lease }) = current else {
             self.entries.remove(&name);
-            self.directory.facts.remove(name);
+            self.directory.entries.remove(name);
             return self.forget_address(name);
         };
-        let fact = MetadataEntry::decode(name, &value);
-        let is_readable = fact.is_ok();
+        let entry = MetadataEntry::decode(name, &value);
+        let is_readable = entry.is_ok();
         let lease = lease.filter(|_| is_readable);
         self.entries.insert(name, Entry { revision, is_readable, lease });
-        match fact {
-            Ok(fact) => self.insert(fact),
+        match entry {
+            Ok(entry) => self.insert(entry),
             Err(error) => {
                 let text = format!("can't read {} in the coordinator: {error}", name.key());
                 cx.report(Level::Error, None, text);
-                self.directory.facts.remove(name);
+                self.directory.entries.remove(name);
             }
         }
     }
 
     /// Asserts what has to hold after every step. Goes over all keys.
     pub(crate) fn assert_sound(&self) {
-        let Directory { facts, generations, .. } = &self.directory;
+        let Directory { entries, generations, .. } = &self.directory;
         let readable = self.entries.iter().filter(|(_, entry)| entry.is_readable);
         let readable: BTreeSet<_> = readable.map(|(name, _)| *name).collect();
-        let known: BTreeSet<_> = facts.names().into_iter().collect();
+        let known: BTreeSet<_> = entries.names().into_iter().collect();
         assert_eq!(known, readable, "every readable key has a metadata entry");
-        for (partition, Assignment { generation, .. }) in &facts.assignments {
+        for (partition, Assignment { generation, .. }) in &entries.assignments {
             let highest = generations.get(partition);
             assert!(highest >= Some(generation), "{partition} was at {highest:?}");
         }
@@ -138,9 +138,9 @@ impl Mirror {
         }
     }
 
-    fn insert(&mut self, fact: MetadataEntry) {
+    fn insert(&mut self, entry: MetadataEntry) {
         let directory = &mut self.directory;
-        let listens = match &fact {
+        let listens = match &entry {
             MetadataEntry::Node(node, record) => Some((*node, &record.address)),
             MetadataEntry::Storage(node, record) if !directory.is_live(*node) => {
                 Some((*node, &record.address))
@@ -150,10 +150,10 @@ impl Mirror {
         if let Some((node, Some(address))) = listens {
             directory.addresses.insert(node, address.clone());
         }
-        if let MetadataEntry::Assignment(partition, assignment) = &fact {
+        if let MetadataEntry::Assignment(partition, assignment) = &entry {
             let seen = directory.generations.entry(*partition).or_insert(assignment.generation);
             *seen = assignment.generation.max(*seen);
         }
-        directory.facts.put(fact);
+        directory.entries.put(entry);
     }
 }

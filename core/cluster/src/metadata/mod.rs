@@ -11,7 +11,7 @@ pub(crate) mod retention;
 pub(crate) mod schema;
 pub(crate) mod shares;
 
-pub use counter_bump::leap;
+pub use counter_bump::bump_counters;
 pub use directory::Directory;
 pub use edit::{Edit, Operation};
 pub use edit_queue::EditId;

@@ -106,7 +106,7 @@ impl MetadataEntry {
             Self::Growth(_, count) if !(1..=MAX_REPLICAS).contains(&count) => {
                 Err(SchemaError::Malformed(format!("{count} replicas")))
             }
-            fact => Ok(fact),
+            entry => Ok(entry),
         }
     }
 }
@@ -193,8 +193,8 @@ mod tests {
         logs
     }
 
-    fn terms() -> RetentionHolds {
-        let mut terms = RetentionHolds::default();
+    fn holds() -> RetentionHolds {
+        let mut holds = RetentionHolds::default();
         let (log, consumer) = (waltz_protocol::id::LogId(2), "archive".to_owned());
         let archive = waltz_protocol::id::ArchiveId(u64::MAX);
         let kept = ArchiveHold { archive, is_whole: true };
@@ -204,12 +204,12 @@ mod tests {
             HoldsChange::ArchiveNewLogs { consumer, archive },
             HoldsChange::GiveUpName { name: "orders".to_owned(), log },
         ] {
-            terms.change(&change).expect("it can be");
+            holds.change(&change).expect("it can be");
         }
-        terms
+        holds
     }
 
-    fn facts() -> Vec<MetadataEntry> {
+    fn entries() -> Vec<MetadataEntry> {
         let (partition, mark) = (PartitionId(7), |id| TransactionId(id).mark());
         let replicas = ReplicaSet(vec![waltz_protocol::id::Member {
             node: NodeId(2),
@@ -278,7 +278,7 @@ mod tests {
                 },
             ),
             MetadataEntry::Logs(logs()),
-            MetadataEntry::Terms(terms()),
+            MetadataEntry::Terms(holds()),
             MetadataEntry::Council(Voters {
                 log: CreationId(9),
                 version: SetVersion(3),
@@ -322,17 +322,17 @@ mod tests {
     }
 
     #[test]
-    fn facts_survive_the_way_through_key_and_value() {
-        for fact in facts() {
-            let key = fact.name().key();
+    fn entries_round_trip_through_key_and_value() {
+        for entry in entries() {
+            let key = entry.name().key();
             let name = Name::parse(&key).expect("a name's key parses");
-            assert_eq!(MetadataEntry::decode(name, &fact.value()), Ok(fact), "{key}");
+            assert_eq!(MetadataEntry::decode(name, &entry.value()), Ok(entry), "{key}");
         }
     }
 
     /// Whoever changes an encoding adds a version, and reads this one as well.
     #[test]
-    fn facts_are_recorded_as_former_releases_do() {
+    fn entries_are_encoded_as_in_older_versions() {
         let recorded: [(&str, &[u8]); 25] = [
             ("cluster", b"\x01\x04\x03"),
             ("nodes/3", b"\x01\x01\x06host:1\x00\x01\x01\x07"),
@@ -365,10 +365,10 @@ mod tests {
             ("brokers/3", b"\x01\x06host:1"),
             ("groups/7565046998534675538", b"\x01\x05audit\x06orders\x02\x05\x06\x01\x07\x04\t\x01m"),
         ];
-        assert_eq!(facts().len(), recorded.len(), "every key has its row");
-        for (fact, (key, value)) in facts().into_iter().zip(recorded) {
-            assert_eq!((&*fact.name().key(), &fact.value()[..]), (key, value));
-            assert_eq!(MetadataEntry::decode(fact.name(), value), Ok(fact));
+        assert_eq!(entries().len(), recorded.len(), "every key has its row");
+        for (entry, (key, value)) in entries().into_iter().zip(recorded) {
+            assert_eq!((&*entry.name().key(), &entry.value()[..]), (key, value));
+            assert_eq!(MetadataEntry::decode(entry.name(), value), Ok(entry));
         }
     }
 
@@ -376,12 +376,12 @@ mod tests {
     fn consumers_are_read_and_written_as_former_releases_do() {
         let name = Name::Consumers(PartitionId(7));
         let value = b"\x01\x02\x05audit\x08\x06search\x00";
-        let fact = MetadataEntry::decode(name, value).expect("it is one");
-        let MetadataEntry::Consumers(_, consumers) = &fact else { panic!("{fact:?}") };
+        let entry = MetadataEntry::decode(name, value).expect("it is one");
+        let MetadataEntry::Consumers(_, consumers) = &entry else { panic!("{entry:?}") };
         let marks =
             [("audit", TransactionId(7).mark()), ("search", waltz_protocol::id::Mark::NONE)];
         assert_eq!(consumers.iter().collect::<Vec<_>>(), marks);
-        assert_eq!(fact.value()[..], value[..]);
+        assert_eq!(entry.value()[..], value[..]);
     }
 
     #[test]

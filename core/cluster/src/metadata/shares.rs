@@ -61,12 +61,12 @@ impl Edit {
             }
             Self::Terms(HoldsChange::Archive { log, consumer, .. }) => {
                 let none = RetentionHolds::default();
-                let terms = key.terms.get(&()).unwrap_or(&none);
-                let is_of_admin = |name: &str| terms.new_logs().contains_key(name);
+                let holds = key.terms.get(&()).unwrap_or(&none);
+                let is_of_admin = |name: &str| holds.new_logs().contains_key(name);
                 if is_of_admin(consumer) {
                     return Ok(());
                 }
-                let known = terms.of(*log).into_iter().flat_map(|terms| terms.archives.keys());
+                let known = holds.of(*log).into_iter().flat_map(|holds| holds.archives.keys());
                 let known = known.map(String::as_str).filter(|name| !is_of_admin(name));
                 let logs = 1 + all.logs.get(&()).map_or(0, |logs| logs.iter().count());
                 check(consumer, known, ARCHIVE_BYTES / logs, "archives of this log")

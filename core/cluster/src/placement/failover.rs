@@ -11,12 +11,12 @@ use super::servers::{assignable, target};
 use crate::metadata::Directory;
 
 /// Who serves the partitions of lost servers from now on.
-pub(crate) fn heirs(directory: &Directory) -> BTreeMap<PartitionId, NodeId> {
+pub(crate) fn failover_candidates(directory: &Directory) -> BTreeMap<PartitionId, NodeId> {
     let is_orphan = |partition: PartitionId| {
         let server = directory.assignment(partition).map(|(server, _)| server);
         server.is_some_and(|server| directory.lost.contains_key(&server))
     };
-    let mut heirs = target(directory, &assignable(directory));
-    heirs.retain(|partition, _| is_orphan(*partition));
-    heirs
+    let mut candidates = target(directory, &assignable(directory));
+    candidates.retain(|partition, _| is_orphan(*partition));
+    candidates
 }

@@ -37,7 +37,7 @@ pub fn replicas_beside<'a>(recorded: u32, sets: impl Iterator<Item = &'a Replica
 
 /// The next step, if there is one. While a replica is being copied, for whatever reason, no partition grows.
 pub(crate) fn next(directory: &Directory, processes: &Processes) -> Option<Step> {
-    let growing = directory.facts.growths.iter().filter_map(|(partition, count)| {
+    let growing = directory.entries.growths.iter().filter_map(|(partition, count)| {
         let wanted = wanted(directory, *partition, directory.partition(*partition)?)?;
         Some((*partition, *count, wanted))
     });

@@ -180,9 +180,9 @@ impl MissingReplicas {
                     continue;
                 }
                 let can_go = !*needed.entry(disk).or_insert_with(|| is_needed(directory, disk));
-                let has_heir = successor(directory, disk).is_some()
+                let has_successor = successor(directory, disk).is_some()
                     || stand_in(&storages, &processes, &load, &meta.replicas, disk).is_some();
-                count.stranded += u64::from(!can_go || !has_heir);
+                count.stranded += u64::from(!can_go || !has_successor);
             }
         }
         count

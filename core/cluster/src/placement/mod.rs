@@ -13,4 +13,4 @@ pub use assign::assign;
 pub use growth::replicas_beside;
 pub use healing::{HEAL_AFTER, MissingReplicas};
 pub use replicas::{Placed, PlacementError, PlacementRequest, place, relieve};
-pub use voters::seating;
+pub use voters::target_voters;

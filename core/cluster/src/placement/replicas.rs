@@ -74,24 +74,24 @@ pub fn place(
     storages: &[PlacementStorage],
     processes: &Processes,
     load: &BTreeMap<NodeId, u64>,
-    wishes: &[PlacementRequest],
+    requests: &[PlacementRequest],
 ) -> Placed {
     let mut load = load.clone();
-    for node in wishes.iter().flat_map(|wish| wish.current.nodes()) {
+    for node in requests.iter().flat_map(|request| request.current.nodes()) {
         *load.entry(node).or_default() += 1;
     }
     let mut placed = Placed::new();
-    for wish in wishes {
-        let result = place_one(storages, processes, &load, wish);
+    for request in requests {
+        let result = place_one(storages, processes, &load, request);
         if let Ok(set) = &result {
-            for node in wish.current.nodes() {
+            for node in request.current.nodes() {
                 load.entry(node).and_modify(|load| *load -= 1);
             }
             for node in set.nodes() {
                 *load.entry(node).or_default() += 1;
             }
         }
-        placed.insert(wish.partition, result);
+        placed.insert(request.partition, result);
     }
     placed
 }
@@ -168,15 +168,15 @@ fn place_one(
     storages: &[PlacementStorage],
     processes: &Processes,
     load: &BTreeMap<NodeId, u64>,
-    wish: &PlacementRequest,
+    request: &PlacementRequest,
 ) -> Result<ReplicaSet, PlacementError> {
-    let is_current = |one: &PlacementStorage| wish.current.contains(one.member());
+    let is_current = |one: &PlacementStorage| request.current.contains(one.member());
     let usable: Vec<_> =
         storages.iter().filter(|one| if is_current(one) { one.keeps } else { one.takes }).collect();
-    let count = wish.replicas as usize;
+    let count = request.replicas as usize;
     let most = usable.iter().map(|one| processes.of(one.node)).collect::<BTreeSet<_>>().len();
     if most < count || count == 0 {
-        let (partition, replicas) = (wish.partition, wish.replicas);
+        let (partition, replicas) = (request.partition, request.replicas);
         let storages = u32::try_from(most).unwrap_or(u32::MAX);
         return Err(PlacementError { partition, replicas, storages });
     }
@@ -197,7 +197,7 @@ fn place_one(
         chosen[index] = one;
     }
     assert!(processes.are_apart(chosen.iter().map(|one| one.node)), "a replica a process");
-    Ok(in_order(&chosen, &wish.current))
+    Ok(in_order(&chosen, &request.current))
 }
 
 /// Whether a disk may keep a replica beside those that are chosen.

@@ -12,7 +12,7 @@ pub(crate) fn target(
     directory: &Directory,
     servers: &BTreeSet<NodeId>,
 ) -> BTreeMap<PartitionId, NodeId> {
-    let partitions = directory.facts.partitions.keys().copied();
+    let partitions = directory.entries.partitions.keys().copied();
     let current = partitions
         .clone()
         .filter_map(|partition| Some((partition, directory.assignment(partition)?.0)))
@@ -47,7 +47,8 @@ fn preferences(directory: &Directory) -> BTreeMap<NodeId, BTreeSet<PartitionId>>
         })
         .collect();
     let preferred: BTreeSet<_> = preferences.values().flatten().copied().collect();
-    let others = directory.facts.partitions.keys().copied().filter(|one| !preferred.contains(one));
+    let others =
+        directory.entries.partitions.keys().copied().filter(|one| !preferred.contains(one));
     let regions = others.filter_map(|partition| Some((partition, directory.region(partition)?)));
     for (partition, region) in regions {
         for (node, partitions) in &mut preferences {

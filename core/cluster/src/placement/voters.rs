@@ -11,7 +11,7 @@ use crate::placement::{PlacementRequest, place};
 /// Chooses five, three or one voters, depending on the number of disks, spread as widely as possible. Only the first
 /// shard of a process is eligible. A voter stays unless its disk is drained, replaced or `gone`. The quorum shrinks if
 /// nodes were removed permanently. Returns `None` if no change is needed or possible.
-pub fn seating(
+pub fn target_voters(
     directory: &Directory,
     current: &ReplicaSet,
     gone: &BTreeSet<NodeId>,
@@ -33,8 +33,8 @@ pub fn seating(
     let counts = [5, 3, 1].into_iter().filter(|count| *count as usize <= most);
     let sets = counts.filter_map(|replicas| {
         let (partition, current) = (PartitionId::RECORD, current.clone());
-        let wish = PlacementRequest { partition, replicas, current };
-        place(&storages, &processes, &load, &[wish]).remove(&partition)?.ok()
+        let request = PlacementRequest { partition, replicas, current };
+        place(&storages, &processes, &load, &[request]).remove(&partition)?.ok()
     });
     // While too few are there for a larger metadata quorum, a smaller one is no better than what there is: the others
     // come back. Those that an operator has removed don't, and of an even number one is of no use.

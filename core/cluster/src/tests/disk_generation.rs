@@ -12,7 +12,7 @@ use crate::metadata::DiskGeneration;
 const NODE: NodeId = NodeId(2);
 
 /// What is on the node's disk.
-fn stamps(network: &Network) -> Option<Vec<DiskGeneration>> {
+fn generations(network: &Network) -> Option<Vec<DiskGeneration>> {
     network.peers[&NODE].config.stamps.clone()
 }
 
@@ -32,7 +32,7 @@ fn start(network: &mut Network) -> Option<bool> {
 fn a_disk_that_was_set_back_to_before_its_last_start_is_noticed_at_every_start() {
     let mut network = three_nodes(51);
     network.crash(NODE);
-    let snapshot = stamps(&network);
+    let snapshot = generations(&network);
     assert_eq!(start(&mut network), Some(false));
     network.crash(NODE);
     network.peers.get_mut(&NODE).expect("known").config.stamps = snapshot;
@@ -47,18 +47,18 @@ fn a_disk_that_was_set_back_to_before_its_last_start_is_noticed_at_every_start()
 }
 
 #[test]
-fn a_disk_in_use_takes_a_new_stamp_every_minute_and_an_idle_one_none() {
+fn a_disk_in_use_takes_a_new_generation_every_minute_and_an_idle_one_none() {
     let mut network = three_nodes(52);
-    let (minute, first) = (Duration::from_secs(61), stamps(&network));
+    let (minute, first) = (Duration::from_secs(61), generations(&network));
     network.run(2 * minute);
-    assert_eq!(stamps(&network), first);
+    assert_eq!(generations(&network), first);
     network.keep(NODE);
     network.run(Duration::from_secs(1));
-    let snapshot = stamps(&network);
+    let snapshot = generations(&network);
     assert_ne!(snapshot, first, "the last one is old");
     network.keep(NODE);
     network.run(minute);
-    assert_ne!(stamps(&network), snapshot);
+    assert_ne!(generations(&network), snapshot);
     network.crash(NODE);
     network.peers.get_mut(&NODE).expect("known").config.stamps = snapshot;
     assert_eq!(start(&mut network), Some(true));
@@ -66,7 +66,7 @@ fn a_disk_in_use_takes_a_new_stamp_every_minute_and_an_idle_one_none() {
 
 /// Whatever is lost on the way, the metadata included.
 #[test]
-fn no_sound_disk_is_taken_for_one_that_was_set_back() {
+fn a_valid_disk_is_never_taken_for_a_rolled_back_one() {
     for seed in 0..60 {
         let mut network = three_nodes(1_000 + seed);
         for _ in 0..30 {

@@ -57,7 +57,7 @@ fn partitions_that_began_with_one_replica_get_three_when_there_are_three_nodes()
     network.boot(NodeId(3));
     follow(&mut network);
     assert_eq!(sizes(&network), [3, 3, 3]);
-    assert!(directory(&network).facts.growths.is_empty(), "it has come to an end");
+    assert!(directory(&network).entries.growths.is_empty(), "it has come to an end");
 }
 
 #[test]

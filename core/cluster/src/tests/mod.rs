@@ -115,10 +115,10 @@ fn a_dead_nodes_partitions_get_other_servers_and_the_rest_stays() {
     network.run_until(Duration::from_secs(3), settled);
     let moved = network.journal.iter().filter(|change| {
         let name = Name::parse(&change.key).filter(|name| matches!(name, Name::Assignment(_)));
-        let fact = name
+        let entry = name
             .zip(change.value.as_ref())
             .map(|(name, (value, _))| MetadataEntry::decode(name, value));
-        matches!(fact, Some(Ok(MetadataEntry::Assignment(_, one))) if one.server == NodeId(2))
+        matches!(entry, Some(Ok(MetadataEntry::Assignment(_, one))) if one.server == NodeId(2))
     });
     assert_eq!(moved.count(), 4, "two at the bootstrap, two at the return");
 }

@@ -53,7 +53,7 @@ pub(super) struct Peer {
     pub(super) agent: Option<Agent>,
     pub(super) events: Vec<AgentEvent>,
     /// Disk generations that are on their way to its disk.
-    stamps: Option<Vec<DiskGeneration>>,
+    generations: Option<Vec<DiskGeneration>>,
     /// It hears no other node.
     is_alone: bool,
     connects_at: Time,
@@ -61,8 +61,8 @@ pub(super) struct Peer {
 
 impl Peer {
     fn new(config: AgentConfig) -> Self {
-        let (agent, events, stamps) = (None, Vec::new(), None);
-        Self { config, agent, events, stamps, is_alone: false, connects_at: Time::ZERO }
+        let (agent, events, generations) = (None, Vec::new(), None);
+        Self { config, agent, events, generations, is_alone: false, connects_at: Time::ZERO }
     }
 }
 
@@ -105,11 +105,11 @@ impl Checks {
     fn on_change(&mut self, now: Time, change: &Change) {
         let name = Name::parse(&change.key).expect("agents write names only");
         let Some((value, lease)) = &change.value else {
-            let is_wish = matches!(
+            let is_desired_state = matches!(
                 name,
                 Name::Operations(_) | Name::Region(_) | Name::Loads | Name::Growth(_)
             );
-            if is_wish || self.deletes.is_some_and(|deletes| deletes(name)) {
+            if is_desired_state || self.deletes.is_some_and(|deletes| deletes(name)) {
                 match name {
                     Name::Assignment(partition) => drop(self.assignments.remove(&partition)),
                     Name::Partition(partition) => drop(self.metas.remove(&partition)),
@@ -154,11 +154,11 @@ impl Checks {
         self.epochs.clear();
         for change in journal {
             let name = Name::parse(&change.key).expect("checked when it was written");
-            let fact = change
+            let entry = change
                 .value
                 .as_ref()
                 .map(|(value, lease)| (MetadataEntry::decode(name, value), lease));
-            match (name, fact) {
+            match (name, entry) {
                 (_, Some((_, Some(lease)))) => {
                     self.holders.insert(name, *lease);
                 }
@@ -278,9 +278,9 @@ impl Network {
         self.cut(node);
         self.peer(node).agent = None;
         // What was on its way to the disk may be there, or not.
-        let stamps = self.peer(node).stamps.take();
-        if stamps.is_some() && self.random.bits().is_multiple_of(2) {
-            self.peer(node).config.stamps = stamps;
+        let generations = self.peer(node).generations.take();
+        if generations.is_some() && self.random.bits().is_multiple_of(2) {
+            self.peer(node).config.stamps = generations;
         }
         if node == HOST
             && let Some(host) = self.host.take()
@@ -408,8 +408,8 @@ impl Network {
             if self.is_up(node) && !self.peers[&node].is_alone {
                 self.act(node, |agent, _, _, _| agent.on_heard(now));
             }
-            if let Some(stamps) = self.peer(node).stamps.take() {
-                self.peer(node).config.stamps = Some(stamps);
+            if let Some(generations) = self.peer(node).generations.take() {
+                self.peer(node).config.stamps = Some(generations);
                 self.act(node, |agent, _, _, _| agent.on_stamped());
             }
             let now = self.now;
@@ -546,7 +546,7 @@ impl Network {
         }
         for event in &events {
             if let AgentEvent::Stamp { kept } = event {
-                self.peer(node).stamps = Some(kept.clone());
+                self.peer(node).generations = Some(kept.clone());
             }
         }
         self.peer(node).events.extend(events);

@@ -302,7 +302,7 @@ fn a_log_is_served_soon_after_a_large_one_was_deleted() {
         let directory = network.agent(HOST).directory();
         directory.assignment(PartitionId::of(LogId(2), 0)).is_some()
     });
-    let names = network.agent(HOST).directory().facts.names();
+    let names = network.agent(HOST).directory().entries.names();
     let is_left = |name: &Name| name.partition().is_some_and(|one| one.log() == log);
     assert_eq!(names.into_iter().find(is_left), None);
     network.run(2 * SOON);

@@ -80,7 +80,7 @@ fn a_new_shard_gets_its_share_of_its_process_and_gives_it_back_when_it_leaves() 
     assert_eq!(follow(&mut network), 3);
     assert_eq!(load(&network), BTreeMap::from([(1, 6), (2, 6), (3, 6)]));
     assert!(
-        !network.agent(HOST).directory().facts.assignments.values().any(|it| it.server == shard)
+        !network.agent(HOST).directory().entries.assignments.values().any(|it| it.server == shard)
     );
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use waltz_core_client::testing::{ME, P, patience, seconds};
+use waltz_core_client::testing::{ME, P, call_limits, seconds};
 use waltz_core_client::{
     Answer, CallId, ClientConfig, ClientEffect, ClientInput, ClientMachine, Draft, Ending,
     Executed, Failure, InDoubt, NotApplied, Resolution, Unanswered,
@@ -22,7 +22,7 @@ use crate::explore::{Broken, ensure};
 const QUESTIONS: u64 = 1 << 32;
 
 /// In how many steps the client mounts, and in how many all ends once faults have.
-const PATIENCE: usize = 100_000;
+const MAX_STEPS: usize = 100_000;
 
 /// The client, its application, and the cluster.
 pub(super) struct World {
@@ -295,19 +295,19 @@ impl World {
     pub(super) fn call(&mut self, n: u64) {
         let call = CallId(n);
         self.submitted.insert(call);
-        let patience = patience(None, None);
+        let limits = call_limits(None, None);
         let input = if is_append(call) {
             let draft = Draft::default();
-            ClientInput::Append { call, partition: P, draft, at: None, patience }
+            ClientInput::Append { call, partition: P, draft, at: None, patience: limits }
         } else {
-            ClientInput::Submit { call, partition: P, patience }
+            ClientInput::Submit { call, partition: P, patience: limits }
         };
         self.step(input);
     }
 
     /// Goes on until the client is mounted, or has been.
     pub(super) fn get_under_way(&mut self) -> Result<(), Broken> {
-        for _ in 0..PATIENCE {
+        for _ in 0..MAX_STEPS {
             if self.applied > Mark::NONE || self.server.is_mounted() {
                 return Ok(());
             }
@@ -319,7 +319,7 @@ impl World {
     /// Faults stop: everything has to end.
     pub(super) fn settle(&mut self) -> Result<(), Broken> {
         self.server.calm = true;
-        for _ in 0..PATIENCE {
+        for _ in 0..MAX_STEPS {
             let told = self.endings.len() == self.submitted.len()
                 && self.doubts.values().all(|(_, resolution)| resolution.is_some());
             if told && self.applied == self.server.committed() {

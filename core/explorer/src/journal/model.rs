@@ -28,7 +28,7 @@ impl RecoveredEntries {
     }
 
     /// Whether anything in it is not as it was written.
-    pub(super) fn is_sound(&self) -> bool {
+    pub(super) fn is_valid(&self) -> bool {
         self.suspect.is_none() && self.entries.iter().all(|(_, is_damaged)| !is_damaged)
     }
 }

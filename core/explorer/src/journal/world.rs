@@ -129,7 +129,7 @@ impl World {
             (false, false) => Expected::Whole,
         };
         self.model.found(&found, expected)?;
-        if !found.is_sound() {
+        if !found.is_valid() {
             return Ok(false);
         }
         let last = previous.map_or(0, |previous| previous.segment);

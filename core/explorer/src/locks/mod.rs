@@ -190,15 +190,15 @@ mod tests {
     /// The runs go somewhere: they commit, and servers refuse.
     #[test]
     fn the_runs_reach_what_they_are_for() {
-        let (mut committed, mut exact, mut precautions) = (0, 0, 0);
+        let (mut committed, mut exact, mut false_positives) = (0, 0, 0);
         for seed in 0..50 {
             let mut run = Run::new(seed, Planted::NONE);
             explore(seed, &mut run).expect("nothing is broken");
             committed += run.world.oracle.committed().count();
             let refused = run.world.oracle.refused_so_far();
-            (exact, precautions) = (exact + refused.0, precautions + refused.1);
+            (exact, false_positives) = (exact + refused.0, false_positives + refused.1);
         }
-        let reached = [committed, exact, precautions];
+        let reached = [committed, exact, false_positives];
         assert!(reached.iter().all(|count| *count > 50), "{reached:?}");
     }
 }

@@ -131,7 +131,7 @@ impl Oracle {
     pub(super) fn catch_up(&mut self, rig: &Rig) -> Result<(), Broken> {
         for written in &rig.journal[self.entries..rig.durable] {
             let EntryHead::Records { session, first, count, .. } = written.head else { continue };
-            let body = written.sound().clone();
+            let body = written.intact().clone();
             let run = Run::verify(session, first, count, body);
             let run = run.map_err(|error| error.to_string())?;
             for record in run.records() {

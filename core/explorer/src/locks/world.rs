@@ -210,12 +210,12 @@ impl World {
             effects: &mut effects,
         };
         action(&mut self.server, &mut cx, &mut outputs);
-        outputs.letters.into_iter().try_for_each(|letter| self.post(letter))?;
+        outputs.letters.into_iter().try_for_each(|message| self.post(message))?;
         outputs.news.into_iter().try_for_each(|output| self.perform(output))
     }
 
-    fn post(&mut self, letter: OutboundMessage) -> Result<(), Broken> {
-        match letter {
+    fn post(&mut self, message: OutboundMessage) -> Result<(), Broken> {
+        match message {
             OutboundMessage::ToReplica { request, payload, .. } => {
                 self.requests.push_back((request, payload));
                 Ok(())

@@ -14,8 +14,8 @@ use crate::explore::{Broken, ensure};
 
 impl World {
     /// Checks what the mounts write to a client.
-    pub(super) fn check_letter(&mut self, letter: OutboundMessage) -> Result<(), Broken> {
-        match letter {
+    pub(super) fn check_message(&mut self, message: OutboundMessage) -> Result<(), Broken> {
+        match message {
             OutboundMessage::Reply { conn, reply, payload } => {
                 self.check_reply(conn, reply, &payload)
             }
@@ -27,21 +27,21 @@ impl World {
     pub(super) fn check(&mut self, output: MountsOutput) -> Result<(), Broken> {
         match output {
             MountsOutput::Confirm { round } => {
-                ensure(!self.round_under_way, "two rounds at a time")?;
-                (self.round_under_way, self.rounds) = (true, self.rounds + 1);
+                ensure(!self.round_in_flight, "two rounds at a time")?;
+                (self.round_in_flight, self.rounds) = (true, self.rounds + 1);
                 ensure(round == self.rounds, "a round is left out")
             }
             MountsOutput::Read { request, first, to, max_bytes } => {
-                let is_sound = to.includes(first) && to <= self.committed() && max_bytes > 0;
-                ensure(is_sound, "a read of what is not committed, or of nothing")?;
+                let is_valid = to.includes(first) && to <= self.committed() && max_bytes > 0;
+                ensure(is_valid, "a read of what is not committed, or of nothing")?;
                 ensure(!self.start.includes(first), "a read of what was trimmed")?;
                 let before = self.reads.insert(request, (first, to));
                 ensure(before.is_none(), "two reads have one number")?;
                 ensure(self.reads.len() <= READS, "more reads than may be in flight")
             }
             MountsOutput::ReadArchive { request, first, to, max_bytes } => {
-                let is_sound = to.includes(first) && to <= self.start && max_bytes > 0;
-                ensure(self.has_archive && is_sound, "a read of what no archive can have")?;
+                let is_valid = to.includes(first) && to <= self.start && max_bytes > 0;
+                ensure(self.has_archive && is_valid, "a read of what no archive can have")?;
                 let before = self.archive_reads.insert(request, (first, to));
                 ensure(before.is_none(), "two reads have one number")?;
                 let count = self.archive_reads.len();

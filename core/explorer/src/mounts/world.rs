@@ -69,7 +69,7 @@ pub(super) struct World {
     /// Those of the archive, which are answered once each.
     pub(super) archive_reads: BTreeMap<u64, (TransactionId, Mark)>,
     pub(super) rounds: u64,
-    pub(super) round_under_way: bool,
+    pub(super) round_in_flight: bool,
     last_mount: u64,
     sequence: u64,
     /// Mounts that others have taken the place of, on connections that are still open.
@@ -115,7 +115,7 @@ impl World {
             reads: BTreeMap::new(),
             archive_reads: BTreeMap::new(),
             rounds: 0,
-            round_under_way: false,
+            round_in_flight: false,
             last_mount: 0,
             sequence: 0,
             replaced: Vec::new(),
@@ -194,7 +194,7 @@ impl World {
             Step::Conflict { client, id } => self.conflict(client, id, &mut out)?,
         }
         self.mounts.assert_sound();
-        out.letters.into_iter().try_for_each(|letter| self.check_letter(letter))?;
+        out.letters.into_iter().try_for_each(|message| self.check_message(message))?;
         out.news.into_iter().try_for_each(|output| self.check(output))?;
         self.lacked = false;
         match self.replaced.iter().find(|name| self.mounts.admits(**name, SESSION)) {
@@ -294,10 +294,10 @@ impl World {
     }
 
     fn confirm(&mut self, out: &mut MountsOutputs) {
-        if !self.round_under_way {
+        if !self.round_in_flight {
             return;
         }
-        self.round_under_way = false;
+        self.round_in_flight = false;
         let waiting = self.told.values_mut().filter(|told| told.confirmed.is_none());
         for told in waiting.filter(|told| told.rounds_before < self.rounds) {
             told.confirmed = Some(mark(self.committed));
@@ -346,7 +346,7 @@ impl World {
         };
         self.reads.is_empty()
             && self.archive_reads.is_empty()
-            && !self.round_under_way
+            && !self.round_in_flight
             && self.mounts.mounted() == self.told.len()
             && self.told.values().all(knows_all)
     }

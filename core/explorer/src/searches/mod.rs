@@ -44,7 +44,7 @@ enum Action {
     /// The log is recovered by force, and goes on without any of its records.
     Fork,
     Trim,
-    Rot,
+    Corrupt,
     Repair,
     /// Time passes, and old records move.
     Wait,
@@ -65,7 +65,7 @@ const WEIGHTS: [(Action, u64); 14] = [
     (Action::FailOver, 12),
     (Action::Fork, 4),
     (Action::Trim, 8),
-    (Action::Rot, 6),
+    (Action::Corrupt, 6),
     (Action::Repair, 12),
     (Action::Wait, 20),
     (Action::Restart, 8),
@@ -96,7 +96,7 @@ struct Run {
     /// Every query so far. Some are asked again.
     queries: Vec<Query>,
     requests: u64,
-    has_rotted: bool,
+    is_corrupted: bool,
     /// The files of the index before each failover. A restart finds them again, as if their removal had failed.
     old_files: BTreeMap<TableFile, Bytes>,
     failures: u64,
@@ -121,7 +121,7 @@ impl Run {
         rig.restart();
         rig.begin(1, &[], Mark::NONE);
         let (log, asked, queries) = (Log::new(&mut random), BTreeMap::new(), Vec::new());
-        let (requests, has_rotted, failures, steps) = (0, false, 0, 0);
+        let (requests, is_corrupted, failures, steps) = (0, false, 0, 0);
         Self {
             random,
             weights,
@@ -132,7 +132,7 @@ impl Run {
             asked,
             queries,
             requests,
-            has_rotted,
+            is_corrupted,
             failures,
             steps,
         }
@@ -186,10 +186,10 @@ impl Run {
                 self.log.recover(&self.rig);
                 return self.fail_over(false);
             }
-            Action::Rot if start < durable => {
+            Action::Corrupt if start < durable => {
                 let id = self.between(start.next().mark(), durable).count() - 1;
-                self.rig.rot(id);
-                self.has_rotted = true;
+                self.rig.corrupt(id);
+                self.is_corrupted = true;
                 Vec::new()
             }
             Action::Sync => self.rig.sync(1 + self.random.below(4)),
@@ -202,7 +202,7 @@ impl Run {
                 self.harm_tables();
                 Vec::new()
             }
-            Action::Job | Action::Read | Action::Rot => Vec::new(),
+            Action::Job | Action::Read | Action::Corrupt => Vec::new(),
         };
         self.hear(replies)
     }
@@ -312,7 +312,7 @@ impl Run {
                 ReplicaAnswer::ReadFailed { request, reason } => {
                     let asked = self.asked.remove(&request).ok_or("nobody has asked")?;
                     let is_trimmed = asked.search.after < self.replica().summary().start;
-                    ensure(self.has_rotted || is_trimmed, &format!("a search fails: {reason}"))?;
+                    ensure(self.is_corrupted || is_trimmed, &format!("a search fails: {reason}"))?;
                     self.failures += 1;
                 }
                 ReplicaAnswer::OutOfPlace { reason } => return Err(reason),

@@ -60,7 +60,7 @@ pub(super) enum Action {
     /// A node looks for corruption.
     Wake,
     /// A bit of a stored record flips.
-    Rot,
+    Corrupt,
     /// A node crashes and finds that its journal lost entries.
     Smear,
     /// A request offers records that no correct server offers.
@@ -94,7 +94,7 @@ pub(super) const WEIGHTS: [(Action, u64); 27] = [
     (Action::Aim, 12),
     (Action::Trim, 6),
     (Action::Wake, 20),
-    (Action::Rot, 6),
+    (Action::Corrupt, 6),
     (Action::Smear, 6),
     (Action::Forge, 40),
     (Action::ForgeTrim, 6),
@@ -127,7 +127,7 @@ impl Run {
             | Action::Trim => return self.use_session(action),
             Action::Attend => return self.attend(),
             Action::Lapse => return self.lapse(),
-            Action::Rot => return self.rot(),
+            Action::Corrupt => return self.corrupt(),
             Action::Smear => return self.smear(),
             Action::Forge => return self.forge(),
             Action::ForgeTrim => return self.forge_trim(),

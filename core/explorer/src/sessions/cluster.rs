@@ -374,9 +374,9 @@ impl Cluster {
         let mut outputs = SequencerOutputs::new();
         action(sequencer, &mut outputs);
         sequencer.assert_sound();
-        for letter in outputs.letters {
-            let OutboundMessage::ToReplica { node, request, payload } = letter else {
-                panic!("a session writes to replicas: {letter:?}");
+        for message in outputs.letters {
+            let OutboundMessage::ToReplica { node, request, payload } = message else {
+                panic!("a session writes to replicas: {message:?}");
             };
             let number = self
                 .up(epoch, node)

@@ -15,7 +15,7 @@ use super::run::Run;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trouble {
     /// Bits of one disk's records flip. The replica set stays as it is.
-    Rot,
+    Corruption,
     /// One disk loses entries that it had said to be durable. The replica set stays as it is.
     Smear,
     /// One node loses power right after it answered.
@@ -27,7 +27,7 @@ pub(super) enum Trouble {
 impl Trouble {
     /// What a run draws from: the windows of some are narrower.
     pub(super) const DRAWN: [Self; 8] = [
-        Self::Rot,
+        Self::Corruption,
         Self::Smear,
         Self::Lapse,
         Self::Lapse,
@@ -40,7 +40,7 @@ impl Trouble {
     /// Whether this can happen at all.
     pub(super) fn allows(self, action: Action) -> bool {
         match action {
-            Action::Rot => self == Self::Rot,
+            Action::Corrupt => self == Self::Corruption,
             Action::Smear => self == Self::Smear,
             Action::Lapse | Action::Prepare => self == Self::Lapse,
             Action::Aim => self == Self::Moves,
@@ -50,9 +50,9 @@ impl Trouble {
 
     /// How many times as often it happens.
     pub(super) fn favours(self, action: Action) -> u64 {
-        use Action::{Aim, Attend, Forge, Lapse, Open, Prepare, Rot, Strand, Wake};
+        use Action::{Aim, Attend, Corrupt, Forge, Lapse, Open, Prepare, Strand, Wake};
         let is_favoured = match self {
-            Self::Rot => matches!(action, Rot | Wake | Forge),
+            Self::Corruption => matches!(action, Corrupt | Wake | Forge),
             Self::Smear => matches!(action, Open | Attend),
             Self::Lapse => matches!(action, Lapse | Attend | Strand | Prepare),
             Self::Moves => matches!(action, Aim | Open | Attend),
@@ -63,7 +63,7 @@ impl Trouble {
 
 impl Run {
     /// Flips a bit on the one faulty disk, in a record that other disks also hold.
-    pub(super) fn rot(&mut self) -> Option<()> {
+    pub(super) fn corrupt(&mut self) -> Option<()> {
         let node = self.troubled;
         let last = self.oracle.committed().min(self.cluster.nodes[&node].replica()?.last()).id()?;
         let start = self.cluster.nodes[&node].replica()?.summary().start;
@@ -71,7 +71,7 @@ impl Run {
         if start.includes(id) || !self.oracle.is_held_by(self.cluster.nodes[&node].member, id) {
             return None;
         }
-        self.cluster.rot(node, id);
+        self.cluster.corrupt(node, id);
         Some(())
     }
 

@@ -50,7 +50,7 @@ impl Disk {
         self.entries = rig.durable;
         let mut was_cut = false;
         for written in newly {
-            let (head, body) = (&written.head, written.sound());
+            let (head, body) = (&written.head, written.intact());
             match head {
                 EntryHead::Records { session, first, count, low_water, .. } => {
                     assert_eq!(first.0 as usize, self.log.len());

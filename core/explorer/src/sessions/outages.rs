@@ -86,8 +86,8 @@ impl Cluster {
     }
 
     /// A bit of a stored record flips.
-    pub(crate) fn rot(&mut self, node: NodeId, id: TransactionId) {
-        self.rig(node).rot(id.0);
+    pub(crate) fn corrupt(&mut self, node: NodeId, id: TransactionId) {
+        self.rig(node).corrupt(id.0);
     }
 
     pub(crate) fn fail_read(&mut self, node: NodeId) {

@@ -83,7 +83,7 @@ impl Run {
         let node = NodeId(1 + (random.bits() % u64::from(size)) as u32);
         let trouble = Trouble::DRAWN[(random.bits() % 8) as usize];
         let lapse = Lapse::DRAWN[random.below(Lapse::DRAWN.len())];
-        let lies = trouble == Trouble::Rot || random.bits().is_multiple_of(3);
+        let lies = trouble == Trouble::Corruption || random.bits().is_multiple_of(3);
         // Every run has its own weather: what is rare in one is common in another.
         let weights = WEIGHTS.into_iter().filter(|(action, _)| trouble.allows(*action));
         let mut weighted = |(action, weight): (Action, u64)| {
@@ -187,15 +187,15 @@ impl Run {
         let joined = |member: &Member| {
             sequencer.replicas().iter().any(|r| r.node == member.node && r.state == "joined")
         };
-        let sound: Vec<_> = set.0.iter().filter(|member| !self.oracle.is_lost(**member)).collect();
-        if !sequencer.is_open() || !sound.iter().all(|member| joined(member)) {
+        let intact: Vec<_> = set.0.iter().filter(|member| !self.oracle.is_lost(**member)).collect();
+        if !sequencer.is_open() || !intact.iter().all(|member| joined(member)) {
             return Err(format!("not all joined the newest session: {:?}", sequencer.replicas()));
         }
         let (committed, sequenced) = (sequencer.committed(), sequencer.sequenced());
         if committed != sequenced {
             return Err(format!("{sequenced} was sequenced and {committed} is committed"));
         }
-        for Member { node, .. } in sound {
+        for Member { node, .. } in intact {
             let rig = &self.cluster.nodes[node];
             let replica = rig.replica().ok_or("a replica is missing")?;
             if (replica.last(), replica.low_water()) != (committed, committed) {

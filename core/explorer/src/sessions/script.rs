@@ -86,7 +86,7 @@ pub(super) fn obey(cluster: &mut Cluster, command: &str) {
         }
         ["trim", session, id] => cluster.trim(epoch(session), Mark::at(TransactionId(number(id)))),
         ["spare", node] => cluster.add_spare(node_of(node)),
-        ["rot", node, id] => cluster.rot(node_of(node), TransactionId(number(id))),
+        ["rot", node, id] => cluster.corrupt(node_of(node), TransactionId(number(id))),
         [space @ ("full" | "room"), node] => cluster.fill(node_of(node), space == "full"),
         ["suspect", node, count] => cluster.suspect(node_of(node), number(count) as usize),
         ["recover", session, ref nodes @ ..] => {

@@ -25,8 +25,8 @@ impl Run {
         }
         let lost = TransactionId(start.count() + self.below(kept as usize) as u64);
         for node in others.nodes() {
-            self.cluster.rot(node, lost);
-            self.find_rot(node);
+            self.cluster.corrupt(node, lost);
+            self.find_corruption(node);
         }
         self.cluster.aim(self.epoch, Some(others.clone()));
         // The change and the repair go on side by side.
@@ -43,12 +43,12 @@ impl Run {
     /// Picks the replica to remove, from a healthy set of three or more that can spare one.
     fn donor(&mut self) -> Option<Member> {
         let set = self.cluster.sessions.get(&self.epoch)?.set().replicas.clone();
-        let is_sound = !set.0.iter().any(|member| self.oracle.is_lost(*member));
-        self.one_of(&set.0).filter(|_| is_sound && set.0.len() > 2)
+        let is_intact = !set.0.iter().any(|member| self.oracle.is_lost(*member));
+        self.one_of(&set.0).filter(|_| is_intact && set.0.len() > 2)
     }
 
     /// A node reads all it has, and the session hears what it can't read.
-    fn find_rot(&mut self, node: NodeId) {
+    fn find_corruption(&mut self, node: NodeId) {
         for _ in 0..LOOKS {
             self.cluster.wake(node);
             while !self.cluster.nodes[&node].reads.is_empty() {

@@ -77,8 +77,8 @@ fn a_record_computed_below_the_floor_gets_an_inexact_conflict() {
     let log = [one(Write, 1, 0), Locks::default(), Locks::default(), one(Write, 2, 0)];
     let table = table_of(&log, 0, LockWindow { records: 2, locks: 100 });
     assert_eq!(table.floor(), TransactionId(1).mark());
-    let precaution = LockConflict { id: TransactionId(1), lock: LockId(9), exact: false };
-    assert_eq!(check(&table, &one(Read, 9, 1)), Err(precaution));
+    let false_positive = LockConflict { id: TransactionId(1), lock: LockId(9), exact: false };
+    assert_eq!(check(&table, &one(Read, 9, 1)), Err(false_positive));
     assert_eq!(check(&table, &one(Append, 9, 1)), Ok(()), "checks nothing");
     assert_eq!(check(&table, &one(Read, 9, 2)), Ok(()), "at the floor");
     let exact = LockConflict { id: TransactionId(3), lock: LockId(2), exact: true };

@@ -234,8 +234,8 @@ impl Serving {
                 }
                 self.counts.hot_locks.note(&conflict);
                 self.mounts.conflict(append.name, sequence, conflict, &mut said);
-                let news = outputs.pass_on(said);
-                assert!(news.is_empty(), "a conflict has nothing to say but to its client");
+                let events = outputs.pass_on(said);
+                assert!(events.is_empty(), "a conflict has nothing to say but to its client");
             }
         }
     }

@@ -26,7 +26,7 @@ const BETWEEN_REPORTS: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Archive {
     /// The reads in flight, by request number. `Mounts` limits how many there are.
-    under_way: BTreeMap<u64, ArchiveRead>,
+    in_flight: BTreeMap<u64, ArchiveRead>,
     /// When to retry the feeds whose archive reads failed.
     pub(super) retry_at: Option<Time>,
     /// When a failure was last reported.
@@ -35,7 +35,7 @@ pub(super) struct Archive {
 
 impl Archive {
     pub(super) fn new() -> Self {
-        Self { under_way: BTreeMap::new(), retry_at: None, reported: None }
+        Self { in_flight: BTreeMap::new(), retry_at: None, reported: None }
     }
 
     /// Starts a read of the archived log `creation`. If `shared` is set, that log is an ancestor that matches the
@@ -50,7 +50,7 @@ impl Archive {
     ) -> ArchiveRead {
         let to = shared.map_or(to, |shared| to.min(shared));
         let read = ArchiveRead { creation, first, to, max_bytes };
-        self.under_way.insert(request, read);
+        self.in_flight.insert(request, read);
         read
     }
 
@@ -79,7 +79,7 @@ impl PartitionServer {
         if serving.sequencer.session() != ticket.session {
             return;
         }
-        let Some(read) = serving.archive.under_way.remove(&ticket.request) else {
+        let Some(read) = serving.archive.in_flight.remove(&ticket.request) else {
             let mut next = SequencerOutputs::new();
             serving.on_archive_page(ticket.request, result, &mut next, outputs);
             return self.settle(cx, next, outputs);
@@ -106,7 +106,7 @@ impl PartitionServer {
                         let ArchiveRead { first, to, max_bytes, .. } = read;
                         let read =
                             serving.archive.begin(ticket.request, name, first, to, max_bytes);
-                        outputs.send(serving.archive_letter(ticket.request, read));
+                        outputs.send(serving.archive_message(ticket.request, read));
                     }
                     None => serving.mounts.not_archived(ticket.request, &mut said),
                 }

@@ -81,7 +81,8 @@ impl Serving {
         next: &mut SequencerOutputs,
         outputs: &mut PartitionOutputs,
     ) {
-        let records = self.check_place(after, previous).and_then(|()| self.sound(after, records));
+        let records =
+            self.check_place(after, previous).and_then(|()| self.validate(after, records));
         let records = match records {
             Ok(records) => records,
             Err(refusal) => return answer((conn, call), Err(refusal), outputs),
@@ -125,7 +126,7 @@ impl Serving {
     }
 
     /// Parses the copied records, and verifies that they are this partition's next records and split no atomic group.
-    fn sound<'a>(
+    fn validate<'a>(
         &self,
         after: Mark,
         bytes: &'a [u8],

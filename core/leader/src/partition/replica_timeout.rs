@@ -33,8 +33,8 @@ impl Opening {
     }
 
     /// When the session is abandoned unless it makes progress.
-    pub(super) fn deadline(&self, patience: Duration) -> Option<Time> {
-        self.unmoved_since.map(|since| since + patience)
+    pub(super) fn deadline(&self, timeout: Duration) -> Option<Time> {
+        self.unmoved_since.map(|since| since + timeout)
     }
 }
 
@@ -48,7 +48,7 @@ impl Serving {
     }
 
     /// When the session is given up, if no quorum answers until then.
-    pub(super) fn quorum_deadline(&self, patience: Duration) -> Option<Time> {
-        self.unanswered_since.map(|since| since + patience)
+    pub(super) fn quorum_deadline(&self, timeout: Duration) -> Option<Time> {
+        self.unanswered_since.map(|since| since + timeout)
     }
 }

@@ -68,7 +68,7 @@ impl SearchCall {
 pub(super) struct Searches {
     waiting: VecDeque<SearchCall>,
     /// The searches in flight, each with its request number for the sequencer.
-    under_way: VecDeque<(u64, SearchCall)>,
+    in_flight: VecDeque<(u64, SearchCall)>,
     /// The archive searches in flight, by request number. Unlike the numbers of the mounts' archive reads, these have
     /// the highest bit clear. Each entry has the log and the part of the search that the archive was asked for.
     in_archive: BTreeMap<u64, (SearchCall, CreationId, Search)>,
@@ -86,7 +86,7 @@ impl Searches {
     /// Refuses all searches when the session ends. Their clients retry with the next session.
     pub(super) fn end(self, outputs: &mut PartitionOutputs) {
         for call in self
-            .under_way
+            .in_flight
             .iter()
             .map(|(_, call)| call)
             .chain(&self.waiting)
@@ -142,13 +142,13 @@ impl Serving {
         next: &mut SequencerOutputs,
         outputs: &mut PartitionOutputs,
     ) {
-        let Searches { under_way, waiting, .. } = &mut self.searches;
-        let position = under_way.iter().position(|(number, _)| *number == asked);
+        let Searches { in_flight, waiting, .. } = &mut self.searches;
+        let position = in_flight.iter().position(|(number, _)| *number == asked);
         let position = position.expect("a search is answered once");
         match result {
-            Ok(page) => under_way[position].1.page = Some(page),
+            Ok(page) => in_flight[position].1.page = Some(page),
             Err(reason) => {
-                let (_, call) = under_way.remove(position).expect("it was found");
+                let (_, call) = in_flight.remove(position).expect("it was found");
                 match call.search.after < self.sequencer.start() {
                     // The log may have been trimmed meanwhile.
                     true if call.is_trimmed(self.sequencer.start(), self.planted) => {
@@ -176,14 +176,14 @@ impl Serving {
     /// Sends the pages whose quorum round has succeeded, and starts queued searches up to the limit.
     fn go_on_searching(&mut self, next: &mut SequencerOutputs, outputs: &mut PartitionOutputs) {
         let (log, start) = (self.mounts.lineage().log(), self.sequencer.start());
-        let Searches { waiting, under_way, numbered, confirmed, .. } = &mut self.searches;
+        let Searches { waiting, in_flight, numbered, confirmed, .. } = &mut self.searches;
         let mut archived = Vec::new();
         let leaves = |call: &mut SearchCall, outputs: &mut PartitionOutputs| {
             let page = call.page.take_if(|_| call.round <= *confirmed);
             page.map(|page| outputs.send(call.answer(log, page))).is_some()
         };
-        under_way.retain_mut(|(_, call)| !leaves(call, outputs));
-        while under_way.len() < UNDER_WAY
+        in_flight.retain_mut(|(_, call)| !leaves(call, outputs));
+        while in_flight.len() < UNDER_WAY
             && let Some(mut call) = waiting.pop_front()
         {
             *numbered += 1;
@@ -200,7 +200,7 @@ impl Serving {
                 self.sequencer.search(*numbered, kept, next);
             }
             if !leaves(&mut call, outputs) {
-                under_way.push_back((*numbered, call));
+                in_flight.push_back((*numbered, call));
             }
         }
         for (request, call) in archived {
@@ -255,7 +255,7 @@ impl Serving {
             .and_then(|bytes| Page::decode(&bytes))
             .filter(|page| search.verify(self.partition, page).is_ok());
         match call.page {
-            Some(_) => self.searches.under_way.push_back((request, call)),
+            Some(_) => self.searches.in_flight.push_back((request, call)),
             None => {
                 outputs.send(call.refused(FetchRefusal::Trimmed { start: self.sequencer.start() }))
             }

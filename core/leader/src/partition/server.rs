@@ -407,14 +407,14 @@ impl PartitionServer {
 
     /// Ends a session whose replicas don't answer.
     fn give_up(&mut self, cx: &mut Context<'_>, outputs: &mut PartitionOutputs) {
-        let patience = self.config.patience;
+        let timeout = self.config.patience;
         let (deadline, reason) = match &self.state {
             State::Resting { .. } | State::Seeking => return,
             State::Opening(_) | State::Rebuilding { .. } => {
-                (self.opening.deadline(patience), "its replicas don't answer while it opens")
+                (self.opening.deadline(timeout), "its replicas don't answer while it opens")
             }
             State::Serving(serving) => {
-                (serving.quorum_deadline(patience), "no quorum of its replicas answers")
+                (serving.quorum_deadline(timeout), "no quorum of its replicas answers")
             }
         };
         if deadline.is_some_and(|deadline| deadline <= cx.now) {
@@ -519,8 +519,8 @@ impl Driver for PartitionServer {
         said: SequencerOutputs,
         outputs: &mut PartitionOutputs,
     ) -> Vec<SequencerOutput> {
-        for letter in &said.letters {
-            let OutboundMessage::ToReplica { request, payload, .. } = letter else { continue };
+        for message in &said.letters {
+            let OutboundMessage::ToReplica { request, payload, .. } = message else { continue };
             if matches!(request.request, ReplicaRequest::Repair { .. }) {
                 self.counted().repairs += 1;
             }

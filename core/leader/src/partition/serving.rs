@@ -61,8 +61,8 @@ pub(super) struct Serving {
 }
 
 impl Serving {
-    pub(super) fn deadline(&self, patience: Duration) -> Option<Time> {
-        let unanswered = self.quorum_deadline(patience);
+    pub(super) fn deadline(&self, timeout: Duration) -> Option<Time> {
+        let unanswered = self.quorum_deadline(timeout);
         let waits = [
             self.sequencer.deadline(),
             self.retry_at,
@@ -187,7 +187,7 @@ impl Serving {
                 MountsOutput::ReadArchive { request, first, to, max_bytes } => {
                     let name = self.mounts.lineage().first_with(first);
                     let read = self.archive.begin(request, name, first, to, max_bytes);
-                    outputs.send(self.archive_letter(request, read));
+                    outputs.send(self.archive_message(request, read));
                 }
                 MountsOutput::Confirm { round } => self.sequencer.confirm(round, next),
             }
@@ -195,7 +195,7 @@ impl Serving {
     }
 
     /// Builds the message that requests a read from the archive.
-    pub(super) fn archive_letter(&self, request: u64, read: ArchiveRead) -> OutboundMessage {
+    pub(super) fn archive_message(&self, request: u64, read: ArchiveRead) -> OutboundMessage {
         let (partition, session) = (self.partition, self.sequencer.session());
         OutboundMessage::ReadArchive { ticket: ArchiveTicket { partition, session, request }, read }
     }

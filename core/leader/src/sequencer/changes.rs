@@ -25,8 +25,8 @@ impl Sequencer {
     /// unchanged. A target that is empty or has too many members is treated as `None`.
     pub fn aim(&mut self, target: Option<ReplicaSet>, outputs: &mut SequencerOutputs) {
         self.target = target.filter(ReplicaSet::is_sound);
-        self.has_strangers = true;
-        self.drop_strangers(outputs);
+        self.has_non_members = true;
+        self.drop_non_members(outputs);
         let known: Vec<_> = self.replicas.keys().copied().collect();
         for node in known {
             if self.progress(node).stage == Stage::Foreign && self.learner(node).is_some() {
@@ -60,7 +60,7 @@ impl Sequencer {
         let ready = missing.iter().find(|member| self.is_caught_up(**member));
         if missing.is_empty() && surplus.is_empty() {
             self.target = None;
-            self.has_strangers = true;
+            self.has_non_members = true;
             return;
         }
         let next = match ready {
@@ -186,16 +186,16 @@ impl Sequencer {
         let change = *pending.take().expect("checked above");
         log.change(change.clone());
         outputs.push(SequencerOutput::SetCommitted(change));
-        self.has_strangers = true;
+        self.has_non_members = true;
         true
     }
 
     /// Forgets the nodes that are not in the committed replica set, the pending set or the target set.
-    pub(super) fn drop_strangers(&mut self, outputs: &mut SequencerOutputs) {
+    pub(super) fn drop_non_members(&mut self, outputs: &mut SequencerOutputs) {
         let Phase::Open { log, pending } = &self.phase else {
             return;
         };
-        if !std::mem::take(&mut self.has_strangers) {
+        if !std::mem::take(&mut self.has_non_members) {
             return;
         }
         let sets = pending.iter().map(|change| &change.replicas);

@@ -105,8 +105,8 @@ pub struct Sequencer {
     alone_since: Option<Time>,
     /// While the choice waits for an unreadable record: when to ask the replicas again.
     waits_until: Option<Time>,
-    /// Whether `replicas` may contain nodes that are no longer needed, for `drop_strangers` to remove.
-    has_strangers: bool,
+    /// Whether `replicas` may contain nodes that are no longer needed, for `drop_non_members` to remove.
+    has_non_members: bool,
 }
 
 impl Sequencer {
@@ -139,7 +139,7 @@ impl Sequencer {
             quiet_since: Time::ZERO,
             alone_since: None,
             waits_until: None,
-            has_strangers: false,
+            has_non_members: false,
         }
     }
 
@@ -326,7 +326,7 @@ impl Sequencer {
             ReplicaAnswer::Space { is_full } => self.on_space(now, node, is_full, outputs),
             ReplicaAnswer::Quota { is_over } => self.progress(node).is_over_quota = is_over,
         }
-        self.drop_strangers(outputs);
+        self.drop_non_members(outputs);
     }
 
     /// Asserts the invariants that hold after every step. Scans all data in flight.

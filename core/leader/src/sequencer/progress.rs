@@ -206,7 +206,7 @@ impl Progress {
     }
 
     /// Whether the replica has acknowledged everything sent to it, and no catch-up read or repair is in flight.
-    pub(super) fn has_nothing_under_way(&self) -> bool {
+    pub(super) fn has_nothing_in_flight(&self) -> bool {
         self.sent == self.last
             && self.sent_version == self.version
             && !self.reading

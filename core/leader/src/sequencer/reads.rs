@@ -43,7 +43,7 @@ pub(super) struct Read {
 /// All reads of a session, by number.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub(super) struct ReplicaReads {
-    under_way: BTreeMap<u64, Read>,
+    in_flight: BTreeMap<u64, Read>,
     last: u64,
 }
 
@@ -59,7 +59,7 @@ impl ReplicaReads {
         self.last += 1;
         let (source, failed, search) = Default::default();
         let read = Read { purpose, next, to, max_bytes, source, failed, search };
-        self.under_way.insert(self.last, read);
+        self.in_flight.insert(self.last, read);
         self.last
     }
 
@@ -72,34 +72,34 @@ impl ReplicaReads {
 
     /// The read of this number, if it is in flight and `node` was asked.
     pub(super) fn asked_of(&mut self, request: u64, node: NodeId) -> Option<&mut Read> {
-        self.under_way.get_mut(&request).filter(|read| read.source == Some(node))
+        self.in_flight.get_mut(&request).filter(|read| read.source == Some(node))
     }
 
     /// The read of this number, if it is in flight.
     pub(super) fn find(&mut self, request: u64) -> Option<&mut Read> {
-        self.under_way.get_mut(&request)
+        self.in_flight.get_mut(&request)
     }
 
     /// Ends a read.
     pub(super) fn end(&mut self, request: u64) -> Option<Read> {
-        self.under_way.remove(&request)
+        self.in_flight.remove(&request)
     }
 
     /// Whether something is being read to repair a replica.
     pub(super) fn repairs(&self, node: NodeId) -> bool {
-        self.under_way.values().any(|read| read.purpose == ReadPurpose::Repair(node))
+        self.in_flight.values().any(|read| read.purpose == ReadPurpose::Repair(node))
     }
 
     /// Cancels the reads that catch up or repair this replica.
     pub(super) fn end_for(&mut self, node: NodeId) {
         let is_for = |read: &Read| matches!(read.purpose, ReadPurpose::CatchUp(other) | ReadPurpose::Repair(other) if other == node);
-        self.under_way.retain(|_, read| !is_for(read));
+        self.in_flight.retain(|_, read| !is_for(read));
     }
 
     /// Unassigns all reads from a lost source. Replicas that failed these reads earlier may be asked again, because
     /// they may be the only sources left.
     pub(super) fn abandon(&mut self, source: NodeId) {
-        for read in self.under_way.values_mut().filter(|read| read.source == Some(source)) {
+        for read in self.in_flight.values_mut().filter(|read| read.source == Some(source)) {
             read.source = None;
             read.failed.clear();
         }
@@ -107,7 +107,7 @@ impl ReplicaReads {
 
     /// The reads that have no source.
     pub(super) fn waiting(&self) -> Vec<u64> {
-        let waiting = self.under_way.iter().filter(|(_, read)| read.source.is_none());
+        let waiting = self.in_flight.iter().filter(|(_, read)| read.source.is_none());
         waiting.map(|(request, _)| *request).collect()
     }
 }

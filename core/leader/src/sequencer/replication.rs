@@ -187,7 +187,7 @@ impl Sequencer {
         self.pipeline = super::Pipeline::new(self.session, committed, self.config.keep_bytes);
         let set = log.set().clone();
         self.phase = Phase::Open { log, pending: None };
-        self.has_strangers = true;
+        self.has_non_members = true;
         self.quiet_since = now;
         outputs.extend(self.fork.take().map(SequencerOutput::Forked));
         if set.version > self.hint.version {

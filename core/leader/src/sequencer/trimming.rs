@@ -57,7 +57,7 @@ impl Sequencer {
         let start = self.start();
         let progress = self.progress(node);
         let is_left_behind = progress.sent < start;
-        if is_left_behind && progress.has_nothing_under_way() {
+        if is_left_behind && progress.has_nothing_in_flight() {
             self.adopt(node, outputs);
         }
         is_left_behind

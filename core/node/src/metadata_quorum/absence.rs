@@ -27,18 +27,18 @@ impl MetadataQuorum {
         if cx.now.since(since) < LONG || std::mem::replace(&mut self.absence.is_told, true) {
             return;
         }
-        let text = match &self.seats {
+        let text = match &self.voters {
             Some(_) if self.awaits_seed() => format!(
                 "this node's data directory has a cluster of its own, and no node answers at {}, which may \
                  belong to another cluster. It serves nothing until one answers; to run it alone, start \
                  it without --coordinator",
                 listed(self.search.known())
             ),
-            Some(seats) => format!(
+            Some(voters) => format!(
                 "the cluster has no coordinator: a majority of the metadata voters ({}) must \
                  be running; until then partitions are served as before, but the cluster \
                  metadata can't change",
-                listed(seats.replicas().nodes())
+                listed(voters.replicas().nodes())
             ),
             None => format!(
                 "found no node that knows the cluster at {}: start one there, or pass other \

@@ -18,10 +18,10 @@ const SHORTEST: Duration = Duration::from_millis(20);
 const LONGEST: Duration = Duration::from_millis(500);
 
 /// How long each has to answer in the first round; it doubles.
-const FIRST_PATIENCE: Duration = Duration::from_millis(400);
+const FIRST_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The longest that one has.
-const MOST_PATIENCE: Duration = Duration::from_millis(3200);
+const MAX_TIMEOUT: Duration = Duration::from_millis(3200);
 
 /// Whom a node asks for the coordinator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ pub(super) struct Search {
     is_led: bool,
     pause: Duration,
     /// How long each has to answer in this round.
-    patience: Duration,
+    timeout: Duration,
     /// When the one that is asked is passed over.
     passes_at: Option<Time>,
     /// When the next round begins.
@@ -73,7 +73,7 @@ impl Search {
             asked: BTreeSet::new(),
             is_led: false,
             pause: SHORTEST,
-            patience: FIRST_PATIENCE,
+            timeout: FIRST_TIMEOUT,
             passes_at: None,
             resumes_at: None,
         }
@@ -116,7 +116,7 @@ impl Search {
     /// Whoever was asked coordinates.
     pub(super) fn on_found(&mut self) {
         self.is_found = true;
-        (self.pause, self.patience, self.passes_at) = (SHORTEST, FIRST_PATIENCE, None);
+        (self.pause, self.timeout, self.passes_at) = (SHORTEST, FIRST_TIMEOUT, None);
         self.resumes_at = None;
         self.asked.clear();
     }
@@ -124,7 +124,7 @@ impl Search {
     /// Whoever was asked has begun to answer, and gets the time to end.
     pub(super) fn on_answering(&mut self, now: Time) {
         if self.passes_at.is_some() {
-            self.passes_at = Some(now + MOST_PATIENCE);
+            self.passes_at = Some(now + MAX_TIMEOUT);
         }
     }
 
@@ -132,7 +132,7 @@ impl Search {
     /// been the connection alone.
     pub(super) fn on_lost(&mut self, now: Time, random: &mut Random) -> Option<Step> {
         if std::mem::take(&mut self.is_found) {
-            self.passes_at = Some(now + self.patience);
+            self.passes_at = Some(now + self.timeout);
             return None;
         }
         self.pass_over(now, random)
@@ -186,11 +186,11 @@ impl Search {
         if let Some(address) = left.next().cloned() {
             self.hint.take_if(|hint| *hint == address);
             self.target = Some(address.clone());
-            self.passes_at = Some(now + self.patience);
+            self.passes_at = Some(now + self.timeout);
             return Step::Ask(address);
         }
         self.passes_at = None;
-        self.patience = (self.patience * 2).min(MOST_PATIENCE);
+        self.timeout = (self.timeout * 2).min(MAX_TIMEOUT);
         self.hint = None;
         self.resumes_at = Some(now + random.between(self.pause / 2, self.pause));
         self.pause = (self.pause * 2).min(LONGEST);

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use waltz_cluster::coordinator::Coordinator;
-use waltz_cluster::metadata::{Directory, MetadataEntry, Name, leap};
-use waltz_cluster::placement::seating;
+use waltz_cluster::metadata::{Directory, MetadataEntry, Name, bump_counters};
+use waltz_cluster::placement::target_voters;
 use waltz_io::{Caller, Context, Ticket};
 use waltz_leader::sequencer::{Driver, Sequencer, SequencerOutputs};
 use waltz_protocol::cluster::Voters;
@@ -24,7 +24,7 @@ use super::ledger::{Ledger, RecordLog};
 use super::{MetadataQuorum, MetadataQuorumOutput, MetadataQuorumOutputs, Role};
 
 /// How long a voter may be down before another node, if available, replaces it.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A coordinator, and where its changes go.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,11 +155,11 @@ impl MetadataQuorum {
         removed: BTreeSet<NodeId>,
         out: &mut MetadataQuorumOutputs,
     ) {
-        let (Role::Hosting(hosting), Some(seats)) = (&mut self.role, &self.seats) else { return };
+        let (Role::Hosting(hosting), Some(voters)) = (&mut self.role, &self.voters) else { return };
         let Some(sequencer) = hosting.sequencer().filter(|sequencer| sequencer.is_open()) else {
             return;
         };
-        let located = seats.clone().located(|node| directory.address(node).cloned());
+        let located = voters.clone().located(|node| directory.address(node).cloned());
         let current = sequencer.set().replicas.clone();
         // Operators stop a node once they read this line, so it is logged only when the metadata has the new voters.
         let is_recorded =
@@ -170,14 +170,14 @@ impl MetadataQuorum {
         for node in current.nodes().filter(away) {
             hosting.absent.entry(node).or_insert(cx.now);
         }
-        let ends = hosting.absent.values().map(|since| *since + PATIENCE);
+        let ends = hosting.absent.values().map(|since| *since + TIMEOUT);
         hosting.reviews_at = ends.filter(|time| *time > cx.now).min();
-        let gone = hosting.absent.iter().filter(|(_, since)| cx.now.since(**since) >= PATIENCE);
+        let gone = hosting.absent.iter().filter(|(_, since)| cx.now.since(**since) >= TIMEOUT);
         let gone: BTreeSet<_> = gone.map(|(node, _)| *node).chain(removed).collect();
-        if located != *seats {
+        if located != *voters {
             self.publish(cx, located, out);
         }
-        let target = seating(directory, &current, &gone).filter(|_| may_move);
+        let target = target_voters(directory, &current, &gone).filter(|_| may_move);
         if let Some(target) = target {
             self.with_sequencer(cx, out, |sequencer, said| sequencer.aim(Some(target), said));
         } else if let Role::Hosting(hosting) = &mut self.role
@@ -226,7 +226,7 @@ impl MetadataQuorum {
         };
         hosting.ledger = Ledger::Log(Box::new(RecordLog::new(sequencer, false, run_bytes)));
         let own = self.config.address.clone();
-        self.seats = Some(Voters::unlocated(log, &set).located(|_| Some(own.clone())));
+        self.voters = Some(Voters::unlocated(log, &set).located(|_| Some(own.clone())));
         self.reach_members(cx, out);
     }
 
@@ -251,8 +251,8 @@ impl MetadataQuorum {
         self.begin_to_host(cx, Hosting::new(coordinator, ledger), out);
         self.on_set_committed(cx, &set, out);
         self.decide(cx, out, |coordinator, _, _| {
-            for fact in leap(coordinator.entries(), set.version.fork()) {
-                coordinator.put(fact.name().key(), Some(fact.value()));
+            for entry in bump_counters(coordinator.entries(), set.version.fork()) {
+                coordinator.put(entry.name().key(), Some(entry.value()));
             }
         });
         self.keep(cx, next, out);
@@ -283,7 +283,7 @@ impl MetadataQuorum {
             );
             out.push(MetadataQuorumOutput::Hosts(false));
         }
-        self.search.set_members(self.seats.iter().flat_map(Voters::addresses));
+        self.search.set_members(self.voters.iter().flat_map(Voters::addresses));
     }
 
     /// The session can't go on.
@@ -375,20 +375,20 @@ impl MetadataQuorum {
         set: &SetChange,
         out: &mut MetadataQuorumOutputs,
     ) {
-        let Some(seats) = self.seats.clone() else { return };
+        let Some(voters) = self.voters.clone() else { return };
         let own = (self.config.member.node, self.config.address.clone());
         let known = |node| match node == own.0 {
             true => Some(own.1.clone()),
             false => self.address(node).cloned(),
         };
-        let seats = Voters::unlocated(seats.log, set).located(known);
-        self.publish(cx, seats, out);
+        let voters = Voters::unlocated(voters.log, set).located(known);
+        self.publish(cx, voters, out);
     }
 
     /// Writes the voters and their addresses to the metadata.
-    fn publish(&mut self, cx: &mut Context<'_>, seats: Voters, out: &mut MetadataQuorumOutputs) {
-        let value = MetadataEntry::Council(seats.clone()).value();
-        self.take_seats(cx, seats);
+    fn publish(&mut self, cx: &mut Context<'_>, voters: Voters, out: &mut MetadataQuorumOutputs) {
+        let value = MetadataEntry::Council(voters.clone()).value();
+        self.adopt_voters(cx, voters);
         self.decide(cx, out, |coordinator, _, _| coordinator.put(Name::Council.key(), Some(value)));
     }
 }

@@ -40,10 +40,10 @@ use discovery::{Search, Step};
 use entries::Fold;
 pub use entries::{EntryError, changes_in};
 use hosting::Hosting;
-pub(crate) use notes::noted_recollection;
+pub(crate) use notes::noted_metadata_copy;
 pub use notes::noted_stamps;
 pub use other_clusters::seats_in;
-use other_clusters::seats_of;
+use other_clusters::voters_of;
 pub use recovery::{kept_outside, needless};
 pub use restoration::{Restoration, RestorationError, lacking, restoration};
 use serde::{Deserialize, Serialize};
@@ -126,7 +126,7 @@ pub struct MetadataQuorum {
     config: MetadataQuorumConfig,
     role: Role,
     /// The voters, as far as this node knows.
-    seats: Option<Voters>,
+    voters: Option<Voters>,
     search: Search,
     absence: Absence,
     /// When this node opens a session, if nobody else coordinates by then.
@@ -147,7 +147,7 @@ pub struct MetadataQuorum {
     /// version stored there as the only coordinator.
     notes: Coordinator,
     /// The on-disk copy of the metadata, as stored in `notes`.
-    recollection: Option<MetadataCopy>,
+    metadata_copy: Option<MetadataCopy>,
     /// Whether a node has answered this one's search for the coordinator since it started.
     is_answered: bool,
 }
@@ -159,23 +159,23 @@ impl MetadataQuorum {
         notes: Coordinator,
         replica: Option<(CreationId, SetChange, Option<SessionId>)>,
     ) -> Self {
-        let noted = notes.value(&Name::Council.key()).and_then(seats_of);
+        let noted = notes.value(&Name::Council.key()).and_then(voters_of);
         let highest = replica.as_ref().and_then(|(.., promise)| Some((*promise)?.epoch));
         let kept = replica.map(|(log, set, _)| Voters::unlocated(log, &set));
-        let seats = match (kept, noted) {
+        let voters = match (kept, noted) {
             (Some(kept), Some(noted)) if kept.follow(&noted) => {
                 Some(kept.located(|node| noted.address(node).cloned()))
             }
             (kept, noted) => noted.or(kept),
         };
         let mut search = Search::new(config.address.clone(), config.seeds.clone());
-        search.set_members(seats.iter().flat_map(Voters::addresses));
+        search.set_members(voters.iter().flat_map(Voters::addresses));
         Self {
             addresses: BTreeMap::new(),
             reachable: BTreeMap::from([(config.member.node, config.newest)]),
             config,
             role: Role::Follower,
-            seats,
+            voters,
             search,
             absence: Absence::default(),
             stands_at: None,
@@ -183,7 +183,7 @@ impl MetadataQuorum {
             survivors: None,
             highest,
             lost: None,
-            recollection: noted_recollection(&notes),
+            metadata_copy: noted_metadata_copy(&notes),
             is_answered: false,
             notes,
         }
@@ -191,7 +191,7 @@ impl MetadataQuorum {
 
     /// Begins: looks for whoever coordinates, or does so where there is no cluster yet.
     pub fn start(&mut self, cx: &mut Context<'_>, out: &mut MetadataQuorumOutputs) {
-        let founds = self.config.founds && self.seats.is_none();
+        let founds = self.config.founds && self.voters.is_none();
         if founds && !self.config.writes {
             let text = "the journal is suspect and can't be written: this node can't be the coordinator \
              until it has a new journal";
@@ -226,20 +226,20 @@ impl MetadataQuorum {
 
     /// The voters, as far as this node knows.
     pub fn seats(&self) -> Option<&Voters> {
-        self.seats.as_ref()
+        self.voters.as_ref()
     }
 
     /// The nodes that the metadata quorum needs connections to.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let members = self.seats.iter().flat_map(|seats| &seats.members);
+        let members = self.voters.iter().flat_map(|voters| &voters.members);
         let sequencer = self.sequencer().into_iter().flat_map(Sequencer::nodes);
-        members.map(|seat| seat.member.node).chain(sequencer)
+        members.map(|voter| voter.member.node).chain(sequencer)
     }
 
     /// Returns the address of a member, as far as this node knows.
     pub fn address(&self, node: NodeId) -> Option<&Address> {
-        let seat = self.seats.as_ref().and_then(|seats| seats.address(node));
-        seat.or_else(|| self.addresses.get(&node))
+        let voter = self.voters.as_ref().and_then(|voters| voters.address(node));
+        voter.or_else(|| self.addresses.get(&node))
     }
 
     /// Returns where a node listens as it has said itself.
@@ -309,10 +309,10 @@ impl MetadataQuorum {
     }
 
     /// Handles the list of voters in the metadata. It may be outdated, if other nodes have just reported newer voters.
-    pub fn on_recorded_seats(&mut self, cx: &mut Context<'_>, seats: &Voters) {
-        let is_known = |own: &Voters| own == seats || own.follow(seats);
-        if !self.is_hosting() && !self.seats.as_ref().is_some_and(is_known) {
-            self.take_seats(cx, seats.clone());
+    pub fn on_recorded_seats(&mut self, cx: &mut Context<'_>, voters: &Voters) {
+        let is_known = |own: &Voters| own == voters || own.follow(voters);
+        if !self.is_hosting() && !self.voters.as_ref().is_some_and(is_known) {
+            self.adopt_voters(cx, voters.clone());
         }
     }
 
@@ -328,15 +328,15 @@ impl MetadataQuorum {
 
     /// The voters that have reported another address than the metadata has for them.
     pub fn moved_members(&self) -> impl Iterator<Item = (NodeId, &Address)> {
-        self.seats.iter().flat_map(|seats| &seats.members).filter_map(|seat| {
-            let told = self.addresses.get(&seat.member.node)?;
-            (seat.address.as_ref() != Some(told)).then_some((seat.member.node, told))
+        self.voters.iter().flat_map(|voters| &voters.members).filter_map(|voter| {
+            let told = self.addresses.get(&voter.member.node)?;
+            (voter.address.as_ref() != Some(told)).then_some((voter.member.node, told))
         })
     }
 
     /// Has the search ask each voter at its recorded address, and at the one that it has reported.
     fn locate_members(&mut self) {
-        let recorded = self.seats.iter().flat_map(Voters::addresses);
+        let recorded = self.voters.iter().flat_map(Voters::addresses);
         let all: Vec<_> =
             recorded.chain(self.moved_members().map(|(_, told)| told)).cloned().collect();
         self.search.set_members(all.iter());
@@ -346,28 +346,28 @@ impl MetadataQuorum {
     pub fn on_told_seats(
         &mut self,
         cx: &mut Context<'_>,
-        seats: &Voters,
+        voters: &Voters,
         out: &mut MetadataQuorumOutputs,
     ) {
-        let news = match &self.seats {
-            None => Some(seats.clone()),
-            Some(known) => known.learn(seats),
+        let newer = match &self.voters {
+            None => Some(voters.clone()),
+            Some(known) => known.learn(voters),
         };
         // Who had the only replica, and lost it, has nobody to wait for: what disks know has to do.
         let own = self.config.member;
-        let is_lost = seats.members.iter().all(|seat| seat.member.node == own.node)
-            && seats.rank(own).is_none();
+        let is_lost = voters.members.iter().all(|voter| voter.member.node == own.node)
+            && voters.rank(own).is_none();
         let is_founding = self.is_founding();
         if is_lost && is_founding {
-            self.lost = Some(seats.clone());
+            self.lost = Some(voters.clone());
         }
         let founds = is_founding && !self.config.planted.has(PlantedBug::FoundAgain);
-        let is_given_up = self.is_given_up(seats);
+        let is_given_up = self.is_given_up(voters);
         let may_learn = founds || is_given_up || !self.is_hosting();
-        let Some(news) = news.filter(|_| !is_lost && may_learn) else {
+        let Some(newer) = newer.filter(|_| !is_lost && may_learn) else {
             return;
         };
-        self.take_seats(cx, news);
+        self.adopt_voters(cx, newer);
         if is_given_up && self.is_hosting() {
             let text = "an operator has recovered the cluster metadata by force without this node's \
              metadata quorum, whose nodes now follow the recovered metadata. Transactions \
@@ -471,13 +471,13 @@ impl MetadataQuorum {
             }
             Some(Step::Leaderless) => {
                 self.miss_coordinator(cx);
-                let rank = self.seats.as_ref().and_then(|seats| seats.rank(self.config.member));
+                let rank = self.voters.as_ref().and_then(|voters| voters.rank(self.config.member));
                 if let Some(rank) = rank.filter(|_| self.role == Role::Follower)
                     && self.stands_at.is_none()
                     && !self.awaits_seed()
                 {
                     // A sole voter does not wait.
-                    let others = self.seats.iter().any(|seats| seats.members.len() > 1);
+                    let others = self.voters.iter().any(|voters| voters.members.len() > 1);
                     let pause = TURN * rank as u32 + cx.random.between(Duration::ZERO, TURN / 4);
                     let stands_at = if others { cx.now + pause } else { cx.now };
                     self.stands_at = Some(stands_at.max(self.yields_until));
@@ -487,13 +487,13 @@ impl MetadataQuorum {
     }
 
     /// Keeps in mind who the voters are, beyond this life of the node.
-    fn take_seats(&mut self, cx: &mut Context<'_>, seats: Voters) {
+    fn adopt_voters(&mut self, cx: &mut Context<'_>, voters: Voters) {
         if self.config.writes {
-            let value = MetadataEntry::Council(seats.clone()).value();
+            let value = MetadataEntry::Council(voters.clone()).value();
             self.notes.put(Name::Council.key(), Some(value));
             self.write_notes(cx);
         }
-        self.seats = Some(seats);
+        self.voters = Some(voters);
         self.locate_members();
     }
 }

@@ -21,40 +21,42 @@ use waltz_replica::journal;
 use super::MetadataQuorum;
 
 /// The journal key of the disk generations.
-const STAMPS: &str = "stamps";
+const DISK_GENERATIONS: &str = "stamps";
 /// The journal key of the on-disk copy of the metadata.
-const RECOLLECTION: &str = "recollection";
+const METADATA_COPY: &str = "recollection";
 
 /// The disk generations that a node's journal has noted. None if a later program wrote them.
 pub fn noted_stamps(notes: &Coordinator) -> Option<Vec<DiskGeneration>> {
-    notes.value(STAMPS).map_or(Some(Vec::new()), |entry| postcard::from_bytes(&entry.value).ok())
+    notes
+        .value(DISK_GENERATIONS)
+        .map_or(Some(Vec::new()), |entry| postcard::from_bytes(&entry.value).ok())
 }
 
 /// Reads the on-disk copy of the metadata from the journal's state.
-pub(crate) fn noted_recollection(notes: &Coordinator) -> Option<MetadataCopy> {
-    postcard::from_bytes(&notes.value(RECOLLECTION)?.value).ok()
+pub(crate) fn noted_metadata_copy(notes: &Coordinator) -> Option<MetadataCopy> {
+    postcard::from_bytes(&notes.value(METADATA_COPY)?.value).ok()
 }
 
 impl MetadataQuorum {
     /// Replaces the stored disk generations. They are durable once all journal writes so far are.
-    pub fn note_stamps(&mut self, cx: &mut Context<'_>, stamps: &[DiskGeneration]) {
-        let value = encoding::encoded(stamps);
-        self.notes.put(STAMPS.to_owned(), Some(value.into()));
+    pub fn note_stamps(&mut self, cx: &mut Context<'_>, generations: &[DiskGeneration]) {
+        let value = encoding::encoded(generations);
+        self.notes.put(DISK_GENERATIONS.to_owned(), Some(value.into()));
         self.write_notes(cx);
     }
 
     /// Returns the on-disk copy of the metadata.
     pub fn recollection(&self) -> Option<&MetadataCopy> {
-        self.recollection.as_ref()
+        self.metadata_copy.as_ref()
     }
 
     /// Replaces the on-disk copy of the metadata.
-    pub fn remember(&mut self, cx: &mut Context<'_>, recollection: MetadataCopy) {
+    pub fn remember(&mut self, cx: &mut Context<'_>, copy: MetadataCopy) {
         if self.config.writes {
-            let value = encoding::encoded(&recollection);
-            self.notes.put(RECOLLECTION.to_owned(), Some(value.into()));
+            let value = encoding::encoded(&copy);
+            self.notes.put(METADATA_COPY.to_owned(), Some(value.into()));
             self.write_notes(cx);
-            self.recollection = Some(recollection);
+            self.metadata_copy = Some(copy);
         }
     }
 
@@ -71,8 +73,8 @@ impl MetadataQuorum {
     pub(super) fn former(&self) -> Option<Snapshot> {
         let mut snapshot = self.notes.snapshot();
         snapshot.entries.remove(&Name::Council.key());
-        snapshot.entries.remove(STAMPS);
-        snapshot.entries.remove(RECOLLECTION);
+        snapshot.entries.remove(DISK_GENERATIONS);
+        snapshot.entries.remove(METADATA_COPY);
         (!snapshot.entries.is_empty()).then_some(snapshot)
     }
 }

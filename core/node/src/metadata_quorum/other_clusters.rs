@@ -20,21 +20,21 @@ use super::{MetadataQuorum, MetadataQuorumOutput, MetadataQuorumOutputs};
 pub fn seats_in(entries: &[(Key, Versioned)]) -> Option<Voters> {
     let key = Name::Council.key();
     let (_, versioned) = entries.iter().find(|(name, _)| *name == key)?;
-    seats_of(versioned)
+    voters_of(versioned)
 }
 
 /// Decodes the voters from a value of the key `council`.
-pub(super) fn seats_of(value: &Versioned) -> Option<Voters> {
+pub(super) fn voters_of(value: &Versioned) -> Option<Voters> {
     match MetadataEntry::decode(Name::Council, &value.value) {
-        Ok(MetadataEntry::Council(seats)) => Some(seats),
+        Ok(MetadataEntry::Council(voters)) => Some(voters),
         _ => None,
     }
 }
 
 impl MetadataQuorum {
     /// Whether these voters belong to a different cluster than this node's disk.
-    pub fn is_strange(&self, seats: &Voters) -> bool {
-        let knows_another = self.seats.as_ref().is_some_and(|own| own.log != seats.log);
+    pub fn is_strange(&self, voters: &Voters) -> bool {
+        let knows_another = self.voters.as_ref().is_some_and(|own| own.log != voters.log);
         knows_another && !self.is_founding() && !self.config.planted.has(PlantedBug::JoinStrangers)
     }
 
@@ -54,16 +54,16 @@ impl MetadataQuorum {
     /// A node of another cluster answers at an address, where this one was told to join it, or not.
     pub fn on_stranger(
         &mut self,
-        (address, seats): (&Address, &Voters),
+        (address, voters): (&Address, &Voters),
         is_wanted: bool,
         out: &mut MetadataQuorumOutputs,
     ) {
-        let Some(own) = &self.seats else { return };
-        assert_ne!(own.log, seats.log, "a node of another cluster has a different metadata log");
-        let (member, ours, theirs) = (self.config.member, own.log, seats.log);
-        let is_counted = seats.members.iter().any(|seat| {
-            let listens_here = seat.address.as_ref().is_none_or(|at| *at == self.config.address);
-            seat.member.node == member.node && seat.member != member && listens_here
+        let Some(own) = &self.voters else { return };
+        assert_ne!(own.log, voters.log, "a node of another cluster has a different metadata log");
+        let (member, ours, theirs) = (self.config.member, own.log, voters.log);
+        let is_counted = voters.members.iter().any(|voter| {
+            let listens_here = voter.address.as_ref().is_none_or(|at| *at == self.config.address);
+            voter.member.node == member.node && voter.member != member && listens_here
         });
         let reason = match self.keeps_record_alone() {
             true if is_counted => format!(
@@ -96,13 +96,13 @@ impl MetadataQuorum {
     pub(super) fn awaits_seed(&self) -> bool {
         let joins_others = !self.config.seeds.is_empty() && !self.is_seed(&self.config.address);
         let was_always_alone =
-            self.seats.as_ref().is_some_and(|own| own.version == SetVersion::FIRST);
+            self.voters.as_ref().is_some_and(|own| own.version == SetVersion::FIRST);
         joins_others && was_always_alone && self.keeps_record_alone() && !self.is_answered
     }
 
     /// Whether the metadata is on this node's disk and on no other.
     fn keeps_record_alone(&self) -> bool {
         let member = self.config.member;
-        self.seats.as_ref().is_some_and(|own| own.members.iter().all(|one| one.member == member))
+        self.voters.as_ref().is_some_and(|own| own.members.iter().all(|one| one.member == member))
     }
 }

@@ -27,17 +27,17 @@ pub fn kept_outside() -> OperatorRefusal {
 
 impl MetadataQuorum {
     /// Whether the metadata was recovered by force since it was what this node knows.
-    pub(super) fn is_given_up(&self, seats: &Voters) -> bool {
+    pub(super) fn is_given_up(&self, voters: &Voters) -> bool {
         let is_behind =
-            |own: &Voters| own.log == seats.log && own.version.fork() < seats.version.fork();
-        self.seats.as_ref().is_some_and(is_behind)
+            |own: &Voters| own.log == voters.log && own.version.fork() < voters.version.fork();
+        self.voters.as_ref().is_some_and(is_behind)
     }
 
     /// Whether this node knows that the metadata was recovered by force, and whoever says this does not.
-    pub fn knows_better(&self, seats: &Voters) -> bool {
+    pub fn knows_better(&self, voters: &Voters) -> bool {
         let is_ahead =
-            |own: &Voters| own.log == seats.log && own.version.fork() > seats.version.fork();
-        self.seats.as_ref().is_some_and(is_ahead)
+            |own: &Voters| own.log == voters.log && own.version.fork() > voters.version.fork();
+        self.voters.as_ref().is_some_and(is_ahead)
     }
 
     /// An operator has lost nodes for good: goes on with the metadata as the survivors have it. With `lost`, only if
@@ -53,17 +53,17 @@ impl MetadataQuorum {
         out: &mut MetadataQuorumOutputs,
     ) -> Result<(), OperatorRefusal> {
         let node = self.config.member.node;
-        let Some(seats) = &self.seats else {
+        let Some(voters) = &self.voters else {
             return if lost.is_some() { Ok(()) } else { Err(OperatorRefusal::NoReplica { node }) };
         };
-        let members: BTreeSet<_> = seats.replicas().nodes().collect();
+        let members: BTreeSet<_> = voters.replicas().nodes().collect();
         let (left, gone): (BTreeSet<_>, BTreeSet<_>) =
             members.iter().copied().partition(|node| survivors.contains(node));
         let is_meant = lost.is_none_or(|lost| gone.is_subset(lost));
         if !is_meant || left.len() > members.len() / 2 {
             return if lost.is_some() { Ok(()) } else { Err(needless()) };
         }
-        if seats.rank(self.config.member).is_none() || !left.contains(&node) {
+        if voters.rank(self.config.member).is_none() || !left.contains(&node) {
             // For a partition's sake another survivor may be asked.
             return if lost.is_some() { Ok(()) } else { Err(OperatorRefusal::NoReplica { node }) };
         }

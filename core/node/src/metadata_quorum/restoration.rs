@@ -103,10 +103,10 @@ struct LocatedReplica<'a> {
 /// When there is nothing to restore, or too little is known.
 pub fn restoration(
     mut inspections: Vec<NodeInspection>,
-    recollection: &MetadataCopy,
+    copy: &MetadataCopy,
 ) -> Result<Restoration, RestorationError> {
     for inspection in &mut inspections {
-        let is_left = |partition: PartitionId| !recollection.is_deleted(partition.log());
+        let is_left = |partition: PartitionId| !copy.is_deleted(partition.log());
         inspection.replicas.retain(|replica| is_left(replica.partition));
         inspection.generations.retain(|(partition, _)| is_left(*partition));
     }
@@ -156,13 +156,13 @@ pub fn restoration(
 /// set that is on its way may never be committed, and its server has it recorded when it is.
 pub fn lacking(
     inspections: &[NodeInspection],
-    recollection: &MetadataCopy,
+    copy: &MetadataCopy,
     recorded: &BTreeMap<PartitionId, SetVersion>,
     served: &BTreeMap<PartitionId, &PartitionStatus>,
 ) -> (Vec<KnownPartition>, Vec<RestorationError>) {
     let (mut lacking, mut untold) = (Vec::new(), Vec::new());
     for (partition, found) in replicas(inspections) {
-        if recollection.is_deleted(partition.log()) {
+        if copy.is_deleted(partition.log()) {
             continue;
         }
         let newest = recorded.get(&partition);
@@ -359,13 +359,13 @@ mod tests {
     #[test]
     fn a_log_that_was_deleted_is_not_restored() {
         let (name, settings) = ("drafts".to_owned(), LogSettings::default());
-        let mut recollection = MetadataCopy::default();
+        let mut copy = MetadataCopy::default();
         let log = Log { name, partitions: 1, replicas: 1, settings };
-        let drafts = recollection.logs.create(log).expect("there is room");
-        recollection.logs.delete("drafts", drafts).expect("it is there");
+        let drafts = copy.logs.create(log).expect("there is room");
+        copy.logs.delete("drafts", drafts).expect("it is there");
         let mut inspections = moved();
         inspections[0].replicas.push(replica(PartitionId::of(drafts, 0).0, 1, &[1], 1));
-        let restoration = restoration(inspections, &recollection).expect("a majority has answered");
+        let restoration = restoration(inspections, &copy).expect("a majority has answered");
         let partitions = restoration.partitions.iter().map(|known| known.partition);
         assert_eq!(partitions.collect::<Vec<_>>(), [PartitionId(0)]);
     }

@@ -19,8 +19,8 @@ const READ_BYTES: u32 = 1 << 20;
 impl MetadataQuorum {
     /// Opens a session over the voters, or by force over those that an operator has left.
     pub(super) fn stand(&mut self, cx: &mut Context<'_>, out: &mut MetadataQuorumOutputs) {
-        let Some(seats) = &self.seats else { return };
-        let (log, hint) = (seats.log, SetChange::initial(seats.version, seats.replicas()));
+        let Some(voters) = &self.voters else { return };
+        let (log, hint) = (voters.log, SetChange::initial(voters.version, voters.replicas()));
         let mut sequencer = self.sequence(cx, log, hint);
         if let Some(survivors) = &self.survivors {
             sequencer.force(survivors.clone());

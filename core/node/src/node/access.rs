@@ -41,8 +41,8 @@ impl Body {
             if let (Role::Admin, ClientRequest::Operate { request, .. }) = (needed, &request)
                 && !self.is_routine(conn, request)
             {
-                let (who, wish) = (self.links.shown(conn), request.told(&self.names));
-                let text = format!("audit: {who} asks to {wish}");
+                let (who, described) = (self.links.shown(conn), request.told(&self.names));
+                let text = format!("audit: {who} asks to {described}");
                 cx.report(Level::Info, request.partition(), text);
             }
             return Some(request);

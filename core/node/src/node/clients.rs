@@ -67,13 +67,13 @@ impl Body {
                 return;
             }
             ClientRequest::Recollect { call } => {
-                let recollection = self.council.recollection().cloned().unwrap_or_default();
-                let reply = ServerReply::Recollection { call: *call, recollection };
+                let copy = self.quorum.recollection().cloned().unwrap_or_default();
+                let reply = ServerReply::Recollection { call: *call, recollection: copy };
                 self.links.send(cx, conn, &Message::Server(reply));
                 return;
             }
             ClientRequest::Standing { call } => {
-                let reply = ServerReply::Standing { call: *call, standing: self.standing() };
+                let reply = ServerReply::Standing { call: *call, standing: self.node_info() };
                 self.links.send(cx, conn, &Message::Server(reply));
                 return;
             }

@@ -34,8 +34,8 @@ impl Body {
         for partition in served {
             self.pass_instructions(cx, partition);
         }
-        self.arrange_council(cx);
-        self.look_for_namesake(cx);
+        self.arrange_quorum(cx);
+        self.look_for_duplicate(cx);
         self.connect_replicas(cx);
         self.watch_disks(cx);
         self.remember_logs(cx);
@@ -145,13 +145,13 @@ impl Body {
         let served = self.partitions.values().flat_map(|server| server.nodes());
         let servers = directory.nodes().filter(|(_, node)| node.server && self.config.roles.server);
         let servers = servers.map(|(node, _)| node);
-        let all = replicas.chain(served).chain(self.council.nodes()).chain(servers);
+        let all = replicas.chain(served).chain(self.quorum.nodes()).chain(servers);
         let peers: BTreeSet<_> = all.filter(|node| !self.is_here(*node)).collect();
-        let known = |node| directory.address(node).or(self.council.address(node));
+        let known = |node| directory.address(node).or(self.quorum.address(node));
         let address = |node: &NodeId| Some((*node, known(*node)?.clone()));
         let addresses: Vec<_> = peers.iter().filter_map(address).collect();
         let is_met = |seed: &Address| addresses.iter().any(|(_, address)| address == seed);
-        let seeds = self.council.seeds_to_greet();
+        let seeds = self.quorum.seeds_to_greet();
         let seeds: BTreeMap<_, _> = seeds
             .filter(|(_, seed)| !is_met(seed))
             .map(|(index, seed)| (index, seed.clone()))
@@ -162,14 +162,14 @@ impl Body {
         for (index, address) in &seeds {
             self.want(cx, Peer::Seed(*index), address);
         }
-        let is_seeking = self.council.is_seeking();
-        let has_namesake = self.agent.namesake().is_some();
+        let is_seeking = self.quorum.is_seeking();
+        let has_duplicate = self.agent.namesake().is_some();
         self.with_links(|links, events| {
             links.keep(
                 cx,
                 |peer| match peer {
                     Peer::Coordinator => is_seeking,
-                    Peer::Namesake => has_namesake,
+                    Peer::DuplicateId => has_duplicate,
                     Peer::Seed(index) => seeds.contains_key(&index),
                     Peer::Node(node) => peers.contains(&node),
                 },

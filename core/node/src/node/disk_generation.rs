@@ -11,7 +11,7 @@ impl Body {
     /// The agent says something of this node's disk.
     pub(super) fn on_disk_event(&mut self, cx: &mut Context<'_>, event: &AgentEvent) {
         match event {
-            AgentEvent::Stamp { kept } => self.note_stamps(cx, kept),
+            AgentEvent::Stamp { kept } => self.note_generations(cx, kept),
             AgentEvent::DiskSetBack => self.storage.mark_set_back(),
             _ => {}
         }
@@ -22,13 +22,13 @@ impl Body {
         }
     }
 
-    fn note_stamps(&mut self, cx: &mut Context<'_>, kept: &[DiskGeneration]) {
-        self.council.note_stamps(cx, kept);
+    fn note_generations(&mut self, cx: &mut Context<'_>, kept: &[DiskGeneration]) {
+        self.quorum.note_stamps(cx, kept);
         self.stamped_at = Some(cx.tickets.appended);
     }
 
     /// Everything up to a ticket is durable: disk generations may be, too.
-    pub(super) fn on_stamps_durable(&mut self, up_to: Ticket) {
+    pub(super) fn on_generations_durable(&mut self, up_to: Ticket) {
         if self.stamped_at.take_if(|ticket| *ticket <= up_to).is_some() {
             self.agent.on_stamped();
         }

@@ -11,34 +11,34 @@ use super::links::Peer;
 
 impl Body {
     /// Asks the process that has registered with this node's number whether it is there.
-    pub(super) fn look_for_namesake(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn look_for_duplicate(&mut self, cx: &mut Context<'_>) {
         if let Some(address) = self.agent.namesake().cloned() {
-            self.want(cx, Peer::Namesake, &address);
+            self.want(cx, Peer::DuplicateId, &address);
         }
     }
 
     /// Somebody answers with this node's number: it is to say where it listens, which an older version can't.
-    pub(super) fn on_namesake_reached(&mut self, cx: &mut Context<'_>, version: Version) {
+    pub(super) fn on_duplicate_reached(&mut self, cx: &mut Context<'_>, version: Version) {
         let introduction = self.introduction();
         match introduction.since() <= version {
-            true => self.links.send_to(cx, Peer::Namesake, &introduction, Bytes::new()),
-            false => self.on_namesake_gone(),
+            true => self.links.send_to(cx, Peer::DuplicateId, &introduction, Bytes::new()),
+            false => self.on_duplicate_gone(),
         }
     }
 
     /// Somebody dials who goes by this node's number: it is told where this one listens.
-    pub(super) fn answer_namesake(&mut self, cx: &mut Context<'_>, conn: ConnectionId) {
+    pub(super) fn answer_duplicate(&mut self, cx: &mut Context<'_>, conn: ConnectionId) {
         let introduction = self.introduction();
         self.links.send(cx, conn, &introduction);
     }
 
     /// Whoever answers with this node's number says where it listens.
-    pub(super) fn on_namesake(&mut self, cx: &mut Context<'_>, peer: Peer, address: &Address) {
+    pub(super) fn on_duplicate(&mut self, cx: &mut Context<'_>, peer: Peer, address: &Address) {
         let (node, own) = (self.config.node, &self.config.address);
         if address == own {
             // This very process, by another address. It may have been known by that before.
-            if peer == Peer::Namesake {
-                self.on_namesake_gone();
+            if peer == Peer::DuplicateId {
+                self.on_duplicate_gone();
             }
             return;
         }
@@ -55,7 +55,7 @@ impl Body {
     }
 
     /// Nobody answers with this node's number where somebody did.
-    pub(super) fn on_namesake_gone(&mut self) {
+    pub(super) fn on_duplicate_gone(&mut self) {
         self.agent.on_namesake_gone();
         self.is_directory_stale = true;
     }

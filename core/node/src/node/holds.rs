@@ -37,13 +37,13 @@ impl Body {
     /// under its legacy name, or an archive of all logs if the writer is limited to some of them.
     pub(super) fn changes_shared_hold(&self, request: &OperatorRequest, rights: Rights) -> bool {
         let Some(consumer) = request.consumer() else { return false };
-        let terms = self.agent.directory().terms();
+        let holds = self.agent.directory().terms();
         let is_legacy_hold = consumer == ARCHIVE_CONSUMER
-            && (terms.archive_hold() == consumer && self.config.archives
-                || terms.is_moving_archive_hold());
+            && (holds.archive_hold() == consumer && self.config.archives
+                || holds.is_moving_archive_hold());
         is_system_consumer(consumer) && !request.registers_entity_hold()
             || is_legacy_hold
-            || terms.new_logs().contains_key(consumer) && !rights.may(Role::Writer)
+            || holds.new_logs().contains_key(consumer) && !rights.may(Role::Writer)
     }
 
     /// Returns the mark up to which a partition may be trimmed, if it stores entities.

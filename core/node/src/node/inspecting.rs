@@ -1,7 +1,7 @@
 //! Builds the replies to inspection requests from admin tools: this node's view of the cluster metadata, its replicas,
 //! its release and the voters.
 
-use waltz_cluster::placement::seating;
+use waltz_cluster::placement::target_voters;
 use waltz_protocol::cluster::Voters;
 use waltz_protocol::id::{Member, NodeId, PartitionId, ReplicaSet};
 use waltz_protocol::wire::{NodeInfo, NodeInspection, NodeRegistration, ReplicaInspection};
@@ -33,17 +33,18 @@ impl Body {
     }
 
     /// Returns this node's release, and the current and next voters.
-    pub(super) fn standing(&self) -> NodeInfo {
+    pub(super) fn node_info(&self) -> NodeInfo {
         let directory = self.agent.directory();
         let current = directory.council().map(Voters::replicas);
         let next = current.as_ref().filter(|_| self.may_move_record());
-        let next = next.and_then(|current| seating(directory, current, &self.removed_keepers()));
+        let next =
+            next.and_then(|current| target_voters(directory, current, &self.removed_keepers()));
         // A node that has started without a metadata quorum knows the voters only from its disk. If that disk is a new
         // one, the voter with the node's old disk is left out.
-        let on_disk = self.council.seats().map(|seats| {
+        let on_disk = self.quorum.seats().map(|voters| {
             let is_former =
                 |one: &Member| self.is_here(one.node) && self.storage.identity() != Some(*one);
-            ReplicaSet(seats.replicas().0.into_iter().filter(|one| !is_former(one)).collect())
+            ReplicaSet(voters.replicas().0.into_iter().filter(|one| !is_former(one)).collect())
         });
         NodeInfo {
             release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -59,7 +60,7 @@ impl Body {
     /// Where the nodes coordinate themselves, only the one that does knows that it controls.
     fn controller(&self) -> Option<NodeId> {
         let elected = self.agent.directory().controller();
-        elected.or_else(|| self.council.is_hosting().then_some(self.config.node))
+        elected.or_else(|| self.quorum.is_hosting().then_some(self.config.node))
     }
 
     fn registration(&self, node: NodeId) -> NodeRegistration {

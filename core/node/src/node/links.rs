@@ -48,7 +48,7 @@ pub(super) enum Peer {
     /// A storage node.
     Node(NodeId),
     /// Another process that goes by this node's number.
-    Namesake,
+    DuplicateId,
     /// Whoever listens where this node was told to ask for the coordinator, in the order of these addresses,
     /// while it coordinates itself.
     Seed(usize),
@@ -475,7 +475,7 @@ impl Links {
             }
             // The coordinator's node says so on this connection, too; it is heard over its own.
             (
-                State::Ours(Peer::Coordinator | Peer::Namesake | Peer::Seed(_)),
+                State::Ours(Peer::Coordinator | Peer::DuplicateId | Peer::Seed(_)),
                 Message::Clock { .. } | Message::Leaving,
             ) => {}
             // A token goes no further, so it never enters a queue that is part of the node's recorded state.

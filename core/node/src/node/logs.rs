@@ -76,12 +76,12 @@ impl Body {
 
     /// Notes on the disk which logs there are, should the metadata be lost.
     pub(super) fn remember_logs(&mut self, cx: &mut Context<'_>) {
-        let known = self.council.recollection();
+        let known = self.quorum.recollection();
         if known.is_some_and(|known| self.agent.repeat_lost_renames(known)) {
             return;
         }
-        if let Some(recollection) = self.agent.recollection(known) {
-            self.council.remember(cx, recollection);
+        if let Some(copy) = self.agent.recollection(known) {
+            self.quorum.remember(cx, copy);
         }
     }
 

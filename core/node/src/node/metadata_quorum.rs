@@ -21,24 +21,24 @@ use crate::metadata_quorum::{
 
 impl Body {
     /// Whether the nodes keep the cluster metadata themselves.
-    pub(super) fn has_council(&self) -> bool {
+    pub(super) fn uses_metadata_quorum(&self) -> bool {
         !matches!(self.config.coordinator, CoordinatorAt::Outside { .. })
     }
 
-    pub(super) fn with_council(
+    pub(super) fn with_quorum(
         &mut self,
         cx: &mut Context<'_>,
         act: impl FnOnce(&mut MetadataQuorum, &mut Context<'_>, &mut MetadataQuorumOutputs),
     ) {
         let mut outputs = MetadataQuorumOutputs::new();
-        act(&mut self.council, cx, &mut outputs);
+        act(&mut self.quorum, cx, &mut outputs);
         self.post(cx, outputs.letters);
         for output in outputs.news {
-            self.on_council(cx, output);
+            self.on_quorum_output(cx, output);
         }
     }
 
-    fn on_council(&mut self, cx: &mut Context<'_>, output: MetadataQuorumOutput) {
+    fn on_quorum_output(&mut self, cx: &mut Context<'_>, output: MetadataQuorumOutput) {
         match output {
             MetadataQuorumOutput::Reply(to, message) => {
                 self.answer_coordinator(cx, vec![(to, message)])
@@ -72,14 +72,14 @@ impl Body {
     }
 
     /// Chooses the best voters among the known nodes.
-    pub(super) fn arrange_council(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn arrange_quorum(&mut self, cx: &mut Context<'_>) {
         let (may_move, removed) = (self.may_move_record(), self.removed_keepers());
         let directory = self.agent.directory().clone();
-        self.with_council(cx, |council, cx, out| {
-            if let Some(seats) = directory.council() {
-                council.on_recorded_seats(cx, seats);
+        self.with_quorum(cx, |quorum, cx, out| {
+            if let Some(voters) = directory.council() {
+                quorum.on_recorded_seats(cx, voters);
             }
-            council.arrange(cx, &directory, may_move, removed, out);
+            quorum.arrange(cx, &directory, may_move, removed, out);
         });
     }
 
@@ -96,10 +96,10 @@ impl Body {
     /// The voters that an operator has removed for good. Metadata that is not read yet tells of none.
     pub(super) fn removed_keepers(&self) -> BTreeSet<NodeId> {
         let directory = self.agent.directory();
-        let (seats, known) =
+        let (voters, known) =
             (directory.council().filter(|_| self.agent.is_synced()), directory.known_nodes());
         let keepers =
-            seats.into_iter().flat_map(|seats| &seats.members).map(|seat| seat.member.node);
+            voters.into_iter().flat_map(|voters| &voters.members).map(|voter| voter.member.node);
         keepers.filter(|node| !known.contains(node)).collect()
     }
 
@@ -116,30 +116,30 @@ impl Body {
                 return;
             }
             FromCoordinator::Snapshot { ref entries, .. }
-                if let Some(seats) = seats_in(entries)
-                    && self.council.is_strange(&seats) =>
+                if let Some(voters) = seats_in(entries)
+                    && self.quorum.is_strange(&voters) =>
             {
-                let Some(address) = self.council.asked().cloned() else { return };
-                return self.on_strange_answer(cx, Peer::Coordinator, &address, &seats);
+                let Some(address) = self.quorum.asked().cloned() else { return };
+                return self.on_strange_answer(cx, Peer::Coordinator, &address, &voters);
             }
             // The snapshot will show which cluster this coordinator belongs to.
             FromCoordinator::Alive { .. } if !self.agent.is_synced() => {
-                self.council.on_answering(cx.now);
+                self.quorum.on_answering(cx.now);
                 return self.tasks.push_back(Task::FromCoordinator(message));
             }
             message => {
-                self.council.on_found(cx);
+                self.quorum.on_found(cx);
                 return self.tasks.push_back(Task::FromCoordinator(message));
             }
         };
         self.agent.on_disconnected();
-        self.with_council(cx, |council, cx, out| council.on_elsewhere(cx, address, out));
+        self.with_quorum(cx, |quorum, cx, out| quorum.on_elsewhere(cx, address, out));
     }
 
     /// Says to a node whose connection has come up where this one listens, and who the voters are: its disk may be an
     /// empty one that knows nothing of the cluster.
     pub(super) fn introduce(&mut self, cx: &mut Context<'_>, peer: Peer) {
-        if self.has_council() {
+        if self.uses_metadata_quorum() {
             self.links.send_to(cx, peer, &self.introduction(), Bytes::new());
         }
     }
@@ -155,7 +155,7 @@ impl Body {
         if self.agent.is_synced() {
             return;
         }
-        for (node, address) in self.council.moved_members().filter(|(node, _)| *node != dialler) {
+        for (node, address) in self.quorum.moved_members().filter(|(node, _)| *node != dialler) {
             self.links.send(
                 cx,
                 conn,
@@ -165,17 +165,17 @@ impl Body {
     }
 
     /// A node of another cluster has dialled this one: both are to know whom they met.
-    pub(super) fn answer_stranger(
+    pub(super) fn answer_other_cluster(
         &mut self,
         cx: &mut Context<'_>,
         conn: ConnectionId,
         address: &Address,
-        seats: &Voters,
+        voters: &Voters,
     ) {
         let introduction = self.introduction();
         self.links.send(cx, conn, &introduction);
-        self.with_council(cx, |council, _, out| {
-            council.on_stranger((address, seats), false, out);
+        self.with_quorum(cx, |quorum, _, out| {
+            quorum.on_stranger((address, voters), false, out);
         });
     }
 
@@ -185,24 +185,24 @@ impl Body {
         cx: &mut Context<'_>,
         peer: Peer,
         address: &Address,
-        seats: &Voters,
+        voters: &Voters,
     ) {
-        let asked = self.council.asked().filter(|_| peer == Peer::Coordinator);
+        let asked = self.quorum.asked().filter(|_| peer == Peer::Coordinator);
         let is_wanted =
-            matches!(peer, Peer::Seed(_)) || asked.is_some_and(|one| self.council.is_seed(one));
-        self.with_council(cx, |council, _, out| {
-            council.on_stranger((address, seats), is_wanted, out);
+            matches!(peer, Peer::Seed(_)) || asked.is_some_and(|one| self.quorum.is_seed(one));
+        self.with_quorum(cx, |quorum, _, out| {
+            quorum.on_stranger((address, voters), is_wanted, out);
         });
-        if peer == Peer::Coordinator && !self.council.is_hosting() && !self.stopped {
+        if peer == Peer::Coordinator && !self.quorum.is_hosting() && !self.stopped {
             self.agent.on_disconnected();
-            self.with_council(cx, |council, cx, out| council.on_elsewhere(cx, None, out));
+            self.with_quorum(cx, |quorum, cx, out| quorum.on_elsewhere(cx, None, out));
         }
     }
 
     /// Where this node listens, and who the voters are, if it knows.
     pub(super) fn introduction(&self) -> Message {
         let (node, address) = (self.config.node, self.config.address.clone());
-        Message::Council { node, address, seats: self.council.seats().cloned() }
+        Message::Council { node, address, seats: self.quorum.seats().cloned() }
     }
 
     /// Handles an operator's statement that nodes are permanently lost. If they include a majority of the voters, so
@@ -224,18 +224,18 @@ impl Body {
             }
             _ => return Ok(()),
         };
-        let is_led = match self.council.is_hosting() {
-            true => self.council.has_quorum(),
+        let is_led = match self.quorum.is_hosting() {
+            true => self.quorum.has_quorum(),
             false => self.agent.is_synced(),
         };
-        if !self.has_council() || is_led {
-            let refusal = if self.has_council() { needless() } else { kept_outside() };
+        if !self.uses_metadata_quorum() || is_led {
+            let refusal = if self.uses_metadata_quorum() { needless() } else { kept_outside() };
             return if lost.is_some() { Ok(()) } else { Err(refusal) };
         }
         let survivors: Vec<_> = survivors.iter().copied().map(first_shard).collect();
         let mut result = Ok(());
-        self.with_council(cx, |council, cx, out| {
-            result = council.recover(cx, &survivors, lost.as_ref(), out);
+        self.with_quorum(cx, |quorum, cx, out| {
+            result = quorum.recover(cx, &survivors, lost.as_ref(), out);
         });
         result
     }
@@ -246,14 +246,14 @@ impl Body {
         cx: &mut Context<'_>,
         node: NodeId,
         address: Address,
-        seats: Option<&Voters>,
+        voters: Option<&Voters>,
     ) {
-        if self.has_council() {
+        if self.uses_metadata_quorum() {
             self.suggest(cx, node, &address);
-            self.with_council(cx, |council, cx, out| {
-                council.on_address(node, address, out);
-                if let Some(seats) = seats {
-                    council.on_told_seats(cx, seats, out);
+            self.with_quorum(cx, |quorum, cx, out| {
+                quorum.on_address(node, address, out);
+                if let Some(voters) = voters {
+                    quorum.on_told_seats(cx, voters, out);
                 }
             });
         }
@@ -261,12 +261,12 @@ impl Body {
 
     fn reach_member(&mut self, cx: &mut Context<'_>, node: NodeId) {
         if let Some(version) = self.reachable(node) {
-            self.with_council(cx, |council, cx, out| {
-                council.on_reachable(cx, node, Some(version), out)
+            self.with_quorum(cx, |quorum, cx, out| {
+                quorum.on_reachable(cx, node, Some(version), out)
             });
             return;
         }
-        let address = self.agent.directory().address(node).or(self.council.address(node));
+        let address = self.agent.directory().address(node).or(self.quorum.address(node));
         if let Some(address) = address.cloned() {
             self.want_node(cx, node, &address);
         }

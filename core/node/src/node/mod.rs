@@ -89,7 +89,7 @@ pub struct Node {
 struct Body {
     config: NodeConfig,
     storage: Storage,
-    council: MetadataQuorum,
+    quorum: MetadataQuorum,
     agent: Agent,
     links: Links,
     partitions: BTreeMap<PartitionId, Box<PartitionServer>>,
@@ -115,7 +115,7 @@ struct Body {
     /// What was taken over and has not opened yet.
     takeovers: Takeovers,
     trend: Trend,
-    standstill: StallReport,
+    stall: StallReport,
     returned: Returned,
     /// Who asks replicas here while it is not known whether the disk was set back.
     waiting: BTreeMap<(Caller, PartitionId), (ToReplica, Bytes)>,
@@ -141,8 +141,8 @@ impl Node {
             CoordinatorAt::Outside { bootstrap } => Control::Elected { bootstrap },
         };
         // An older version knows no disk generations.
-        let takes_stamps = config.newest >= Version::COUNCIL;
-        let stamps = takes_stamps.then(|| noted_stamps(&coordinator)).flatten();
+        let tracks_generations = config.newest >= Version::COUNCIL;
+        let generations = tracks_generations.then(|| noted_stamps(&coordinator)).flatten();
         let agent = AgentConfig {
             node: config.node,
             kafka: config.kafka.clone().filter(|_| config.newest >= Version::HOLDS),
@@ -155,7 +155,7 @@ impl Node {
             lease_ttl: config.lease,
             control,
             heal_after: config.heal_after,
-            stamps,
+            stamps: generations,
             is_suspect: replicas.is_suspect(),
         };
         let agent = Agent::new(agent, &mut random).with_planted(config.planted);
@@ -166,7 +166,7 @@ impl Node {
             config.links,
             config.access.clone(),
         );
-        let council = MetadataQuorumConfig {
+        let quorum = MetadataQuorumConfig {
             member: Member { node: config.node, storage },
             address: config.address.clone(),
             seeds: match &config.coordinator {
@@ -183,7 +183,7 @@ impl Node {
             (replica.creation(), replica.summary().set().clone(), replica.promise())
         });
         let body = Body {
-            council: MetadataQuorum::new(council, coordinator, record),
+            quorum: MetadataQuorum::new(quorum, coordinator, record),
             storage: replicas,
             agent,
             links,
@@ -200,7 +200,7 @@ impl Node {
             replaced: BTreeSet::new(),
             takeovers: Takeovers::default(),
             trend: Trend::default(),
-            standstill: StallReport::default(),
+            stall: StallReport::default(),
             returned: Returned::default(),
             waiting: BTreeMap::new(),
             stamped_at: None,
@@ -233,7 +233,7 @@ impl Node {
 
     /// The coordinator, if it is hosted here.
     pub fn coordinator(&self) -> Option<&Coordinator> {
-        self.body.council.coordinator()
+        self.body.quorum.coordinator()
     }
 
     /// Asserts what has to hold after every turn: above all that each sum is that of what it is kept
@@ -242,10 +242,10 @@ impl Node {
     /// # Panics
     /// When something does not hold.
     pub fn assert_sound(&self) {
-        let Body { agent, storage, council, partitions, recent, .. } = &self.body;
+        let Body { agent, storage, quorum, partitions, recent, .. } = &self.body;
         agent.assert_sound();
         storage.assert_sound();
-        council.assert_sound();
+        quorum.assert_sound();
         partitions.values().for_each(|partition| partition.assert_sound());
         recent.assert_sound();
     }
@@ -285,7 +285,7 @@ impl Body {
                 let mut replies = Vec::new();
                 self.storage.on_read(cx, ticket, &result, &mut replies);
                 self.answer(cx, replies);
-                self.storage.checkpoint(cx, self.council.journalled());
+                self.storage.checkpoint(cx, self.quorum.journalled());
             }
             Input::Index(event) => {
                 let mut replies = Vec::new();
@@ -302,7 +302,7 @@ impl Body {
                 let mut replies = Vec::new();
                 self.storage.on_space(cx, is_full, &mut replies);
                 self.answer(cx, replies);
-                self.storage.checkpoint(cx, self.council.journalled());
+                self.storage.checkpoint(cx, self.quorum.journalled());
             }
             Input::Access { rules } => self.set_access(cx, rules),
             Input::Clock { time } => self.links.on_clock(cx, time),
@@ -317,7 +317,7 @@ impl Body {
         self.storage.start(cx);
         let is_inside = !matches!(self.config.coordinator, CoordinatorAt::Outside { .. });
         if is_inside {
-            self.with_council(cx, MetadataQuorum::start);
+            self.with_quorum(cx, MetadataQuorum::start);
         }
     }
 
@@ -325,9 +325,9 @@ impl Body {
         let mut replies = Vec::new();
         self.storage.on_durable(cx, up_to, places, &mut replies);
         self.answer(cx, replies);
-        self.storage.checkpoint(cx, self.council.journalled());
-        self.with_council(cx, |council, _, out| council.on_durable(up_to, out));
-        self.on_stamps_durable(up_to);
+        self.storage.checkpoint(cx, self.quorum.journalled());
+        self.with_quorum(cx, |quorum, _, out| quorum.on_durable(up_to, out));
+        self.on_generations_durable(up_to);
     }
 
     fn on_journal_failed(&mut self, cx: &mut Context<'_>, error: &str) {
@@ -358,7 +358,7 @@ impl Body {
         while let Some(alarm) = self.timers.due(cx.now) {
             match alarm {
                 Alarm::Links => self.with_links(|links, events| links.on_timer(cx, events)),
-                Alarm::Council => self.with_council(cx, MetadataQuorum::on_timer),
+                Alarm::MetadataQuorum => self.with_quorum(cx, MetadataQuorum::on_timer),
                 Alarm::Agent => {
                     let (mut out, mut events) = (Vec::new(), Vec::new());
                     self.agent.on_timer(cx, &mut out, &mut events);
@@ -370,9 +370,9 @@ impl Body {
                     self.storage.on_timer(cx, &mut replies);
                     self.storage.empty_departed(cx, is_current, &mut replies);
                     self.answer(cx, replies);
-                    self.storage.checkpoint(cx, self.council.journalled());
+                    self.storage.checkpoint(cx, self.quorum.journalled());
                 }
-                Alarm::Majorities => self.tell_standstill(cx),
+                Alarm::Majorities => self.report_stall(cx),
                 Alarm::Partition(partition) => {
                     self.with_partition(cx, partition, |server, cx, out| server.on_timer(cx, out));
                 }
@@ -405,7 +405,7 @@ impl Body {
                 server.trim_due(cx, is_current, out);
             });
         }
-        self.with_council(cx, MetadataQuorum::flush);
+        self.with_quorum(cx, MetadataQuorum::flush);
         self.run_tasks(cx);
         self.settle(cx);
         for partition in std::mem::take(&mut self.touched) {
@@ -427,7 +427,7 @@ impl Body {
         self.timers.set(Alarm::Links, self.links.deadline());
         self.timers.set(Alarm::Agent, self.agent.deadline());
         self.timers.set(Alarm::Storage, self.storage.deadline());
-        self.timers.set(Alarm::Council, self.council.deadline());
+        self.timers.set(Alarm::MetadataQuorum, self.quorum.deadline());
         if let Some(time) = self.timers.announce() {
             cx.effects.push(Effect::WakeAt(time));
         }
@@ -441,7 +441,7 @@ impl Body {
     /// Keeps a connection to a node that listens here as far as the metadata tells, or where it has said itself.
     fn want_node(&mut self, cx: &mut Context<'_>, node: NodeId, recorded: &Address) {
         self.want(cx, Peer::Node(node), recorded);
-        if let Some(told) = self.council.told_address(node).cloned() {
+        if let Some(told) = self.quorum.told_address(node).cloned() {
             self.suggest(cx, node, &told);
         }
     }

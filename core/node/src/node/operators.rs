@@ -30,7 +30,7 @@ type Asked = (ConnectionId, u64);
 /// What operators asked for and has not ended.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Operators {
-    wishes: BTreeMap<Asked, PendingRequest>,
+    pending: BTreeMap<Asked, PendingRequest>,
     /// Whose part an edit is.
     edits: BTreeMap<EditId, Asked>,
     /// The connections of restores, whose requests are refused after a takeover.
@@ -99,7 +99,7 @@ impl Body {
         let recovered = allowed.and_then(|()| self.recover_record(cx, &request));
         match recovered.and_then(|()| edits_of(self.agent.directory(), request)) {
             Ok(steps) => {
-                self.operators.wishes.insert((conn, call), PendingRequest::new(steps));
+                self.operators.pending.insert((conn, call), PendingRequest::new(steps));
                 self.go_on(cx, (conn, call));
             }
             Err(refusal) => self.tell_operator(cx, (conn, call), Err(refusal)),
@@ -124,51 +124,51 @@ impl Body {
         result: Result<(), OperatorRefusal>,
     ) {
         let Some(asked) = self.operators.edits.remove(&edit) else { return };
-        let Some(wish) = self.operators.wishes.get_mut(&asked) else { return };
-        wish.waiting.remove(&edit);
+        let Some(pending) = self.operators.pending.get_mut(&asked) else { return };
+        pending.waiting.remove(&edit);
         match result {
             Ok(()) => self.go_on(cx, asked),
-            Err(refusal) => self.end_wish(cx, asked, Err(refusal)),
+            Err(refusal) => self.end_request(cx, asked, Err(refusal)),
         }
     }
 
     /// Who asked is gone: what is on its way ends by itself, and nobody is told.
     pub(super) fn forget_operator(&mut self, conn: ConnectionId) {
         self.operators.set_restore(conn, false);
-        self.operators.wishes.retain(|(asker, _), _| *asker != conn);
+        self.operators.pending.retain(|(asker, _), _| *asker != conn);
         self.operators.edits.retain(|_, (asker, _)| *asker != conn);
     }
 
     /// Asks for the next parts, if any are left.
     fn go_on(&mut self, cx: &mut Context<'_>, asked: Asked) {
-        while let Some(wish) = self.operators.wishes.get_mut(&asked) {
-            if wish.is_done() {
-                return self.end_wish(cx, asked, Ok(()));
+        while let Some(pending) = self.operators.pending.get_mut(&asked) {
+            if pending.is_done() {
+                return self.end_request(cx, asked, Ok(()));
             }
-            let Some(edit) = wish.next() else { return };
-            let patience = match self.agent.is_synced() {
+            let Some(edit) = pending.next() else { return };
+            let timeout = match self.agent.is_synced() {
                 true => RECORD_TIMEOUT,
                 false => ELECTION_TIMEOUT,
             };
-            match self.agent.edit(edit, Some(cx.now + patience)) {
+            match self.agent.edit(edit, Some(cx.now + timeout)) {
                 Ok(edit) => {
                     self.operators.edits.insert(edit, asked);
-                    if let Some(wish) = self.operators.wishes.get_mut(&asked) {
-                        wish.waiting.insert(edit);
+                    if let Some(pending) = self.operators.pending.get_mut(&asked) {
+                        pending.waiting.insert(edit);
                     }
                 }
-                Err(refusal) => return self.end_wish(cx, asked, Err(refusal)),
+                Err(refusal) => return self.end_request(cx, asked, Err(refusal)),
             }
         }
     }
 
-    fn end_wish(
+    fn end_request(
         &mut self,
         cx: &mut Context<'_>,
         asked: Asked,
         result: Result<(), OperatorRefusal>,
     ) {
-        self.operators.wishes.remove(&asked);
+        self.operators.pending.remove(&asked);
         self.operators.edits.retain(|_, asker| *asker != asked);
         self.tell_operator(cx, asked, result);
     }

@@ -7,7 +7,7 @@ use waltz_protocol::planted::Planted;
 use waltz_replica::journal::{Damage, Fold, FoundEntry};
 use waltz_replica::storage::{Replayed, Storage};
 
-use crate::metadata_quorum::noted_recollection;
+use crate::metadata_quorum::noted_metadata_copy;
 
 /// What a node's journal holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +29,7 @@ impl Recovered {
 
     /// The named logs in the journal's copy of the cluster metadata. Empty if the journal has no such copy.
     pub fn logs(&self) -> Logs {
-        noted_recollection(&self.coordinator).unwrap_or_default().logs
+        noted_metadata_copy(&self.coordinator).unwrap_or_default().logs
     }
 }
 

@@ -30,14 +30,14 @@ impl Body {
     }
 
     /// Says which partitions stand still, if others do than before.
-    pub(super) fn tell_standstill(&mut self, cx: &mut Context<'_>) {
-        let now = self.standstill();
-        if now == self.standstill {
+    pub(super) fn report_stall(&mut self, cx: &mut Context<'_>) {
+        let now = self.stall_report();
+        if now == self.stall {
             return;
         }
-        let former = std::mem::replace(&mut self.standstill, now);
+        let former = std::mem::replace(&mut self.stall, now);
         let names = &self.names;
-        let StallReport { partitions: still, missing } = &self.standstill;
+        let StallReport { partitions: still, missing } = &self.stall;
         let (level, text) = match still.is_empty() {
             false => (
                 Level::Error,
@@ -56,8 +56,8 @@ impl Body {
         cx.report(level, None, text);
     }
 
-    fn standstill(&self) -> StallReport {
-        let mut standstill = StallReport::default();
+    fn stall_report(&self) -> StallReport {
+        let mut stall = StallReport::default();
         let served = self.partitions.keys();
         for (partition, meta) in
             served.filter_map(|one| Some((*one, self.agent.directory().partition(*one)?)))
@@ -65,10 +65,10 @@ impl Body {
             let nodes = meta.replicas.nodes();
             let missing: Vec<_> = nodes.filter(|node| self.reachable(*node).is_none()).collect();
             if meta.replicas.0.len() - missing.len() < meta.replicas.quorum() {
-                standstill.partitions.insert(partition);
-                standstill.missing.extend(missing);
+                stall.partitions.insert(partition);
+                stall.missing.extend(missing);
             }
         }
-        standstill
+        stall
     }
 }

@@ -44,8 +44,8 @@ impl Body {
                 Task::FromReplica(node, message, payload)
                     if message.partition == PartitionId::RECORD =>
                 {
-                    self.with_council(cx, |council, cx, out| {
-                        council.on_answer(cx, node, message, payload, out);
+                    self.with_quorum(cx, |quorum, cx, out| {
+                        quorum.on_answer(cx, node, message, payload, out);
                     });
                 }
                 Task::FromReplica(node, message, payload) => {
@@ -55,8 +55,8 @@ impl Body {
                     });
                 }
                 Task::ToCoordinator(caller, request) => {
-                    self.with_council(cx, |council, cx, out| {
-                        council.on_request(cx, caller, request, out);
+                    self.with_quorum(cx, |quorum, cx, out| {
+                        quorum.on_request(cx, caller, request, out);
                     });
                 }
                 Task::FromCoordinator(message) => {
@@ -115,15 +115,15 @@ impl Body {
     ) {
         self.touched.insert(partition);
         self.post(cx, outputs.letters);
-        let news = outputs.news.into_iter();
-        self.tasks.extend(news.map(|output| Task::Partition(partition, output)));
+        let events = outputs.news.into_iter();
+        self.tasks.extend(events.map(|output| Task::Partition(partition, output)));
     }
 
     /// Posts outbound messages. No machine is told anything meanwhile, so that outbound messages leave in the order in
     /// which they were written.
-    pub(super) fn post(&mut self, cx: &mut Context<'_>, letters: Vec<OutboundMessage>) {
-        for letter in letters {
-            match letter {
+    pub(super) fn post(&mut self, cx: &mut Context<'_>, messages: Vec<OutboundMessage>) {
+        for message in messages {
+            match message {
                 OutboundMessage::ToReplica { node, request, payload } if self.is_here(node) => {
                     self.ask_replica(cx, Caller::Local, request, payload);
                 }
@@ -188,9 +188,9 @@ impl Body {
     /// Sends the agent's requests to the coordinator, wherever it is.
     pub(super) fn tell_coordinator(&mut self, cx: &mut Context<'_>, requests: Vec<ToCoordinator>) {
         for request in requests {
-            if !self.has_council() {
+            if !self.uses_metadata_quorum() {
                 cx.effects.push(Effect::Coordinate(request));
-            } else if self.council.is_hosting() {
+            } else if self.quorum.is_hosting() {
                 self.tasks.push_back(Task::ToCoordinator(Caller::Local, request));
             } else {
                 let message = Message::ToCoordinator(request);
@@ -231,10 +231,10 @@ impl Body {
                 self.on_coordinator_up(cx);
             }
             LinkEvent::Down(Peer::Coordinator) => {
-                if !self.council.is_hosting() {
+                if !self.quorum.is_hosting() {
                     self.agent.on_disconnected();
                 }
-                self.with_council(cx, MetadataQuorum::on_lost);
+                self.with_quorum(cx, MetadataQuorum::on_lost);
             }
             LinkEvent::Up(Peer::Node(node), version) => {
                 self.introduce(cx, Peer::Node(node));
@@ -242,8 +242,8 @@ impl Body {
                 self.on_reachable(cx, node, Some(version));
             }
             LinkEvent::Down(Peer::Node(node)) => self.on_reachable(cx, node, None),
-            LinkEvent::Up(Peer::Namesake, version) => self.on_namesake_reached(cx, version),
-            LinkEvent::Down(Peer::Namesake) => self.on_namesake_gone(),
+            LinkEvent::Up(Peer::DuplicateId, version) => self.on_duplicate_reached(cx, version),
+            LinkEvent::Down(Peer::DuplicateId) => self.on_duplicate_gone(),
             LinkEvent::Up(seed @ Peer::Seed(_), _) => self.introduce(cx, seed),
             LinkEvent::Down(Peer::Seed(_)) => {}
             LinkEvent::Lost(node, how, since) => self.on_lost(node, how, since),
@@ -265,7 +265,7 @@ impl Body {
             (Origin::Node(conn), Message::ToReplica(request)) => {
                 let is_opening = matches!(request.request, ReplicaRequest::Open { .. });
                 if request.partition == PartitionId::RECORD && is_opening {
-                    self.council.on_rival(cx.now);
+                    self.quorum.on_rival(cx.now);
                 }
                 self.ask_replica(cx, Caller::Peer(conn), request, payload);
             }
@@ -279,31 +279,31 @@ impl Body {
                 self.on_coordinator_said(cx, message);
             }
             (Origin::Node(conn), Message::Council { node, .. }) if self.is_here(node) => {
-                self.answer_namesake(cx, conn);
+                self.answer_duplicate(cx, conn);
             }
-            (Origin::Node(conn), Message::Council { node, address, seats }) => {
-                match seats.as_ref().filter(|seats| self.council.is_strange(seats)) {
-                    Some(seats) => self.answer_stranger(cx, conn, &address, seats),
+            (Origin::Node(conn), Message::Council { node, address, seats: voters }) => {
+                match voters.as_ref().filter(|voters| self.quorum.is_strange(voters)) {
+                    Some(voters) => self.answer_other_cluster(cx, conn, &address, voters),
                     None => {
-                        if seats.as_ref().is_some_and(|seats| self.council.knows_better(seats)) {
+                        if voters.as_ref().is_some_and(|voters| self.quorum.knows_better(voters)) {
                             let introduction = self.introduction();
                             self.links.send(cx, conn, &introduction);
                         }
                         self.relay_addresses(cx, conn, node);
-                        self.on_introduced(cx, node, address, seats.as_ref());
+                        self.on_introduced(cx, node, address, voters.as_ref());
                     }
                 }
             }
             (Origin::Peer(peer), Message::Council { node, address, .. }) if self.is_here(node) => {
-                self.on_namesake(cx, peer, &address);
+                self.on_duplicate(cx, peer, &address);
             }
-            (Origin::Peer(peer), Message::Council { address, seats: Some(seats), .. })
-                if self.council.is_strange(&seats) =>
+            (Origin::Peer(peer), Message::Council { address, seats: Some(voters), .. })
+                if self.quorum.is_strange(&voters) =>
             {
-                self.on_strange_answer(cx, peer, &address, &seats);
+                self.on_strange_answer(cx, peer, &address, &voters);
             }
-            (Origin::Peer(_), Message::Council { node, address, seats }) => {
-                self.on_introduced(cx, node, address, seats.as_ref());
+            (Origin::Peer(_), Message::Council { node, address, seats: voters }) => {
+                self.on_introduced(cx, node, address, voters.as_ref());
             }
             (Origin::Client(conn, client), Message::Client(request)) => {
                 self.on_client(cx, conn, client, request, &payload);
@@ -316,7 +316,7 @@ impl Body {
     fn on_gone(&mut self, conn: ConnectionId) {
         self.waiting.retain(|(caller, _), _| *caller != Caller::Peer(conn));
         self.storage.on_closed(Caller::Peer(conn));
-        self.council.on_closed(Caller::Peer(conn));
+        self.quorum.on_closed(Caller::Peer(conn));
         self.watchers.remove(&conn);
         self.forget_operator(conn);
         for server in self.partitions.values_mut() {
@@ -326,7 +326,7 @@ impl Body {
 
     fn on_reachable(&mut self, cx: &mut Context<'_>, node: NodeId, version: Option<Version>) {
         self.watch_majorities(cx);
-        self.with_council(cx, |council, cx, out| council.on_reachable(cx, node, version, out));
+        self.with_quorum(cx, |quorum, cx, out| quorum.on_reachable(cx, node, version, out));
         let partitions: Vec<_> = self.partitions.keys().copied().collect();
         for partition in partitions {
             self.with_partition(cx, partition, |server, cx, out| {

@@ -11,7 +11,7 @@ use waltz_protocol::time::Time;
 pub(super) enum Alarm {
     /// The connections'.
     Links,
-    Council,
+    MetadataQuorum,
     Agent,
     Storage,
     /// When it is looked whether partitions have majorities.

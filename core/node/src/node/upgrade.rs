@@ -11,7 +11,7 @@ use waltz_protocol::wire::{OperatorRefusal, Version};
 use waltz_replica::journal::HeaderVersion;
 
 use super::{Body, Recovered};
-use crate::metadata_quorum::noted_recollection;
+use crate::metadata_quorum::noted_metadata_copy;
 
 /// The reason with which a node stops in order to be started with the newest protocol version.
 pub const STOPS_TO_UPGRADE: &str =
@@ -32,7 +32,7 @@ impl Recovered {
             HeaderVersion::Four => Version::LOGS,
             HeaderVersion::Five => Version::LABELS,
             HeaderVersion::Six
-                if has_named_logs && noted_recollection(&self.coordinator).is_none() =>
+                if has_named_logs && noted_metadata_copy(&self.coordinator).is_none() =>
             {
                 Version::BUNDLES
             }

@@ -55,9 +55,9 @@ impl FromStr for LogPattern {
     type Err = NotALogPattern;
 
     fn from_str(text: &str) -> Result<Self, NotALogPattern> {
-        let is_sound = |letter: char| letter.is_ascii_alphanumeric() || ".-_".contains(letter);
+        let is_valid = |letter: char| letter.is_ascii_alphanumeric() || ".-_".contains(letter);
         let beginning = text.strip_suffix('*').unwrap_or(text);
-        match !text.is_empty() && beginning.chars().all(is_sound) {
+        match !text.is_empty() && beginning.chars().all(is_valid) {
             true => Ok(Self(text.to_owned())),
             false => Err(NotALogPattern(text.to_owned())),
         }

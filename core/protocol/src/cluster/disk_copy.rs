@@ -37,8 +37,8 @@ impl MetadataCopy {
     #[must_use]
     pub fn with(mut self, other: &Self) -> Self {
         self.logs.recall(&other.logs);
-        let terms = HoldsChange::Recall { terms: other.terms.clone() };
-        self.terms.change(&terms).expect("merging retention holds never fails");
+        let change = HoldsChange::Recall { terms: other.terms.clone() };
+        self.terms.change(&change).expect("merging retention holds never fails");
         self
     }
 
@@ -53,9 +53,9 @@ impl MetadataCopy {
 
     /// Whether metadata with these logs and holds contains everything in this copy. The holds also cover deleted logs,
     /// whose names they list as released.
-    pub fn is_in(&self, known: &[(LogId, Log)], terms: &RetentionHolds) -> bool {
-        let recorded = Self { terms: terms.clone(), ..Self::default() };
-        recorded.with(self).terms == *terms
+    pub fn is_in(&self, known: &[(LogId, Log)], holds: &RetentionHolds) -> bool {
+        let recorded = Self { terms: holds.clone(), ..Self::default() };
+        recorded.with(self).terms == *holds
             && self.logs.iter().all(|(id, log)| {
                 known.iter().any(|(other, named)| *other == id && named.name == log.name)
             })

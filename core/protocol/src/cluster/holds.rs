@@ -142,7 +142,7 @@ impl RetentionHolds {
     pub fn archives(&self, log: LogId) -> BTreeMap<&str, ArchiveHold> {
         let whole = |archive| ArchiveHold { archive, is_whole: true };
         let new = self.new_logs.iter().map(|(name, archive)| (name.as_str(), whole(*archive)));
-        let own = self.of(log).into_iter().flat_map(|terms| &terms.archives);
+        let own = self.of(log).into_iter().flat_map(|holds| &holds.archives);
         let mut all: BTreeMap<_, _> =
             new.chain(own.map(|(name, it)| (name.as_str(), *it))).collect();
         if self.is_exempt(log) {
@@ -194,7 +194,7 @@ impl RetentionHolds {
 
     /// Whether nodes leave a log out of the archive that they write.
     pub fn is_exempt(&self, log: LogId) -> bool {
-        let own = self.of(log).and_then(|terms| terms.archives.get(ARCHIVE_CONSUMER));
+        let own = self.of(log).and_then(|holds| holds.archives.get(ARCHIVE_CONSUMER));
         own == Some(&ArchiveHold::NONE)
     }
 
@@ -206,9 +206,8 @@ impl RetentionHolds {
     /// Whether a hold blocks all automatic trimming of a partition of this log, whatever its consumers have applied. An
     /// archive that is not registered in the partition yet counts as having applied nothing.
     pub fn keep_all(&self, log: LogId, is_registered: impl Fn(&str) -> bool) -> bool {
-        let is_awaited =
-            |(name, terms): (&str, ArchiveHold)| terms.is_whole && !is_registered(name);
-        self.of(log).is_some_and(|terms| terms.is_held)
+        let is_awaited = |(name, hold): (&str, ArchiveHold)| hold.is_whole && !is_registered(name);
+        self.of(log).is_some_and(|holds| holds.is_held)
             || self.archives(log).into_iter().any(is_awaited)
     }
 
@@ -282,9 +281,9 @@ impl RetentionHolds {
             }
             HoldsChange::Archive { log, consumer, terms: ArchiveHold { archive, is_whole } } => {
                 let known = &mut self.logs.entry(*log).or_default().archives;
-                check_name(consumer, *archive, known, |terms| terms.archive)?;
-                let terms = ArchiveHold { archive: *archive, is_whole: false };
-                known.entry(consumer.clone()).or_insert(terms).is_whole |= *is_whole;
+                check_name(consumer, *archive, known, |hold| hold.archive)?;
+                let hold = ArchiveHold { archive: *archive, is_whole: false };
+                known.entry(consumer.clone()).or_insert(hold).is_whole |= *is_whole;
             }
             HoldsChange::ArchiveNewLogs { consumer, archive } => {
                 check_name(consumer, *archive, &self.new_logs, |archive| *archive)?;
@@ -302,29 +301,29 @@ impl RetentionHolds {
                 let archives = &mut self.logs.entry(*log).or_default().archives;
                 archives.remove(consumer);
                 if let Some(known) = known.filter(|_| *is_registered) {
-                    let terms = ArchiveHold { is_whole: false, ..known };
-                    archives.insert(consumer.clone(), terms);
+                    let hold = ArchiveHold { is_whole: false, ..known };
+                    archives.insert(consumer.clone(), hold);
                 }
             }
-            HoldsChange::Recall { terms } => {
-                self.losses = self.losses.max(terms.losses);
-                for (name, log) in &terms.names {
+            HoldsChange::Recall { terms: recalled } => {
+                self.losses = self.losses.max(recalled.losses);
+                for (name, log) in &recalled.names {
                     self.remember(*name, *log);
                 }
-                for (partition, forks) in &terms.forks {
+                for (partition, forks) in &recalled.forks {
                     forks.points().for_each(|point| self.fork(*partition, point));
                 }
-                for (log, remembered) in &terms.logs {
+                for (log, remembered) in &recalled.logs {
                     // It may have been taken back since, and an archive too many loses nothing.
                     let archives =
                         remembered.archives.iter().filter(|(_, it)| **it != ArchiveHold::NONE);
-                    let terms = self.logs.entry(*log).or_default();
-                    terms.is_held |= remembered.is_held;
+                    let holds = self.logs.entry(*log).or_default();
+                    holds.is_held |= remembered.is_held;
                     for (consumer, archive) in archives {
-                        terms.archives.entry(consumer.clone()).or_insert(*archive);
+                        holds.archives.entry(consumer.clone()).or_insert(*archive);
                     }
                 }
-                for (consumer, archive) in &terms.new_logs {
+                for (consumer, archive) in &recalled.new_logs {
                     self.new_logs.entry(consumer.clone()).or_insert(*archive);
                 }
             }
@@ -335,8 +334,8 @@ impl RetentionHolds {
                 }
             }
             HoldsChange::Confirm { log } => {
-                if let Some(terms) = self.logs.get_mut(log) {
-                    terms.is_held = false;
+                if let Some(holds) = self.logs.get_mut(log) {
+                    holds.is_held = false;
                 }
             }
             HoldsChange::Exempt { log, is_exempt } if self.is_exempt(*log) == *is_exempt => {}
@@ -349,7 +348,7 @@ impl RetentionHolds {
             }
             HoldsChange::Forget { log } => _ = self.logs.remove(log),
         }
-        self.logs.retain(|_, terms| *terms != LogHolds::default());
+        self.logs.retain(|_, holds| *holds != LogHolds::default());
         Ok(())
     }
 
@@ -397,29 +396,29 @@ mod tests {
 
     #[test]
     fn names_that_were_given_up_are_ambiguous() {
-        let mut terms = RetentionHolds::default();
-        let give_up = |terms: &mut RetentionHolds, name: &str, log| {
+        let mut holds = RetentionHolds::default();
+        let give_up = |holds: &mut RetentionHolds, name: &str, log| {
             let change = HoldsChange::GiveUpName { name: name.to_owned(), log: LogId(log) };
-            terms.change(&change).expect("it can be");
+            holds.change(&change).expect("it can be");
         };
-        assert!(!terms.is_ambiguous("orders", LogId(2)));
-        give_up(&mut terms, "orders", 1);
-        assert!(terms.is_ambiguous("orders", LogId(2)));
-        assert!(!terms.is_ambiguous("payments", LogId(2)));
-        assert!(!terms.is_ambiguous("orders", LogId(1)), "it has taken its name back, or kept it");
-        give_up(&mut terms, "orders", 2);
-        assert!(terms.is_ambiguous("orders", LogId(2)), "another one had it before");
+        assert!(!holds.is_ambiguous("orders", LogId(2)));
+        give_up(&mut holds, "orders", 1);
+        assert!(holds.is_ambiguous("orders", LogId(2)));
+        assert!(!holds.is_ambiguous("payments", LogId(2)));
+        assert!(!holds.is_ambiguous("orders", LogId(1)), "it has taken its name back, or kept it");
+        give_up(&mut holds, "orders", 2);
+        assert!(holds.is_ambiguous("orders", LogId(2)), "another one had it before");
         for number in 0..2 * MOST_NAMES {
-            give_up(&mut terms, &number.to_string(), 1);
+            give_up(&mut holds, &number.to_string(), 1);
         }
-        assert!(terms.names.len() <= MOST_NAMES);
+        assert!(holds.names.len() <= MOST_NAMES);
     }
 
     const LOG: LogId = LogId(3);
 
     fn archive(id: u64, is_whole: bool) -> HoldsChange {
-        let terms = ArchiveHold { archive: ArchiveId(id), is_whole };
-        HoldsChange::Archive { log: LOG, consumer: "archive".to_owned(), terms }
+        let hold = ArchiveHold { archive: ArchiveId(id), is_whole };
+        HoldsChange::Archive { log: LOG, consumer: "archive".to_owned(), terms: hold }
     }
 
     fn no_archive(log: LogId, is_registered: bool) -> HoldsChange {
@@ -428,87 +427,87 @@ mod tests {
 
     #[test]
     fn an_archive_takes_no_others_place() {
-        let mut terms = RetentionHolds::default();
-        terms.change(&archive(7, true)).expect("it is the first");
-        terms.change(&archive(7, false)).expect("it is the same");
+        let mut holds = RetentionHolds::default();
+        holds.change(&archive(7, true)).expect("it is the first");
+        holds.change(&archive(7, false)).expect("it is the same");
         let known = ArchiveId(7);
         let other = OperatorRefusal::OtherArchive { consumer: "archive".to_owned(), known };
-        assert_eq!(terms.change(&archive(8, true)), Err(other.clone()));
-        terms.change(&no_archive(LOG, true)).expect("it can be");
-        assert_eq!(terms.change(&archive(8, true)), Err(other), "marks are left of it");
-        terms.change(&no_archive(LOG, false)).expect("it can be");
-        assert_eq!(terms, RetentionHolds::default());
-        terms.change(&archive(8, true)).expect("it is the first again");
+        assert_eq!(holds.change(&archive(8, true)), Err(other.clone()));
+        holds.change(&no_archive(LOG, true)).expect("it can be");
+        assert_eq!(holds.change(&archive(8, true)), Err(other), "marks are left of it");
+        holds.change(&no_archive(LOG, false)).expect("it can be");
+        assert_eq!(holds, RetentionHolds::default());
+        holds.change(&archive(8, true)).expect("it is the first again");
     }
 
     #[test]
     fn a_partition_is_kept_until_its_archives_are_registered_there() {
-        let mut terms = RetentionHolds::default();
+        let mut holds = RetentionHolds::default();
         let is_kept =
-            |terms: &RetentionHolds, registered: &str| terms.keep_all(LOG, |one| one == registered);
-        assert!(!is_kept(&terms, "audit"), "there are no terms");
-        terms.change(&archive(7, false)).expect("it is the first");
-        assert!(!is_kept(&terms, "audit"), "it is wanted where it is registered");
-        terms.change(&archive(7, true)).expect("it is the same");
-        terms.change(&archive(7, false)).expect("it is the same");
-        assert!(is_kept(&terms, "audit") && !is_kept(&terms, "archive"));
-        terms.change(&no_archive(LOG, true)).expect("it can be");
-        assert!(!is_kept(&terms, "audit"));
+            |holds: &RetentionHolds, registered: &str| holds.keep_all(LOG, |one| one == registered);
+        assert!(!is_kept(&holds, "audit"), "there are no terms");
+        holds.change(&archive(7, false)).expect("it is the first");
+        assert!(!is_kept(&holds, "audit"), "it is wanted where it is registered");
+        holds.change(&archive(7, true)).expect("it is the same");
+        holds.change(&archive(7, false)).expect("it is the same");
+        assert!(is_kept(&holds, "audit") && !is_kept(&holds, "archive"));
+        holds.change(&no_archive(LOG, true)).expect("it can be");
+        assert!(!is_kept(&holds, "audit"));
     }
 
     #[test]
     fn logs_that_are_made_later_are_kept_as_well() {
-        let (mut terms, made) = (RetentionHolds::default(), LogId(9));
+        let (mut holds, made) = (RetentionHolds::default(), LogId(9));
         let (consumer, archive) = ("archive".to_owned(), ArchiveId(7));
         let change = HoldsChange::ArchiveNewLogs { consumer, archive };
-        terms.change(&change).expect("it is the first");
-        assert!(terms.keep_all(made, |_| false) && !terms.keep_all(made, |_| true));
-        assert_eq!(terms.archives(made)["archive"].archive, archive);
+        holds.change(&change).expect("it is the first");
+        assert!(holds.keep_all(made, |_| false) && !holds.keep_all(made, |_| true));
+        assert_eq!(holds.archives(made)["archive"].archive, archive);
         let mut restored = RetentionHolds::default();
-        restored.change(&HoldsChange::Recall { terms: terms.clone() }).expect("it can be");
-        assert_eq!(restored, terms);
-        terms.change(&no_archive(made, false)).expect("it can be");
-        assert_eq!(terms, RetentionHolds::default());
+        restored.change(&HoldsChange::Recall { terms: holds.clone() }).expect("it can be");
+        assert_eq!(restored, holds);
+        holds.change(&no_archive(made, false)).expect("it can be");
+        assert_eq!(holds, RetentionHolds::default());
     }
 
     #[test]
     fn the_claim_of_a_command_never_becomes_that_of_the_nodes() {
-        let mut terms = RetentionHolds::default();
+        let mut holds = RetentionHolds::default();
         for (name, id) in [(ARCHIVE_HOLD, 7), (ARCHIVE_CONSUMER, 8)] {
             let (consumer, archive) = (name.to_owned(), ArchiveId(id));
-            terms.change(&HoldsChange::ArchiveNewLogs { consumer, archive }).expect("it is new");
+            holds.change(&HoldsChange::ArchiveNewLogs { consumer, archive }).expect("it is new");
         }
         for name in [ARCHIVE_HOLD, ARCHIVE_CONSUMER] {
             let (log, consumer, is_registered) = (LOG, name.to_owned(), false);
-            terms
+            holds
                 .change(&HoldsChange::NoArchive { log, consumer, is_registered })
                 .expect("it can be");
-            assert_eq!(terms.archive_hold(), ARCHIVE_HOLD);
+            assert_eq!(holds.archive_hold(), ARCHIVE_HOLD);
         }
-        assert_eq!(terms, RetentionHolds::default());
+        assert_eq!(holds, RetentionHolds::default());
     }
 
     #[test]
     fn forks_are_remembered_up_to_a_number() {
         let point = |to| ForkPoint { from: Fork(to - 1), to: Fork(to), at: Mark::NONE };
-        let mut terms = RetentionHolds::default();
+        let mut holds = RetentionHolds::default();
         for partition in 0..2 * MOST_FORKS as u32 {
-            terms.fork(PartitionId(partition), point(1));
-            terms.fork(PartitionId(0), point(u64::from(partition) + 2));
+            holds.fork(PartitionId(partition), point(1));
+            holds.fork(PartitionId(0), point(u64::from(partition) + 2));
         }
-        assert_eq!(terms.forks.values().map(Forks::count).sum::<usize>(), MOST_FORKS);
+        assert_eq!(holds.forks.values().map(Forks::count).sum::<usize>(), MOST_FORKS);
     }
 
     #[test]
     fn logs_are_held_until_they_are_confirmed() {
-        let mut terms = RetentionHolds::default();
+        let mut holds = RetentionHolds::default();
         let logs = [LogId(0), LogId(2)].into();
-        terms.change(&HoldsChange::Hold { logs }).expect("it can be");
-        assert!(terms.keep_all(LogId(0), |_| true) && !terms.keep_all(LogId(1), |_| true));
-        terms.change(&HoldsChange::Confirm { log: LogId(0) }).expect("it can be");
-        assert_eq!((terms.of(LogId(0)), terms.losses()), (None, 1));
-        assert!(terms.of(LogId(2)).is_some_and(|terms| terms.is_held));
-        terms.change(&HoldsChange::Forget { log: LogId(2) }).expect("it can be");
-        assert_eq!(terms.of(LogId(2)), None);
+        holds.change(&HoldsChange::Hold { logs }).expect("it can be");
+        assert!(holds.keep_all(LogId(0), |_| true) && !holds.keep_all(LogId(1), |_| true));
+        holds.change(&HoldsChange::Confirm { log: LogId(0) }).expect("it can be");
+        assert_eq!((holds.of(LogId(0)), holds.losses()), (None, 1));
+        assert!(holds.of(LogId(2)).is_some_and(|holds| holds.is_held));
+        holds.change(&HoldsChange::Forget { log: LogId(2) }).expect("it can be");
+        assert_eq!(holds.of(LogId(2)), None);
     }
 }

@@ -243,7 +243,7 @@ impl Logs {
     pub fn recall(&mut self, remembered: &Self) {
         if remembered.last > self.last {
             self.last = remembered.last;
-            self.leap();
+            self.bump_last_id();
         }
         self.deleted.extend(&remembered.deleted);
         self.join_deleted();
@@ -306,9 +306,9 @@ impl Logs {
     }
 
     /// Skips far ahead in log ids after a metadata loss, because lost writes may have allocated some.
-    pub fn leap(&mut self) {
-        const LEAP: u32 = 1 << 10;
-        self.last = LogId((self.last.0 + LEAP).min(LogId::LAST.0));
+    pub fn bump_last_id(&mut self) {
+        const BUMP: u32 = 1 << 10;
+        self.last = LogId((self.last.0 + BUMP).min(LogId::LAST.0));
     }
 
     fn join_deleted(&mut self) {
@@ -338,7 +338,7 @@ impl Logs {
             logs.last = logs.last.max(id);
         }
         if !logs.logs.is_empty() {
-            logs.leap();
+            logs.bump_last_id();
         }
         logs
     }
@@ -369,9 +369,9 @@ pub fn placeholder(id: LogId) -> String {
 /// Whether a log may be called this from now on. Logs of older versions may be called `.` or `..`, which no path can
 /// name: browsers and `curl` leave them out.
 pub fn is_log_name(name: &str) -> bool {
-    let is_sound = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
     (1..=MAX_LOG_NAME).contains(&name.len())
-        && name.bytes().all(is_sound)
+        && name.bytes().all(is_valid)
         && ![DEFAULT_LOG, ".", ".."].contains(&name)
 }
 

@@ -360,8 +360,8 @@ mod tests {
     #[test]
     fn a_client_of_one_log_has_no_other_one_archived() {
         let archived = |log| {
-            let terms = ArchiveHold { archive: ArchiveId(7), is_whole: true };
-            let change = HoldsChange::Archive { log, consumer: "archive".to_owned(), terms };
+            let hold = ArchiveHold { archive: ArchiveId(7), is_whole: true };
+            let change = HoldsChange::Archive { log, consumer: "archive".to_owned(), terms: hold };
             OperatorRequest::ChangeTerms { change }
         };
         let (own, other) = (LogId(2), LogId(3));

@@ -29,38 +29,38 @@ pub struct Voter {
 impl Voters {
     /// The voters in a replica set of the metadata log, without addresses.
     pub fn unlocated(log: CreationId, set: &SetChange) -> Self {
-        let seat = |member: &Member| Voter { member: *member, address: None };
-        let members = set.replicas.0.iter().map(seat).collect();
+        let voter = |member: &Member| Voter { member: *member, address: None };
+        let members = set.replicas.0.iter().map(voter).collect();
         Self { log, version: set.version, members }
     }
 
     /// With the addresses that are known; where none is, what was said before stands.
     #[must_use]
     pub fn located(mut self, address: impl Fn(NodeId) -> Option<Address>) -> Self {
-        for seat in &mut self.members {
-            seat.address = address(seat.member.node).or(seat.address.take());
+        for voter in &mut self.members {
+            voter.address = address(voter.member.node).or(voter.address.take());
         }
         self
     }
 
     /// Where a member listens, if that is known.
     pub fn address(&self, node: NodeId) -> Option<&Address> {
-        self.members.iter().find(|seat| seat.member.node == node)?.address.as_ref()
+        self.members.iter().find(|voter| voter.member.node == node)?.address.as_ref()
     }
 
     /// Where the members listen.
     pub fn addresses(&self) -> impl Iterator<Item = &Address> {
-        self.members.iter().filter_map(|seat| seat.address.as_ref())
+        self.members.iter().filter_map(|voter| voter.address.as_ref())
     }
 
     /// The members as a replica set.
     pub fn replicas(&self) -> ReplicaSet {
-        ReplicaSet(self.members.iter().map(|seat| seat.member).collect())
+        ReplicaSet(self.members.iter().map(|voter| voter.member).collect())
     }
 
     /// Which of the members this one is, counted from 0.
     pub fn rank(&self, member: Member) -> Option<usize> {
-        self.members.iter().position(|seat| seat.member == member)
+        self.members.iter().position(|voter| voter.member == member)
     }
 
     /// Merges another node's list for the same metadata log, if it has newer voters or additional addresses.

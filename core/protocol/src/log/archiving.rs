@@ -46,15 +46,15 @@ pub struct Listing {
 
 impl Listing {
     /// Classifies the listed objects as needed or redundant.
-    pub fn new(pieces: impl IntoIterator<Item = IdRange>, planted: Planted) -> Self {
-        let mut pieces: Vec<_> = pieces.into_iter().collect();
-        pieces.sort_unstable_by_key(|piece| (piece.first, Reverse(piece.last)));
-        pieces.dedup();
+    pub fn new(objects: impl IntoIterator<Item = IdRange>, planted: Planted) -> Self {
+        let mut objects: Vec<_> = objects.into_iter().collect();
+        objects.sort_unstable_by_key(|object| (object.first, Reverse(object.last)));
+        objects.dedup();
         let (mut needed, mut spare) = (Vec::<IdRange>::new(), Vec::new());
-        for piece in pieces {
+        for object in objects {
             match needed.last() {
-                Some(around) if piece.last <= around.last => spare.push((piece, *around)),
-                _ => needed.push(piece),
+                Some(around) if object.last <= around.last => spare.push((object, *around)),
+                _ => needed.push(object),
             }
         }
         Self { needed, spare, planted }
@@ -76,8 +76,8 @@ impl Listing {
     /// The object that continues the archive after a mark, if it exists.
     pub fn after(&self, archived: Mark) -> Option<IdRange> {
         let next = archived.next();
-        let begun = &self.needed[..self.needed.partition_point(|piece| piece.first <= next)];
-        begun.last().copied().filter(|piece| piece.last >= next)
+        let begun = &self.needed[..self.needed.partition_point(|object| object.first <= next)];
+        begun.last().copied().filter(|object| object.last >= next)
     }
 
     /// Returns the adjacent objects to merge now. `newest` lists the sizes of the last needed objects, newest first;
@@ -95,8 +95,8 @@ impl Listing {
         }
         let (mut joined, mut total) = (0, 0);
         for (count, bytes) in (1..).zip(newest) {
-            let pieces = &known[known.len() - count..];
-            let has_hole = pieces.get(1).is_some_and(|next| next.first > pieces[0].last.next());
+            let objects = &known[known.len() - count..];
+            let has_hole = objects.get(1).is_some_and(|next| next.first > objects[0].last.next());
             total += bytes;
             if has_hole || total > sizes.bytes {
                 break;
@@ -123,62 +123,62 @@ mod tests {
         IdRange { first: TransactionId(first), last: TransactionId(last) }
     }
 
-    fn listing(pieces: impl IntoIterator<Item = (u64, u64)>) -> Listing {
-        Listing::new(pieces.into_iter().map(ids), Planted::NONE)
+    fn listing(objects: impl IntoIterator<Item = (u64, u64)>) -> Listing {
+        Listing::new(objects.into_iter().map(ids), Planted::NONE)
     }
 
-    fn covered<'a>(pieces: impl IntoIterator<Item = &'a (u64, u64)>) -> BTreeSet<u64> {
-        pieces.into_iter().flat_map(|(first, last)| *first..=*last).collect()
+    fn covered<'a>(objects: impl IntoIterator<Item = &'a (u64, u64)>) -> BTreeSet<u64> {
+        objects.into_iter().flat_map(|(first, last)| *first..=*last).collect()
     }
 
     /// Joins and removes until nothing is left to do; a record takes a byte. How many bytes that has written.
-    fn tidy(pieces: &mut BTreeSet<(u64, u64)>, sizes: ObjectSizes) -> u64 {
+    fn compact(objects: &mut BTreeSet<(u64, u64)>, sizes: ObjectSizes) -> u64 {
         let mut written = 0;
         loop {
-            let listed = listing(pieces.iter().copied());
-            *pieces = listed.needed().iter().map(|one| (one.first.0, one.last.0)).collect();
+            let listed = listing(objects.iter().copied());
+            *objects = listed.needed().iter().map(|one| (one.first.0, one.last.0)).collect();
             let newest: Vec<_> =
-                pieces.iter().rev().map(|(first, last)| last - first + 1).collect();
+                objects.iter().rev().map(|(first, last)| last - first + 1).collect();
             let [first, .., last] = listed.to_join(&newest, sizes) else { return written };
-            pieces.insert((first.first.0, last.last.0));
+            objects.insert((first.first.0, last.last.0));
             written += last.last.0 - first.first.0 + 1;
         }
     }
 
     #[test]
-    fn the_archive_goes_on_with_the_piece_that_reaches_furthest_and_over_no_hole() {
+    fn the_archive_continues_with_the_object_that_reaches_furthest_and_skips_no_gap() {
         let listed = listing([(0, 9), (10, 14), (10, 19), (18, 24), (30, 39)]);
         let after = |count| listed.after(Mark::before(TransactionId(count)));
         let expected = [Some((0, 9)), Some((10, 19)), Some((18, 24)), None, Some((30, 39)), None];
-        assert_eq!([0, 10, 20, 25, 30, 40].map(after), expected.map(|piece| piece.map(ids)));
+        assert_eq!([0, 10, 20, 25, 30, 40].map(after), expected.map(|object| object.map(ids)));
     }
 
     #[test]
-    fn a_year_of_a_piece_a_minute_leaves_few_objects_and_writes_each_record_a_few_times() {
+    fn a_year_of_an_object_a_minute_leaves_few_objects_and_writes_each_record_a_few_times() {
         let (sizes, minutes) = (ObjectSizes { bytes: 1 << 17, joined: 16 }, 365 * 24 * 60);
-        let (mut pieces, mut written, mut most) = (BTreeSet::new(), 0, 0);
+        let (mut objects, mut written, mut most) = (BTreeSet::new(), 0, 0);
         for id in 0..minutes {
-            pieces.insert((id, id));
-            written += tidy(&mut pieces, sizes);
-            most = most.max(pieces.len());
+            objects.insert((id, id));
+            written += compact(&mut objects, sizes);
+            most = most.max(objects.len());
         }
         assert!(most <= 40 && written <= 8 * minutes, "{most} objects, {written} bytes");
     }
 
-    fn pieces() -> impl Strategy<Value = Vec<(u64, u64)>> {
+    fn objects() -> impl Strategy<Value = Vec<(u64, u64)>> {
         vec((0..30_u64, 0..12_u64).prop_map(|(first, more)| (first, first + more)), 0..12)
     }
 
     proptest! {
         #[test]
-        fn writers_that_each_see_some_pieces_lose_no_record(
-            all in pieces(),
+        fn writers_that_each_see_some_objects_lose_no_record(
+            all in objects(),
             seen in vec(any::<u16>(), 1..4),
         ) {
             let mut left: BTreeSet<_> = all.iter().copied().collect();
             for bits in seen {
                 let sees = (0..).zip(&all).filter(|(index, _)| bits >> index & 1 == 1);
-                for (spare, _) in listing(sees.map(|(_, piece)| *piece)).spare() {
+                for (spare, _) in listing(sees.map(|(_, object)| *object)).spare() {
                     left.remove(&(spare.first.0, spare.last.0));
                 }
             }
@@ -186,9 +186,9 @@ mod tests {
         }
 
         #[test]
-        fn in_the_end_each_record_is_there_once(all in pieces(), joined in 2..5_usize) {
+        fn in_the_end_each_record_is_there_once(all in objects(), joined in 2..5_usize) {
             let mut left = all.iter().copied().collect();
-            tidy(&mut left, ObjectSizes { bytes: 30, joined });
+            compact(&mut left, ObjectSizes { bytes: 30, joined });
             prop_assert_eq!(covered(&left), covered(&all));
             let stored: u64 = left.iter().map(|(first, last)| last - first + 1).sum();
             prop_assert_eq!(stored, covered(&all).len() as u64);

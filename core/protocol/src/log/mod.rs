@@ -141,10 +141,10 @@ impl LogSummary {
 
     /// Whether everything is in order: sessions, first ids and sets ascend and are of this log.
     pub fn is_sound(&self) -> bool {
-        self.sessions_are_sound() && self.sets_are_sound() && self.start <= self.last
+        self.sessions_are_valid() && self.sets_are_valid() && self.start <= self.last
     }
 
-    fn sessions_are_sound(&self) -> bool {
+    fn sessions_are_valid(&self) -> bool {
         let first = self.sessions.first().map(|(_, first)| *first);
         let starts = match self.start.id() {
             None => first.is_none_or(|first| first == TransactionId::FIRST),
@@ -158,7 +158,7 @@ impl LogSummary {
             && self.sessions.last().is_none_or(|(_, first)| self.last.includes(*first))
     }
 
-    fn sets_are_sound(&self) -> bool {
+    fn sets_are_valid(&self) -> bool {
         let follows = |pair: &[SetChange]| {
             pair[1].version.follows(pair[0].version)
                 && pair[0].at <= pair[1].at

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_record_before_a_moment_is_found() {
+    fn the_last_record_before_a_time_is_found() {
         let mut times = vec![None; 5];
         times.extend([10, 10, 20, 30, 30, 30, 40].map(Some));
         for before in 0..50 {

@@ -239,9 +239,9 @@ fn what_a_bundle_cannot_hold_is_refused_by_its_reason() {
 }
 
 #[test]
-fn nothing_is_read_after_what_is_not_sound() {
-    let sound = run(Encoding::Bundled).bytes;
-    let bytes: Bytes = [&forged(1, 6, &[0, 0])[..], &sound].concat().into();
+fn nothing_is_read_after_invalid_bytes() {
+    let valid = run(Encoding::Bundled).bytes;
+    let bytes: Bytes = [&forged(1, 6, &[0, 0])[..], &valid].concat().into();
     assert_eq!(parse(&bytes).count(), 1);
 }
 

@@ -406,22 +406,22 @@ mod tests {
     }
 
     #[test]
-    fn unsound_bytes_are_none() {
+    fn invalid_bytes_are_rejected() {
         let mut labels = Labels::default();
         labels.set("a", "é").unwrap();
         labels.set("b", "").unwrap();
-        let sound = encoded(&labels);
-        assert!(LabelsView::parse(&sound).is_some());
-        for length in 0..sound.len() {
-            assert_eq!(LabelsView::parse(&sound[..length]), None, "cut at {length}");
+        let valid = encoded(&labels);
+        assert!(LabelsView::parse(&valid).is_some());
+        for length in 0..valid.len() {
+            assert_eq!(LabelsView::parse(&valid[..length]), None, "cut at {length}");
         }
         let swapped = {
-            let mut bytes = sound.clone();
+            let mut bytes = valid.clone();
             bytes[8] = b'c';
             bytes
         };
         assert_eq!(LabelsView::parse(&swapped), None, "names ascend");
-        let mut no_text = sound.clone();
+        let mut no_text = valid.clone();
         no_text[13] = 0xff;
         assert_eq!(LabelsView::parse(&no_text), None, "texts are UTF-8");
     }

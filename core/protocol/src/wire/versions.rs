@@ -277,9 +277,11 @@ mod tests {
     #[test]
     fn the_messages_of_version_12_keep_their_bytes_and_reach_no_older_peer() {
         let (keepers, next_keepers) = ([NodeId(1), NodeId(2)].into(), Some([NodeId(1)].into()));
-        let standing = NodeInfo { release: "1".to_owned(), keepers, next_keepers };
-        let (request, reply) =
-            (ClientRequest::Standing { call: 7 }, ServerReply::Standing { call: 7, standing });
+        let info = NodeInfo { release: "1".to_owned(), keepers, next_keepers };
+        let (request, reply) = (
+            ClientRequest::Standing { call: 7 },
+            ServerReply::Standing { call: 7, standing: info },
+        );
         assert_eq!(postcard::to_stdvec(&request).unwrap(), [18, 7]);
         assert_eq!(postcard::to_stdvec(&reply).unwrap(), [21, 7, 1, b'1', 2, 1, 2, 1, 1, 1]);
         for message in [Message::Client(request), Message::Server(reply)] {

@@ -207,8 +207,8 @@ impl BatchHeader {
             return None;
         }
         let (checked, mut checksum) = input.split_at(CHECKED_BYTES);
-        let is_sound = checksum.get_u32_le() == crc32c_append(identity.seed, checked);
-        Self::parse(input).filter(|_| is_sound)
+        let is_valid = checksum.get_u32_le() == crc32c_append(identity.seed, checked);
+        Self::parse(input).filter(|_| is_valid)
     }
 
     /// Parses the header at the start of `bytes` if the magic number matches. Checks neither its segment nor its

@@ -42,10 +42,10 @@ impl Layout {
     /// The layout of a segment of this size. Returns `None` unless the size is a multiple of 4 KiB from 64 KiB to 1
     /// GiB.
     pub fn new(segment_bytes: u32) -> Option<Self> {
-        let sound = segment_bytes.is_multiple_of(BLOCK_BYTES)
+        let is_valid = segment_bytes.is_multiple_of(BLOCK_BYTES)
             && (MIN_SEGMENT_BYTES..=MAX_SEGMENT_BYTES).contains(&segment_bytes);
         let lane_bytes = segment_bytes / 16 / BLOCK_BYTES * BLOCK_BYTES;
-        sound.then_some(Self { segment_bytes, lane_bytes })
+        is_valid.then_some(Self { segment_bytes, lane_bytes })
     }
 
     /// The smallest segment in which every entry within these limits fits: its head no longer than a frame's head, its

@@ -73,8 +73,8 @@ impl<'a> Seal<'a> {
         }
         let sectors = (length as usize).div_ceil(SECTOR_BYTES) * 4;
         let (sectors, table) = rest.split_at_checked(sectors)?;
-        let is_sound = BATCH_HEADER_BYTES + table.len() <= length as usize;
-        is_sound.then_some(Self { number, offset, length, entries, table, bytes, sectors })
+        let is_valid = BATCH_HEADER_BYTES + table.len() <= length as usize;
+        is_valid.then_some(Self { number, offset, length, entries, table, bytes, sectors })
     }
 
     /// The checksums of the batch's sectors, in order.

@@ -186,9 +186,9 @@ fn batches_round_trip() {
 #[test]
 fn a_corrupt_batch_is_decoded_from_its_seal_and_rewritten_unchanged() {
     let entries = || batch([create(), records(0, b"first"), records(1, b"second")]);
-    let sound = segment(vec![entries(), entries()]);
-    let (written, _, whole) = scan(&sound, None);
-    let mut bytes = sound.clone();
+    let intact = segment(vec![entries(), entries()]);
+    let (written, _, whole) = scan(&intact, None);
+    let mut bytes = intact.clone();
     let place = written[1][2].place.expect("records have a body");
     bytes[place.offset as usize] ^= 1;
     let (found, damaged, scan) = scan(&bytes, None);
@@ -266,10 +266,10 @@ proptest! {
         bytes in proptest::collection::vec(any::<u8>(), 1..6000),
     ) {
         let batches = (0..8).map(|n| batch([create(), records(n, &[3; 700])])).collect();
-        let sound = segment(batches);
-        let (written, damaged, _) = scan(&sound, None);
+        let intact = segment(batches);
+        let (written, damaged, _) = scan(&intact, None);
         prop_assert_eq!((written.len(), damaged.len()), (8, 0));
-        let mut changed = sound.clone();
+        let mut changed = intact.clone();
         let end = changed.len().min(at + bytes.len());
         changed[at..end].copy_from_slice(&bytes[..end - at]);
         let (found, damaged, scan) = scan(&changed, None);

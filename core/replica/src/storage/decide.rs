@@ -177,25 +177,25 @@ impl Hosted {
         session: SessionId,
         request: ReplicaRequest,
         payload: Bytes,
-        terms: DecisionContext,
+        context: DecisionContext,
     ) -> Result<Decision, Refusal> {
         if matches!(request, ReplicaRequest::Open { .. }) && Some(session) > self.replica.promise()
         {
-            return Ok(self.on_open(session, terms));
+            return Ok(self.on_open(session, context));
         }
-        let session = self.served_as(session, terms.planted)?;
-        if terms.is_full && request.brings_records() {
+        let session = self.served_as(session, context.planted)?;
+        if context.is_full && request.brings_records() {
             return Err(Refusal::Full);
         }
         match request {
-            ReplicaRequest::Open { .. } => Ok(Decision::answer(self.opened(terms))),
-            ReplicaRequest::Adopt { chosen } => self.on_adopt(session, chosen, terms.planted),
+            ReplicaRequest::Open { .. } => Ok(Decision::answer(self.opened(context))),
+            ReplicaRequest::Adopt { chosen } => self.on_adopt(session, chosen, context.planted),
             ReplicaRequest::Copy { origin, first, count } => {
                 self.check_reaches(first)?;
                 let run = Run::verify(origin, first, count, payload)?;
-                self.on_copy(session, &run, terms.planted)
+                self.on_copy(session, &run, context.planted)
             }
-            ReplicaRequest::Join { at } => self.on_join(session, at, terms.planted),
+            ReplicaRequest::Join { at } => self.on_join(session, at, context.planted),
             ReplicaRequest::Append { first, count, committed } => {
                 self.check_joined(session)?;
                 self.check_reaches(first)?;
@@ -204,11 +204,11 @@ impl Hosted {
             }
             ReplicaRequest::Commit { committed } => self.on_commit(session, committed),
             ReplicaRequest::Change(change) => self.on_change(session, change),
-            ReplicaRequest::Trim { start } => self.on_trim(session, start, terms.planted),
+            ReplicaRequest::Trim { start } => self.on_trim(session, start, context.planted),
             ReplicaRequest::Repair { origin, first, count } => {
                 self.check_reaches(first)?;
                 let run = Run::verify(origin, first, count, payload)?;
-                self.on_repair(session, run, terms.planted)
+                self.on_repair(session, run, context.planted)
             }
             ReplicaRequest::Confirm { round } => {
                 self.check_joined(session)?;
@@ -218,7 +218,7 @@ impl Hosted {
                 self.check_joined(session)?;
                 Ok(Decision::AtOnce(ReplicaAnswer::Weighed { surplus: self.replica.surplus(keep) }))
             }
-            ReplicaRequest::Resume => Ok(self.on_resume(session, terms.storage)),
+            ReplicaRequest::Resume => Ok(self.on_resume(session, context.storage)),
             ReplicaRequest::Read { .. } | ReplicaRequest::Index | ReplicaRequest::Search { .. } => {
                 unreachable!("reads ask for no decision")
             }
@@ -243,22 +243,22 @@ impl Hosted {
         }
     }
 
-    fn on_open(&self, session: SessionId, terms: DecisionContext) -> Decision {
+    fn on_open(&self, session: SessionId, context: DecisionContext) -> Decision {
         let head = EntryHead::Promise { partition: self.replica.partition(), session };
-        Decision::control(Some(head), Some(self.opened(terms)))
+        Decision::control(Some(head), Some(self.opened(context)))
     }
 
     /// Builds the `Opened` response from the log in memory. It is sent once that state is durable. Until then, only the
     /// requesting session can change the log.
-    fn opened(&self, terms: DecisionContext) -> ReplicaAnswer {
+    fn opened(&self, context: DecisionContext) -> ReplicaAnswer {
         let replica = &self.replica;
         let mut log = replica.summary().clone();
-        if terms.planted.has(PlantedBug::OpenBeforeInFlight) {
+        if context.planted.has(PlantedBug::OpenBeforeInFlight) {
             let durable = replica.index().readable(log.last).max(log.start);
             log.cut(log.position_at(durable));
         }
         ReplicaAnswer::Opened {
-            storage: terms.storage,
+            storage: context.storage,
             normal: replica.normal(),
             low_water: replica.low_water().min(log.last),
             damaged: named_ranges(&self.unrepaired()),

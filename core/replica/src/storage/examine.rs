@@ -63,8 +63,8 @@ impl Storage {
             match bodies {
                 Ok(bodies) => {
                     let replica = &self.hosted[&partition].replica;
-                    let rotten = read.finish(replica, bodies, replies);
-                    for (wanted, contents) in rotten {
+                    let corrupted = read.finish(replica, bodies, replies);
+                    for (wanted, contents) in corrupted {
                         self.examined(cx, partition, wanted, &contents, replies);
                     }
                 }
@@ -80,8 +80,8 @@ impl Storage {
             let partition = read.partition;
             if let Ok(bodies) = self.bodies(cx, partition, &read.wanted, result, replies) {
                 for (wanted, body) in read.wanted.iter().zip(bodies) {
-                    let Wanted { session, piece } = *wanted;
-                    let contents = Contents::of(session, piece.run, body);
+                    let Wanted { session, extent } = *wanted;
+                    let contents = Contents::of(session, extent.run, body);
                     self.examined(cx, partition, *wanted, &contents, replies);
                 }
             }
@@ -109,7 +109,7 @@ impl Storage {
         };
         match wanted {
             [one] => {
-                let contents = Contents::unreadable(one.piece.run, &error);
+                let contents = Contents::unreadable(one.extent.run, &error);
                 self.examined(cx, partition, *one, &contents, replies);
             }
             many => many.iter().for_each(|one| self.scrub.probe(partition, *one)),
@@ -128,7 +128,7 @@ impl Storage {
         replies: &mut Vec<StorageReply>,
     ) {
         let hosted = self.hosted.get_mut(&partition).expect("a replica outlives its reads");
-        let run = wanted.piece.run;
+        let run = wanted.extent.run;
         let Some(lost) = hosted.replica.examined(run, &contents.lost) else { return };
         let which = format!(
             "the run of {} records from {} (segment {}, offset {})",

@@ -24,10 +24,10 @@ impl Storage {
             let replica = &hosted.replica;
             let (first, last) = (replica.summary().start.next(), replica.last());
             let damaged = Wanted::all(replica, first, last)
-                .filter(|wanted| places.contains(&wanted.piece.run.place));
+                .filter(|wanted| places.contains(&wanted.extent.run.place));
             for wanted in damaged.collect::<Vec<_>>() {
-                let Contents { lost, .. } = Contents::unreadable(wanted.piece.run, "");
-                hosted.replica.examined(wanted.piece.run, &lost);
+                let Contents { lost, .. } = Contents::unreadable(wanted.extent.run, "");
+                hosted.replica.examined(wanted.extent.run, &lost);
                 self.scrub.probe(*partition, wanted);
             }
         }

@@ -190,7 +190,7 @@ impl RunIndex {
     }
 
     /// Finds the durable records from `first` up to `to`, in a log that ends at `last`.
-    pub(super) fn pieces(
+    pub(super) fn extents(
         &self,
         first: TransactionId,
         to: Mark,
@@ -207,15 +207,15 @@ impl RunIndex {
                 run = Some(next);
             }
             let end = runs.peek().map_or(readable, |next| Mark::before(next.first));
-            let piece = self.piece(run?, end, wanted);
-            from = piece.ids.last.next();
-            Some(piece)
+            let extent = self.extent(run?, end, wanted);
+            from = extent.ids.last.next();
+            Some(extent)
         })
     }
 
     /// The extent at the beginning of `wanted`: a repaired copy if there is one, or else the original `run`, which
     /// contains the first wanted id and reaches up to `end`.
-    fn piece(&self, run: StoredRun, end: Mark, wanted: IdRange) -> Extent {
+    fn extent(&self, run: StoredRun, end: Mark, wanted: IdRange) -> Extent {
         let repaired = self.repaired.next_from(wanted.first);
         let (end, run) = match repaired {
             Some((ids, run)) if ids.first == wanted.first => (Mark::at(ids.last), run),
@@ -340,20 +340,20 @@ mod tests {
     }
 
     /// First id, last id and offset of every extent from `first` on.
-    fn pieces(index: &RunIndex, first: u64, last: Mark) -> Vec<(u64, u64, u32)> {
-        let pieces = index.pieces(TransactionId(first), last, last);
-        pieces.map(|p| (p.ids.first.0, p.ids.last.0, p.run.place.offset)).collect()
+    fn extents(index: &RunIndex, first: u64, last: Mark) -> Vec<(u64, u64, u32)> {
+        let extents = index.extents(TransactionId(first), last, last);
+        extents.map(|p| (p.ids.first.0, p.ids.last.0, p.run.place.offset)).collect()
     }
 
     #[test]
     fn only_durable_runs_are_located() {
         let mut index = index();
-        assert_eq!(pieces(&index, 0, mark(9)), [(0, 3, 0), (4, 7, 100)]);
-        assert_eq!(pieces(&index, 8, mark(9)), []);
+        assert_eq!(extents(&index, 0, mark(9)), [(0, 3, 0), (4, 7, 100)]);
+        assert_eq!(extents(&index, 8, mark(9)), []);
         index.placed(Ticket(3), place(200));
-        assert_eq!(pieces(&index, 5, mark(9)), [(5, 7, 100), (8, 9, 200)]);
-        assert_eq!(pieces(&index, 10, mark(9)), []);
-        assert_eq!(pieces(&RunIndex::default(), 0, Mark::NONE), []);
+        assert_eq!(extents(&index, 5, mark(9)), [(5, 7, 100), (8, 9, 200)]);
+        assert_eq!(extents(&index, 10, mark(9)), []);
+        assert_eq!(extents(&RunIndex::default(), 0, Mark::NONE), []);
     }
 
     #[test]
@@ -361,14 +361,14 @@ mod tests {
         let mut index = index();
         index.cut(mark(5));
         assert!(index.spans(Mark::NONE, mark(5)) && index.is_gapless());
-        assert_eq!(pieces(&index, 4, mark(5)), [(4, 5, 100)]);
+        assert_eq!(extents(&index, 4, mark(5)), [(4, 5, 100)]);
 
         // The run that replaces the truncated tail starts within the old run's ids.
         index.push(TransactionId(6), 3, Body::Awaited(Ticket(5)));
         index.placed(Ticket(3), place(200)); // of the run that was cut
-        assert_eq!(pieces(&index, 4, mark(8)), [(4, 5, 100)]);
+        assert_eq!(extents(&index, 4, mark(8)), [(4, 5, 100)]);
         index.placed(Ticket(5), place(300));
-        assert_eq!(pieces(&index, 4, mark(8)), [(4, 5, 100), (6, 8, 300)]);
+        assert_eq!(extents(&index, 4, mark(8)), [(4, 5, 100), (6, 8, 300)]);
         assert!(index.spans(Mark::NONE, mark(8)) && index.is_gapless());
     }
 
@@ -377,7 +377,7 @@ mod tests {
         let mut index = index();
         index.cut(mark(8));
         index.placed(Ticket(3), place(200));
-        assert_eq!(pieces(&index, 8, mark(8)), [(8, 8, 200)]);
+        assert_eq!(extents(&index, 8, mark(8)), [(8, 8, 200)]);
     }
 
     #[test]
@@ -398,20 +398,20 @@ mod tests {
     fn repaired_records_are_read_from_their_new_copy() {
         let mut index = index();
         index.repair(TransactionId(2), 4, Body::Awaited(Ticket(4)), ids(2, 5));
-        assert_eq!(pieces(&index, 0, mark(9)), [(0, 3, 0), (4, 7, 100)]);
+        assert_eq!(extents(&index, 0, mark(9)), [(0, 3, 0), (4, 7, 100)]);
         index.placed(Ticket(3), place(200));
         assert_eq!(index.placed(Ticket(4), place(900)), Some(ids(2, 5)));
         let repaired = [(0, 1, 0), (2, 5, 900), (6, 7, 100), (8, 9, 200)];
-        assert_eq!(pieces(&index, 0, mark(9)), repaired);
-        assert_eq!(pieces(&index, 4, mark(9))[0], (4, 5, 900));
+        assert_eq!(extents(&index, 0, mark(9)), repaired);
+        assert_eq!(extents(&index, 4, mark(9))[0], (4, 5, 900));
 
         // Repairing the middle of the repaired range again leaves both of its ends in the earlier copy.
         index.repair(TransactionId(3), 1, Body::At(place(950)), ids(3, 3));
         let parts = [(0, 1, 0), (2, 2, 900), (3, 3, 950), (4, 5, 900), (6, 7, 100), (8, 9, 200)];
-        assert_eq!(pieces(&index, 0, mark(9)), parts);
+        assert_eq!(extents(&index, 0, mark(9)), parts);
         index.trim(mark(2));
         index.cut(mark(4));
-        assert_eq!(pieces(&index, 3, mark(4)), [(3, 3, 950), (4, 4, 900)]);
+        assert_eq!(extents(&index, 3, mark(4)), [(3, 3, 950), (4, 4, 900)]);
     }
 
     #[test]
@@ -426,6 +426,6 @@ mod tests {
         assert_eq!(index.placed(Ticket(4), place(900)), Some(ids(3, 5)));
         assert_eq!(index.placed(Ticket(5), place(910)), None);
         index.placed(Ticket(6), place(920));
-        assert_eq!(pieces(&index, 3, mark(9)), [(3, 5, 900), (6, 9, 920)]);
+        assert_eq!(extents(&index, 3, mark(9)), [(3, 5, 900), (6, 9, 920)]);
     }
 }

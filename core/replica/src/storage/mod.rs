@@ -229,7 +229,7 @@ impl Storage {
             has_left = self.has_left(partition, *version);
         }
         let is_full = self.is_full_for(partition);
-        let terms =
+        let context =
             DecisionContext { storage: self.member().storage, is_full, planted: self.planted };
         let known = self.hosted.get_mut(&partition).filter(|_| !has_left);
         let known = known.filter(|hosted| hosted.replica.creation() == creation);
@@ -258,7 +258,7 @@ impl Storage {
         let begins = resumes || matches!(request, ReplicaRequest::Open { .. });
         let committed = request.committed();
         let (kept, stored) = (hosted.replica.journal_bytes(), hosted.replica.stored_bytes());
-        match hosted.decide(session, request, payload, terms) {
+        match hosted.decide(session, request, payload, context) {
             Ok(Decision::AtOnce(answer)) => replies.push(asker.reply(answer)),
             Ok(Decision::Durably { entry, answer }) => {
                 if let Some(entry) = entry {
@@ -459,7 +459,7 @@ impl Storage {
     pub fn assert_sound(&self) {
         self.hosted.values().for_each(|hosted| hosted.replica.assert_sound());
         self.checkpoints.assert_sound();
-        self.assert_indexes_sound();
+        self.assert_index_invariants();
     }
 
     /// Asserts that a replica is consistent. Runs only in tests and simulations, because it iterates over all sessions

@@ -37,7 +37,7 @@ const LOOKS: usize = 4096;
 pub(super) struct Moves {
     config: SpaceConfig,
     round: Option<Round>,
-    under_way: Option<(Ticket, PartitionId, Vec<Wanted>)>,
+    in_flight: Option<(Ticket, PartitionId, Vec<Wanted>)>,
     pace: Pace,
     /// While the disk is full, the number of bytes that compaction may still write.
     reserve: Option<u64>,
@@ -88,7 +88,7 @@ impl Moves {
 
     /// The partition whose records are being read for compaction.
     pub(super) fn partition(&self) -> Option<PartitionId> {
-        self.under_way.as_ref().map(|(_, partition, _)| *partition)
+        self.in_flight.as_ref().map(|(_, partition, _)| *partition)
     }
 
     /// How long the journal's segments are.
@@ -109,7 +109,7 @@ impl Moves {
     }
 
     /// Whether a compaction round is in progress.
-    pub(super) fn is_under_way(&self) -> bool {
+    pub(super) fn is_in_flight(&self) -> bool {
         self.round.is_some()
     }
 
@@ -120,7 +120,7 @@ impl Moves {
 
     /// When the next read is due.
     pub(super) fn deadline(&self) -> Option<Time> {
-        let is_waiting = self.round.is_some() && self.under_way.is_none();
+        let is_waiting = self.round.is_some() && self.in_flight.is_none();
         let rate = u64::from(self.config.bytes_per_second).max(1);
         let wait = Duration::from_micros(self.pace.bytes.saturating_mul(1_000_000) / rate);
         is_waiting.then_some(self.pace.began + wait)
@@ -175,7 +175,7 @@ impl Storage {
         live: &BTreeMap<u32, u64>,
         newest: u32,
     ) {
-        assert!(!self.moves.is_under_way(), "a round begins after the one before it");
+        assert!(!self.moves.is_in_flight(), "a round begins after the one before it");
         let config = self.moves.config;
         let goal = match self.moves.reserve {
             Some(reserve) => config.goal_within(live, newest, reserve),
@@ -198,7 +198,7 @@ impl Storage {
                 let bytes = wanted.iter().map(Wanted::bytes).sum();
                 self.moves.pace = Pace { began: cx.now, bytes };
                 let read = cx.read(Wanted::places(&wanted));
-                self.moves.under_way = Some((read, partition, wanted));
+                self.moves.in_flight = Some((read, partition, wanted));
             }
             Look::Nothing => {}
             Look::Over => self.end_moving(),
@@ -212,7 +212,7 @@ impl Storage {
         let (begin, id) = round.next;
         for (&partition, hosted) in self.hosted.range(begin..) {
             let first = if partition == begin { id } else { TransactionId::FIRST };
-            let (old, next) = old_pieces(&hosted.replica, first, round.below, &mut looks);
+            let (old, next) = old_extents(&hosted.replica, first, round.below, &mut looks);
             round.next = (partition, next);
             if !old.is_empty() {
                 return Look::Found(partition, old);
@@ -242,12 +242,12 @@ impl Storage {
         result: &Result<Vec<Bytes>, String>,
         replies: &mut Vec<StorageReply>,
     ) -> bool {
-        let ours = self.moves.under_way.take_if(|(under_way, ..)| *under_way == ticket);
+        let ours = self.moves.in_flight.take_if(|(in_flight, ..)| *in_flight == ticket);
         let Some((_, partition, wanted)) = ours else { return false };
         if let Ok(bodies) = self.bodies(cx, partition, &wanted, result, replies) {
             for (wanted, body) in wanted.iter().zip(bodies) {
-                let contents = Contents::of(wanted.session, wanted.piece.run, body);
-                for run in &contents.sound {
+                let contents = Contents::of(wanted.session, wanted.extent.run, body);
+                for run in &contents.intact {
                     self.write_again(cx, partition, *wanted, run);
                 }
                 if contents.fault.is_some() {
@@ -285,7 +285,7 @@ impl Storage {
 
 /// Returns the next extents from `first` on that are in segments below `below`, as many as one move takes, and the id
 /// at which to continue. Inspects at most `looks` extents, and reduces `looks` accordingly.
-fn old_pieces(
+fn old_extents(
     replica: &Replica,
     first: TransactionId,
     below: u32,
@@ -295,13 +295,13 @@ fn old_pieces(
     let mut next = first.max(replica.summary().start.next());
     *looks = looks.saturating_sub(1);
     for wanted in Wanted::all(replica, next, replica.last()) {
-        let is_old = wanted.piece.run.place.segment < below;
+        let is_old = wanted.extent.run.place.segment < below;
         let fits = old.is_empty() || bytes + wanted.bytes() <= READ_BYTES;
         if *looks == 0 || !(old.is_empty() || is_old && fits) {
             break;
         }
         *looks -= 1;
-        next = wanted.piece.ids.last.next();
+        next = wanted.extent.ids.last.next();
         if is_old {
             bytes += wanted.bytes();
             old.push(wanted);
@@ -312,14 +312,14 @@ fn old_pieces(
 
 /// The slice of `run` that the log still has in the extent from which it was read, and from the same session.
 fn still_there(replica: &Replica, wanted: Wanted, run: &Run) -> Option<Run> {
-    let Wanted { session, piece } = wanted;
-    let first = piece.ids.first.max(run.first).max(replica.summary().start.next());
-    let to = Mark::at(piece.ids.last).min(run.last()).min(replica.last());
+    let Wanted { session, extent } = wanted;
+    let first = extent.ids.first.max(run.first).max(replica.summary().start.next());
+    let to = Mark::at(extent.ids.last).min(run.last()).min(replica.last());
     let run = run.slice(first, to)?;
     let is_there = replica
         .index()
-        .pieces(run.first, run.last(), replica.last())
-        .all(|now| now.run == piece.run);
+        .extents(run.first, run.last(), replica.last())
+        .all(|now| now.run == extent.run);
     let is_its = replica.summary().session_at(run.first) == Some(session)
         && replica.summary().session_at(TransactionId(run.last().count() - 1)) == Some(session);
     (is_there && is_its).then_some(run)

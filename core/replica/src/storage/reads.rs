@@ -53,7 +53,7 @@ impl Query {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Wanted {
     pub(super) session: SessionId,
-    pub(super) piece: Extent,
+    pub(super) extent: Extent,
 }
 
 impl Wanted {
@@ -63,9 +63,9 @@ impl Wanted {
         first: TransactionId,
         to: Mark,
     ) -> impl Iterator<Item = Self> {
-        replica.index().pieces(first, to, replica.last()).map(|piece| {
-            let session = replica.summary().session_at(piece.ids.first);
-            Self { session: session.expect("the index is within the log"), piece }
+        replica.index().extents(first, to, replica.last()).map(|extent| {
+            let session = replica.summary().session_at(extent.ids.first);
+            Self { session: session.expect("the index is within the log"), extent }
         })
     }
 
@@ -84,7 +84,7 @@ impl Wanted {
         let mut bytes = 0_u64;
         let fits = |wanted: &Self| {
             let before = bytes;
-            bytes += u64::from(wanted.piece.run.place.length);
+            bytes += u64::from(wanted.extent.run.place.length);
             before == 0 || bytes <= u64::from(max_bytes)
         };
         all.take(RUNS_PER_READ).take_while(fits).collect()
@@ -92,12 +92,12 @@ impl Wanted {
 
     /// The length of the body that contains the extent.
     pub(super) fn bytes(&self) -> u64 {
-        u64::from(self.piece.run.place.length)
+        u64::from(self.extent.run.place.length)
     }
 
     /// The journal locations of these extents, in the same order.
     pub(super) fn places(wanted: &[Self]) -> Vec<Place> {
-        wanted.iter().map(|wanted| wanted.piece.run.place).collect()
+        wanted.iter().map(|wanted| wanted.extent.run.place).collect()
     }
 }
 
@@ -113,7 +113,7 @@ pub(super) struct Read {
 /// All reads in flight, by ticket.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub(super) struct JournalReads {
-    under_way: BTreeMap<Ticket, Read>,
+    in_flight: BTreeMap<Ticket, Read>,
 }
 
 impl JournalReads {
@@ -125,7 +125,7 @@ impl JournalReads {
         replica: &Replica,
     ) -> Result<(), String> {
         let caller = query.asker.to;
-        let busy = self.under_way.values().filter(|read| read.query.asker.to == caller).count();
+        let busy = self.in_flight.values().filter(|read| read.query.asker.to == caller).count();
         if busy >= READS_PER_CALLER {
             return Err(format!("busy: {busy} reads are in flight"));
         }
@@ -148,23 +148,23 @@ impl JournalReads {
             let readable = replica.index().readable(replica.last());
             return Err(format!("no durable record from {first} to {to}: they end at {readable}"));
         }
-        self.under_way.insert(cx.read(Wanted::places(&wanted)), Read { query, wanted });
+        self.in_flight.insert(cx.read(Wanted::places(&wanted)), Read { query, wanted });
         Ok(())
     }
 
     /// Removes and returns the read with this ticket, if there is one.
     pub(super) fn take(&mut self, ticket: Ticket) -> Option<Read> {
-        self.under_way.remove(&ticket)
+        self.in_flight.remove(&ticket)
     }
 
     /// The partitions that have reads in flight.
     pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
-        self.under_way.values().map(|read| read.query.asker.partition)
+        self.in_flight.values().map(|read| read.query.asker.partition)
     }
 
     /// Drops the reads of a caller that is gone.
     pub(super) fn forget(&mut self, caller: Caller) {
-        self.under_way.retain(|_, read| read.query.asker.to != caller);
+        self.in_flight.retain(|_, read| read.query.asker.to != caller);
     }
 }
 
@@ -178,21 +178,21 @@ impl Read {
         replies: &mut Vec<StorageReply>,
     ) -> Vec<(Wanted, Contents)> {
         let served = replies.len();
-        let rotten = self.serve(replica, bodies, replies);
+        let corrupted = self.serve(replica, bodies, replies);
         if replies.len() > served {
             let answer = &mut replies.last_mut().expect("some were served").message.answer;
             if let ReplicaAnswer::Records { done, .. } = answer {
                 *done = true;
             }
         } else {
-            let fault = rotten.last().and_then(|(_, contents)| contents.fault.as_deref());
+            let fault = corrupted.last().and_then(|(_, contents)| contents.fault.as_deref());
             let reason = match fault {
                 None => "the records were cut meanwhile".to_owned(),
                 Some(fault) => format!("they are corrupt: {fault}"),
             };
             replies.push(self.query.failed(reason));
         }
-        rotten
+        corrupted
     }
 
     fn serve(
@@ -202,35 +202,35 @@ impl Read {
         replies: &mut Vec<StorageReply>,
     ) -> Vec<(Wanted, Contents)> {
         let mut left = Left { next: self.query.first, bytes: self.query.max_bytes as usize };
-        let mut rotten = Vec::new();
+        let mut corrupted = Vec::new();
         for (wanted, body) in self.wanted.iter().zip(bodies) {
-            let Wanted { session, piece } = *wanted;
-            let contents = Contents::of(session, piece.run, body);
+            let Wanted { session, extent } = *wanted;
+            let contents = Contents::of(session, extent.run, body);
             // Omit records that were truncated during the read, and possibly replaced by another session.
             let still = |id| replica.summary().session_at(id) == Some(session);
-            let goes_on = still(piece.ids.first)
-                && still(piece.ids.last)
-                && self.serve_piece(piece, &contents, &mut left, replies);
+            let goes_on = still(extent.ids.first)
+                && still(extent.ids.last)
+                && self.serve_extent(extent, &contents, &mut left, replies);
             if contents.fault.is_some() {
-                rotten.push((*wanted, contents));
+                corrupted.push((*wanted, contents));
             }
             if !goes_on {
                 break;
             }
         }
-        rotten
+        corrupted
     }
 
     /// Sends the valid, requested records of one extent. Returns whether none of the requested records was left out.
-    fn serve_piece(
+    fn serve_extent(
         &self,
-        piece: Extent,
+        extent: Extent,
         contents: &Contents,
         left: &mut Left,
         replies: &mut Vec<StorageReply>,
     ) -> bool {
-        let end = Mark::at(piece.ids.last).min(self.query.to);
-        for run in &contents.sound {
+        let end = Mark::at(extent.ids.last).min(self.query.to);
+        for run in &contents.intact {
             let part = run.part(left.next, end, left.bytes);
             let Some(part) = part.filter(|part| part.first == left.next) else { continue };
             // The first record or atomic group is always sent, even if it exceeds the size limit.

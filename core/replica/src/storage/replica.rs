@@ -126,8 +126,8 @@ impl Replica {
 
     /// The journal locations of all durable records in id order, one item for each range of ids that share a body.
     pub fn places(&self) -> impl Iterator<Item = (IdRange, Place)> {
-        let pieces = self.index.pieces(self.summary.start.next(), self.last(), self.last());
-        pieces.map(|piece| (piece.ids, piece.run.place))
+        let extents = self.index.extents(self.summary.start.next(), self.last(), self.last());
+        extents.map(|extent| (extent.ids, extent.run.place))
     }
 
     /// The approximate size of the durable records. A partly trimmed or truncated run counts in full.
@@ -184,7 +184,7 @@ impl Replica {
     }
 
     /// Up to where the log can be read from `first` on, as far as is known.
-    pub(super) fn sound_from(&self, first: TransactionId) -> Mark {
+    pub(super) fn intact_from(&self, first: TransactionId) -> Mark {
         self.damage_from(first).map_or(self.last(), |damaged| Mark::before(damaged.first))
     }
 
@@ -208,8 +208,8 @@ impl Replica {
         let mut needed = Vec::new();
         let first = run.first.max(self.summary.start.next());
         let to = Mark::before(TransactionId(run.first.0 + u64::from(run.count)));
-        let pieces = self.index.pieces(first, to, self.last());
-        for Extent { ids, .. } in pieces.filter(|piece| piece.run == run) {
+        let extents = self.index.extents(first, to, self.last());
+        for Extent { ids, .. } in extents.filter(|extent| extent.run == run) {
             self.damage.remove(ids);
             for range in lost {
                 let (first, last) = (range.first.max(ids.first), range.last.min(ids.last));

@@ -18,7 +18,7 @@ type Keep = fn(&Run) -> Option<Run>;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Contents {
     /// The valid records, in id order.
-    pub(super) sound: Vec<Run>,
+    pub(super) intact: Vec<Run>,
     /// The unreadable ids, in order.
     pub(super) lost: Vec<IdRange>,
     /// A human-readable description of the first fault.
@@ -30,7 +30,7 @@ impl Contents {
     pub(super) fn unreadable(run: StoredRun, error: &str) -> Self {
         let last = TransactionId(run.first.0 + u64::from(run.count) - 1);
         let lost = vec![IdRange { first: run.first, last }];
-        Self { sound: Vec::new(), lost, fault: Some(error.to_owned()) }
+        Self { intact: Vec::new(), lost, fault: Some(error.to_owned()) }
     }
 
     /// Verifies a body that was read from the disk. `session` is the session that wrote its records.
@@ -45,7 +45,7 @@ impl Contents {
 
     fn keeping(keep: Keep, session: SessionId, run: StoredRun, body: &Bytes) -> Self {
         match Run::verify(session, run.first, run.count, body.clone()) {
-            Ok(run) => Self { sound: vec![run], lost: Vec::new(), fault: None },
+            Ok(run) => Self { intact: vec![run], lost: Vec::new(), fault: None },
             Err(error) => {
                 let mut contents = Self::unreadable(run, &error.to_string());
                 contents.salvage(keep, session, run, body);
@@ -56,19 +56,19 @@ impl Contents {
 
     /// The valid run that contains all of `ids`, if there is one.
     pub(super) fn holding(&self, ids: IdRange) -> Option<&Run> {
-        self.sound.iter().find(|run| run.first <= ids.first && run.last().includes(ids.last))
+        self.intact.iter().find(|run| run.first <= ids.first && run.last().includes(ids.last))
     }
 
     fn salvage(&mut self, keep: Keep, session: SessionId, run: StoredRun, body: &Bytes) {
         let whole = std::mem::take(&mut self.lost);
         let mut next = run.first;
-        for stretch in sound_stretches(session, run, body) {
+        for stretch in intact_stretches(session, run, body) {
             let Stretch { first, start, end } = stretch;
             let valid = Run::of_verified(session, first, body.slice(start..end));
             if let Some(whole) = keep(&valid) {
                 self.lose(next, whole.first);
                 next = whole.last().next();
-                self.sound.push(whole);
+                self.intact.push(whole);
             }
         }
         self.lose(next, whole[0].last.next());
@@ -88,15 +88,15 @@ struct Stretch {
     end: usize,
 }
 
-fn sound_stretches(session: SessionId, run: StoredRun, body: &Bytes) -> Vec<Stretch> {
+fn intact_stretches(session: SessionId, run: StoredRun, body: &Bytes) -> Vec<Stretch> {
     let mut stretches: Vec<Stretch> = Vec::new();
     let (mut start, mut first_bad) = (0, None);
     let mut held = 0;
     while let Some((length, count)) = said_extent(&body[start..]).filter(|_| held < run.count) {
         let (first, end) = (TransactionId(run.first.0 + u64::from(held)), start + length);
-        let is_sound = Run::verify(session, first, count, body.slice(start..end)).is_ok();
+        let is_intact = Run::verify(session, first, count, body.slice(start..end)).is_ok();
         match stretches.last_mut() {
-            _ if !is_sound => {
+            _ if !is_intact => {
                 first_bad.get_or_insert(stretches.len());
             }
             Some(stretch) if stretch.end == start => stretch.end = end,
@@ -151,7 +151,7 @@ mod tests {
             &body.freeze(),
         );
         assert_eq!(contents.lost, [IdRange { first: TransactionId(2), last: TransactionId(4) }]);
-        assert!(contents.sound.iter().map(|run| (run.first.0, run.count)).eq([(0, 2), (5, 2)]));
+        assert!(contents.intact.iter().map(|run| (run.first.0, run.count)).eq([(0, 2), (5, 2)]));
     }
 
     #[test]
@@ -163,20 +163,20 @@ mod tests {
             body[bit / 8] ^= 1 << (bit % 8);
             let index = starts.partition_point(|start| *start <= bit / 8) - 1;
             let hit = TransactionId(3 + index as u64);
-            let Contents { sound, lost, fault } = contents(body);
+            let Contents { intact, lost, fault } = contents(body);
             assert!(fault.is_some());
             assert_eq!(lost[0].first, hit, "bit {bit}");
             let in_length = bit / 8 - starts[index] < 4;
             assert!(lost.len() == 1 && (lost[0].last == hit || in_length), "bit {bit}: {lost:?}");
-            for run in &sound {
-                assert_eq!(*run, self::sound(run.first.0, run.count));
+            for run in &intact {
+                assert_eq!(*run, self::intact(run.first.0, run.count));
             }
-            let ids: u64 = sound.iter().map(|run| u64::from(run.count)).sum();
+            let ids: u64 = intact.iter().map(|run| u64::from(run.count)).sum();
             assert_eq!(ids + lost[0].last.0 - lost[0].first.0 + 1, 6);
         }
     }
 
-    fn sound(first: u64, count: u32) -> Run {
+    fn intact(first: u64, count: u32) -> Run {
         let bytes = run(1, first, count.into());
         Run::verify(session(1), TransactionId(first), count, bytes).unwrap()
     }
@@ -187,7 +187,7 @@ mod tests {
         let mut body = BytesMut::from(&whole[..whole.len() - 1]);
         body[70] ^= 1;
         let contents = contents(body);
-        assert_eq!(contents.sound, []);
+        assert_eq!(contents.intact, []);
         let all = IdRange { first: TransactionId(3), last: TransactionId(8) };
         assert_eq!(contents.lost, [all]);
     }
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn valid_records_with_unexpected_ids_are_rejected() {
         let other = contents(BytesMut::from(&run(1, 4, 6)[..]));
-        assert_eq!(other.sound, []);
-        assert_eq!(contents(BytesMut::new()).sound, []);
+        assert_eq!(other.intact, []);
+        assert_eq!(contents(BytesMut::new()).intact, []);
     }
 }

@@ -32,7 +32,7 @@ pub(super) struct Examination {
 
 impl Examination {
     fn bytes(&self) -> u64 {
-        let lengths = self.wanted.iter().map(|wanted| u64::from(wanted.piece.run.place.length));
+        let lengths = self.wanted.iter().map(|wanted| u64::from(wanted.extent.run.place.length));
         lengths.sum()
     }
 }
@@ -45,7 +45,7 @@ pub(super) struct Scrub {
     next: Option<(PartitionId, TransactionId)>,
     due: Option<Time>,
     probes: VecDeque<(PartitionId, Wanted)>,
-    under_way: Option<(Ticket, Examination)>,
+    in_flight: Option<(Ticket, Examination)>,
     /// Rounds that were finished.
     rounds: u64,
     /// Bytes that rounds have read.
@@ -71,7 +71,7 @@ impl Scrub {
     /// Queues a probe, which reads an extent again to find out which of its records are lost.
     pub(super) fn probe(&mut self, partition: PartitionId, wanted: Wanted) {
         let same = |(of, probe): &(PartitionId, Wanted)| {
-            (*of, probe.piece.run) == (partition, wanted.piece.run)
+            (*of, probe.extent.run) == (partition, wanted.extent.run)
         };
         if !self.probes.iter().any(same) {
             self.probes.push_back((partition, wanted));
@@ -81,12 +81,12 @@ impl Scrub {
     /// The partitions that have a read in flight or a probe queued.
     pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
         let probed = self.probes.iter().map(|(partition, _)| *partition);
-        probed.chain(self.under_way.iter().map(|(_, read)| read.partition))
+        probed.chain(self.in_flight.iter().map(|(_, read)| read.partition))
     }
 
     /// When the next read is due.
     pub(super) fn deadline(&self) -> Option<Time> {
-        self.due.filter(|_| self.under_way.is_none())
+        self.due.filter(|_| self.in_flight.is_none())
     }
 
     /// Reads what is next, if nothing is in flight and it is time.
@@ -95,7 +95,7 @@ impl Scrub {
         cx: &mut Context<'_>,
         hosted: &BTreeMap<PartitionId, Box<Hosted>>,
     ) {
-        if self.under_way.is_some() {
+        if self.in_flight.is_some() {
             return;
         }
         let probe = self.probes.pop_front().map(|(partition, wanted)| Examination {
@@ -106,7 +106,7 @@ impl Scrub {
         let is_due = self.due.is_some_and(|due| due <= cx.now);
         let next = probe.or_else(|| is_due.then(|| self.go_on(cx.now, hosted)).flatten());
         if let Some(next) = next {
-            self.under_way = Some((cx.read(Wanted::places(&next.wanted)), next));
+            self.in_flight = Some((cx.read(Wanted::places(&next.wanted)), next));
         }
     }
 
@@ -124,7 +124,7 @@ impl Scrub {
             let first = first.max(replica.summary().start.next());
             let wanted = Wanted::locate(replica, first, replica.last(), READ_BYTES);
             if let Some(last) = wanted.last() {
-                self.next = Some((partition, last.piece.ids.last.next()));
+                self.next = Some((partition, last.extent.ids.last.next()));
                 return Some(Examination { partition, wanted, is_paced: true });
             }
         }
@@ -136,7 +136,7 @@ impl Scrub {
     /// Removes and returns the read with this ticket, if there is one. After a paced read, delays the next read to keep
     /// the configured rate.
     pub(super) fn take(&mut self, ticket: Ticket, now: Time) -> Option<Examination> {
-        let (_, read) = self.under_way.take_if(|(under_way, _)| *under_way == ticket)?;
+        let (_, read) = self.in_flight.take_if(|(in_flight, _)| *in_flight == ticket)?;
         if read.is_paced {
             let rate = u64::from(self.config.bytes_per_second).max(1);
             self.bytes += read.bytes();

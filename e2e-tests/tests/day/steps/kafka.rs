@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::{Day, PATIENCE, until};
+use crate::{Day, TIMEOUT, until};
 
 impl Day {
     pub(super) async fn kafka(&mut self) -> anyhow::Result<()> {
@@ -63,7 +63,7 @@ impl Day {
         let mut command = Command::new("kcat");
         command.args(["-e", "-b", &brokers.join(",")]).args(words.split(' '));
         let ended =
-            timeout(PATIENCE, command.stdin(Stdio::null()).kill_on_drop(true).output()).await;
+            timeout(TIMEOUT, command.stdin(Stdio::null()).kill_on_drop(true).output()).await;
         let output = ended.with_context(|| format!("`kcat {words}` does not end"))??;
         ensure!(
             output.status.success(),

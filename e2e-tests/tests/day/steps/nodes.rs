@@ -1,7 +1,7 @@
 //! Steps that add, remove and move nodes.
 
 use super::set_of;
-use crate::{Day, PATIENCE};
+use crate::{Day, TIMEOUT};
 
 /// Has partitions get three replicas.
 pub(super) const THREE_REPLICAS: &str = "--auto --replicas=3";
@@ -44,7 +44,7 @@ impl Day {
                 self.site.admin(&format!("server drain {node}")).await?;
             }
             for node in together {
-                self.site.node(*node).stop(PATIENCE).await?;
+                self.site.node(*node).stop(TIMEOUT).await?;
                 self.site.scrap(*node).await?;
             }
             for node in together {
@@ -59,7 +59,7 @@ impl Day {
     pub(super) async fn maintain(&mut self) -> anyhow::Result<()> {
         let (node, shards) = (self.any_node(), self.any(&[1, 2]));
         self.site.admin(&format!("server drain {node}")).await?;
-        self.site.node(node).stop(PATIENCE).await?;
+        self.site.node(node).stop(TIMEOUT).await?;
         self.site.node(node).set("shards", shards);
         self.site.start(node).await?;
         self.site.admin(&format!("server drain {node} --undo")).await
@@ -68,7 +68,7 @@ impl Day {
     pub(super) async fn readdress(&mut self) -> anyhow::Result<()> {
         self.stop_services().await?;
         for node in self.site.numbers() {
-            self.site.node(node).stop(PATIENCE).await?;
+            self.site.node(node).stop(TIMEOUT).await?;
             self.site.readdress(node)?;
         }
         for node in self.site.numbers() {

@@ -13,7 +13,7 @@ use waltz_client::{
 
 use super::set_of;
 use crate::site::DISK_MEBIBYTES;
-use crate::{Day, PATIENCE, say, until};
+use crate::{Day, TIMEOUT, say, until};
 
 const RECORD_BYTES: usize = 256 << 10;
 static RECORD: [u8; RECORD_BYTES] = [7; RECORD_BYTES];
@@ -148,13 +148,13 @@ impl Day {
         let append =
             |_| client.append(PartitionId(0), AppendRequest::new(Bytes::from_static(&RECORD)));
         let mut appends = (0..mebibytes * RECORDS_IN_MEBIBYTE).map(append);
-        let mut under_way: FuturesUnordered<_> = appends.by_ref().take(AT_ONCE).collect();
+        let mut in_flight: FuturesUnordered<_> = appends.by_ref().take(AT_ONCE).collect();
         let (mut last, mut heard) = (Mark::NONE, Instant::now());
-        while !under_way.is_empty() {
-            let Ok(Some(ended)) = timeout(STALLED, under_way.next()).await else {
-                ensure!(heard.elapsed() < PATIENCE, "appends to {log} don't end");
+        while !in_flight.is_empty() {
+            let Ok(Some(ended)) = timeout(STALLED, in_flight.next()).await else {
+                ensure!(heard.elapsed() < TIMEOUT, "appends to {log} don't end");
                 // Records that had their ids when the disks filled up wait for room. The next one is refused.
-                under_way.extend(appends.next());
+                in_flight.extend(appends.next());
                 continue;
             };
             heard = Instant::now();
@@ -167,7 +167,7 @@ impl Day {
                 Err(AppendError::Failed(_)) => {}
                 Err(error) => bail!("an append to {log} fails: {error}"),
             }
-            under_way.extend(appends.next());
+            in_flight.extend(appends.next());
         }
         client.close().await;
         Ok(Filled { last, is_full: false })

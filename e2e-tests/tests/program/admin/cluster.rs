@@ -3,7 +3,7 @@
 use waltz_databases::{CoordinatorKind, CoordinatorServer};
 
 use super::super::support::{Node, assert_fails, json_lines, waltz};
-use super::{PATIENCE, admin, five, lines, sets, verified, wipe};
+use super::{TIMEOUT, admin, five, lines, sets, verified, wipe};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_are_added_after_they_were_confirmed() {
@@ -17,7 +17,7 @@ async fn partitions_are_added_after_they_were_confirmed() {
     assert_eq!(sets(&cluster).await.len(), 6);
     assert_fails(&admin(&cluster, "partition add --total=5 --yes").await, 1, "none can be removed");
     verified(&cluster).await;
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }
 
 /// The node that founded the cluster matters no more than others: without it, and with an empty disk in
@@ -44,7 +44,7 @@ async fn the_cluster_outlives_the_node_that_founded_it() {
     append("--data=after");
     let read = waltz(["feed", "--partition=1", "--json", "--server", &addresses[0]]);
     assert_eq!(json_lines(&read).len(), 3, "nothing is lost");
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -68,7 +68,7 @@ async fn a_deleted_cluster_serves_nothing_and_is_on_its_disks() {
     assert!(append().status.success());
     let read = waltz(["feed", "--partition=3", "--json", "--server", &address]);
     assert_eq!(json_lines(&read).len(), 2, "nothing is lost");
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }
 
 #[test]

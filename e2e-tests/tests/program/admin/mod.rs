@@ -13,7 +13,7 @@ use waltz_bench::cluster::{ClusterPlan, LocalCluster};
 use super::load;
 use super::support::{Node, WALTZ, assert_fails, json_lines, stdout};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Five nodes, four partitions of three replicas: on nodes 1 to 3, as the others come after they are made.
 async fn five(directory: &Path) -> LocalCluster {
@@ -99,7 +99,7 @@ async fn a_whole_cluster_is_verified_and_one_with_a_dead_node_is_not() {
         }
     };
     assert_eq!(failed.status.code(), Some(1));
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -122,7 +122,7 @@ async fn replicas_move_between_nodes_and_a_dry_run_moves_none() {
     let again = admin(&cluster, words).await;
     assert!(stdout(&again).contains("nothing has to be moved"));
     verified(&cluster).await;
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }
 
 #[test]

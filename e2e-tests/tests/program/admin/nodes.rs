@@ -8,7 +8,7 @@ use waltz_bench::cluster::LocalCluster;
 
 use super::super::load;
 use super::super::support::{assert_fails, json_lines, stdout, waltz};
-use super::{PATIENCE, admin, five, five_told, lines, sets, verified, wipe};
+use super::{TIMEOUT, admin, five, five_told, lines, sets, verified, wipe};
 
 /// What a list says of a node.
 fn of(lines: Vec<Value>, node: u32) -> Value {
@@ -38,7 +38,7 @@ async fn a_storage_is_drained_and_takes_replicas_again_when_that_is_undone() {
     let again = admin(&cluster, "storage add 2 --rebalance").await;
     assert!(stdout(&again).contains("nothing has to be moved"), "{}", stdout(&again));
     verified(&cluster).await;
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,7 +69,7 @@ async fn a_wiped_node_is_replaced_by_itself_and_a_dead_one_by_others_and_forgott
     lines(&cluster, "storage remove 3 --yes").await;
     let left = lines(&cluster, "storage list").await;
     assert!(left.iter().all(|line| line["node"] != 3), "{left:?}");
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,7 +90,7 @@ async fn servers_are_drained_and_preferred() {
     assert_eq!(region[1]["request"]["PreferRegion"], json!({"partition": 3, "region": "eu"}));
     lines(&cluster, "partition region --partition=all --any").await;
     verified(&cluster).await;
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }
 
 async fn append(cluster: &LocalCluster, partition: u32) {
@@ -132,5 +132,5 @@ async fn busy_partitions_are_spread_over_servers_once_they_are_measured() {
     assert_eq!(serves(&cluster, 1).await.len(), 2);
     verified(&cluster).await;
     lines(&cluster, "server balance --forget").await;
-    cluster.stop(PATIENCE).await.unwrap();
+    cluster.stop(TIMEOUT).await.unwrap();
 }

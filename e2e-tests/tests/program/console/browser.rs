@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 /// What nothing on a page takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How often to look whether it is there.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
@@ -126,7 +126,7 @@ impl Browser {
     pub(crate) fn until(&mut self, expression: &str) {
         let begun = Instant::now();
         while !self.holds(expression) {
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > TIMEOUT {
                 let text = self.eval("document.body.innerText");
                 panic!("{expression} does not come true; the page says {text}");
             }

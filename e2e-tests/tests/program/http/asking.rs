@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::description;
 
 /// What no answer takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An answer with its whole body.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ pub(crate) fn begin(
     body: &[u8],
 ) -> io::Result<(u16, BTreeMap<String, String>, BufReader<TcpStream>)> {
     let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     let mut head = format!("{request} HTTP/1.0\r\nContent-Length: {}\r\n", body.len());
     if !headers.iter().any(|(name, _)| *name == "Host") {
         head += &format!("Host: {address}\r\n");

@@ -15,7 +15,7 @@ use waltz_runtime::{CoordinatorPort, Timer};
 use super::Subject;
 
 /// How long anything may take that takes no time by itself.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A node that asks one thing after the other.
 pub(super) struct Node<T> {
@@ -139,18 +139,18 @@ impl<T: Timer> Node<T> {
 
     /// The next change that is told.
     pub(super) async fn changed(&mut self) -> (Key, Option<Versioned>) {
-        self.changed_within(PATIENCE).await.expect("a change is told")
+        self.changed_within(TIMEOUT).await.expect("a change is told")
     }
 
     /// The next change that is told within a time.
     pub(super) async fn changed_within(
         &mut self,
-        patience: Duration,
+        timeout: Duration,
     ) -> Option<(Key, Option<Versioned>)> {
         let change = |event: &CoordinatorEvent| {
             matches!(event, CoordinatorEvent::Message(FromCoordinator::Changed { .. }))
         };
-        match self.take_within(patience, change).await? {
+        match self.take_within(timeout, change).await? {
             CoordinatorEvent::Message(FromCoordinator::Changed { key, current }) => {
                 Some((key, current))
             }
@@ -178,7 +178,7 @@ impl<T: Timer> Node<T> {
         what: &str,
         wanted: impl Fn(&CoordinatorEvent) -> bool,
     ) -> CoordinatorEvent {
-        match self.take_within(PATIENCE, wanted).await {
+        match self.take_within(TIMEOUT, wanted).await {
             Some(event) => event,
             None => panic!("waited in vain for {what}; came instead: {:?}", self.events),
         }
@@ -187,10 +187,10 @@ impl<T: Timer> Node<T> {
     /// Takes the first event that is wanted out of those that came.
     async fn take_within(
         &mut self,
-        patience: Duration,
+        timeout: Duration,
         wanted: impl Fn(&CoordinatorEvent) -> bool,
     ) -> Option<CoordinatorEvent> {
-        let deadline = Some(self.timer.now() + patience);
+        let deadline = Some(self.timer.now() + timeout);
         let mut fresh = Vec::new();
         poll_fn(|cx| {
             loop {

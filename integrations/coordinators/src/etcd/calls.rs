@@ -20,11 +20,11 @@ use crate::security::Security;
 
 /// How long a call may take. A node prolongs its lease so often that nothing else has to probe the
 /// connection; etcd ends one that is probed more often than it likes.
-pub(super) const PATIENCE: Duration = Duration::from_secs(3);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How soon a write that was refused is asked for again, and for how long.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
-const REFUSED_PATIENCE: Duration = Duration::from_secs(30);
+const REFUSED_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The longest answer to take, in bytes.
 const MAX_ANSWER: usize = 32 << 20;
@@ -151,7 +151,7 @@ impl Calls {
         let since = Instant::now();
         loop {
             match self.call(path, message.clone()).await {
-                Err(Fault::Refused(reason)) if since.elapsed() < REFUSED_PATIENCE => {
+                Err(Fault::Refused(reason)) if since.elapsed() < REFUSED_TIMEOUT => {
                     tracing::warn!("etcd refused a write, retrying: {reason}");
                     sleep(REFUSED_PAUSE).await;
                 }
@@ -205,7 +205,7 @@ async fn in_time<T>(
     failure: &Failure,
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Fault> {
-    match timeout(PATIENCE, call).await {
+    match timeout(TIMEOUT, call).await {
         Ok(Ok(answer)) => Ok(answer),
         // Nothing else that is asked for can be missing.
         Ok(Err(status)) if status.code() == Code::NotFound => Err(Fault::NoLease),
@@ -219,6 +219,6 @@ async fn in_time<T>(
                 _ => text,
             }))
         }
-        Err(_) => Err(Fault::Broken(format!("etcd did not answer for {} s", PATIENCE.as_secs()))),
+        Err(_) => Err(Fault::Broken(format!("etcd did not answer for {} s", TIMEOUT.as_secs()))),
     }
 }

@@ -9,7 +9,7 @@ use tonic::{Code, Status};
 use tower::service_fn;
 use waltz_runtime_tokio::Tls;
 
-use super::calls::PATIENCE;
+use super::calls::TIMEOUT;
 use crate::dial::{Failure, dial};
 
 /// What etcd speaks over TLS.
@@ -25,7 +25,7 @@ pub(super) async fn connect(
     let scheme = if tls.is_some() { "https" } else { "http" };
     let endpoint = Endpoint::from_shared(format!("{scheme}://{member}"))
         .map_err(unreachable)?
-        .connect_timeout(PATIENCE)
+        .connect_timeout(TIMEOUT)
         .tcp_nodelay(true);
     let connected = match tls {
         None => endpoint.connect().await,

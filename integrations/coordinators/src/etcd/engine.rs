@@ -63,7 +63,7 @@ impl EtcdSession {
         for kv in found.kvs {
             if let Some(key) = self.keys.key(&kv.key) {
                 let versioned = versioned(kv);
-                self.seen.is_news(&key, versioned.revision);
+                self.seen.is_new(&key, versioned.revision);
                 entries.push((key, versioned));
             }
         }
@@ -76,7 +76,7 @@ impl EtcdSession {
         let Change { key, revision, current } = change;
         let is_watched =
             self.watched.iter().any(|(prefix, since)| *since < revision && key.starts_with(prefix));
-        if is_watched && self.seen.is_news(&key, revision) {
+        if is_watched && self.seen.is_new(&key, revision) {
             told.push(FromCoordinator::Changed { key, current });
         }
     }
@@ -135,7 +135,7 @@ impl Service for EtcdSession {
     }
 
     /// What the watch says; without one, nothing.
-    async fn news(&mut self) -> Result<api::WatchResponse, String> {
+    async fn next_notification(&mut self) -> Result<api::WatchResponse, String> {
         let Some(watch) = &mut self.watch else { return std::future::pending().await };
         match watch.message().await {
             Ok(Some(events)) => Ok(events),

@@ -16,7 +16,7 @@ use super::place::{LeaseName, Place, key_named};
 use super::route::{Route, SHARED};
 
 /// How long a call may take.
-pub(super) const PATIENCE: Duration = Duration::from_secs(3);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a quiet session lives, and its connection. Nothing lives with this one.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
@@ -274,7 +274,7 @@ async fn in_time<T>(
     member: &str,
     call: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Fault> {
-    match timeout(PATIENCE, call).await {
+    match timeout(TIMEOUT, call).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(Error::NoNode)) => Err(Fault::Missing),
         Ok(Err(Error::NodeExists | Error::BadVersion)) => Err(Fault::Unexpected),
@@ -284,7 +284,7 @@ async fn in_time<T>(
         Ok(Err(error)) => Err(Fault::Broken(format!("ZooKeeper at {member}: {error}"))),
         Err(_) => Err(Fault::Broken(format!(
             "ZooKeeper at {member} did not answer for {} s",
-            PATIENCE.as_secs()
+            TIMEOUT.as_secs()
         ))),
     }
 }

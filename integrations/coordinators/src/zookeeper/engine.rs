@@ -289,7 +289,7 @@ impl Service for ZooKeeperSession<'_> {
         })
     }
 
-    async fn news(&mut self) -> Result<Notification, String> {
+    async fn next_notification(&mut self) -> Result<Notification, String> {
         tokio::select! {
             biased;
             event = self.watcher.changed() => Ok(Notification::Event(event)),
@@ -297,8 +297,12 @@ impl Service for ZooKeeperSession<'_> {
         }
     }
 
-    fn hear(&mut self, news: Notification, told: &mut Vec<FromCoordinator>) -> Result<(), String> {
-        match news {
+    fn hear(
+        &mut self,
+        notification: Notification,
+        told: &mut Vec<FromCoordinator>,
+    ) -> Result<(), String> {
+        match notification {
             Notification::Event(event) => self.on_event(&event, told)?,
             Notification::Found(FetchedKey { key, entry, asked_at }) => {
                 self.catch_up(told)?;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use waltz_core::coordinator::LeaseId;
 use zookeeper_client::{Client, SessionState};
 
-use super::calls::PATIENCE;
+use super::calls::TIMEOUT;
 use super::lease_session::{Attached, Lapse, LeaseSession, OVER, Site};
 use super::place::LeaseName;
 
@@ -50,12 +50,12 @@ pub(super) enum Held {
 pub(super) async fn keep(
     site: Arc<Site>,
     lease: LeaseId,
-    mut orders: mpsc::UnboundedReceiver<KeeperRequest>,
+    mut requests: mpsc::UnboundedReceiver<KeeperRequest>,
     held: watch::Sender<Held>,
 ) {
-    while let Some(order) = orders.recv().await {
-        if let KeeperRequest::Prolong(ttl) = order
-            && live(&site, lease, ttl, &mut orders, &held).await == Life::Abandoned
+    while let Some(request) = requests.recv().await {
+        if let KeeperRequest::Prolong(ttl) = request
+            && live(&site, lease, ttl, &mut requests, &held).await == Life::Abandoned
         {
             return;
         }
@@ -74,7 +74,7 @@ async fn live(
     site: &Site,
     lease: LeaseId,
     ttl: Duration,
-    orders: &mut mpsc::UnboundedReceiver<KeeperRequest>,
+    requests: &mut mpsc::UnboundedReceiver<KeeperRequest>,
     held: &watch::Sender<Held>,
 ) -> Life {
     let mut ends = Some(Instant::now() + ttl);
@@ -87,7 +87,7 @@ async fn live(
                 held.send_replace(Held::Not(reason));
                 return Life::Over;
             }
-            order = orders.recv() => match order {
+            request = requests.recv() => match request {
                 None => return Life::Abandoned,
                 Some(KeeperRequest::Prolong(longer)) => {
                     ttl = longer;
@@ -107,7 +107,7 @@ async fn live(
                 held.send_replace(Held::Not("the node did not renew it".to_owned()));
                 if let Some(Attached { path, client, .. }) = last {
                     // Where this fails, the session runs out by itself: it is kept no longer.
-                    let _ = timeout(PATIENCE, client.delete(&path, None)).await;
+                    let _ = timeout(TIMEOUT, client.delete(&path, None)).await;
                 }
                 return Life::Over;
             }

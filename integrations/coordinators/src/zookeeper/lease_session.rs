@@ -7,7 +7,7 @@ use tokio::try_join;
 use waltz_core::coordinator::LeaseId;
 use zookeeper_client::{Client, CreateMode, CreateOptions, Error, SessionInfo};
 
-use super::calls::PATIENCE;
+use super::calls::TIMEOUT;
 use super::place::{LeaseName, Place};
 use super::route::Route;
 
@@ -145,10 +145,10 @@ async fn leases(client: &Client, place: &Place) -> Result<Vec<LeaseName>, Error>
 }
 
 async fn in_time<T>(call: impl Future<Output = Result<T, Error>>) -> Result<T, Lapse> {
-    match timeout(PATIENCE, call).await {
+    match timeout(TIMEOUT, call).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(Error::SessionExpired)) => Err(Lapse::Over(OVER.to_owned())),
         Ok(Err(error)) => Err(Lapse::Failed(format!("ZooKeeper: {error}"))),
-        Err(_) => Err(Lapse::Failed(format!("no answer for {} s", PATIENCE.as_secs()))),
+        Err(_) => Err(Lapse::Failed(format!("no answer for {} s", TIMEOUT.as_secs()))),
     }
 }

@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 use waltz_core::coordinator::{LONGEST_LEASE, LeaseId};
 
-use super::calls::PATIENCE;
+use super::calls::TIMEOUT;
 use super::keeper::{Held, KeeperRequest, PAUSE, keep};
 use super::lease_session::{Attached, Site};
 use super::place::{LeaseName, Place};
@@ -24,7 +24,7 @@ pub(super) struct Leases {
 /// The way to a lease's keeper.
 #[derive(Debug, Clone)]
 struct Keeper {
-    orders: mpsc::UnboundedSender<KeeperRequest>,
+    requests: mpsc::UnboundedSender<KeeperRequest>,
     held: watch::Receiver<Held>,
 }
 
@@ -40,10 +40,10 @@ impl Leases {
         ttl: Duration,
     ) -> impl Future<Output = Result<(), String>> + Send + use<> {
         let keeper = self.keepers.entry(lease).or_insert_with(|| {
-            let (orders, taken) = mpsc::unbounded_channel();
+            let (requests, taken) = mpsc::unbounded_channel();
             let (told, held) = watch::channel(Held::Not("ZooKeeper has not answered".to_owned()));
             tokio::spawn(keep(self.site.clone(), lease, taken, told));
-            Keeper { orders, held }
+            Keeper { requests, held }
         });
         keeper.clone().keep_alive(ttl.min(LONGEST_LEASE))
     }
@@ -66,7 +66,7 @@ impl Leases {
         self.order_all(|| KeeperRequest::Pause);
     }
 
-    fn order_all(&self, order: impl Fn() -> KeeperRequest) {
+    fn order_all(&self, request: impl Fn() -> KeeperRequest) {
         for keeper in self.keepers.values() {
             // A keeper ends with its runtime only.
             let _ = keeper.order(order());
@@ -81,12 +81,12 @@ impl Leases {
 
 impl Keeper {
     async fn keep_alive(mut self, ttl: Duration) -> Result<(), String> {
-        match timeout(PATIENCE, self.confirmed(ttl)).await {
+        match timeout(TIMEOUT, self.confirmed(ttl)).await {
             Ok(kept) => kept,
             Err(_) => Err(match &*self.held.borrow() {
                 Held::Not(reason) => format!("the lease can't be kept alive: {reason}"),
                 Held::Attached(_) => {
-                    format!("ZooKeeper did not answer a lease request for {} s", PATIENCE.as_secs())
+                    format!("ZooKeeper did not answer a lease request for {} s", TIMEOUT.as_secs())
                 }
             }),
         }
@@ -111,8 +111,8 @@ impl Keeper {
         }
     }
 
-    fn order(&self, order: KeeperRequest) -> Result<(), String> {
-        self.orders.send(order).map_err(|_| let_go())
+    fn order(&self, request: KeeperRequest) -> Result<(), String> {
+        self.requests.send(request).map_err(|_| let_go())
     }
 }
 

@@ -12,7 +12,7 @@ use waltz_core::wire::{FromCoordinator, ToCoordinator};
 use waltz_runtime::CoordinatorPort;
 
 /// How long anything may take that takes no time by itself.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How often a node prolongs its lease while it waits.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_millis(500);
@@ -55,7 +55,7 @@ impl Node {
                 }
             }
         };
-        timeout(PATIENCE, refused).await.expect("it is refused")
+        timeout(TIMEOUT, refused).await.expect("it is refused")
     }
 
     pub(crate) async fn connected(&mut self) {
@@ -75,7 +75,7 @@ impl Node {
                 }
             }
         };
-        timeout(PATIENCE, lost).await.expect("the connection is lost");
+        timeout(TIMEOUT, lost).await.expect("the connection is lost");
     }
 
     pub(crate) async fn keep_alive(&mut self, lease: LeaseId, ttl: Duration) {
@@ -165,7 +165,7 @@ impl Node {
     }
 
     async fn take<T>(&mut self, wanted: impl Fn(&CoordinatorEvent) -> Option<T>) -> T {
-        timeout(PATIENCE, self.next(wanted)).await.expect("it comes in time")
+        timeout(TIMEOUT, self.next(wanted)).await.expect("it comes in time")
     }
 
     /// Takes everything up to the first event that is wanted.

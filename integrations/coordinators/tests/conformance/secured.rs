@@ -142,8 +142,8 @@ async fn refuses(
     let has = |told: String, expected: &[&str]| {
         assert!(expected.iter().any(|text| told.contains(text)), "{told}");
     };
-    let stranger = tls(other.named("node")).with_login(login(PASSWORD));
-    has(refusal(&address, stranger).await, &["UnknownIssuer"]);
+    let untrusted = tls(other.named("node")).with_login(login(PASSWORD));
+    has(refusal(&address, untrusted).await, &["UnknownIssuer"]);
     let anonymous = tls(ours.anonymous()).with_login(login(PASSWORD));
     has(refusal(&address, anonymous).await, without_certificate);
     // Another name: what ZooKeeper has was made in the name of the certificate, too.

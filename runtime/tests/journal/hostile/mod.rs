@@ -20,7 +20,7 @@ use super::files::Contents;
 use super::sample;
 
 /// The journal before anything happened to it.
-static SOUND: LazyLock<(Contents, Structure)> = LazyLock::new(|| {
+static INTACT: LazyLock<(Contents, Structure)> = LazyLock::new(|| {
     let contents = sample::write();
     let structure = Structure::of(&contents);
     (contents, structure)
@@ -31,9 +31,9 @@ static SOUND: LazyLock<(Contents, Structure)> = LazyLock::new(|| {
 /// # Panics
 /// When a promise is broken, or what is checked panics.
 pub(crate) fn check(input: &[u8]) {
-    let (sound, structure) = &*SOUND;
+    let (intact, structure) = &*INTACT;
     let mut choices = Choices::new(input);
-    let mut changed = sound.clone();
+    let mut changed = intact.clone();
     let is_forged = choices.below(3) == 0;
     for _ in 0..1 + choices.below(6) {
         mutation::apply(&mut changed, structure, &mut choices);
@@ -42,6 +42,6 @@ pub(crate) fn check(input: &[u8]) {
         forgery::apply(&mut changed);
         verdict::of_forgery(&changed);
     } else {
-        verdict::of_damage(sound, structure, &changed);
+        verdict::of_damage(intact, structure, &changed);
     }
 }

@@ -67,12 +67,12 @@ fn fill(contents: &mut Contents, structure: &Structure, choices: &mut Choices<'_
 /// Copies one range of bytes over another, possibly in another file.
 fn splice(contents: &mut Contents, structure: &Structure, choices: &mut Choices<'_>) {
     let Some(from) = file(contents, choices) else { return };
-    let piece = from[range(from.len(), structure, choices)].to_vec();
+    let chunk = from[range(from.len(), structure, choices)].to_vec();
     let Some(to) = file(contents, choices) else { return };
     let start = range(to.len(), structure, choices).start;
     let room = &mut to[start..];
-    let length = piece.len().min(room.len());
-    room[..length].copy_from_slice(&piece[..length]);
+    let length = chunk.len().min(room.len());
+    room[..length].copy_from_slice(&chunk[..length]);
 }
 
 /// Puts another number where one is in a header, a batch, its table, or a seal.

@@ -94,8 +94,8 @@ fn opened(changed: &Contents) -> Option<Opened> {
     let mut reader = Reader::new(files.clone());
     for (index, place) in &found.places {
         let read = reader.read(std::slice::from_ref(place)).expect("its bytes are there");
-        let is_sound = !found.damaged.contains(index);
-        assert!(!is_sound || read[0] == found.entries[*index].body, "it is read as it was found");
+        let is_intact = !found.damaged.contains(index);
+        assert!(!is_intact || read[0] == found.entries[*index].body, "it is read as it was found");
     }
     Some(Opened { files, recovery, found })
 }
@@ -106,7 +106,7 @@ pub(super) fn of_forgery(changed: &Contents) {
 }
 
 /// Of damaged files nothing is made that was not written, and nothing is missing in silence.
-pub(super) fn of_damage(sound: &Contents, structure: &Structure, changed: &Contents) {
+pub(super) fn of_damage(intact: &Contents, structure: &Structure, changed: &Contents) {
     let Some(Opened { files, recovery, found }) = opened(changed) else { return };
     let mut again = RecoveredEntries::default();
     let (_, second) = sample::open(&files, 13, &mut again).expect("what opened opens again");
@@ -129,7 +129,7 @@ pub(super) fn of_damage(sound: &Contents, structure: &Structure, changed: &Conte
         let last = last.max().unwrap_or(0);
         for batch in missing {
             let is_gone = batch.segment > last;
-            let is_cut = batch.segment == last && can_be_cut(sound, changed, batch);
+            let is_cut = batch.segment == last && can_be_cut(intact, changed, batch);
             assert!(is_gone || is_cut, "{batch:?} is missing in silence: {recovery:?}");
         }
     }
@@ -163,9 +163,9 @@ fn split<'a>(
 }
 
 /// Whether what is left of one of the last batches can't be told from a write cut short.
-fn can_be_cut(sound: &Contents, changed: &Contents, batch: &Written) -> bool {
+fn can_be_cut(intact: &Contents, changed: &Contents, batch: &Written) -> bool {
     let name = segment_name(batch.segment);
-    let (before, after) = (&sound[&name], &changed[&name]);
+    let (before, after) = (&intact[&name], &changed[&name]);
     let differs = |range: Range<usize>| before[range.clone()] != after[range];
     let is_lost = |start: usize| {
         let sector = start..(start + SECTOR_BYTES).min(batch.bytes.end);

@@ -40,7 +40,7 @@ use super::transaction_json::{Form, data_of};
 /// Something is sent at least this often: proxies close what is silent for longer.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// A reader that consumes nothing for this long is stalled.
-const STANDSTILL: Duration = Duration::from_secs(2);
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Transactions of one partition that are sent together at most.
 const AT_ONCE: usize = 256;
 /// Most partitions of one feed.
@@ -261,7 +261,7 @@ impl Follower {
     ///
     /// Each feed holds several records, however long they are. So a reader that stands still has none meanwhile.
     async fn until_taken(&mut self) -> bool {
-        if let Ok(room) = timeout(STANDSTILL, self.out.reserve()).await {
+        if let Ok(room) = timeout(STALL_TIMEOUT, self.out.reserve()).await {
             return room.is_ok();
         }
         self.feeds.drain(..).for_each(|feed| self.marks.learn(&feed));

@@ -16,7 +16,7 @@ pub(crate) fn write_page(
 ) -> Result<(), String> {
     let heads: Vec<_> = runs.iter().map(|(request, _)| (title(request), replay(request))).collect();
     let told = heads.iter().zip(runs).filter_map(|((title, command), (_, outcome))| {
-        Some(Told { title, command, chronicle: outcome.chronicle.as_ref()? })
+        Some(Told { title, command, chronicle: outcome.timeline.as_ref()? })
     });
     let written = File::create(path).and_then(|file| {
         let mut file = BufWriter::new(file);

@@ -18,10 +18,10 @@ use waltz_sim_tests::{Outcome, PINNED, Request, run};
 
 fn report(arguments: &Arguments, request: &Request, outcome: &Outcome) {
     let seed = request.seed;
-    if let Some(chronicle) = &outcome.chronicle {
+    if let Some(timeline) = &outcome.timeline {
         let lines = match arguments.trace {
-            true => chronicle.lines(&arguments.filter()),
-            false => chronicle.violations(),
+            true => timeline.lines(&arguments.filter()),
+            false => timeline.violations(),
         };
         lines.iter().for_each(|line| println!("{line}"));
     }

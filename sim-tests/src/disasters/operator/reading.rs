@@ -26,16 +26,16 @@ impl Operator {
         let start = survey.served().get(&partition).filter(|it| it.open).map(|it| it.start);
         let Some(start) = start else { return Ok(()) };
         let mut feed = client.log(name).feed_with(P, start, FeedOptions::new().until_now());
-        let mut piece = None;
+        let mut object = None;
         while let Some(transaction) = feed.next().await {
             let transaction = transaction.map_err(|error| error.to_string())?;
             let log = LogName { partition: P, creation: feed.log().expect("it has answered") };
-            let (_, writer) = piece.get_or_insert_with(|| {
+            let (_, writer) = object.get_or_insert_with(|| {
                 (log, ObjectWriter::new(ObjectFormat::Compressed, log, start.next()))
             });
             writer.push(&transaction.view());
         }
-        let Some((log, writer)) = piece else { return Ok(()) };
+        let Some((log, writer)) = object else { return Ok(()) };
         let start = Mark::before(writer.next());
         self.cluster.archive().expect("the plan has one").finish(log, writer).await?;
         let answer = client.operate(OperatorRequest::Trim { partition, start }).await;

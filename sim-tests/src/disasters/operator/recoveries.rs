@@ -116,7 +116,7 @@ impl Operator {
                 self.pause(LEASES).await;
             }
             let Some(survey) = Survey::take(&client, &self.cluster).await else { continue };
-            match restoration(survey.inspections, &survey.recollection) {
+            match restoration(survey.inspections, &survey.metadata_copy) {
                 Ok(Restoration { replicas, partitions }) => {
                     let request = OperatorRequest::RestoreCluster { replicas, partitions };
                     let answer = client.operate(request).await;
@@ -141,20 +141,20 @@ impl Operator {
             let recorded = survey.view.partitions.iter().map(|one| (one.partition, one.version));
             let (partitions, _) = lacking(
                 &survey.inspections,
-                &survey.recollection,
+                &survey.metadata_copy,
                 &recorded.collect(),
                 &survey.served(),
             );
             let known = client.logs().await.unwrap_or_default();
-            let terms = client.terms().await.unwrap_or_default();
-            if partitions.is_empty() && survey.recollection.is_in(&known, &terms) {
+            let holds = client.terms().await.unwrap_or_default();
+            if partitions.is_empty() && survey.metadata_copy.is_in(&known, &holds) {
                 return Ok(());
             }
-            let recollection = survey.recollection;
-            lacks = format!(
-                "it has {known:?} and {terms:?}; they have {recollection:?} and {partitions:?}"
-            );
-            let answer = client.operate(OperatorRequest::Recall { recollection, partitions }).await;
+            let copy = survey.metadata_copy;
+            lacks =
+                format!("it has {known:?} and {holds:?}; they have {copy:?} and {partitions:?}");
+            let answer =
+                client.operate(OperatorRequest::Recall { recollection: copy, partitions }).await;
             self.note(format_args!("restores missing metadata from disks: {answer:?}"));
         }
         Err(format!("the cluster metadata lacks entries that disks have: {lacks}"))

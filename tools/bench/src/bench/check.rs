@@ -25,7 +25,7 @@ use crate::checked::{Findings, InMemory, Lane, Ledger, Load, Told};
 use crate::measure::latency::{Latencies, Percentiles};
 
 /// How long the reader may take for the rest of the log once nothing is appended any more.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// More mistakes than these are not told.
 const MOST: usize = 20;
@@ -87,7 +87,7 @@ pub(super) async fn run(args: CheckBench) -> anyhow::Result<Exit> {
         partitions.iter().map(|partition| (*partition, mark(partition))).collect(),
     ));
     for reader in readers {
-        let read = timeout(PATIENCE, reader).await;
+        let read = timeout(TIMEOUT, reader).await;
         read.context("the log could not be read to its end in time")???;
     }
     client.close().await;
@@ -212,6 +212,6 @@ fn print(
         }
     }
     output.flush()?;
-    let is_sound = report.wrong.is_empty() && report.failed.is_none() && committed > 0;
-    Ok(if is_sound { Exit::Success } else { Exit::Failure })
+    let has_passed = report.wrong.is_empty() && report.failed.is_none() && committed > 0;
+    Ok(if has_passed { Exit::Success } else { Exit::Failure })
 }

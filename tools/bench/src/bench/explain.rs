@@ -24,7 +24,7 @@ use crate::measure::disk::SyncSpeed;
 use crate::measure::latency::{Latencies, Percentiles};
 
 /// How long a node may take to write its recording.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// A recorder stores the data of this multiple of the appends in flight.
 const ROUNDS_RECORDED: usize = 2_000;
@@ -164,7 +164,7 @@ async fn explain(cluster: &LocalCluster, directory: &Path, appends: u64) -> anyh
         cluster.signal(index, Signal::USR1)?;
     }
     let directory = recordings_in(directory);
-    let written = tokio::time::timeout(PATIENCE, async {
+    let written = tokio::time::timeout(TIMEOUT, async {
         loop {
             let files = files(&directory)?;
             if files.len() == cluster.len() {

@@ -25,7 +25,7 @@ use crate::measure::latency::{Latencies, Percentiles};
 use crate::working_directory;
 
 /// How long the cluster may take to be whole again after a loss.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a cluster has to stay as it is to be at rest: partitions come back to a node that is back.
 const AT_REST: Duration = Duration::from_millis(1500);
 /// How long the client appends before and after a loss.
@@ -135,7 +135,7 @@ pub(super) async fn run(args: FailoverBench) -> anyhow::Result<Exit> {
             let victim = (round % args.nodes) as usize;
             if loss == Loss::Hang && round > 0 {
                 // Nodes are more patient with one that has hung before.
-                cluster.stop(PATIENCE).await?;
+                cluster.stop(TIMEOUT).await?;
                 let directory = directory.path().join(format!("hang-{round}"));
                 tokio::fs::create_dir(&directory).await.context("could not create a directory")?;
                 cluster = LocalCluster::start(&ClusterPlan { directory, ..plan.clone() }).await?;
@@ -153,9 +153,9 @@ async fn lose(cluster: &mut LocalCluster, victim: usize, loss: Loss) -> anyhow::
     let lost_at = Instant::now();
     match loss {
         Loss::Kill => cluster.kill(victim).await?,
-        Loss::Stop => cluster.stop_one(victim, PATIENCE).await?,
+        Loss::Stop => cluster.stop_one(victim, TIMEOUT).await?,
         Loss::Restart => {
-            cluster.stop_one(victim, PATIENCE).await?;
+            cluster.stop_one(victim, TIMEOUT).await?;
             cluster.restart(victim).await?;
             wait_until_at_rest(cluster, victim).await?;
         }
@@ -186,8 +186,8 @@ pub async fn append_to(cluster: &LocalCluster, node: usize) -> anyhow::Result<Ap
 async fn client(cluster: &LocalCluster, partitions: Partitions) -> anyhow::Result<Client> {
     let config = ClientConfig::new(cluster.addresses())
         .partitions(partitions)
-        .connect_timeout(PATIENCE)
-        .mount_timeout(PATIENCE);
+        .connect_timeout(TIMEOUT)
+        .mount_timeout(TIMEOUT);
     connect(config, NoDatabase::newest()).await
 }
 
@@ -195,7 +195,7 @@ async fn client(cluster: &LocalCluster, partitions: Partitions) -> anyhow::Resul
 /// that this node serves.
 async fn wait_until_at_rest(cluster: &LocalCluster, node: usize) -> anyhow::Result<PartitionId> {
     let client = client(cluster, Partitions::none()).await?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let (mut seen, mut since) = (None, Instant::now());
     loop {
         let status = gather(&client).await?;
@@ -211,7 +211,7 @@ async fn wait_until_at_rest(cluster: &LocalCluster, node: usize) -> anyhow::Resu
         anyhow::ensure!(
             Instant::now() < deadline,
             "the cluster had not recovered {} s after a node was lost",
-            PATIENCE.as_secs()
+            TIMEOUT.as_secs()
         );
         sleep(Duration::from_millis(50)).await;
     }

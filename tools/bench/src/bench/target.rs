@@ -18,7 +18,7 @@ use crate::cluster::{ClusterPlan, LocalCluster};
 use crate::measure::disk::{SyncSpeed, measure_sync};
 use crate::working_directory;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const QUIET_FOR: Duration = Duration::from_millis(400);
 
 /// Where appended records are durable when they are acknowledged.
@@ -99,9 +99,9 @@ impl Target {
     /// How to connect to it.
     pub(super) fn config(&self) -> ClientConfig {
         let config = ClientConfig::new(self.addresses.iter().cloned())
-            .connect_timeout(PATIENCE)
-            .mount_timeout(PATIENCE)
-            .request_timeout(PATIENCE);
+            .connect_timeout(TIMEOUT)
+            .mount_timeout(TIMEOUT)
+            .request_timeout(TIMEOUT);
         let config = match &self.log {
             Some(log) => config.log(log),
             None => config,
@@ -133,7 +133,7 @@ impl Target {
                 before = now;
             }
         };
-        if tokio::time::timeout(PATIENCE, waiting).await.is_err() {
+        if tokio::time::timeout(TIMEOUT, waiting).await.is_err() {
             tracing::warn!("the nodes are busy without load; the results include that work");
         }
     }
@@ -191,7 +191,7 @@ impl Target {
     /// Stops what was started here.
     pub(super) async fn stop(mut self) -> anyhow::Result<()> {
         if let Some((cluster, _)) = &mut self.own {
-            cluster.stop(PATIENCE).await?;
+            cluster.stop(TIMEOUT).await?;
         }
         Ok(())
     }

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sound_log_has_every_transaction_once() {
+    fn a_valid_log_has_every_transaction_once() {
         let ledger = counted(3);
         acknowledge(&ledger, 0, 0);
         acknowledge(&ledger, 1, 1);

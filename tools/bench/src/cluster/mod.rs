@@ -217,8 +217,8 @@ impl LocalCluster {
     ///
     /// # Errors
     /// When the process can't be asked or watched.
-    pub async fn stop_one(&mut self, index: usize, patience: Duration) -> Result<(), ClusterError> {
-        self.nodes[index].stop(patience).await
+    pub async fn stop_one(&mut self, index: usize, timeout: Duration) -> Result<(), ClusterError> {
+        self.nodes[index].stop(timeout).await
     }
 
     /// Sends a node's process a signal, if it runs.
@@ -233,12 +233,12 @@ impl LocalCluster {
     ///
     /// # Errors
     /// When a process can't be asked or watched.
-    pub async fn stop(&mut self, patience: Duration) -> Result<(), ClusterError> {
+    pub async fn stop(&mut self, timeout: Duration) -> Result<(), ClusterError> {
         for node in &mut self.nodes {
             node.signal(Signal::TERM)?;
         }
         for node in &mut self.nodes {
-            node.wait_or_kill(patience).await?;
+            node.wait_or_kill(timeout).await?;
         }
         Ok(())
     }

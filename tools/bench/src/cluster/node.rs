@@ -17,7 +17,7 @@ use waltz_launcher::Held;
 
 use super::{ClusterError, ClusterPlan, Place};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node, running or killed.
 #[derive(Debug)]
@@ -151,8 +151,8 @@ impl NodeProcess {
         let mut line = String::new();
         let mut stdout = BufReader::new(stdout);
         let read = stdout.read_line(&mut line);
-        let reason = match tokio::time::timeout(PATIENCE, read).await {
-            Err(_) => format!("it printed nothing for {} s", PATIENCE.as_secs()),
+        let reason = match tokio::time::timeout(TIMEOUT, read).await {
+            Err(_) => format!("it printed nothing for {} s", TIMEOUT.as_secs()),
             Ok(Err(error)) => error.to_string(),
             Ok(Ok(0)) => "it ended".into(),
             Ok(Ok(_)) => match serde_json::from_str::<Ready>(&line) {
@@ -189,9 +189,9 @@ impl NodeProcess {
     ///
     /// # Errors
     /// When the process can't be asked or watched.
-    pub async fn stop(&mut self, patience: Duration) -> Result<(), ClusterError> {
+    pub async fn stop(&mut self, timeout: Duration) -> Result<(), ClusterError> {
         self.signal(Signal::TERM)?;
-        self.wait_or_kill(patience).await
+        self.wait_or_kill(timeout).await
     }
 
     /// Kills it at once, as a crash would.
@@ -210,11 +210,11 @@ impl NodeProcess {
             .map_err(|errno| self.error("signal", errno.into()))
     }
 
-    pub(super) async fn wait_or_kill(&mut self, patience: Duration) -> Result<(), ClusterError> {
+    pub(super) async fn wait_or_kill(&mut self, timeout: Duration) -> Result<(), ClusterError> {
         let Some(child) = &mut self.child else { return Ok(()) };
         // Waiting would close it, and the node would end by that before it has stopped.
         let _open = child.stdin.take();
-        if let Ok(ended) = tokio::time::timeout(patience, child.wait()).await {
+        if let Ok(ended) = tokio::time::timeout(timeout, child.wait()).await {
             self.child = None;
             return ended.map(|_| ()).map_err(|source| self.error("watch", source));
         }

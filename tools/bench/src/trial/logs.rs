@@ -66,7 +66,7 @@ pub(super) fn digests(
 /// The locations of one log's records. Each extent ends where the next one starts.
 #[derive(Debug, Default)]
 struct Log {
-    pieces: Vec<Extent>,
+    extents: Vec<Extent>,
     last: Mark,
 }
 
@@ -102,14 +102,14 @@ impl Logs {
         match (head, place) {
             (EntryHead::Records { partition, session, first, count, .. }, Some(place)) => {
                 let log = self.0.entry(*partition).or_default();
-                let piece = Extent { session: *session, first: *first, count: *count, place };
-                log.pieces.push(piece);
+                let extent = Extent { session: *session, first: *first, count: *count, place };
+                log.extents.push(extent);
                 log.last = Mark::before(TransactionId(first.0 + u64::from(*count)));
             }
             (EntryHead::Cut { partition, keep }, _) => {
                 let log = self.0.entry(*partition).or_default();
                 log.last = log.last.min(keep.last);
-                log.pieces.retain(|piece| keep.last.includes(piece.first));
+                log.extents.retain(|extent| keep.last.includes(extent.first));
             }
             _ => {}
         }
@@ -120,12 +120,12 @@ impl Log {
     fn digest(&self, reader: &mut Reader<FileDisk>, mark: Mark) -> anyhow::Result<Digest> {
         let (mut hasher, mut contents) = (DefaultHasher::new(), Contents::default());
         let (mut next, end) = (TransactionId::FIRST, self.last.min(mark));
-        for (index, piece) in self.pieces.iter().enumerate() {
-            let until = self.pieces.get(index + 1).map_or(end, |after| Mark::before(after.first));
-            let mut bodies = reader.read(&[piece.place])?;
+        for (index, extent) in self.extents.iter().enumerate() {
+            let until = self.extents.get(index + 1).map_or(end, |after| Mark::before(after.first));
+            let mut bodies = reader.read(&[extent.place])?;
             let body = bodies.pop().context("a body was asked for and none was read")?;
-            let run = Run::verify(piece.session, piece.first, piece.count, body)?;
-            let Some(run) = run.slice(piece.first, until.min(end)) else { continue };
+            let run = Run::verify(extent.session, extent.first, extent.count, body)?;
+            let Some(run) = run.slice(extent.first, until.min(end)) else { continue };
             ensure!(run.first == next, "transaction {} follows {next}", run.first);
             for record in run.records() {
                 // Replicas may have bundled them in other ways.

@@ -208,11 +208,11 @@ impl Window {
         self.outstanding.is_empty()
     }
 
-    pub(super) fn submit(&mut self, base: &mut Base, call: CallId, patience: CallLimits) {
-        if patience.is_over() {
+    pub(super) fn submit(&mut self, base: &mut Base, call: CallId, limits: CallLimits) {
+        if limits.is_over() {
             return base.end(call, Ending::Failed(Failure::Deadline));
         }
-        let attempt = self.attempt(base, call, Kind::Context, patience);
+        let attempt = self.attempt(base, call, Kind::Context, limits);
         self.waiting.push_back(Waiting::Execute(attempt));
     }
 
@@ -224,12 +224,12 @@ impl Window {
         call: CallId,
         draft: Draft,
         at: Option<Mark>,
-        patience: CallLimits,
+        limits: CallLimits,
     ) {
-        if patience.is_over() {
+        if limits.is_over() {
             return base.end(call, Ending::Failed(Failure::Deadline));
         }
-        let attempt = self.attempt(base, call, Kind::Append, patience);
+        let attempt = self.attempt(base, call, Kind::Append, limits);
         match gate {
             Some(gate) if !self.waits() && self.has_room(base) => {
                 self.send_draft(base, gate, attempt, draft, at);
@@ -269,15 +269,15 @@ impl Window {
         base: &mut Base,
         call: CallId,
         kind: Kind,
-        patience: CallLimits,
+        limits: CallLimits,
     ) -> Attempt {
         let since = base.now;
-        let deadline = patience.timeout.map(|timeout| base.now + timeout);
+        let deadline = limits.timeout.map(|timeout| base.now + timeout);
         if let Some(deadline) = deadline {
             self.deadlines.insert((deadline, call));
             base.wake_by(deadline);
         }
-        Attempt { call, kind, deadline, retries: patience.retries, since, is_behind: false }
+        Attempt { call, kind, deadline, retries: limits.retries, since, is_behind: false }
     }
 
     /// Sends or executes waiting calls, up to the limits. Nothing starts without a ready mount (`gate`).

@@ -47,7 +47,7 @@ impl Needs {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Turns {
     /// Contexts in flight, which have their turn: they are being executed again, are sent, or are not applied yet.
-    under_way: ByNumber<CallId, Needs>,
+    in_flight: ByNumber<CallId, Needs>,
     /// For each lock, how many contexts in flight change it.
     changing: ByNumber<LockId, u32>,
     /// The contexts in flight that are committed but not yet applied.
@@ -87,7 +87,7 @@ impl Turns {
 
     /// Notes that a context is committed. It keeps its turn until its transaction is applied.
     pub(super) fn committed(&mut self, id: TransactionId, call: CallId) {
-        if self.under_way.contains_key(&call) {
+        if self.in_flight.contains_key(&call) {
             self.committed.push_back((id, call));
         }
     }
@@ -146,7 +146,7 @@ impl Turns {
         }
         let Some(guarded) = self.guarded.filter(|guarded| *guarded != call) else { return true };
         let held = self.held.get(&guarded).map(|(_, needs)| needs);
-        let Some(first) = held.or_else(|| self.under_way.get(&guarded)) else { return true };
+        let Some(first) = held.or_else(|| self.in_flight.get(&guarded)) else { return true };
         !needs.changed().any(|changed| first.checked().any(|checked| checked == changed))
     }
 
@@ -197,12 +197,12 @@ impl Turns {
         for lock in needs.changed() {
             *self.changing.entry(lock).or_default() += 1;
         }
-        self.under_way.insert(call, needs);
+        self.in_flight.insert(call, needs);
     }
 
     /// Releases the locks of a context in flight.
     fn release(&mut self, call: CallId) {
-        let Some(needs) = self.under_way.remove(&call) else { return };
+        let Some(needs) = self.in_flight.remove(&call) else { return };
         for lock in needs.changed() {
             let changing = self.changing.get_mut(&lock).expect("contexts in flight are counted");
             *changing -= 1;

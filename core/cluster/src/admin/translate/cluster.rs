@@ -33,10 +33,10 @@ pub(super) fn create(
     check_absent(directory)?;
     check_partitions(partitions)?;
     check_replicas(replicas)?;
-    if let Some((node, _)) = directory.facts.storages.iter().find(|(_, record)| record.used) {
+    if let Some((node, _)) = directory.entries.storages.iter().find(|(_, record)| record.used) {
         return Err(OperatorRefusal::DiskInUse { node: *node });
     }
-    let live = directory.facts.storages.keys().copied().filter(|node| directory.is_live(*node));
+    let live = directory.entries.storages.keys().copied().filter(|node| directory.is_live(*node));
     let registered = directory.processes().count(live);
     let registered = u32::try_from(registered).unwrap_or(u32::MAX);
     if registered < replicas {
@@ -70,7 +70,7 @@ pub(super) fn restore(
     let highest = known.iter().map(|known| known.generation).max().unwrap_or(Generation(0));
     let mut edits = Vec::with_capacity(3 * known.len());
     let is_small =
-        directory.processes().count(directory.facts.storages.keys().copied()) < replicas as usize;
+        directory.processes().count(directory.entries.storages.keys().copied()) < replicas as usize;
     let mut next = PartitionId(0);
     for known in known {
         // Each log has its partitions from 0 on.
@@ -104,13 +104,13 @@ pub(super) fn restore(
 /// make those anew, while the nodes that keep them may only be away.
 pub(super) fn recall(
     directory: &Directory,
-    recollection: MetadataCopy,
+    copy: MetadataCopy,
     partitions: Vec<KnownPartition>,
 ) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
     let cluster = directory.cluster().ok_or(OperatorRefusal::NoCluster)?;
     let servers: BTreeSet<NodeId> =
         directory.nodes().filter(|(_, record)| record.server).map(|(node, _)| node).collect();
-    let is_wanted = |known: &KnownPartition| !recollection.is_deleted(known.partition.log());
+    let is_wanted = |known: &KnownPartition| !copy.is_deleted(known.partition.log());
     let (known, new): (Vec<_>, Vec<_>) = partitions
         .into_iter()
         .filter(is_wanted)
@@ -124,7 +124,7 @@ pub(super) fn recall(
         .collect();
     let found: BTreeSet<_> = new.iter().map(|known| known.partition).collect();
     let is_known = |one| found.contains(&one) || directory.partition(one).is_some();
-    let remembered = recollection
+    let remembered = copy
         .logs
         .only(|log, of| (0..of.partitions).all(|number| is_known(PartitionId::of(log, number))));
     let assigned = spread(&servers, found.iter().copied());
@@ -138,10 +138,10 @@ pub(super) fn recall(
         edits.extend(partition_edits(known, server)?);
     }
     logs.recall(&remembered);
-    let terms = HoldsChange::Recall { terms: recollection.terms };
+    let change = HoldsChange::Recall { terms: copy.terms };
     let is_new = |log: &LogId| directory.logs().get(*log).is_none();
     let new: BTreeSet<_> = logs.iter().map(|(log, _)| log).filter(is_new).collect();
-    let mut rest = vec![Edit::RecallLogs(logs), Edit::Terms(terms)];
+    let mut rest = vec![Edit::RecallLogs(logs), Edit::Terms(change)];
     let held = (!new.is_empty()).then_some(Edit::Terms(HoldsChange::Hold { logs: new }));
     if count > cluster.partitions {
         check_partitions(count.saturating_add(directory.logs().partitions()))?;
@@ -175,7 +175,7 @@ fn partition_edits(known: KnownPartition, server: NodeId) -> Result<[Edit; 3], O
 /// The cluster's figures go first: without them nothing is created or assigned again, and an operator
 /// who was interrupted can go on. Epochs stay: they are never handed out twice.
 pub(super) fn delete(directory: &Directory) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
-    let names = directory.facts.names().into_iter().filter(|name| name.has(Role::Deleted));
+    let names = directory.entries.names().into_iter().filter(|name| name.has(Role::Deleted));
     let (first, rest): (Vec<_>, Vec<_>) =
         names.partition(|name| matches!(name, Name::Cluster | Name::Logs));
     let steps = [first, rest].into_iter().filter(|names| !names.is_empty());

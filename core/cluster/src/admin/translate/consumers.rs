@@ -72,7 +72,7 @@ pub(super) fn remove(
 }
 
 /// Returns the edits for a change of retention holds.
-pub(super) fn change_terms(
+pub(super) fn change_holds(
     directory: &Directory,
     change: HoldsChange,
 ) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
@@ -114,12 +114,12 @@ mod tests {
     fn directory() -> Directory {
         let mut directory = Directory::default();
         let (version, replicas) = (SetVersion::FIRST, ReplicaSet(Vec::new()));
-        directory.facts.partitions.insert(P, PartitionMeta { creation: LOG, version, replicas });
+        directory.entries.partitions.insert(P, PartitionMeta { creation: LOG, version, replicas });
         let mut consumers = Consumers::default();
         consumers.advance("audit", mark(3000)).expect("there is room");
         consumers.advance("search", mark(5)).expect("there is room");
-        directory.facts.consumers.insert(P, consumers);
-        directory.facts.consumer_logs.insert(P, [("audit".to_owned(), FORMER)].into());
+        directory.entries.consumers.insert(P, consumers);
+        directory.entries.consumer_logs.insert(P, [("audit".to_owned(), FORMER)].into());
         directory
     }
 
@@ -137,7 +137,7 @@ mod tests {
         let mut directory = directory();
         let at = (mark(at.0), at.1);
         for edit in set(&directory, (P, consumer.to_owned()), at, back_from)?.concat() {
-            edit.apply(&mut directory.facts)?;
+            edit.apply(&mut directory.entries)?;
         }
         let applied = directory.consumers(P).and_then(|all| all.applied(consumer));
         Ok((applied, slowest(&directory)))

@@ -22,7 +22,7 @@ pub fn edits_of_restore(
     if let OperatorRequest::Copy { step } = request {
         return steps(directory, step);
     }
-    if !directory.facts.is_copying() {
+    if !directory.entries.is_copying() {
         return Err(OperatorRefusal::NoCopy);
     }
     let guard = |step: Vec<Edit>| step.into_iter().map(while_copying).collect();
@@ -72,9 +72,9 @@ pub(super) fn steps(
         CopyStep::Records { .. } => return Err(OperatorRefusal::NotOwner),
         CopyStep::End { ends } => {
             let copied = ends.into_iter().map(|(partition, end)| Edit::Copied { partition, end });
-            let consumers = directory.facts.consumers.keys().copied().map(Name::Consumers);
+            let consumers = directory.entries.consumers.keys().copied().map(Name::Consumers);
             let consumers =
-                consumers.chain(directory.facts.groups.keys().copied().map(Name::Group));
+                consumers.chain(directory.entries.groups.keys().copied().map(Name::Group));
             let changed = [Name::Cluster, Name::Logs, Name::Terms].into_iter().chain(consumers);
             let fences = changed.map(Edit::Fence).collect();
             return Ok(vec![copied.collect(), fences, vec![Edit::Delete(Name::Source)]]);
@@ -85,7 +85,7 @@ pub(super) fn steps(
 
 /// A cluster is a copy only once: a restore that starts late must not stop its appends again.
 fn begin(directory: &Directory, archive: ArchiveId) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
-    let reason = match (directory.source(), directory.facts.has_copy_end()) {
+    let reason = match (directory.source(), directory.entries.has_copy_end()) {
         (Some(source), false) if source == archive => return Ok(Vec::new()),
         (_, false) => return Ok(vec![vec![Edit::Source(archive)]]),
         (None, true) => "the cluster was restored before: restore into new, empty nodes",
@@ -112,14 +112,14 @@ mod tests {
     /// A copy with the log `orders`.
     fn copy() -> Directory {
         let mut directory = Directory::default();
-        let facts = &mut directory.facts;
-        facts.cluster.insert((), Cluster { partitions: 1, replicas: 1 });
-        facts.source.insert((), ARCHIVE);
+        let entries = &mut directory.entries;
+        entries.cluster.insert((), Cluster { partitions: 1, replicas: 1 });
+        entries.source.insert((), ARCHIVE);
         let original = Lineage::unforked(CreationId(1));
-        facts.descents.insert(FIRST, Descent { original, start: Mark::NONE, end: None });
+        entries.descents.insert(FIRST, Descent { original, start: Mark::NONE, end: None });
         let (name, settings) = ("orders".to_owned(), LogSettings::default());
         let log = Log { name, partitions: 1, replicas: 1, settings };
-        Edit::CopyLog { id: LogId(1), log }.apply(facts).unwrap();
+        Edit::CopyLog { id: LogId(1), log }.apply(entries).unwrap();
         directory
     }
 
@@ -136,7 +136,7 @@ mod tests {
         for edit in edits {
             queue.add(edit.clone(), None).unwrap();
         }
-        queue.fold(Name::Logs, &directory.facts)
+        queue.fold(Name::Logs, &directory.entries)
     }
 
     #[test]
@@ -145,7 +145,7 @@ mod tests {
         let accepted = edits_of_restore(&directory, delete()).unwrap().concat();
         assert!(fold_logs(&accepted, &directory).write.is_some());
         for step in end(&directory) {
-            step.iter().for_each(|edit| edit.apply(&mut directory.facts).unwrap());
+            step.iter().for_each(|edit| edit.apply(&mut directory.entries).unwrap());
             let Folded { write, refused, .. } = fold_logs(&accepted, &directory);
             assert_eq!((write, &refused[0].1), (None, &OperatorRefusal::NoCopy));
             assert_eq!(edits_of_restore(&directory, delete()), Err(OperatorRefusal::NoCopy));

@@ -15,7 +15,7 @@ pub(crate) fn change(
     directory: &Directory,
     change: GroupChange,
 ) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
-    let stored = directory.facts.groups.get(&change.key()).map(|entry| entry.log);
+    let stored = directory.entries.groups.get(&change.key()).map(|entry| entry.log);
     let log =
         directory.topic_log(&change.topic).or(stored).ok_or_else(|| unknown(&change.topic))?;
     let offsets = match &change.action {

@@ -54,8 +54,8 @@ pub(super) fn delete(
     match directory.logs().find(&name) {
         Some((found, _)) if found == id => {
             let given_up = vec![give_up(&name, id)];
-            let has_terms = directory.terms().of(id).is_some();
-            let forgotten = has_terms.then_some(Edit::Terms(HoldsChange::Forget { log: id }));
+            let has_holds = directory.terms().of(id).is_some();
+            let forgotten = has_holds.then_some(Edit::Terms(HoldsChange::Forget { log: id }));
             let deleted = vec![Edit::DeleteLog { name, id }];
             Ok(vec![given_up, deleted, forgotten.into_iter().collect()])
         }

@@ -60,9 +60,10 @@ impl MetadataEntries {
 
 /// Returns the edits that make room before a topic gets another group.
 pub(crate) fn evictions(directory: &Directory, topic: &str) -> Vec<Edit> {
-    let facts = &directory.facts;
-    let (used, share) = facts.group_usage(topic);
-    let mut dropped: Vec<_> = facts.groups_of(topic).filter(|one| one.offsets.is_empty()).collect();
+    let entries = &directory.entries;
+    let (used, share) = entries.group_usage(topic);
+    let mut dropped: Vec<_> =
+        entries.groups_of(topic).filter(|one| one.offsets.is_empty()).collect();
     if dropped.len() < EMPTY_ENTRIES && used < share / 2 {
         dropped.clear();
     }
@@ -70,7 +71,7 @@ pub(crate) fn evictions(directory: &Directory, topic: &str) -> Vec<Edit> {
         directory.topic_name(one.log) != Some(&one.topic)
             && directory.topic_log(&one.topic).is_none()
     };
-    let mut orphans: Vec<_> = facts.groups.values().filter(is_orphan).collect();
+    let mut orphans: Vec<_> = entries.groups.values().filter(is_orphan).collect();
     orphans.sort_by_key(|one| Reverse(one.log));
     let mut kept = 0;
     dropped.extend(orphans.into_iter().skip_while(|one| {
@@ -110,16 +111,16 @@ mod tests {
             let entry =
                 GroupOffsets { group, topic, log: LogId(log), offsets, ..GroupOffsets::default() };
             for edit in evictions(&directory, &entry.topic) {
-                edit.apply(&mut directory.facts).unwrap();
+                edit.apply(&mut directory.entries).unwrap();
             }
-            directory.facts.groups.insert(GroupKey::new(&entry.topic, &entry.group), entry);
+            directory.entries.groups.insert(GroupKey::new(&entry.topic, &entry.group), entry);
         };
         add("newer", 2, 0, Some(ORPHAN_BYTES / 2));
         add("older", 1, 0, Some(ORPHAN_BYTES / 2));
         add("default", 0, 0, Some(1));
         (1..=EMPTY_ENTRIES + 1).for_each(|group| add("default", 0, group, None));
         let mut left: Vec<_> = directory
-            .facts
+            .entries
             .groups
             .values()
             .map(|one| format!("{}/{}", one.topic, one.group))

@@ -26,8 +26,8 @@ impl Directory {
         &self,
         partition: PartitionId,
     ) -> impl Iterator<Item = (&GroupOffsets, &CommittedOffset)> {
-        let topic = self.topic_name(partition.log()).filter(|_| !self.facts.groups.is_empty());
-        let groups = topic.into_iter().flat_map(|topic| self.facts.groups_of(topic));
+        let topic = self.topic_name(partition.log()).filter(|_| !self.entries.groups.is_empty());
+        let groups = topic.into_iter().flat_map(|topic| self.entries.groups_of(topic));
         groups.filter_map(move |entry| Some((entry, entry.offsets.get(&partition.within_log().0)?)))
     }
 
@@ -71,7 +71,7 @@ impl Directory {
             let (name, settings) = (name.to_owned(), settings.cloned().unwrap_or_default());
             view.topics.push(Topic { name, log, settings, partitions: partitions.collect() });
         }
-        let entries = self.facts.groups.values().take_while(|_| groups != Selection::Nothing);
+        let entries = self.entries.groups.values().take_while(|_| groups != Selection::Nothing);
         let selected = entries.filter(|one| topics.has(&one.topic) && groups.has(&one.group));
         view.groups = selected.filter(|one| may_read(&one.topic)).cloned().collect();
         view

@@ -57,13 +57,13 @@ impl Directory {
         partition: PartitionId,
         archives: bool,
     ) -> Vec<ListedConsumer<'_>> {
-        let terms = self.terms();
+        let holds = self.terms();
         let registered = self.consumers(partition).into_iter().flat_map(Consumers::iter);
         let mut listed: Vec<_> = registered
             .zip(self.consumed(partition))
             .map(|((name, applied), (_, consumed))| {
                 // After a fork, the archiver resumes where the two logs diverge.
-                if archives && name == terms.archive_hold() {
+                if archives && name == holds.archive_hold() {
                     return ListedConsumer {
                         name: name.into(),
                         applied: consumed,
@@ -75,10 +75,10 @@ impl Directory {
                 ListedConsumer { name: name.into(), applied, other_log, consumed }
             })
             .collect();
-        if terms.archive_hold() != ARCHIVE_HOLD || terms.is_exempt(partition.log()) {
+        if holds.archive_hold() != ARCHIVE_HOLD || holds.is_exempt(partition.log()) {
             return listed;
         }
-        let claims = terms.archives(partition.log());
+        let claims = holds.archives(partition.log());
         let has_ordinary = listed.iter().any(|one| one.name == ARCHIVE_CONSUMER);
         match listed.iter_mut().find(|one| one.name == ARCHIVE_HOLD) {
             Some(hold) if !has_ordinary && !claims.contains_key(ARCHIVE_CONSUMER) => {
@@ -105,7 +105,7 @@ impl Directory {
         let claims = self.terms().archives(log);
         let all = PartitionId::of(log, 0)..;
         let is_used = |name: &str| {
-            let of_log = self.facts.consumers.range(all.clone());
+            let of_log = self.entries.consumers.range(all.clone());
             let mut of_log = of_log.take_while(|(partition, _)| partition.log() == log);
             claims.contains_key(name) || of_log.any(|(_, all)| all.applied(name).is_some())
         };
@@ -122,9 +122,9 @@ pub(crate) fn claim(
     directory: &Directory,
     archive: ArchiveId,
 ) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
-    let terms = directory.terms();
-    if terms.is_moving_archive_hold() {
-        let consumers = directory.facts.consumers.iter();
+    let holds = directory.terms();
+    if holds.is_moving_archive_hold() {
+        let consumers = directory.entries.consumers.iter();
         let legacy = consumers.filter(|(_, all)| all.applied(ARCHIVE_CONSUMER).is_some());
         let partitions = legacy.map(|(partition, _)| *partition);
         return Ok(vec![
@@ -133,8 +133,8 @@ pub(crate) fn claim(
             vec![Edit::MoveHoldClaims],
         ]);
     }
-    let consumer = terms.archive_hold();
-    if let Some(&known) = terms.new_logs().get(consumer).filter(|known| **known != archive) {
+    let consumer = holds.archive_hold();
+    if let Some(&known) = holds.new_logs().get(consumer).filter(|known| **known != archive) {
         return Err(OperatorRefusal::OtherArchive { consumer: consumer.to_owned(), known });
     }
     let change = HoldsChange::ArchiveNewLogs { consumer: ARCHIVE_HOLD.to_owned(), archive };
@@ -146,8 +146,8 @@ impl Edit {
     ///
     /// The name is resolved for each attempt to write, so an advance that races with the migration never registers
     /// the legacy name again.
-    pub(crate) fn with_stored_name(&self, facts: &MetadataEntries) -> Cow<'_, Self> {
-        let stored = facts.terms.get(&()).map_or(ARCHIVE_HOLD, |terms| terms.archive_hold());
+    pub(crate) fn with_stored_name(&self, entries: &MetadataEntries) -> Cow<'_, Self> {
+        let stored = entries.terms.get(&()).map_or(ARCHIVE_HOLD, |holds| holds.archive_hold());
         let mut edit = Cow::Borrowed(self);
         if stored != ARCHIVE_HOLD
             && let Self::AdvanceConsumer { consumer, .. }

@@ -88,10 +88,10 @@ macro_rules! declare_record {
             /// # Errors
             /// When it is of a later version or no value at all.
             pub fn decode(name: Name, value: &[u8]) -> Result<Self, SchemaError> {
-                let fact = match name {
+                let entry = match name {
                     $(Name::$name $(($id))? => Self::$name($($id,)? decode(value)?),)*
                 };
-                fact.checked()
+                entry.checked()
             }
         }
 
@@ -106,8 +106,8 @@ macro_rules! declare_record {
             }
 
             /// Takes a metadata entry in, instead of what was recorded under its name.
-            pub(crate) fn put(&mut self, fact: MetadataEntry) {
-                match fact {
+            pub(crate) fn put(&mut self, entry: MetadataEntry) {
+                match entry {
                     $(MetadataEntry::$name($($id,)? value) => drop(self.$key.insert(($($id)?), value)),)*
                 }
             }

@@ -24,7 +24,7 @@ fn set(storages: &[PlacementStorage], nodes: &[u32]) -> ReplicaSet {
     ReplicaSet(named.map(PlacementStorage::member).collect())
 }
 
-fn wish(partition: u32, replicas: u32, current: ReplicaSet) -> PlacementRequest {
+fn request(partition: u32, replicas: u32, current: ReplicaSet) -> PlacementRequest {
     PlacementRequest { partition: PartitionId(partition), replicas, current }
 }
 
@@ -36,8 +36,8 @@ fn nodes(placed: &Placed, partition: u32) -> Vec<u32> {
 #[test]
 fn a_set_that_is_too_narrow_is_widened_by_the_fewest_moves() {
     let storages = zones(&[0, 0, 0, 1, 2]);
-    let wish = wish(0, 3, set(&storages, &[3, 2, 1]));
-    let placed = place(&storages, &Processes::default(), &BTreeMap::new(), &[wish]);
+    let request = request(0, 3, set(&storages, &[3, 2, 1]));
+    let placed = place(&storages, &Processes::default(), &BTreeMap::new(), &[request]);
     assert_eq!(nodes(&placed, 0).len(), 3);
     assert_eq!(nodes(&placed, 0)[1..], [4, 5], "one of the old zone stays, first");
 }
@@ -52,14 +52,14 @@ fn a_drained_storage_is_emptied_and_a_dead_one_gets_nothing() {
         &storages,
         &Processes::default(),
         &BTreeMap::new(),
-        &[wish(7, 3, set(&storages, &[1, 2, 4]))],
+        &[request(7, 3, set(&storages, &[1, 2, 4]))],
     );
     assert_eq!(nodes(&placed, 7), [2, 4, 3]);
     let all = place(
         &storages,
         &Processes::default(),
         &BTreeMap::new(),
-        &[wish(7, 4, ReplicaSet(Vec::new()))],
+        &[request(7, 4, ReplicaSet(Vec::new()))],
     );
     let error = PlacementError { partition: PartitionId(7), replicas: 4, storages: 3 };
     assert_eq!(all[&PartitionId(7)], Err(error));
@@ -92,8 +92,8 @@ fn an_empty_storage_relieves_the_fullest_of_its_zone_until_it_has_its_share() {
 fn new_partitions_fill_disks_in_proportion_to_what_they_can_keep() {
     let mut storages = zones(&[0, 1, 0, 1]);
     storages[0].locality.capacity = Some(3 << 40);
-    let wishes: Vec<_> = (0..40).map(|one| wish(one, 2, ReplicaSet(Vec::new()))).collect();
-    let placed = place(&storages, &Processes::default(), &BTreeMap::new(), &wishes);
+    let requests: Vec<_> = (0..40).map(|one| request(one, 2, ReplicaSet(Vec::new()))).collect();
+    let placed = place(&storages, &Processes::default(), &BTreeMap::new(), &requests);
     let on = |node: u32| (0..40).filter(|one| nodes(&placed, *one).contains(&node)).count();
     assert_eq!([1, 2, 3, 4].map(on), [30, 20, 10, 20]);
 }
@@ -103,7 +103,7 @@ fn what_others_keep_counts() {
     let storages = zones(&[0, 0, 0]);
     let load = [(NodeId(1), 4), (NodeId(2), 1), (NodeId(3), 3)].into();
     let placed =
-        place(&storages, &Processes::default(), &load, &[wish(0, 2, ReplicaSet(Vec::new()))]);
+        place(&storages, &Processes::default(), &load, &[request(0, 2, ReplicaSet(Vec::new()))]);
     assert_eq!(nodes(&placed, 0), [2, 3]);
 }
 
@@ -121,7 +121,7 @@ fn some_storages() -> impl Strategy<Value = Vec<PlacementStorage>> {
     })
 }
 
-fn some_wish() -> impl Strategy<Value = (Vec<PlacementStorage>, u32, Vec<u32>)> {
+fn some_request() -> impl Strategy<Value = (Vec<PlacementStorage>, u32, Vec<u32>)> {
     (some_storages(), 1..5_u32, prop::collection::btree_set(1..8_u32, 0..5)).prop_map(
         |(storages, replicas, current)| (storages, replicas, current.into_iter().collect()),
     )
@@ -130,15 +130,15 @@ fn some_wish() -> impl Strategy<Value = (Vec<PlacementStorage>, u32, Vec<u32>)> 
 /// All sets of so many storages that may keep a replica.
 fn possible<'a>(
     storages: &'a [PlacementStorage],
-    wish: &PlacementRequest,
+    request: &PlacementRequest,
 ) -> Vec<Vec<&'a PlacementStorage>> {
-    let is_usable = |one: &&PlacementStorage| match wish.current.contains(one.member()) {
+    let is_usable = |one: &&PlacementStorage| match request.current.contains(one.member()) {
         true => one.keeps,
         false => one.takes,
     };
     let usable: Vec<_> = storages.iter().filter(is_usable).collect();
     (0..1_u32 << usable.len())
-        .filter(|bits| bits.count_ones() == wish.replicas)
+        .filter(|bits| bits.count_ones() == request.replicas)
         .map(|bits| {
             let chosen = usable.iter().enumerate().filter(|(index, _)| bits >> index & 1 == 1);
             chosen.map(|(_, one)| *one).collect()
@@ -146,17 +146,17 @@ fn possible<'a>(
         .collect()
 }
 
-fn kept(wish: &PlacementRequest, set: &[&PlacementStorage]) -> usize {
-    set.iter().filter(|one| wish.current.contains(one.member())).count()
+fn kept(request: &PlacementRequest, set: &[&PlacementStorage]) -> usize {
+    set.iter().filter(|one| request.current.contains(one.member())).count()
 }
 
 proptest! {
     /// Of all sets that may be, by trying each: the widest, and of these one that moves least.
     #[test]
-    fn as_wide_as_can_be_with_the_fewest_moves((storages, replicas, current) in some_wish()) {
-        let wish = wish(0, replicas, set(&storages, &current));
-        let placed = place(&storages, &Processes::default(), &BTreeMap::new(), std::slice::from_ref(&wish));
-        let possible = possible(&storages, &wish);
+    fn as_wide_as_can_be_with_the_fewest_moves((storages, replicas, current) in some_request()) {
+        let request = request(0, replicas, set(&storages, &current));
+        let placed = place(&storages, &Processes::default(), &BTreeMap::new(), std::slice::from_ref(&request));
+        let possible = possible(&storages, &request);
         let Ok(set) = &placed[&PartitionId(0)] else {
             prop_assert!(possible.is_empty());
             return Ok(());
@@ -168,15 +168,15 @@ proptest! {
         let widest = possible.iter().map(|set| spread(set)).max();
         prop_assert_eq!(Some(spread(&chosen)), widest);
         let most = possible.iter().filter(|set| Some(spread(set)) == widest);
-        prop_assert_eq!(Some(kept(&wish, &chosen)), most.map(|set| kept(&wish, set)).max());
+        prop_assert_eq!(Some(kept(&request, &chosen)), most.map(|set| kept(&request, set)).max());
     }
 
     #[test]
-    fn what_is_placed_stays((storages, replicas, current) in some_wish()) {
-        let first = wish(0, replicas, set(&storages, &current));
+    fn what_is_placed_stays((storages, replicas, current) in some_request()) {
+        let first = request(0, replicas, set(&storages, &current));
         let placed = place(&storages, &Processes::default(), &BTreeMap::new(), &[first]);
         if let Ok(set) = &placed[&PartitionId(0)] {
-            let again = place(&storages, &Processes::default(), &BTreeMap::new(), &[wish(0, replicas, set.clone())]);
+            let again = place(&storages, &Processes::default(), &BTreeMap::new(), &[request(0, replicas, set.clone())]);
             prop_assert_eq!(&again[&PartitionId(0)], &Ok(set.clone()));
         }
     }

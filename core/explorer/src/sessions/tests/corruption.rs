@@ -12,13 +12,13 @@ use crate::sessions::{Cluster, Event};
 const RECORDS: u64 = 12;
 const EPOCH: u64 = 1;
 /// The session's own replica, which it reads from if it can.
-const ROTTEN: NodeId = NodeId(2);
+const CORRUPTED: NodeId = NodeId(2);
 
 /// A session of three joined replicas, on the node whose records will be corrupted.
 fn cluster() -> (Cluster, Vec<NodeId>) {
     let mut cluster = Cluster::new(3, Planted::NONE);
     let nodes: Vec<_> = cluster.nodes.keys().copied().collect();
-    cluster.open(EPOCH, ROTTEN);
+    cluster.open(EPOCH, CORRUPTED);
     for node in &nodes {
         cluster.link(EPOCH, *node);
     }
@@ -56,13 +56,13 @@ fn every_read_is_right_and_every_record_repaired_whichever_bit_flips() {
         let (stored, _) = read(&mut cluster, &nodes, id);
         for byte in 0..stored.len() {
             let bit = byte * 8 + byte % 8;
-            cluster.nodes.get_mut(&ROTTEN).expect("it is one of three").flip(id, bit);
+            cluster.nodes.get_mut(&CORRUPTED).expect("it is one of three").flip(id, bit);
             let (found, _) = read(&mut cluster, &nodes, id);
             assert_eq!(found, stored, "record {id}, bit {bit}");
-            let replica = cluster.nodes[&ROTTEN].replica().expect("it has joined");
+            let replica = cluster.nodes[&CORRUPTED].replica().expect("it has joined");
             assert!(replica.is_whole(), "record {id}, bit {bit} is not repaired");
             let again = read(&mut cluster, &nodes, id);
-            assert_eq!(again, (stored.clone(), ROTTEN), "record {id}, bit {bit}");
+            assert_eq!(again, (stored.clone(), CORRUPTED), "record {id}, bit {bit}");
         }
     }
 }

@@ -46,7 +46,7 @@ impl Mounts {
         for client in at_head {
             match self.mounts.get(&client) {
                 Some(mount) if mount.fed() == self.committed => {}
-                Some(mount) if defers && mount.standing == MountStatus::Ready => self.defer(client),
+                Some(mount) if defers && mount.status == MountStatus::Ready => self.defer(client),
                 _ => self.feed(client, out),
             }
         }

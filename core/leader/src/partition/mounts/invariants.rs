@@ -40,7 +40,7 @@ impl Mounts {
             assert!(!is_at_head || mount.fed() == self.committed, "{client:?} is not at the head");
             // A mount that was ahead of the log continues, or ends, only when its quorum round completes.
             let is_behind = mount.fed() < self.committed
-                && !matches!(mount.standing, MountStatus::Unconfirmed { .. });
+                && !matches!(mount.status, MountStatus::Unconfirmed { .. });
             let will_be_fed = match mount.is_deferred {
                 true => mount.is_queued || mount.awaits_receipt(self.committed),
                 false => mount.room().is_none() && !mount.gets_receipts,

@@ -312,7 +312,7 @@ impl Mounts {
         }
         let round = self.rounds.add_mount(name.client);
         let numbered = self.unsettled.take(name.client);
-        let standing = match self.planted.has(PlantedBug::ReadyWithoutRound) {
+        let status = match self.planted.has(PlantedBug::ReadyWithoutRound) {
             true => MountStatus::Confirmed { target: numbered.max(self.committed) },
             false => MountStatus::Unconfirmed { round, after },
         };
@@ -323,7 +323,7 @@ impl Mounts {
             credit: credit.into(),
             next: after.next(),
             source: Source::Any,
-            standing,
+            status,
             held: 0,
             sequence: None,
             numbered,
@@ -422,7 +422,7 @@ impl Mounts {
             && self.mounts.get(&name.client).is_some_and(|mount| {
                 let is_newest = (mount.id, mount.conn) == (name.mount, name.conn);
                 (is_newest || self.planted.has(PlantedBug::AcceptStaleMount))
-                    && mount.standing == MountStatus::Ready
+                    && mount.status == MountStatus::Ready
             })
     }
 
@@ -471,7 +471,7 @@ impl Mounts {
         let Some(mount) = self.mounts.get_mut(&client) else {
             return;
         };
-        let MountStatus::Unconfirmed { after, .. } = mount.standing else {
+        let MountStatus::Unconfirmed { after, .. } = mount.status else {
             return;
         };
         if after > mark {
@@ -485,7 +485,7 @@ impl Mounts {
             true => mark,
             false => mount.numbered.max(mark),
         };
-        mount.standing = MountStatus::Confirmed { target };
+        mount.status = MountStatus::Confirmed { target };
         self.feed(client, out);
     }
 
@@ -529,7 +529,7 @@ impl Mounts {
 
     /// Whether a quorum round is in flight.
     pub fn awaits_round(&self) -> bool {
-        self.rounds.is_under_way()
+        self.rounds.is_in_flight()
     }
 
     /// Ends all mounts and refuses all calls, because the session is over. Delayed conflicts are not sent: the client
@@ -565,7 +565,7 @@ impl Mounts {
         self.stuck.remove(&client);
         self.unarchived.remove(&client);
         self.recent.remove_feed(mount.mode);
-        if let MountStatus::Unconfirmed { round, .. } = mount.standing {
+        if let MountStatus::Unconfirmed { round, .. } = mount.status {
             self.rounds.remove_mount(round, client);
         }
         if mount.source == Source::Waiting {

@@ -47,7 +47,7 @@ pub(super) struct Mount {
     /// The next record to feed.
     pub(super) next: TransactionId,
     pub(super) source: Source,
-    pub(super) standing: MountStatus,
+    pub(super) status: MountStatus,
     /// The number of its delayed conflict responses.
     pub(super) held: usize,
     /// The highest ReqId sequence number received over this mount.
@@ -79,7 +79,7 @@ impl Mount {
     pub(super) fn room(&self) -> Option<usize> {
         let credit = usize::try_from(self.credit).ok().filter(|credit| *credit > 0)?;
         let will_skip = self.skip == Skip::OthersAndBacklog
-            && matches!(self.standing, MountStatus::Unconfirmed { .. });
+            && matches!(self.status, MountStatus::Unconfirmed { .. });
         (self.source == Source::Any && !will_skip).then_some(credit)
     }
 
@@ -106,9 +106,9 @@ impl Mount {
     /// Makes a confirmed mount ready once its feed has reached the target. Returns true only once: `Ready` must be
     /// sent.
     pub(super) fn becomes_ready(&mut self) -> bool {
-        match self.standing {
+        match self.status {
             MountStatus::Confirmed { target } if self.fed() >= target => {
-                self.standing = MountStatus::Ready;
+                self.status = MountStatus::Ready;
                 true
             }
             _ => false,

@@ -62,7 +62,7 @@ impl Keeper {
 struct Lane {
     keeper: Keeper,
     most: usize,
-    under_way: usize,
+    in_flight: usize,
     last: u64,
     feeds: VecDeque<ClientId>,
     fetches: VecDeque<Fetch>,
@@ -71,11 +71,11 @@ struct Lane {
 impl Lane {
     fn new(keeper: Keeper, most: usize) -> Self {
         let (feeds, fetches) = (VecDeque::new(), VecDeque::new());
-        Self { keeper, most, under_way: 0, last: 0, feeds, fetches }
+        Self { keeper, most, in_flight: 0, last: 0, feeds, fetches }
     }
 
     fn begin(&mut self, allows_feeds: bool) -> Option<(u64, MountReadPurpose)> {
-        if self.under_way >= self.most {
+        if self.in_flight >= self.most {
             return None;
         }
         let prefers_feeds = self.last.is_multiple_of(2) || self.fetches.is_empty();
@@ -85,7 +85,7 @@ impl Lane {
             None => MountReadPurpose::Fetch(self.fetches.pop_front()?),
         };
         self.last += 1;
-        self.under_way += 1;
+        self.in_flight += 1;
         Some((self.keeper.request(self.last), purpose))
     }
 }
@@ -95,7 +95,7 @@ impl Lane {
 pub(super) struct MountReads {
     storage: Lane,
     archive: Lane,
-    under_way: BTreeMap<u64, MountReadPurpose>,
+    in_flight: BTreeMap<u64, MountReadPurpose>,
 }
 
 impl MountReads {
@@ -103,7 +103,7 @@ impl MountReads {
         Self {
             storage: Lane::new(Keeper::Storage, most),
             archive: Lane::new(Keeper::Archive, most_archived),
-            under_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
         }
     }
 
@@ -119,7 +119,7 @@ impl MountReads {
 
     /// About how many feeds read from the storage.
     pub(super) fn catching_up(&self) -> usize {
-        self.storage.feeds.len() + self.storage.under_way
+        self.storage.feeds.len() + self.storage.in_flight
     }
 
     /// The number of queued fetches.
@@ -132,19 +132,19 @@ impl MountReads {
     pub(super) fn begin(&mut self, allows_feeds: bool) -> Option<(u64, MountReadPurpose)> {
         let (request, purpose) =
             self.storage.begin(allows_feeds).or_else(|| self.archive.begin(true))?;
-        self.under_way.insert(request, purpose);
+        self.in_flight.insert(request, purpose);
         Some((request, purpose))
     }
 
     /// The recipient of a read in flight.
     pub(super) fn purpose(&mut self, request: u64) -> Option<&mut MountReadPurpose> {
-        self.under_way.get_mut(&request)
+        self.in_flight.get_mut(&request)
     }
 
     /// Ends a read.
     pub(super) fn end(&mut self, request: u64) -> Option<MountReadPurpose> {
-        let purpose = self.under_way.remove(&request)?;
-        self.lane(Keeper::asked(request)).under_way -= 1;
+        let purpose = self.in_flight.remove(&request)?;
+        self.lane(Keeper::asked(request)).in_flight -= 1;
         Some(purpose)
     }
 
@@ -178,7 +178,7 @@ impl MountReads {
         for lane in [&mut self.storage, &mut self.archive] {
             lane.fetches.retain(|fetch| fetch.conn != conn);
         }
-        for purpose in self.under_way.values_mut() {
+        for purpose in self.in_flight.values_mut() {
             if matches!(purpose, MountReadPurpose::Fetch(fetch) if fetch.conn == conn) {
                 *purpose = MountReadPurpose::Nobody;
             }
@@ -187,11 +187,11 @@ impl MountReads {
 
     /// All unanswered fetches, in flight or queued.
     pub(super) fn fetches(&self) -> impl Iterator<Item = Fetch> + '_ {
-        let under_way = self.under_way.values().filter_map(|purpose| match purpose {
+        let in_flight = self.in_flight.values().filter_map(|purpose| match purpose {
             MountReadPurpose::Fetch(fetch) => Some(*fetch),
             MountReadPurpose::Feed(_) | MountReadPurpose::Nobody => None,
         });
-        under_way
+        in_flight
             .chain(self.storage.fetches.iter().copied())
             .chain(self.archive.fetches.iter().copied())
     }
@@ -199,10 +199,10 @@ impl MountReads {
     /// Asserts the invariants that hold after every step. Scans all reads.
     pub(super) fn assert_sound(&self) {
         for lane in [&self.storage, &self.archive] {
-            let keepers = self.under_way.keys().map(|request| Keeper::asked(*request));
-            let under_way = keepers.filter(|keeper| *keeper == lane.keeper).count();
-            assert_eq!(lane.under_way, under_way, "reads in flight");
-            assert!(lane.under_way <= lane.most, "reads in flight are bounded");
+            let keepers = self.in_flight.keys().map(|request| Keeper::asked(*request));
+            let in_flight = keepers.filter(|keeper| *keeper == lane.keeper).count();
+            assert_eq!(lane.in_flight, in_flight, "reads in flight");
+            assert!(lane.in_flight <= lane.most, "reads in flight are bounded");
         }
     }
 

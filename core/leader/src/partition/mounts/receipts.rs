@@ -56,7 +56,7 @@ impl Mount {
         committed: Mark,
         out: &mut MountsOutputs,
     ) {
-        let awaits_nothing = match (self.skip, self.standing) {
+        let awaits_nothing = match (self.skip, self.status) {
             (Skip::Nothing, _) | (_, MountStatus::Unconfirmed { .. }) => false,
             (skip, MountStatus::Confirmed { .. }) => skip == Skip::OthersAndBacklog,
             (_, MountStatus::Ready) => self.numbered.min(committed) <= self.fed(),

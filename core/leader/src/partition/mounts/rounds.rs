@@ -19,7 +19,7 @@ pub(super) struct CurrentCall {
 pub(super) struct Rounds {
     /// The newest round that was begun; rounds count from 1.
     begun: u64,
-    under_way: bool,
+    in_flight: bool,
     /// The newest round that the mounts' owner waits for.
     wanted: u64,
     mounts: BTreeSet<(u64, ClientId)>,
@@ -66,28 +66,28 @@ impl Rounds {
     }
 
     /// Whether a round is in flight.
-    pub(super) fn is_under_way(&self) -> bool {
-        self.under_way
+    pub(super) fn is_in_flight(&self) -> bool {
+        self.in_flight
     }
 
     /// Begins a round if none is in flight and someone waits.
     pub(super) fn begin(&mut self) -> Option<u64> {
         let is_wanted =
             self.wanted > self.begun || !self.mounts.is_empty() || !self.calls.is_empty();
-        if self.under_way || !is_wanted {
+        if self.in_flight || !is_wanted {
             return None;
         }
-        self.under_way = true;
+        self.in_flight = true;
         self.begun += 1;
         Some(self.begun)
     }
 
     /// Completes a round, and returns the mounts and calls that waited for it. `None` if this round is not in flight.
     pub(super) fn succeeded(&mut self, round: u64) -> Option<(Vec<ClientId>, Vec<CurrentCall>)> {
-        if !self.under_way || round != self.begun {
+        if !self.in_flight || round != self.begun {
             return None;
         }
-        self.under_way = false;
+        self.in_flight = false;
         let later = self.mounts.split_off(&(self.next(), ClientId(0)));
         let mounts = std::mem::replace(&mut self.mounts, later);
         let served = self.calls.partition_point(|(waits_for, _)| *waits_for <= round);

@@ -58,9 +58,9 @@ fn brief(output: &MountsOutput) -> String {
 }
 
 /// A short text form of an outbound message.
-fn letter_text(letter: &OutboundMessage) -> String {
-    let OutboundMessage::Reply { conn, reply, .. } = letter else {
-        panic!("mounts write to clients alone: {letter:?}");
+fn message_text(message: &OutboundMessage) -> String {
+    let OutboundMessage::Reply { conn, reply, .. } = message else {
+        panic!("mounts write to clients alone: {message:?}");
     };
     let to = (1..10).find(|n| *conn == self::conn(*n)).expect("a known connection");
     match reply {
@@ -112,16 +112,16 @@ impl Rig {
     ) {
         self.last_outputs = MountsOutputs::new();
         call(&mut self.mounts, &mut self.last_outputs);
-        let letters = self.last_outputs.letters.iter().map(letter_text);
-        let briefs: Vec<_> = letters.chain(self.last_outputs.news.iter().map(brief)).collect();
+        let messages = self.last_outputs.letters.iter().map(message_text);
+        let briefs: Vec<_> = messages.chain(self.last_outputs.news.iter().map(brief)).collect();
         assert_eq!(briefs, expected);
     }
 
     /// Mounts a caught-up client and makes it ready. Requires that nobody else is waiting for a quorum round.
     pub(super) fn ready(&mut self, name: MountName) {
         let (committed, mut out) = (self.mounts.committed, MountsOutputs::new());
-        let wish = request(name, committed.count(), PLENTY);
-        self.mounts.mount(wish, &mut out);
+        let mount_request = request(name, committed.count(), PLENTY);
+        self.mounts.mount(mount_request, &mut out);
         let Some(MountsOutput::Confirm { round }) = out.news.pop() else {
             panic!("no round was begun: {out:?}");
         };
@@ -130,7 +130,7 @@ impl Rig {
     }
 
     fn payloads(&self) -> Vec<Bytes> {
-        let payload = |letter: &OutboundMessage| match letter {
+        let payload = |message: &OutboundMessage| match message {
             OutboundMessage::Reply { payload, .. } if !payload.is_empty() => Some(payload.clone()),
             _ => None,
         };
@@ -145,8 +145,8 @@ fn rig() -> Rig {
 #[test]
 fn a_mount_is_answered_at_once_and_ready_after_a_round() {
     let mut rig = rig();
-    let wish = request(name(1, 1), 0, PLENTY);
-    rig.expect(|m, out| m.mount(wish, out), ["1: mounted m1", "round 1"]);
+    let mount_request = request(name(1, 1), 0, PLENTY);
+    rig.expect(|m, out| m.mount(mount_request, out), ["1: mounted m1", "round 1"]);
     assert!(!rig.mounts.admits(name(1, 1), SESSION), "not ready");
     rig.expect(|m, out| m.confirmed(1, Mark::NONE, out), ["1: ready none"]);
     assert!(rig.mounts.admits(name(1, 1), SESSION));
@@ -158,8 +158,8 @@ fn ready_waits_until_the_clients_earlier_appends_are_committed_and_fed() {
     rig.ready(name(1, 1));
     rig.mounts.numbered(ClientId(1), mark(3));
     rig.mounts.closed(conn(1));
-    let wish = request(name(1, 2), 0, PLENTY);
-    rig.expect(|m, out| m.mount(wish, out), ["1: mounted m2", "round 2"]);
+    let mount_request = request(name(1, 2), 0, PLENTY);
+    rig.expect(|m, out| m.mount(mount_request, out), ["1: mounted m2", "round 2"]);
     rig.expect(|m, out| m.confirmed(2, Mark::NONE, out), []);
     rig.expect(|m, out| m.committed(&run(0..2), out), ["1: feed 0 x2"]);
     rig.expect(|m, out| m.committed(&run(2..4), out), ["1: feed 2 x2", "1: ready 3"]);
@@ -171,8 +171,8 @@ fn ready_does_not_wait_for_appends_of_other_clients() {
     let mut rig = rig();
     rig.ready(name(1, 1));
     rig.mounts.numbered(ClientId(1), mark(3));
-    let wish = request(name(2, 1), 0, PLENTY);
-    rig.expect(|m, out| m.mount(wish, out), ["2: mounted m1", "round 2"]);
+    let mount_request = request(name(2, 1), 0, PLENTY);
+    rig.expect(|m, out| m.mount(mount_request, out), ["2: mounted m1", "round 2"]);
     rig.expect(|m, out| m.confirmed(2, Mark::NONE, out), ["2: ready none"]);
 }
 
@@ -208,8 +208,8 @@ fn ready_waits_for_a_round_begun_after_the_mount() {
 fn ready_waits_for_credit() {
     let mut rig = rig();
     rig.expect(|m, out| m.committed(&run(0..2), out), []);
-    let wish = request(name(1, 1), 0, EVEN);
-    rig.expect(|m, out| m.mount(wish, out), ["1: mounted m1", "1: feed 0 x1", "round 1"]);
+    let mount_request = request(name(1, 1), 0, EVEN);
+    rig.expect(|m, out| m.mount(mount_request, out), ["1: mounted m1", "1: feed 0 x1", "round 1"]);
     rig.expect(|m, out| m.confirmed(1, mark(2), out), []);
     rig.expect(|m, out| m.credit(name(1, 1), 1, out), ["1: feed 1 x1", "1: ready 1"]);
 }
@@ -254,9 +254,9 @@ fn a_client_is_refused_as_ahead_of_the_log_only_after_a_quorum_round() {
 #[test]
 fn a_mount_for_another_generation_is_refused() {
     let mut rig = rig();
-    let wish = MountRequest { generation: Generation(4), ..request(name(1, 1), 0, 0) };
+    let mount_request = MountRequest { generation: Generation(4), ..request(name(1, 1), 0, 0) };
     let expected = ["1: unmounted m1, Generation { current: Generation(5) }"];
-    rig.expect(|m, out| m.mount(wish, out), expected);
+    rig.expect(|m, out| m.mount(mount_request, out), expected);
     assert_eq!(rig.mounts.mounted(), 0);
 }
 
@@ -394,9 +394,9 @@ fn a_read_is_sized_by_credit_and_a_header_feed_gets_no_data() {
 #[test]
 fn a_failed_read_waits_for_a_retry() {
     let mut rig = Rig::new(4, MountsConfig::default());
-    let wish = request(name(1, 1), 0, EVEN);
+    let mount_request = request(name(1, 1), 0, EVEN);
     rig.expect(
-        |m, out| m.mount(wish, out),
+        |m, out| m.mount(mount_request, out),
         ["1: mounted m1", "read 1: 0 to 3, 100 bytes", "round 1"],
     );
     assert!(!rig.mounts.needs_retry());
@@ -414,13 +414,13 @@ fn a_failed_read_waits_for_a_retry() {
 #[test]
 fn reads_in_flight_are_limited_and_feeds_alternate_with_fetches() {
     let mut rig = Rig::new(4, MountsConfig { reads: 1, ..MountsConfig::default() });
-    let wish = |n| request(name(n, 1), 0, EVEN);
+    let mount_request = |n| request(name(n, 1), 0, EVEN);
     rig.expect(
-        |m, out| m.mount(wish(1), out),
+        |m, out| m.mount(mount_request(1), out),
         ["1: mounted m1", "read 1: 0 to 3, 100 bytes", "round 1"],
     );
-    rig.expect(|m, out| m.mount(wish(2), out), ["2: mounted m1"]);
-    rig.expect(|m, out| m.mount(wish(3), out), ["3: mounted m1"]);
+    rig.expect(|m, out| m.mount(mount_request(2), out), ["2: mounted m1"]);
+    rig.expect(|m, out| m.mount(mount_request(3), out), ["3: mounted m1"]);
     rig.expect(|m, out| m.fetch(conn(4), 1, TransactionId(3), out), []);
     rig.mounts.closed(conn(2));
     rig.mounts.closed(conn(1));

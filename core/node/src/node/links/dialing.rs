@@ -39,7 +39,7 @@ impl Links {
                 events.retain(|event| {
                     !matches!(
                         event,
-                        LinkEvent::Down(Peer::Coordinator | Peer::Namesake | Peer::Seed(_))
+                        LinkEvent::Down(Peer::Coordinator | Peer::DuplicateId | Peer::Seed(_))
                     )
                 });
             }

@@ -83,10 +83,10 @@ impl Links {
         let expected = match peer {
             Peer::Coordinator | Peer::Seed(_) => welcome.node,
             Peer::Node(node) => node,
-            Peer::Namesake => self.node,
+            Peer::DuplicateId => self.node,
         };
         if expected != welcome.node {
-            if peer != Peer::Namesake {
+            if peer != Peer::DuplicateId {
                 let text =
                     format!("expected {expected} at this address, but {} answered", welcome.node);
                 self.complain(cx, Level::Warning, text);

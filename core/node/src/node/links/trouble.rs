@@ -20,7 +20,7 @@ impl fmt::Display for Peer {
             Self::Coordinator => f.write_str("the coordinator"),
             Self::Node(node) => node.fmt(f),
             Self::Seed(_) => f.write_str("the configured seed node"),
-            Self::Namesake => f.write_str("the process that has registered with this node's id"),
+            Self::DuplicateId => f.write_str("the process that has registered with this node's id"),
         }
     }
 }
@@ -37,7 +37,7 @@ impl Links {
         let Some(wanted) = self.wanted.get(&peer) else { return };
         let was_there = wanted.has_answered && cx.now.since(wanted.since) < ABSENCE;
         // That the other process is gone is what this one hopes for, and nobody waits for a seed.
-        if was_there || matches!(peer, Peer::Namesake | Peer::Seed(_)) {
+        if was_there || matches!(peer, Peer::DuplicateId | Peer::Seed(_)) {
             return;
         }
         let address = &wanted.address;

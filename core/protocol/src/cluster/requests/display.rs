@@ -116,10 +116,10 @@ impl OperatorRequest {
                 HoldsChange::GiveUpName { name, .. } => {
                     format!("release the log name {}", Quoted(name))
                 }
-                HoldsChange::Archive { log, consumer, terms } => format!(
+                HoldsChange::Archive { log, consumer, terms: hold } => format!(
                     "retain log {} until it is in archive {} ({})",
                     names.log(*log),
-                    terms.archive,
+                    hold.archive,
                     Quoted(consumer)
                 ),
                 HoldsChange::ArchiveNewLogs { consumer, archive } => {

@@ -117,9 +117,9 @@ impl Storage {
         self.count_replayed(bytes);
         match head {
             EntryHead::Checkpoint { number, part } => {
-                let sound = place.filter(|_| !is_damaged);
-                self.see_part(*number, *part, sound);
-                return self.take_part(*number, *part, body, sound.is_some());
+                let intact = place.filter(|_| !is_damaged);
+                self.see_part(*number, *part, intact);
+                return self.take_part(*number, *part, body, intact.is_some());
             }
             EntryHead::CheckpointEnd { number, parts } => {
                 self.see_end(*number, *parts);
@@ -173,10 +173,10 @@ impl Storage {
         }
     }
 
-    /// Tracks the parts of a checkpoint, to learn where valid checkpoints start. `sound` is `None` for a damaged part.
-    fn see_part(&mut self, number: CheckpointNumber, part: u32, sound: Option<Place>) {
+    /// Tracks the parts of a checkpoint, to learn where valid checkpoints start. `intact` is `None` for a damaged part.
+    fn see_part(&mut self, number: CheckpointNumber, part: u32, intact: Option<Place>) {
         self.checkpoints.found(number);
-        self.replay.seen = match (self.replay.seen, sound) {
+        self.replay.seen = match (self.replay.seen, intact) {
             (_, Some(place)) if part == 0 => {
                 let mut taken = Taken::default();
                 let begun = Complete { number, segment: place.segment, bytes: taken.add(place) };
@@ -206,7 +206,7 @@ impl Storage {
         number: CheckpointNumber,
         part: u32,
         body: &[u8],
-        is_sound: bool,
+        is_intact: bool,
     ) -> Result<Replayed, ReplayError> {
         let loading = match std::mem::replace(&mut self.replay.mode, Mode::Waiting) {
             Mode::Whole => {
@@ -216,7 +216,7 @@ impl Storage {
             Mode::Waiting => None,
             Mode::Loading(loading) => Some(loading),
         };
-        let Some(decoded) = Part::decode(body).filter(|_| is_sound) else {
+        let Some(decoded) = Part::decode(body).filter(|_| is_intact) else {
             return Ok(Replayed::Taken);
         };
         match (decoded, loading) {

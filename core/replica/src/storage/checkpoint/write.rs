@@ -74,7 +74,7 @@ struct Reading {
     end: Ticket,
     next: usize,
     /// The read in flight, and the number of parts that it covers, starting at `next`.
-    under_way: Option<(Ticket, usize)>,
+    in_flight: Option<(Ticket, usize)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
@@ -238,7 +238,7 @@ impl Storage {
             Stage::Idle => {
                 // On a full disk, wait for the compaction round to end, so that the same checkpoints also release the
                 // segments that it empties.
-                let is_moving = self.moves.is_under_way();
+                let is_moving = self.moves.is_in_flight();
                 let waits = self.is_full && is_moving;
                 if !waits && self.checkpoints.is_due(is_moving) {
                     self.begin_checkpoint(cx);
@@ -276,7 +276,7 @@ impl Storage {
         let begin = Part::Begin { partitions: replicas.clone() };
         self.checkpoints.hastened = self.checkpoints.hastened.saturating_sub(1);
         let follows_round = std::mem::take(&mut self.checkpoints.follows_round);
-        let may_begin_moving = !follows_round && !self.moves.is_under_way();
+        let may_begin_moving = !follows_round && !self.moves.is_in_flight();
         if may_begin_moving {
             self.checkpoints.trimmed = 0;
         }
@@ -342,8 +342,8 @@ impl Storage {
         };
         let head = EntryHead::CheckpointEnd { number, parts: parts.len() as u32 };
         let end = cx.append(Entry { head, body: Bytes::new() });
-        let (next, under_way) = (0, None);
-        let reading = Reading { number, parts, may_begin_moving, live, end, next, under_way };
+        let (next, in_flight) = (0, None);
+        let reading = Reading { number, parts, may_begin_moving, live, end, next, in_flight };
         self.checkpoints.stage = Stage::Reading(reading);
     }
 
@@ -355,7 +355,7 @@ impl Storage {
         result: &Result<Vec<Bytes>, String>,
     ) -> bool {
         let Stage::Reading(reading) = &mut self.checkpoints.stage else { return false };
-        let Some((_, count)) = reading.under_way.take_if(|(under_way, _)| *under_way == ticket)
+        let Some((_, count)) = reading.in_flight.take_if(|(in_flight, _)| *in_flight == ticket)
         else {
             return false;
         };
@@ -417,8 +417,8 @@ impl Storage {
 fn count_live(live: &mut Live, replica: &Replica, from: TransactionId, to: TransactionId) {
     let first = from.max(replica.summary().start.next());
     let mut last = None;
-    for Wanted { piece, .. } in Wanted::all(replica, first, Mark::before(to)) {
-        let place = piece.run.place;
+    for Wanted { extent, .. } in Wanted::all(replica, first, Mark::before(to)) {
+        let place = extent.run.place;
         // A run's whole body stays in the journal while any of its records is live. Count it once.
         if last.replace(place) != Some(place) {
             *live.entry(place.segment).or_default() += u64::from(place.length);
@@ -435,7 +435,7 @@ impl Writing {
 impl Reading {
     /// Reads the next parts, unless some are being read.
     fn advance(&mut self, cx: &mut Context<'_>, bytes_at_once: u64) {
-        if self.under_way.is_some() {
+        if self.in_flight.is_some() {
             return;
         }
         let mut bytes = 0;
@@ -447,7 +447,7 @@ impl Reading {
         let places: Vec<_> =
             parts.map(|part| part.place.expect("a durable part has a place")).collect();
         let count = places.len();
-        self.under_way = Some((cx.read(places), count));
+        self.in_flight = Some((cx.read(places), count));
     }
 
     /// Verifies the next `count` parts as they were read. Returns the index and the error of the first bad part.
@@ -461,9 +461,9 @@ impl Reading {
             Err(error) => return Some((self.next, error)),
         };
         (self.next..self.next + count).enumerate().find_map(|(read, part)| {
-            let is_sound =
+            let is_intact =
                 bodies.get(read).is_some_and(|body| crc32c(body) == self.parts[part].checksum);
-            (!is_sound).then_some((part, "it is not what was written"))
+            (!is_intact).then_some((part, "it is not what was written"))
         })
     }
 }

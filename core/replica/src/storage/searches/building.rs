@@ -26,7 +26,7 @@ use crate::storage::{Replica, Storage, StorageReply};
 const READ_BYTES: u32 = 512 << 10;
 /// A search that has waited for this many index reads gets an empty page, which shows its client that there is
 /// progress.
-const PATIENCE: u32 = 256;
+const MAX_READS: u32 = 256;
 /// The total memory is recomputed whenever the indexes may have grown by `1 / SHARE` of the limit.
 const SHARE: u64 = 16;
 
@@ -45,8 +45,8 @@ struct IndexRead {
 pub(super) struct Building {
     /// The partitions whose indexes may lack durable records.
     behind: VecDeque<PartitionId>,
-    under_way: Option<IndexRead>,
-    /// The result of the read in `under_way` while pacing delays it, and the time at which it is to be indexed.
+    in_flight: Option<IndexRead>,
+    /// The result of the read in `in_flight` while pacing delays it, and the time at which it is to be indexed.
     held: Option<(Time, Result<Vec<Bytes>, String>)>,
     /// Bytes appended to replicas whose indexes are behind. As many are indexed without a pause, so that a paced
     /// index still gains on its log.
@@ -173,7 +173,7 @@ impl Storage {
         let indexed = hosted.and_then(|one| Some((&one.replica, one.search_index.as_ref()?)));
         indexed.into_iter().flat_map(|(replica, index)| {
             let next = index.postings.covered().next();
-            Wanted::all(replica, next, replica.sound_from(next))
+            Wanted::all(replica, next, replica.intact_from(next))
         })
     }
 
@@ -184,13 +184,13 @@ impl Storage {
         if is_behind && !behind.contains(&partition) {
             behind.push_back(partition);
         }
-        while self.searches.building.under_way.is_none()
+        while self.searches.building.in_flight.is_none()
             && let Some(partition) = self.searches.building.behind.pop_front()
         {
             let wanted = Wanted::within(self.lacking(partition), READ_BYTES);
             if let Some(index) = self.index_of(partition).filter(|_| !wanted.is_empty()) {
                 let (ticket, cuts) = (cx.read(Wanted::places(&wanted)), index.cuts);
-                self.searches.building.under_way =
+                self.searches.building.in_flight =
                     Some(IndexRead { ticket, partition, cuts, wanted });
             }
         }
@@ -205,7 +205,7 @@ impl Storage {
         replies: &mut Vec<StorageReply>,
     ) -> bool {
         let building = &mut self.searches.building;
-        let read = building.under_way.as_ref().filter(|read| read.ticket == ticket);
+        let read = building.in_flight.as_ref().filter(|read| read.ticket == ticket);
         let Some(read) = read else { return false };
         let bytes: u64 = read.wanted.iter().map(Wanted::bytes).sum();
         let unpaced = bytes.min(building.unpaced_bytes);
@@ -237,7 +237,7 @@ impl Storage {
         result: &Result<Vec<Bytes>, String>,
         replies: &mut Vec<StorageReply>,
     ) {
-        let read = self.searches.building.under_way.take().expect("a result has its read");
+        let read = self.searches.building.in_flight.take().expect("a result has its read");
         let partition = read.partition;
         let fault = self.index_bodies(cx, &read, result, replies).err();
         self.bound_memory(cx, partition, read.wanted.iter().map(Wanted::bytes).sum());
@@ -249,7 +249,7 @@ impl Storage {
                     replies.push(asked.failed(format!("the index can't be built: {fault}")));
                 }
                 _ if !waits || !goes_on => self.searches.scheduler.push(asked),
-                _ if reads >= PATIENCE => replies.push(asked.answer(asked.search.empty_page())),
+                _ if reads >= MAX_READS => replies.push(asked.answer(asked.search.empty_page())),
                 _ => self.searches.building.early.push((asked, reads + 1)),
             }
         }
@@ -258,7 +258,7 @@ impl Storage {
         if let Some(partition) = if fault.is_none() { Some(partition) } else { next } {
             self.catch_up(cx, partition);
         }
-        if self.searches.building.under_way.is_none() {
+        if self.searches.building.in_flight.is_none() {
             self.searches.building.unpaced_bytes = 0;
         }
     }
@@ -276,11 +276,12 @@ impl Storage {
         }
         let bodies = self.bodies(cx, *partition, wanted, result, replies)?;
         for (wanted, body) in wanted.iter().zip(bodies) {
-            let Wanted { session, piece } = *wanted;
-            let (contents, upto) = (Contents::of(session, piece.run, body), piece.ids.last.mark());
+            let Wanted { session, extent } = *wanted;
+            let (contents, upto) =
+                (Contents::of(session, extent.run, body), extent.ids.last.mark());
             let index = self.index_of(*partition).expect("it was there before");
-            match (&contents.fault, contents.holding(piece.ids)) {
-                (None, _) => index.add(piece.run, upto, body),
+            match (&contents.fault, contents.holding(extent.ids)) {
+                (None, _) => index.add(extent.run, upto, body),
                 (Some(_), Some(run)) => index.post(run.first, upto, &run.bytes),
                 (Some(fault), None) => {
                     self.examined(cx, *partition, *wanted, &contents, replies);
@@ -335,7 +336,7 @@ impl Storage {
     }
 
     /// Asserts the invariants. Iterates over all indexes.
-    pub(in crate::storage) fn assert_indexes_sound(&self) {
+    pub(in crate::storage) fn assert_index_invariants(&self) {
         for (partition, hosted) in &self.hosted {
             let Some(index) = &hosted.search_index else { continue };
             assert!(self.searches.indexed.contains(partition), "every index counts");
@@ -344,10 +345,10 @@ impl Storage {
         self.searches.kept.assert_sound();
         self.searches
             .scheduler
-            .assert_sound(self.searches.under_way.len() + self.searches.lookups.len());
-        let Building { behind, under_way, held, early, .. } = &self.searches.building;
-        assert!(under_way.is_some() || held.is_none(), "a held result has its read");
-        assert!(under_way.is_some() || behind.is_empty(), "whoever is behind gets a turn");
-        assert!(under_way.is_some() || early.is_empty(), "whoever waits, waits for a read");
+            .assert_sound(self.searches.in_flight.len() + self.searches.lookups.len());
+        let Building { behind, in_flight, held, early, .. } = &self.searches.building;
+        assert!(in_flight.is_some() || held.is_none(), "a held result has its read");
+        assert!(in_flight.is_some() || behind.is_empty(), "whoever is behind gets a turn");
+        assert!(in_flight.is_some() || early.is_empty(), "whoever waits, waits for a read");
     }
 }

@@ -91,7 +91,7 @@ pub(super) struct Searches {
     /// The partitions whose replicas got an index.
     indexed: BTreeSet<PartitionId>,
     scheduler: Scheduler,
-    under_way: VecDeque<(Ticket, Asked, Plan, Started)>,
+    in_flight: VecDeque<(Ticket, Asked, Plan, Started)>,
     /// The searches that wait for a lookup in tables, by its number, each with the beginning of its page.
     lookups: BTreeMap<u64, (Asked, CountedPage, Started)>,
     numbered: u64,
@@ -268,7 +268,7 @@ impl Storage {
             let answer = self.finish_search(asked, &plan, &[], replies);
             self.searches.scheduler.finish(started, cx.now, answer);
         } else {
-            self.searches.under_way.push_back((cx.read(places), asked, plan, started));
+            self.searches.in_flight.push_back((cx.read(places), asked, plan, started));
         }
     }
 
@@ -289,9 +289,9 @@ impl Storage {
         result: &Result<Vec<Bytes>, String>,
         replies: &mut Vec<StorageReply>,
     ) -> bool {
-        let under_way = &mut self.searches.under_way;
-        let position = under_way.iter().position(|(awaited, ..)| *awaited == ticket);
-        if let Some((_, asked, plan, started)) = position.and_then(|at| under_way.remove(at)) {
+        let in_flight = &mut self.searches.in_flight;
+        let position = in_flight.iter().position(|(awaited, ..)| *awaited == ticket);
+        if let Some((_, asked, plan, started)) = position.and_then(|at| in_flight.remove(at)) {
             let mut answer = Duration::ZERO;
             match (self.searchable(&asked), result) {
                 (Err(refusal), _) => replies.push(*refusal),

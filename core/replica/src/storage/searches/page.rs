@@ -214,12 +214,12 @@ impl Stretch {
     ) -> Self {
         let at = |id| Wanted::all(replica, id, upto).next().expect("searched records are durable");
         let body = at(id);
-        let extent = stored.and_then(|stored| narrow_by(&stored.extents, body.piece.run, id));
-        let part = extent.unwrap_or_else(|| index.layouts.narrow(body.piece.run, id));
+        let extent = stored.and_then(|stored| narrow_by(&stored.extents, body.extent.run, id));
+        let part = extent.unwrap_or_else(|| index.layouts.narrow(body.extent.run, id));
         let ids = match order {
             Order::OldestFirst => {
                 let last = TransactionId(part.first.0 + u64::from(part.count) - 1);
-                let last = last.min(body.piece.ids.last);
+                let last = last.min(body.extent.ids.last);
                 // Records after the last candidate need not be parsed.
                 let known =
                     stored.map(|stored| &stored.candidates).filter(|known| known.covers(last));
@@ -231,7 +231,7 @@ impl Stretch {
                 // Earlier records in the same bytes may have been replaced by a copy elsewhere.
                 let first = part.first.max(after.next());
                 let is_there = |former: Wanted| {
-                    former.piece.run == body.piece.run && former.piece.ids.contains(id)
+                    former.extent.run == body.extent.run && former.extent.ids.contains(id)
                 };
                 IdRange {
                     first: if first == id || is_there(at(first)) { first } else { id },

@@ -64,6 +64,12 @@ impl Hash for Rig {
     }
 }
 
+impl Default for Rig {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Rig {
     pub fn new() -> Self {
         Self::of(member(1), Planted::NONE)
@@ -317,7 +323,7 @@ impl Rig {
         storage.begin_replay(from > 0);
         for written in &self.journal[from..to] {
             let Written { head, place, body, .. } = written;
-            let is_damaged = written.is_rotten();
+            let is_damaged = written.is_corrupted();
             let body = if is_damaged { &[][..] } else { &body[..] };
             let found = FoundEntry { head: head.clone(), place: *place, body, is_damaged };
             hear(storage.replay(&found).expect("what was written fits"));
@@ -330,7 +336,7 @@ impl Rig {
     }
 
     /// Flips a bit in the newest copy of a stored record.
-    pub fn rot(&mut self, id: u64) {
+    pub fn corrupt(&mut self, id: u64) {
         self.flip(id, 30 * 8 + 2);
     }
 

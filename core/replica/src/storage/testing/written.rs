@@ -12,13 +12,13 @@ pub struct Written {
     pub place: Option<Place>,
     pub body: Bytes,
     /// The body as it was written.
-    sound: Bytes,
+    intact: Bytes,
 }
 
 impl Written {
     pub(super) fn new(entry: Entry, place: Option<Place>) -> Self {
         let Entry { head, body } = entry;
-        Self { head, place, sound: body.clone(), body }
+        Self { head, place, intact: body.clone(), body }
     }
 
     /// The records in its body.
@@ -31,13 +31,13 @@ impl Written {
     }
 
     /// Whether the body is not what was written.
-    pub fn is_rotten(&self) -> bool {
-        self.body != self.sound
+    pub fn is_corrupted(&self) -> bool {
+        self.body != self.intact
     }
 
     /// The body as it was written.
-    pub fn sound(&self) -> &Bytes {
-        &self.sound
+    pub fn intact(&self) -> &Bytes {
+        &self.intact
     }
 
     /// Corrupts the whole body.
@@ -50,7 +50,7 @@ impl Written {
         let (_, TransactionId(mut first), _) = self.run().expect("a run of records");
         let mut offset = 0;
         let length = loop {
-            let (length, count) = said_extent(&self.sound[offset..]).expect("it is valid");
+            let (length, count) = said_extent(&self.intact[offset..]).expect("it is valid");
             if first + u64::from(count) > id {
                 break length;
             }

@@ -202,13 +202,13 @@ fn append_only(rig: &mut Rig) {
     rig.sync_all();
 }
 
-/// Replays from the first checkpoint with the entry at `rotten` corrupted. Returns the result, and whether the replayed
+/// Replays from the first checkpoint with the entry at `corrupted` corrupted. Returns the result, and whether the replayed
 /// replica equals the live one.
-fn replayed_with_rot(rig: &mut Rig, rotten: usize) -> (Result<(), NoCheckpoint>, bool) {
-    let sound = rig.journal[rotten].clone();
-    rig.journal[rotten].spoil();
+fn replayed_with_corruption(rig: &mut Rig, corrupted: usize) -> (Result<(), NoCheckpoint>, bool) {
+    let intact = rig.journal[corrupted].clone();
+    rig.journal[corrupted].spoil();
     let mut storage = rig.replayed_from(bounds(rig).0[0], rig.journal.len());
-    rig.journal[rotten] = sound;
+    rig.journal[corrupted] = intact;
     let ended = storage.end_replay();
     let mut replicas = storage.replicas().map(|(_, replica)| replica);
     (ended, replicas.next() == rig.replica())
@@ -222,7 +222,11 @@ fn replay_skips_a_corrupt_checkpoint_and_loads_the_next() {
     assert!(ends.len() >= 2);
     for index in begins[0]..ends[0] {
         if is_part(&rig.journal[index].head) {
-            assert_eq!(replayed_with_rot(&mut rig, index), (Ok(()), true), "part at {index}");
+            assert_eq!(
+                replayed_with_corruption(&mut rig, index),
+                (Ok(()), true),
+                "part at {index}"
+            );
         }
     }
 }

@@ -104,10 +104,10 @@ impl Model {
         let session = |id| log.session_at(TransactionId(id)).unwrap();
         let kept = |id| (id, Kept { session: session(id), place: None });
         let mut ids: BTreeMap<_, _> = (start.count()..last.count()).map(kept).collect();
-        for piece in replica.index().pieces(start.next(), last, last) {
-            for id in piece.ids.first.0..=piece.ids.last.0 {
+        for extent in replica.index().extents(start.next(), last, last) {
+            for id in extent.ids.first.0..=extent.ids.last.0 {
                 ids.get_mut(&id).expect("the index is within the log").place =
-                    Some(piece.run.place);
+                    Some(extent.run.place);
             }
         }
         Self {

@@ -179,7 +179,7 @@ fn an_idle_node_stops_compacting_and_checkpointing() {
 #[test]
 fn compaction_marks_corrupt_records_as_damaged_and_moves_the_rest() {
     let mut rig = rig(0);
-    rig.rot(3);
+    rig.corrupt(3);
     let mut reports = Vec::new();
     churn(&mut rig, 0, 40, |rig| reports.extend(rig.reports.clone()));
     assert_eq!(rig.replica().unwrap().damaged_records(), 1);

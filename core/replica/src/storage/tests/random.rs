@@ -55,7 +55,7 @@ enum Op {
     Trim {
         lag: u64,
     },
-    Rot {
+    Corrupt {
         back: u64,
         bit: usize,
     },
@@ -92,7 +92,7 @@ fn op() -> impl Strategy<Value = Op> {
         2 => (0..9_u64).prop_map(|lag| Op::Commit { lag }),
         2 => Just(Op::Change),
         2 => (0..9_u64).prop_map(|lag| Op::Trim { lag }),
-        3 => (0..12_u64, 0..300_usize).prop_map(|(back, bit)| Op::Rot { back, bit }),
+        3 => (0..12_u64, 0..300_usize).prop_map(|(back, bit)| Op::Corrupt { back, bit }),
         4 => (0..12_u64).prop_map(|back| Op::Read { back }),
         4 => (0..3_u64, 1..5_u64).prop_map(|(before, count)| Op::Repair { before, count }),
         2 => Just(Op::Resume),
@@ -177,7 +177,7 @@ impl Play {
                 self.ask_stale(below)
             }
             Op::Open { epoch } => self.rig.ask(*epoch, open(), Bytes::new()),
-            Op::Rot { back, bit } => {
+            Op::Corrupt { back, bit } => {
                 let id = self.model.last.count().saturating_sub(*back + 1);
                 if self.is_durable(id) {
                     self.rig.flip(id, *bit);
@@ -196,7 +196,7 @@ impl Play {
     fn is_durable(&self, id: u64) -> bool {
         let Some(replica) = self.rig.replica() else { return false };
         let id = TransactionId(id);
-        replica.index().pieces(id, Mark::at(id), replica.last()).count() > 0
+        replica.index().extents(id, Mark::at(id), replica.last()).count() > 0
             && !replica.summary().start.includes(id)
     }
 
@@ -222,8 +222,8 @@ impl Play {
                 let adopt = ReplicaRequest::Adopt { chosen: chosen.clone() };
                 let replies = self.rig.ask(epoch, adopt, Bytes::new());
                 let longer = |before: &LogSummary| chosen.position() >= before.position();
-                let is_news = self.choices.get(&epoch).is_none_or(longer);
-                if is_news && !replies.iter().any(is_refusal) {
+                let is_new = self.choices.get(&epoch).is_none_or(longer);
+                if is_new && !replies.iter().any(is_refusal) {
                     self.choices.insert(epoch, chosen);
                 }
                 return replies;

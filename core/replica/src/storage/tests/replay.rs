@@ -79,7 +79,7 @@ fn replay(heads: &[EntryHead]) -> Result<Storage, ReplayError> {
 }
 
 /// Session 2 is joined and wrote ids 0 to 4, of which 0 to 2 are known to be committed.
-fn sound() -> Vec<EntryHead> {
+fn valid() -> Vec<EntryHead> {
     vec![create(), promise(2), join(2), records(2, 0, 5, Mark::NONE), low_water(2)]
 }
 
@@ -126,7 +126,7 @@ fn entries_that_contradict_those_before_are_refused() {
         (low_water(5), Inconsistency::LowWater(mark(5), mark(2), mark(4))),
     ];
     for (head, reason) in cases {
-        let heads = [sound(), vec![head.clone()]].concat();
+        let heads = [valid(), vec![head.clone()]].concat();
         assert_eq!(replay(&heads).unwrap_err(), reason.at(PARTITION), "{head:?}");
     }
     let early = replay(&[promise(1)]).unwrap_err();
@@ -137,7 +137,7 @@ fn entries_that_contradict_those_before_are_refused() {
 
 #[test]
 fn a_records_entry_without_a_body_is_refused() {
-    let mut storage = replay(&sound()).unwrap();
+    let mut storage = replay(&valid()).unwrap();
     let error = storage.replay(&found(records(2, 5, 1, mark(2)), None)).unwrap_err();
     let last = mark(4);
     let reason = Inconsistency::Records { first: TransactionId(5), count: 1, last };
@@ -146,7 +146,7 @@ fn a_records_entry_without_a_body_is_refused() {
 
 #[test]
 fn coordinator_entries_are_passed_on_and_change_no_replica() {
-    let mut storage = replay(&sound()).unwrap();
+    let mut storage = replay(&valid()).unwrap();
     let before = storage.clone();
     let change = Change { revision: Revision(1), key: "nodes/1".to_owned(), value: None };
     let replayed = storage.replay(&found(EntryHead::Coordinator(change.clone()), None));

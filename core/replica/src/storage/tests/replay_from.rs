@@ -113,11 +113,11 @@ fn corrupt_checkpoints_fall_back_to_the_next_checkpoint_or_a_full_replay() {
     let mut rig = rig(60);
     let recent = recent(&rig);
     assert!(recent.len() >= 2, "{recent:?}");
-    let sound = rig.journal.clone();
+    let intact = rig.journal.clone();
     for &part in &recent[0] {
         rig.journal[part].spoil();
         assert!(agrees(&rig, replayed(&rig)), "part at {part}");
-        rig.journal.clone_from(&sound);
+        rig.journal.clone_from(&intact);
     }
     for checkpoint in &recent {
         rig.journal[checkpoint[0]].spoil();
@@ -155,7 +155,7 @@ fn a_second_replay_discards_the_state_of_the_first() {
 #[test]
 fn corruption_that_replay_skipped_is_found_by_a_read_and_never_served() {
     let mut rig = rig(60);
-    rig.rot(3);
+    rig.corrupt(3);
     rig.restart();
     let replica = rig.replica().expect("it is there");
     assert!(replica.is_whole(), "nobody has read it yet");

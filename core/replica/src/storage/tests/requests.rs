@@ -40,13 +40,13 @@ fn joined() -> Rig {
 
 #[test]
 fn bad_payloads_are_refused_and_reported() {
-    let rotten = {
+    let corrupted = {
         let mut bytes = run(1, 4, 2).to_vec();
         bytes[70] ^= 1;
         Bytes::from(bytes)
     };
     let cases = [
-        (append(4, 2, Mark::NONE), rotten, "checksum"),
+        (append(4, 2, Mark::NONE), corrupted, "checksum"),
         (append(4, 3, Mark::NONE), run(1, 4, 2), "says 3 records and holds 2"),
         (append(4, 0, Mark::NONE), Bytes::new(), "says 0 records and holds 0"),
         (append(4, 2, Mark::NONE), run(1, 5, 2), "contains record 5 where 4 was expected"),

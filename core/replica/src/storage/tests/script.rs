@@ -82,7 +82,7 @@ fn play(rig: &mut Rig, command: &str) -> Vec<StorageReply> {
         ["read"] => rig.finish_read(),
         ["fail", "read"] => rig.fail_read("input/output error"),
         ["rot", id] => {
-            rig.rot(number(id));
+            rig.corrupt(number(id));
             Vec::new()
         }
         ["restart"] => {

@@ -81,7 +81,7 @@ fn a_rate_of_zero_disables_the_scrub() {
 #[test]
 fn the_scrub_reports_corruption_to_the_server_only_once() {
     let mut rig = rig(1 << 20, &[3, 4]);
-    rig.rot(5);
+    rig.corrupt(5);
     let replies = rig.finish_read();
     let [reply] = &replies[..] else { panic!("{replies:?}") };
     let ReplicaAnswer::Damaged { ranges } = &reply.message.answer else { panic!("{reply:?}") };

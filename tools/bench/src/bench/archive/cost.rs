@@ -18,7 +18,7 @@ use waltz_client::{AppendRequest, Client, ClientConfig, NoDatabase, PartitionId}
 use waltz_core::text::duration::parse_duration;
 use waltz_launcher::Held;
 
-use super::{PATIENCE, settings};
+use super::{TIMEOUT, settings};
 use crate::cluster::{ClusterPlan, NodeProcess};
 use crate::working_directory;
 
@@ -92,7 +92,7 @@ pub(super) async fn measure(args: &CostArgs, base: &ClusterPlan) -> anyhow::Resu
         nodes.push((node, health));
     }
     let client = connect(
-        ClientConfig::new([nodes[0].0.address()]).mount_timeout(PATIENCE),
+        ClientConfig::new([nodes[0].0.address()]).mount_timeout(TIMEOUT),
         NoDatabase::newest(),
     )
     .await?;
@@ -103,7 +103,7 @@ pub(super) async fn measure(args: &CostArgs, base: &ClusterPlan) -> anyhow::Resu
     let (after, hours) = (count(&nodes).await?, began.elapsed().div_duration_f64(lag) / 60.0);
     client.close().await;
     for (node, _) in &mut nodes {
-        node.stop(PATIENCE).await?;
+        node.stop(TIMEOUT).await?;
     }
     let hourly = |of: fn(Requests) -> f64| {
         (of(after) - of(before)) / hours + of(DAILY_PER_PARTITION) * f64::from(partitions) / 24.0

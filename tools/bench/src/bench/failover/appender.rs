@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use waltz_client::{AppendRequest, Client, PartitionId};
 
-use super::{ASIDE, PATIENCE};
+use super::{ASIDE, TIMEOUT};
 
 /// A client that appends in the background.
 #[derive(Debug)]
@@ -43,11 +43,11 @@ impl Appender {
     /// When there is no such answer in time.
     pub async fn end_after(mut self, lost_at: Instant) -> anyhow::Result<Outcome> {
         let answered = self.answered.wait_for(|sent| *sent > lost_at);
-        let answered = timeout(PATIENCE, answered).await.is_ok();
+        let answered = timeout(TIMEOUT, answered).await.is_ok();
         anyhow::ensure!(
             answered,
             "nothing was appended in the {} s after a server was lost",
-            PATIENCE.as_secs()
+            TIMEOUT.as_secs()
         );
         sleep(ASIDE).await;
         self.ends.send_replace(true);

@@ -128,5 +128,5 @@ async fn carry_out(args: &SmokeArgs, mut parts: Parts, seed: u64) -> anyhow::Res
     picture.end();
     let verdict = Verdict::reach(parts, args.transactions, &bounces, elapsed, seed).await?;
     verdict.print(args.json)?;
-    Ok(if verdict.is_sound() { Exit::Success } else { Exit::Failure })
+    Ok(if verdict.has_passed() { Exit::Success } else { Exit::Failure })
 }

@@ -106,7 +106,7 @@ impl Verdict {
     }
 
     /// Whether everything holds.
-    pub(super) fn is_sound(&self) -> bool {
+    pub(super) fn has_passed(&self) -> bool {
         self.sound
     }
 
