@@ -334,7 +334,7 @@ mod tests {
     async fn objects_that_are_compacted_during_verification_are_valid() {
         let directory = tempfile::tempdir().unwrap();
         let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
-        for (name, bytes) in [0..4, 2..9].map(object) {
+        for (name, bytes) in [0..4, 2..9].map(test_object) {
             archive.write(LOG, name, bytes).await.unwrap();
         }
         let mut inventory = Inventory::take(&archive).await.unwrap();

@@ -2,7 +2,7 @@
 //! the one task that is running its code. The next execution or callback is deferred until that task returns it.
 
 use tracing::{Instrument, Span};
-use waltz_core_client::{self, CallId, ClientMachine, Conflict, Ending, Failure};
+use waltz_core_client::{self as client, CallId, ClientMachine, Conflict, Ending, Failure};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::time::Time;
 use waltz_runtime::{Runtime, Timer};

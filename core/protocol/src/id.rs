@@ -300,6 +300,7 @@ impl ReplicaSet {
     }
 
     /// Whether exactly this node with exactly this disk is a replica.
+    #[inline]
     pub fn contains(&self, member: Member) -> bool {
         self.0.contains(&member)
     }
@@ -441,6 +442,7 @@ pub struct IdRange {
 
 impl IdRange {
     /// Whether the range has this id.
+    #[inline]
     pub fn contains(self, id: TransactionId) -> bool {
         self.first <= id && id <= self.last
     }

@@ -32,6 +32,7 @@ impl Limits {
     };
 
     /// The maximum size of an atomic group: the sum of its plain records, with their timestamps.
+    #[inline]
     pub fn group(&self) -> u32 {
         self.record.min(self.frame_payload / 2)
     }

@@ -452,6 +452,7 @@ impl Planted {
 
     /// Whether `bug` is enabled. Always false without the `planted-bugs` feature.
     #[cfg_attr(not(feature = "planted-bugs"), expect(unused_variables))]
+    #[inline]
     pub fn has(self, bug: PlantedBug) -> bool {
         #[cfg(feature = "planted-bugs")]
         {

@@ -11,7 +11,9 @@ use rustix::net::sockopt::set_tcp_user_timeout;
 use rustix::process::{getpriority_process, setpriority_process};
 
 /// The soft limit on open files may be as high as the hard limit.
-pub(super) const MAX_OPEN_FILES: u64 = u64::MAX;
+pub(super) fn max_open_files(hard_limit: u64) -> u64 {
+    hard_limit
+}
 
 /// Whether the file is on tmpfs.
 pub(crate) fn is_in_memory(file: &File) -> bool {

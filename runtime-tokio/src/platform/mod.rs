@@ -21,7 +21,7 @@ pub(crate) use system::{is_in_memory, lower_thread_priority, write_uncached};
 pub fn raise_open_files_limit() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let current = current.unwrap_or(u64::MAX);
-    let wanted = maximum.unwrap_or(u64::MAX).min(system::MAX_OPEN_FILES);
+    let wanted = system::max_open_files(maximum.unwrap_or(u64::MAX));
     let raised = Rlimit { current: Some(wanted), maximum };
     if wanted > current && setrlimit(Resource::Nofile, raised).is_ok() { wanted } else { current }
 }
@@ -42,7 +42,7 @@ mod tests {
     fn the_limit_on_open_files_is_raised_and_never_lowered() {
         let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
         let hard = maximum.unwrap_or(u64::MAX);
-        let highest = hard.min(system::MAX_OPEN_FILES);
+        let highest = system::max_open_files(hard);
         // Other tests of this process keep enough descriptors with either limit.
         for (before, after) in [(highest - 1, highest), (hard, hard)] {
             // macOS may refuse a soft limit that is as high as its hard limit.

@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 
-/// `OPEN_MAX` of macOS. Its hard limit on open files is usually infinite, but it rejects an infinite soft limit.
-pub(super) const MAX_OPEN_FILES: u64 = 10_240;
+/// At most `OPEN_MAX` of macOS. Its hard limit on open files is usually infinite, but it rejects an infinite soft limit.
+pub(super) fn max_open_files(hard_limit: u64) -> u64 {
+    hard_limit.min(10_240)
+}
 
 /// There is no portable way to recognize an in-memory file system, so it is treated like a disk.
 pub(crate) fn is_in_memory(_: &File) -> bool {

@@ -1,5 +1,6 @@
 //! Stubs for builds without the feature `tls`. Loading always fails, so no [`Tls`] value can exist.
 
+use super::Validity;
 use thiserror::Error;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -63,10 +64,6 @@ impl Tls {
         match *self {}
     }
 }
-
-/// An uninhabited stub for a certificate's validity period.
-#[derive(Debug, Clone, Copy)]
-pub enum Validity {}
 
 /// No connection is secured: this one never is made.
 pub type Secured = TcpStream;

@@ -27,7 +27,7 @@ mod validity;
 mod watch;
 
 #[cfg(not(feature = "tls"))]
-pub use absent::{Secured, Tls, TlsError, Validity};
+pub use absent::{Secured, Tls, TlsError};
 #[cfg(not(feature = "tls"))]
 pub(crate) use absent::{identity_of, socket_of};
 #[cfg(feature = "tls")]
@@ -36,8 +36,6 @@ pub use error::TlsError;
 pub(crate) use identity::identity_of;
 #[cfg(feature = "tls")]
 pub use secured::Tls;
-#[cfg(feature = "tls")]
-pub use validity::Validity;
 
 /// A connection after its handshake.
 #[cfg(feature = "tls")]
@@ -57,4 +55,13 @@ pub enum ClientCertificates {
     Required,
     /// None; one that is presented is checked.
     Optional,
+}
+
+/// The validity period of a certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Validity {
+    /// When its time begins.
+    pub from: std::time::SystemTime,
+    /// When its time ends, or that of an authority that it was presented with.
+    pub until: std::time::SystemTime,
 }

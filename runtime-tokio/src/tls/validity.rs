@@ -1,19 +1,11 @@
 //! The validity period of this endpoint's certificate.
 
+use super::Validity;
 use std::time::SystemTime;
 
 use rustls::pki_types::CertificateDer;
 
 use super::certificate::Certificate;
-
-/// The validity period of a certificate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Validity {
-    /// When its time begins.
-    pub from: SystemTime,
-    /// When its time ends, or that of an authority that it was presented with.
-    pub until: SystemTime,
-}
 
 /// How much of its time is left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,6 +4,7 @@
 use bytes::BufMut;
 
 /// Appends a number.
+#[inline]
 pub fn write(out: &mut impl BufMut, mut value: u64) {
     while value >= 0x80 {
         out.put_u8(value as u8 | 0x80);
@@ -13,6 +14,7 @@ pub fn write(out: &mut impl BufMut, mut value: u64) {
 }
 
 /// Takes a number; none if the bytes end before it does, or it is longer than any.
+#[inline]
 pub fn read(bytes: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
     for shift in (0..u64::BITS).step_by(7) {

@@ -25,6 +25,7 @@ impl GroupPosition {
     /// The position of a record that belongs to no group.
     pub const ALONE: Self = Self { index: 0, length: 1 };
 
+    #[inline]
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (index, length) = text.split_once('/')?;
         let (index, length) = (index.parse().ok()?, length.parse().ok()?);

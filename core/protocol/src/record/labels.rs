@@ -124,6 +124,7 @@ impl Labels {
     }
 
     /// Whether there is a condition.
+    #[inline]
     pub fn has_condition(&self) -> bool {
         self.texts.contains_key(CONDITION)
     }
@@ -265,6 +266,7 @@ impl<'a> LabelsView<'a> {
     }
 
     /// The [hash](LockId::of_event) of the event's name.
+    #[inline]
     pub fn event_id(self) -> Option<LockId> {
         self.event_bytes().map(LockId::of_event_bytes)
     }
@@ -277,6 +279,7 @@ impl<'a> LabelsView<'a> {
     }
 
     /// The text of the condition, which [`Condition::parse`] reads.
+    #[inline]
     pub fn condition(self) -> Option<&'a str> {
         self.reserved_text(CONDITION)
     }

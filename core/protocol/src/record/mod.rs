@@ -164,6 +164,7 @@ impl RecordHead {
         labels_bytes: 0,
     };
 
+    #[inline]
     fn lock_count(&self) -> usize {
         self.locks.into_iter().map(usize::from).sum()
     }
@@ -236,6 +237,7 @@ impl<'a> RecordView<'a> {
     }
 
     /// Its locks, with their kinds.
+    #[inline]
     pub fn locks(&self) -> impl Iterator<Item = (LockKind, LockId)> + use<'a> {
         let [writes, reads, _] = self.head.locks.map(usize::from);
         let (ids, _) = self.body[..self.lock_count() * 8].as_chunks::<8>();
@@ -264,16 +266,19 @@ impl<'a> RecordView<'a> {
     }
 
     /// How many of its bytes are there for lock digests.
+    #[inline]
     pub fn digest_bytes(&self) -> usize {
         self.labels().digest_bytes(self.lock_count())
     }
 
     /// Whether it has labels other than lock digests.
+    #[inline]
     pub fn has_text_labels(&self) -> bool {
         self.head.labels_bytes as usize > self.digest_bytes()
     }
 
     /// The ids of all records that were appended atomically with this one. `None` if it was appended alone.
+    #[inline]
     pub fn group(&self) -> Option<IdRange> {
         let position = self.position();
         (position != GroupPosition::ALONE).then(|| position.ids(self.id()))
@@ -291,6 +296,7 @@ impl<'a> RecordView<'a> {
     }
 
     /// How many locks it names, all kinds together.
+    #[inline]
     pub fn lock_count(&self) -> usize {
         self.head.lock_count()
     }
@@ -312,6 +318,7 @@ impl<'a> RecordView<'a> {
     }
 
     /// Where the data starts in the body, in bytes.
+    #[inline]
     pub fn data_offset(&self) -> usize {
         self.lock_count() * 8 + self.head.labels_bytes as usize
     }

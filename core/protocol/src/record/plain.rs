@@ -131,6 +131,7 @@ pub struct NewRecord<'a> {
 
 impl NewRecord<'_> {
     /// How long the record is, encoded, in bytes.
+    #[inline]
     pub fn encoded_bytes(&self) -> usize {
         HEADER_BYTES
             + self.locks.len() * 8

@@ -82,6 +82,7 @@ impl RunWriter {
     ///
     /// # Panics
     /// When the id does not follow the last one.
+    #[inline]
     pub fn push(&mut self, record: &RecordView<'_>, id: TransactionId, time: Option<WallTime>) {
         assert!(self.count == 0 || self.next == id, "ids of a run follow each other");
         self.write(&RecordHead { id, time, ..record.head }, record.split());

@@ -58,18 +58,18 @@ impl Leases {
 
     /// The node can be heard from now on: who does not prolong its leases loses them.
     pub(super) fn resume(&self) {
-        self.order_all(|| KeeperRequest::Resume);
+        self.request_all(|| KeeperRequest::Resume);
     }
 
     /// The node can't be heard: it keeps its leases meanwhile.
     pub(super) fn pause(&self) {
-        self.order_all(|| KeeperRequest::Pause);
+        self.request_all(|| KeeperRequest::Pause);
     }
 
-    fn order_all(&self, request: impl Fn() -> KeeperRequest) {
+    fn request_all(&self, request: impl Fn() -> KeeperRequest) {
         for keeper in self.keepers.values() {
             // A keeper ends with its runtime only.
-            let _ = keeper.order(order());
+            let _ = keeper.request(request());
         }
     }
 
@@ -95,7 +95,7 @@ impl Keeper {
     /// Waits until ZooKeeper has answered in the lease's session, which then lives on.
     async fn confirmed(&mut self, ttl: Duration) -> Result<(), String> {
         loop {
-            self.order(KeeperRequest::Prolong(ttl))?;
+            self.request(KeeperRequest::Prolong(ttl))?;
             let held = self.held.borrow_and_update().clone();
             tokio::select! {
                 is_there = is_there(&held) => {
@@ -103,7 +103,7 @@ impl Keeper {
                         return Ok(());
                     }
                     let Held::Attached(attached) = held else { continue };
-                    self.order(KeeperRequest::Bury(attached.name))?;
+                    self.request(KeeperRequest::Bury(attached.name))?;
                     self.held.changed().await.map_err(|_| let_go())?;
                 }
                 changed = self.held.changed() => changed.map_err(|_| let_go())?,
@@ -111,7 +111,7 @@ impl Keeper {
         }
     }
 
-    fn order(&self, request: KeeperRequest) -> Result<(), String> {
+    fn request(&self, request: KeeperRequest) -> Result<(), String> {
         self.requests.send(request).map_err(|_| let_go())
     }
 }
