@@ -60,6 +60,7 @@ mod workloads;
 pub use archive::ArchiveUse;
 pub use calm::Calm;
 pub use operations::Doubts;
+pub use operator::is_one_of_two_voters;
 pub use plan::{FaultKind, Overrides, Plan, Shape, Size, Strength};
 pub use proofs::{Proof, SeedProof, Symptom, parse_proofs};
 pub use run::{Outcome, PINNED, Request, Summary, run};

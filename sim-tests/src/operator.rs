@@ -16,7 +16,7 @@ use waltz_client::{Client, ClientConfig, Mark, NoDatabase, OperatorRequest, Part
 use waltz_core::id::{Member, NodeId, PartitionId, ReplicaSet, TransactionId};
 use waltz_core::io::Address;
 use waltz_core::journal::Place;
-use waltz_core::planted::PlantedBug;
+use waltz_core::planted::{Planted, PlantedBug};
 use waltz_core::time::Random;
 use waltz_runtime_sim::{Event, SimWorld};
 
@@ -115,13 +115,10 @@ impl Operator {
     /// Whether the cluster metadata is, or comes to be, on two disks of which this is one. It is while it
     /// moves from one disk to three.
     fn is_one_of_two(&self, disk: Member) -> bool {
-        if self.plan.planted.has(PlantedBug::WipeOneOfTwoVoters) {
-            return false;
-        }
         let logs = self.history.logs_of(PartitionId::RECORD);
         let newest = Replicas::new(&logs).set().cloned();
-        let mut sets = newest.into_iter().chain(self.history.pending_sets(PartitionId::RECORD));
-        sets.any(|set| set.replicas.0.len() == 2 && set.replicas.contains(disk))
+        let sets = newest.into_iter().chain(self.history.pending_sets(PartitionId::RECORD));
+        is_one_of_two_voters(disk, sets.map(|set| set.replicas), self.plan.planted)
     }
 
     /// A run on some disk all of whose records have a valid copy elsewhere.
@@ -418,4 +415,15 @@ fn names(nodes: &[u32]) -> Vec<String> {
 
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Whether a disk is in a voter set of two. Such a set needs both disks for a majority, so the simulated operator must
+/// not replace either.
+pub fn is_one_of_two_voters(
+    disk: Member,
+    mut voter_sets: impl Iterator<Item = ReplicaSet>,
+    planted: Planted,
+) -> bool {
+    voter_sets.any(|set| set.0.len() == 2 && set.contains(disk))
+        && !planted.has(PlantedBug::WipeOneOfTwoVoters)
 }

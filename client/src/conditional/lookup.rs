@@ -1,9 +1,9 @@
 //! Searches a range of a log for an earlier attempt of a request, and for transactions that conflict with it.
 
-use waltz_core::planted::PlantedBug;
 use waltz_core_client::Conflict;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::locks::LockId;
+use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 
 use crate::channel::call::fetch;

@@ -24,6 +24,18 @@ use super::Scene;
 
 /// The file with a copy of the newest restore point.
 const NEWEST: &str = "newest.catalog";
+/// Within this time a cluster publishes another restore point, and a follower copies it.
+const SLOW_READ: Duration = Duration::from_millis(1_500);
+const UNLISTED_MANIFESTS: usize = 3;
+
+/// How one process's view of the store is behind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lag {
+    /// The newest restore point arrives [`SLOW_READ`] after the store has read it.
+    Reads,
+    /// Listings leave out the [`UNLISTED_MANIFESTS`] manifests before the last one.
+    Listings,
+}
 
 /// An archive in the simulated store.
 #[derive(Debug, Clone)]
@@ -36,7 +48,7 @@ pub(super) struct Folder {
 impl Folder {
     pub(super) fn new(scene: &Scene, name: &str) -> Self {
         let (store, has_conditions) = (scene.world.store().clone(), scene.one_in(2));
-        let bucket = Bucket { store, has_conditions, published: Arc::default(), read_delay: None };
+        let bucket = Bucket { store, has_conditions, published: Arc::default(), lag: None };
         Self::in_bucket(scene, name.to_owned(), Arc::new(bucket))
     }
 
@@ -55,9 +67,9 @@ impl Folder {
         Self::in_bucket(scene, scene.unique("moved"), self.bucket.clone())
     }
 
-    /// Opens the archive for a process that receives the newest restore point only `delay` after the store has read it.
-    pub(super) fn open_with_delay(&self, scene: &Scene, delay: Duration) -> Archive {
-        let bucket = Bucket { read_delay: Some(delay), ..Bucket::clone(&self.bucket) };
+    /// Opens the archive for a process whose view of the store is behind that of the others.
+    pub(super) fn open_with_lag(&self, scene: &Scene, lag: Lag) -> Archive {
+        let bucket = Bucket { lag: Some(lag), ..Bucket::clone(&self.bucket) };
         Self::in_bucket(scene, self.name.clone(), Arc::new(bucket)).archive
     }
 
@@ -90,8 +102,7 @@ struct Bucket {
     /// Whether it supports conditional writes.
     has_conditions: bool,
     published: Arc<Mutex<BTreeSet<WallTime>>>,
-    /// How much longer a read of the newest restore point takes.
-    read_delay: Option<Duration>,
+    lag: Option<Lag>,
 }
 
 impl fmt::Display for Bucket {
@@ -125,8 +136,8 @@ impl ObjectStore for Bucket {
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
         let bytes = self.store.get(path.as_ref()).await.map_err(failed)?;
-        if let Some(delay) = self.read_delay.filter(|_| path.filename() == Some(NEWEST)) {
-            sleep(delay).await;
+        if self.lag == Some(Lag::Reads) && path.filename() == Some(NEWEST) {
+            sleep(SLOW_READ).await;
         }
         let length = bytes.len() as u64;
         let range = options.range.map_or(Ok(0..length), |range| range.as_range(length));
@@ -151,8 +162,15 @@ impl ObjectStore for Bucket {
 
     fn list(&self, folder: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
         let (store, prefix) = (self.store.clone(), folder.map(|folder| format!("{folder}/")));
+        let unlisted = if self.lag == Some(Lag::Listings) { UNLISTED_MANIFESTS } else { 0 };
         let listed = async move {
-            let names = store.list(&prefix.unwrap_or_default()).await.map_err(failed)?;
+            let mut names = store.list(&prefix.unwrap_or_default()).await.map_err(failed)?;
+            let is_manifest =
+                |name: &&String| name.ends_with(".catalog") && !name.ends_with(NEWEST);
+            let hidden = Vec::from_iter(
+                names.iter().rev().filter(is_manifest).skip(1).take(unlisted).cloned(),
+            );
+            names.retain(|name| !hidden.contains(name));
             Ok(stream::iter(names).map(|name| Ok(meta(Path::parse(name)?))))
         };
         listed.try_flatten_stream().boxed()

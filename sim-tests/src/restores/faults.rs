@@ -38,11 +38,3 @@ pub(super) async fn strike(scene: &Scene, site: &Site) {
         _ => {}
     }
 }
-
-/// For a while, the store lists new objects only some time after it has accepted them.
-pub(super) async fn list_late(scene: &Scene) {
-    let lag = Latency::micros(500_000, 2_500_000);
-    scene.world.store().change_quality(|store| store.tardy = Some(lag));
-    scene.pause_up_to(2_000).await;
-    scene.world.calm();
-}

@@ -67,7 +67,7 @@ const STEPS: [Step; 11] = [
 pub(crate) enum Focus {
     /// All steps, at random.
     Mixed,
-    /// Moves of the archive, while the store lists new objects late.
+    /// Moves of the archive, while the store does not list some recent manifests yet.
     Moves,
     /// Takeovers from a running cluster, which race with the standby's followers.
     Takeovers,
@@ -240,10 +240,7 @@ async fn run_until_replaced(
 async fn take_steps(operator: &mut Operator, standby: Option<&Standby>) -> anyhow::Result<()> {
     let scene = operator.scene.clone();
     match scene.below(12) {
-        0..8 if scene.focus == Focus::Moves => {
-            faults::list_late(&scene).await;
-            operator.move_archive().await.context("the move")
-        }
+        0..8 if scene.focus == Focus::Moves => operator.move_archive().await.context("the move"),
         0 | 1 if let Some(standby) = standby => standby.overtake_follower(operator).await,
         // A follower that has copied what a fork gives up has to begin again with empty nodes.
         0 | 1 if operator.site.hosts.len() > 1 => {

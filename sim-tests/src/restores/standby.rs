@@ -13,6 +13,7 @@ use waltz_core::io::Address;
 use waltz_core::time::WallTime;
 use waltz_runtime_sim::{Crash, Event};
 
+use super::bucket::Lag;
 use super::image::Image;
 use super::ledger::{Expected, Span};
 use super::operator::{Operator, Step};
@@ -22,8 +23,6 @@ use super::{Focus, Scene, TIMEOUT, retry};
 const BETWEEN_ROUNDS: Duration = Duration::from_millis(30);
 /// Within this time an age limit trims a log, and a resumed follower sends its requests.
 const AFTERMATH: Duration = Duration::from_millis(1_500);
-/// Within this time the original publishes another restore point, and a follower copies it.
-const SLOW_READ: Duration = Duration::from_millis(1_500);
 
 pub(super) fn restore(client: Client, accept_gap: bool) -> Restore<'static> {
     Restore::new(client, RestoreOptions { accept_gap, timeout: TIMEOUT, progress: &|_, _| {} })
@@ -136,7 +135,7 @@ impl Standby {
         if self.scene.focus == Focus::Takeovers {
             // Either the followers stay ahead of the takeover, or they rename a log at the same time as it does.
             if self.scene.one_in(2) {
-                archive = original.folder().open_with_delay(&self.scene, SLOW_READ);
+                archive = original.folder().open_with_lag(&self.scene, Lag::Reads);
             } else {
                 original.take(Step::Rename).await?;
             }

@@ -7,6 +7,8 @@ use waltz_archive::DeletedLog;
 use waltz_core::cluster::ALL_LOGS;
 use waltz_runtime::Clock;
 
+use super::Focus;
+use super::bucket::Lag;
 use super::operator::Operator;
 
 impl Operator {
@@ -65,7 +67,11 @@ impl Operator {
     pub(super) async fn move_archive(&mut self) -> anyhow::Result<()> {
         let target = self.folder().new_place(&self.scene);
         self.scene.note(format_args!("moves the archive to {}", target.open().url()));
-        self.folder().open().move_to(&target.open(), &|_, _| {}).await?;
+        let source = match self.scene.focus {
+            Focus::Moves => self.folder().open_with_lag(&self.scene, Lag::Listings),
+            Focus::Mixed | Focus::Takeovers => self.folder().open(),
+        };
+        source.move_to(&target.open(), &|_, _| {}).await?;
         self.site.folder = Some(target);
         for node in 0..self.site.hosts.len() {
             self.scene.pause_up_to(1_000).await;

@@ -7,13 +7,16 @@ use std::time::Duration;
 use waltz_core::cluster::{Agent, AgentConfig, Control, ControllerConfig, LEASE_TTL, Locality};
 use waltz_core::coordinator::{Coordinator, Key, LeaseId};
 use waltz_core::explorer::play_sessions;
-use waltz_core::id::{ClusterKey, Epoch, NodeId, PartitionId, SessionId, StorageId};
+use waltz_core::id::{
+    ClusterKey, Epoch, Member, NodeId, PartitionId, ReplicaSet, SessionId, StorageId,
+};
 use waltz_core::io::{Address, Caller, ConnectionId, Context, Effect, Input, Tickets};
 use waltz_core::journal::Fold;
 use waltz_core::node::{CoordinatorAt, Node, NodeConfig, Recovered};
 use waltz_core::planted::{Planted, PlantedBug};
 use waltz_core::time::{Random, Time};
 use waltz_core::wire::{FromCoordinator, Message, ToCoordinator, Version, Welcome};
+use waltz_sim_tests::is_one_of_two_voters;
 
 const TICK: Duration = Duration::from_millis(10);
 
@@ -27,6 +30,7 @@ pub(crate) fn test_of(bug: PlantedBug) -> Option<fn(Planted)> {
         PlantedBug::SilentWhileFull => a_server_blocked_by_a_full_disk_learns_that_it_is_fenced,
         PlantedBug::ReclaimWhileFailed => a_node_declared_failed_does_not_reclaim_its_partition,
         PlantedBug::TrustLateCoordinator => a_late_reply_does_not_end_coordinator_discovery,
+        PlantedBug::WipeOneOfTwoVoters => the_operator_spares_a_disk_that_becomes_the_second_voter,
         _ => return None,
     })
 }
@@ -56,12 +60,13 @@ fn damage_reported_during_a_repair_starts_no_second_one(planted: Planted) {
 }
 
 fn a_replica_behind_a_trimmed_set_change_starts_over(planted: Planted) {
-    // n4 is added and removed while n3 is away. The server still has all records in memory when n3 returns.
-    let script = "spare n4; open s1 n1 n2 n3; settle; append s1 2; settle; cut s1 n3; append s1 1; \
-                  aim s1 n1 n2 n3 n4; link s1 n4; settle; aim s1 n1 n2 n3; settle; append s1 2; \
-                  settle; trim s1 4; settle; link s1 n3; run";
+    // n4 is added and removed while n3 is away. The log is trimmed when n3 is back and has been sent only record 2.
+    let script = "limit window 1; spare n4; open s1 n1 n2 n3; settle; append s1 2; settle; \
+                  cut s1 n3; append s1 1; settle; append s1 1; aim s1 n1 n2 n3 n4; link s1 n4; \
+                  settle; aim s1 n1 n2 n3; settle; append s1 2; settle; link s1 n3; \
+                  deliver s1 n3; sync n3; deliver n3 s1; trim s1 5; run";
     let effects = play_sessions(3, planted, script.split("; "));
-    assert_happens(&effects, "n3 writes start over at 4 (v2)");
+    assert_happens(&effects, "n3 writes start over at 5 (v2)");
 }
 
 fn a_server_blocked_by_a_full_disk_learns_that_it_is_fenced(planted: Planted) {
@@ -69,6 +74,14 @@ fn a_server_blocked_by_a_full_disk_learns_that_it_is_fenced(planted: Planted) {
     let script = "open s1 n1 n2 n3; settle; cut s1 n2; full n1; append s1 1; settle; \
                   open s2 n1 n3; settle; wait 100; run";
     assert_happens(&play_sessions(3, planted, script.split("; ")), "s1 is over");
+}
+
+fn the_operator_spares_a_disk_that_becomes_the_second_voter(planted: Planted) {
+    let disk = |node: u32| Member { node: NodeId(node), storage: StorageId(node.into()) };
+    let voters = |count| ReplicaSet((1..=count).map(disk).collect());
+    // The metadata spreads from one disk to three, one change at a time.
+    assert!(is_one_of_two_voters(disk(2), [voters(1), voters(2)].into_iter(), planted));
+    assert!(!is_one_of_two_voters(disk(3), [voters(2), voters(3)].into_iter(), planted));
 }
 
 fn an_expired_lease_unregisters_its_node(planted: Planted) {

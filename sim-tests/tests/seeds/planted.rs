@@ -1,13 +1,17 @@
 //! Checks every row of `tests/planted.txt`: its run or test must pass without the bug, and must notice the bug.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::panic::catch_unwind;
+use std::sync::Mutex;
 
 use serde::Deserialize;
 use serde::de::value::{Error, U32Deserializer};
 use waltz_core::explorer::Simulation;
 use waltz_core::planted::{Planted, PlantedBug};
-use waltz_sim_tests::{Proof, Request, SeedProof, Symptom, parse_proofs, run, sweep};
+use waltz_sim_tests::{
+    Outcome, Overrides, Proof, Request, SeedProof, Symptom, parse_proofs, run, sweep,
+};
 
 use crate::directed;
 
@@ -68,12 +72,25 @@ fn detects(bug: PlantedBug, proof: &SeedProof, seed: u64) -> Result<bool, String
     if proof.symptom == Symptom::Fails && broken.violations.is_empty() {
         return Ok(false);
     }
-    let correct = run(request.clone());
+    let correct = run_without_bug(&request);
     if !correct.violations.is_empty() {
         let (violations, replay) = (correct.violations, request.replay());
         return Err(format!("even without {bug:?}: {violations:#?}\nreplay with: {replay}"));
     }
     Ok(proof.symptom == Symptom::Fails || broken.summary.trace != correct.summary.trace)
+}
+
+/// Many rows share a seed and a scenario, so the outcomes are cached.
+fn run_without_bug(request: &Request) -> Outcome {
+    static OUTCOMES: Mutex<BTreeMap<(u64, Overrides), Outcome>> = Mutex::new(BTreeMap::new());
+    let outcomes = || OUTCOMES.lock().expect("nothing panics with the lock held");
+    let key = (request.seed, request.overrides.clone());
+    let cached = outcomes().get(&key).cloned();
+    cached.unwrap_or_else(|| {
+        let outcome = run(request.clone());
+        outcomes().insert(key, outcome.clone());
+        outcome
+    })
 }
 
 fn check_directed(bug: PlantedBug) -> Result<(), String> {
