@@ -95,7 +95,9 @@ impl Archive {
     /// Unlike other objects, a manifest counts before the store lists it. Its successor has its name.
     async fn copy_recent_manifests(&self, target: &Self) -> Result<(), ArchiveError> {
         let mut times = self.catalogs().await?.times;
-        times.extend(stored_newest(self).await?.and_then(|newest| newest.previous));
+        if let Some(newest) = stored_newest(self).await? {
+            times.extend(newest.previous.into_iter().chain([newest.time]));
+        }
         for _ in 0..RECENT_MANIFESTS {
             let Some(time) = times.pop_last() else { break };
             match self.catalog(time).await {

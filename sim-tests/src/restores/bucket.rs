@@ -33,7 +33,7 @@ const UNLISTED_MANIFESTS: usize = 3;
 pub(super) enum Lag {
     /// The newest restore point arrives [`SLOW_READ`] after the store has read it.
     Reads,
-    /// Listings leave out the [`UNLISTED_MANIFESTS`] manifests before the last one.
+    /// Listings leave out the last [`UNLISTED_MANIFESTS`] manifests.
     Listings,
 }
 
@@ -167,9 +167,8 @@ impl ObjectStore for Bucket {
             let mut names = store.list(&prefix.unwrap_or_default()).await.map_err(failed)?;
             let is_manifest =
                 |name: &&String| name.ends_with(".catalog") && !name.ends_with(NEWEST);
-            let hidden = Vec::from_iter(
-                names.iter().rev().filter(is_manifest).skip(1).take(unlisted).cloned(),
-            );
+            let hidden =
+                Vec::from_iter(names.iter().rev().filter(is_manifest).take(unlisted).cloned());
             names.retain(|name| !hidden.contains(name));
             Ok(stream::iter(names).map(|name| Ok(meta(Path::parse(name)?))))
         };
