@@ -1,7 +1,7 @@
 //! The embedded coordinator: a key-value store like etcd, with revisions, compare-and-set, leases and watches.
 //!
-//! Its state is built by replaying the [`Change`]s in the metadata log, which the [metadata
-//! quorum](waltz_node::metadata_quorum) replicates. A request is executed immediately against the newest state, but its
+//! Its state is built by replaying the changes in the metadata log, which the metadata
+//! quorum replicates. A request is executed immediately against the newest state, but its
 //! reply and watch events are sent only when that state is durable. So no caller sees a value that a crash could undo.
 //!
 //! Leases are not persisted, only the keys attached to them. A new coordinator does not know which nodes are alive, so

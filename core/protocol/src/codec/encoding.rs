@@ -1,6 +1,6 @@
 //! Serializes values for messages, files and fingerprints.
 //!
-//! Each type's encoder is compiled only once, for [`Sink`], whether the bytes are stored or just checksummed.
+//! Each type's encoder is compiled only once, for `Sink`, whether the bytes are stored or just checksummed.
 
 use postcard::ser_flavors::Flavor;
 use serde::Serialize;

@@ -1,7 +1,7 @@
 //! Retention holds that belong to the nodes: system consumers, which only an admin can change.
 //!
 //! A system consumer is stored beside the consumers of applications, under a name that begins with
-//! [`SYSTEM_PREFIX`]. There are two: the hold of entities (`entities.rs`) and [`ARCHIVE_HOLD`]. Up to protocol 13 the
+//! `SYSTEM_PREFIX`. There are two: the hold of entities (`entities.rs`) and [`ARCHIVE_HOLD`]. Up to protocol 13 the
 //! nodes registered the latter as the ordinary consumer [`ARCHIVE_CONSUMER`], which leaves two rules:
 //!
 //! - A cluster that has claimed its archive under that legacy name keeps the hold there until all servers speak
