@@ -58,12 +58,13 @@ fn the_runs_reach_what_they_are_for() {
 }
 
 /// Visits every state near each start. More kinds of faults give more states, so their depth is lower.
-fn assert_every_state_is_safe(extra_depth: usize) {
+#[test]
+fn every_state_near_a_start_keeps_every_promise() {
     let explore = |start: &Start| {
         let depth = match start.faults {
-            "none" => 11 + 2 * extra_depth,
-            "a crash and a reset" => 5 + extra_depth,
-            _ => 6 + extra_depth,
+            "none" => 13,
+            "a crash and a reset" => 6,
+            _ => 7,
         };
         let found = start.explore(Planted::NONE, depth, &|_| true);
         let about = format!("{} with {}", start.name, start.faults);
@@ -79,17 +80,6 @@ fn assert_every_state_is_safe(extra_depth: usize) {
             starts.iter().map(|start| scope.spawn(|| explore(start))).collect();
         assert_reached(explorations.into_iter().map(|thread| thread.join().unwrap()));
     });
-}
-
-#[test]
-fn every_state_near_a_start_keeps_every_promise() {
-    assert_every_state_is_safe(0);
-}
-
-#[test]
-#[ignore = "a minute: for a change of the protocol"]
-fn every_state_further_from_a_start_keeps_every_promise() {
-    assert_every_state_is_safe(1);
 }
 
 /// The start of this name without faults.
