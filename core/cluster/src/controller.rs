@@ -51,7 +51,7 @@ const HOLD_OFF: Duration = Duration::from_millis(250);
 /// When a node's agent runs the controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Control {
-    /// It does while its node [coordinates](super::Agent::host).
+    /// It does while its node coordinates.
     Hosting {
         /// The cluster to bootstrap, if this node may.
         bootstrap: Option<ControllerConfig>,
