@@ -75,10 +75,11 @@ fn every_state_near_a_start_keeps_every_promise() {
         found.tally
     };
     let starts = Start::all();
+    // An exploration can take hundreds of megabytes, so only two run at a time.
+    let every_other = |first| starts.iter().skip(first).step_by(2).map(explore).collect::<Vec<_>>();
     thread::scope(|scope| {
-        let explorations: Vec<_> =
-            starts.iter().map(|start| scope.spawn(|| explore(start))).collect();
-        assert_reached(explorations.into_iter().map(|thread| thread.join().unwrap()));
+        let odd = scope.spawn(|| every_other(1));
+        assert_reached(every_other(0).into_iter().chain(odd.join().unwrap()));
     });
 }
 
