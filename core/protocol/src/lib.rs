@@ -1,4 +1,4 @@
-//! What the clients and nodes of Waltz share: ids, records, lock keys, queries, access rules and messages.
+//! The protocol of Waltz, shared by clients and nodes: ids, records, lock keys, queries, access rules and messages.
 //!
 //! Applications use `waltz-client`, which re-exports the types that they need.
 

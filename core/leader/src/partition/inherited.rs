@@ -16,7 +16,7 @@ use super::retention::{RetentionConfig, grain};
 /// A lookup that retention needs from a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Question {
-    /// What is this record's timestamp?
+    /// Asks for this record's timestamp.
     Age(TransactionId),
     /// How far can the log be trimmed so that about `keep` bytes remain?
     Size {

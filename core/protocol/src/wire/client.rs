@@ -452,10 +452,10 @@ pub enum ServerReply {
     Recollection {
         /// The call.
         call: u64,
-        /// That.
+        /// The copy.
         recollection: MetadataCopy,
     },
-    /// Which release a node runs, and who the voters are.
+    /// The node's release and the voters.
     Standing {
         /// The call.
         call: u64,

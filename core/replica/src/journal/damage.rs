@@ -47,7 +47,7 @@ pub enum Fault {
     Batch {
         /// The batch's actual or expected number.
         number: u64,
-        /// What is wrong with the batch.
+        /// The defect that was found in the batch.
         fault: BatchFault,
     },
 }
@@ -88,7 +88,7 @@ pub enum Evidence {
     /// The batch's seal exists, and sectors that were never written do not explain the damage.
     #[error("its seal exists and rules out a torn write")]
     Seal,
-    /// A later batch or its seal exists. Those are written only after this batch is durable.
+    /// A later batch or its seal exists. Both are written only after this batch is durable.
     #[error("batch {number} was written after it")]
     LaterBatch {
         /// The later batch.
