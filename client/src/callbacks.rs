@@ -153,7 +153,8 @@ fn mark_before(start: Start) -> Result<Mark, CallbackError> {
 ///
 /// Such a client is not sent the transactions of others, unless it uses entities or workers. Its high-water mark advances
 /// with each of its own appends, conflicts and flushes. Otherwise it may lag by about a millisecond for each idle
-/// client.
+/// client. If retention trims the log beyond that mark, the client continues at the end of the log, and its undecided
+/// appends end in doubt.
 #[derive(Debug, Clone, Copy)]
 pub struct NoDatabase {
     start: FeedStart,

@@ -248,8 +248,9 @@ impl Client {
         Submission::waiting(end)
     }
 
-    /// Appends one record, by default with a single attempt. Appends to one partition are sent in call order, so you
-    /// can start many before awaiting the first.
+    /// Appends one record, by default with a single attempt. Appends to one partition commit in call order, also
+    /// through failovers and retries, so you can start many before awaiting the first. One that fails does not stop
+    /// those after it.
     ///
     /// Dropping the [`Append`] cancels it, but a record that was already sent may still commit. [`Append::detach`] lets
     /// it continue.

@@ -13,7 +13,8 @@
 //!       │── searched ──│── checked by locks ──│     any earlier attempt is in one of these ranges
 //! ```
 //!
-//! Everything before `at` is committed, so no attempt can appear there later.
+//! Everything before `at` is committed, so no attempt can appear there later. The same must hold for `since`: in a log
+//! that ends before it, attempts would commit where nobody looks for them.
 
 mod lookup;
 
@@ -28,11 +29,13 @@ use waltz_protocol::locks::PartitionLocalLock;
 use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 use waltz_protocol::time::Time;
+use waltz_protocol::wire::AppendRefusal;
 
 use self::lookup::{Found, Lookup};
 use crate::client::Client;
 use crate::context::{AppendRequest, EmptyCondition};
-use crate::error::{AppendError, FeedError};
+use crate::error::{AppendError, FeedError, RefusedAppend};
+use crate::newest::unread;
 
 /// How often an append is sent again with a newer mark, if the log grows faster than it is searched.
 const NEWER_MARKS: usize = 8;
@@ -52,7 +55,8 @@ impl RequestName {
     }
 
     /// Looks for earlier attempts only after this mark, and not in the whole log. It must have been read before the
-    /// **first** attempt, so store it with the name.
+    /// **first** attempt, so store it with the name. A mark beyond the end of the log is refused with
+    /// [`AppendRefusal::Ahead`].
     #[must_use]
     pub fn since(self, since: Mark) -> Self {
         Self { since, ..self }
@@ -190,12 +194,14 @@ impl<'a> ConditionalAppend<'a> {
     /// Searches for an earlier attempt before the request's mark.
     ///
     /// # Errors
-    /// When the log can't be searched.
+    /// When the log can't be searched, or ends before the name's mark.
     pub async fn look_back(&mut self) -> Result<(), OnceError> {
-        if let Some((since, at)) = self.since.zip(self.request.at)
-            && since < at
-            && !self.lookup.client.planted.has(PlantedBug::SkipRequestSearch)
-        {
+        let Some((since, at)) = self.since.zip(self.request.at) else { return Ok(()) };
+        let planted = self.lookup.client.planted;
+        // The server checks that the log reaches `at`, which covers every earlier mark.
+        if since > at && !planted.has(PlantedBug::TrustSinceMark) {
+            self.check_that_log_reaches(since).await?;
+        } else if since < at && !planted.has(PlantedBug::SkipRequestSearch) {
             let lookup =
                 Lookup { conflicts: Vec::new(), name: self.lookup.name.clone(), ..self.lookup };
             self.earlier = self
@@ -203,6 +209,17 @@ impl<'a> ConditionalAppend<'a> {
                 .await
                 .map_err(OnceError::Search)?
                 .request;
+        }
+        Ok(())
+    }
+
+    async fn check_that_log_reaches(&self, mark: Mark) -> Result<(), OnceError> {
+        let Lookup { client, partition, .. } = self.lookup;
+        let end = Box::pin(async { client.end_of(partition).await.map_err(unread) });
+        let log = self.in_time(end).await.map_err(OnceError::Search)?;
+        if log < mark {
+            let refusal = AppendRefusal::Ahead { computed_at: mark, log };
+            return Err(AppendError::Refused(RefusedAppend::Server(refusal)).into());
         }
         Ok(())
     }
@@ -266,10 +283,10 @@ impl<'a> ConditionalAppend<'a> {
         Ok(AppendedOnce { id: client.append(partition, request).await?, is_repeated: false })
     }
 
-    async fn in_time(
+    async fn in_time<T>(
         &self,
-        search: impl Future<Output = Result<Found, FeedError>>,
-    ) -> Result<Found, FeedError> {
+        search: impl Future<Output = Result<T, FeedError>>,
+    ) -> Result<T, FeedError> {
         let Some(deadline) = self.deadline else { return search.await };
         let client = self.lookup.client;
         // The caller need not run on the client's runtime, so the driver keeps the time.

@@ -103,7 +103,8 @@ impl SubmitOptions {
     /// [`ClientConfig::max_executing`](crate::ClientConfig::max_executing). Contexts with another key, or none, do not
     /// wait for them.
     ///
-    /// A context loses its place when it has to be executed again, or its partition gets another server.
+    /// A context loses its place only when it is executed again: after a conflict, after it was lost in a failover, or
+    /// after it waited for a lock that another context of this client was changing.
     #[must_use]
     pub fn order_key(mut self, key: u64) -> Self {
         self.order_key = Some(key);

@@ -192,7 +192,8 @@ impl<'a> BackwardSearch<'a> {
     }
 }
 
-fn unread(error: FetchError) -> FeedError {
+/// Converts the failure to learn where a partition ends.
+pub(crate) fn unread(error: FetchError) -> FeedError {
     match error {
         FetchError::UnknownPartition(partition) => FeedError::UnknownPartition(partition),
         FetchError::TimedOut(reason) => FeedError::TimedOut(reason),

@@ -82,6 +82,13 @@ def test_a_condition_refuses_only_what_matches(client):
     assert [one.data for one in client.feed(0, query=sales, until_now=True)] == [b"Ada"]
 
 
+def test_a_record_may_be_as_long_as_the_nodes_allow(start_node):
+    with start_node("--max-record=3M") as address, waltz.connect(address) as client:
+        client.append(0, bytes(2_000_000))
+        with pytest.raises(waltz.Refused, match=r"limit of 3145728; .*`limits\.record` of the nodes"):
+            client.append(0, bytes(4_000_000))
+
+
 @pytest.mark.parametrize(
     ("arguments", "kind", "words"),
     [

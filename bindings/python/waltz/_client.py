@@ -186,7 +186,7 @@ class Client(Connection):
         timeout: float | None = None,
         retries: int | None = None,
     ) -> Pending:
-        """Starts an `append` without waiting for it. Appends to the same partition are sent in call order.
+        """Starts an `append` without waiting for it. Appends to the same partition commit in call order.
 
         Closing the client waits for the append. A failure is logged if nobody calls `result`. If the `Pending` of a
         failed append was dropped, leaving the client's `with` block also raises `AppendsFailed`.

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
+use waltz_core::id::{ClientId, MountId, PartitionId};
 use waltz_core::locks::LockId;
 use waltz_core::record::{RecordView, parse};
 use waltz_core::time::Random;
@@ -23,6 +24,8 @@ pub(super) struct Faults {
     pub(super) rate: f64,
     /// Whether feeds stand still.
     pub(super) suspended: bool,
+    /// The mounts that have lost an append. A real server would refuse their later appends too, which keeps the order.
+    stale: BTreeMap<(ClientId, PartitionId), MountId>,
     /// What clients have not been given, in order.
     held: BTreeMap<End, Vec<Frame>>,
 }
@@ -54,7 +57,7 @@ impl Faults {
         for group in records.split_inclusive(|record| !record.group_continues()) {
             let record = group[group.len() - 1];
             let sequence = record.req_id().sequence;
-            let reply = match self.fate(&record, random) {
+            let reply = match self.fate_on(mount, &record, random) {
                 Fate::Passes => {
                     group.iter().for_each(|member| kept.extend_from_slice(&member.to_plain()));
                     count += group.len() as u32;
@@ -106,7 +109,21 @@ impl Faults {
     }
 
     fn is_armed(&self) -> bool {
-        self.lost > 0 || self.conflicts > 0 || self.rate > 0.0
+        self.lost > 0 || self.conflicts > 0 || self.rate > 0.0 || !self.stale.is_empty()
+    }
+
+    fn fate_on(&mut self, mount: MountId, record: &RecordView<'_>, random: &mut Random) -> Fate {
+        let sender = (record.req_id().client, record.req_id().partition);
+        let fate = if self.stale.remove(&sender) == Some(mount) {
+            self.lost = self.lost.saturating_sub(1);
+            Fate::GetsLost
+        } else {
+            self.fate(record, random)
+        };
+        if matches!(fate, Fate::GetsLost) {
+            self.stale.insert(sender, mount);
+        }
+        fate
     }
 
     fn fate(&mut self, record: &RecordView<'_>, random: &mut Random) -> Fate {

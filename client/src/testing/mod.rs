@@ -182,6 +182,7 @@ impl TestCluster {
     }
 
     /// Drops the next `appends` appends of any client. Contexts are executed again, and appends without retries fail.
+    /// As in a failover, the appends that the same client has already sent behind a dropped one are lost too.
     pub fn lose_appends(&self, appends: u32) {
         self.network.with_faults(|faults| faults.lost = appends);
     }

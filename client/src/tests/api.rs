@@ -271,7 +271,7 @@ async fn an_append_meets_conflicts_as_a_value() {
         client.append(P, request.at(Mark::at(TransactionId(0)))).await,
         Err(AppendError::Conflict { id: TransactionId(1), lock: lock.id(), exact: true })
     );
-    let large = AppendRequest::new(vec![0; 2 << 20]);
+    let large = AppendRequest::new(vec![0; 9 << 20]);
     assert!(matches!(client.append(P, large).await, Err(AppendError::Refused(_))));
     let elsewhere = client.append(PartitionId(9), AppendRequest::new("x")).await;
     assert_eq!(elsewhere, Err(AppendError::NotMounted(PartitionId(9))));

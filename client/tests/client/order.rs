@@ -1,11 +1,13 @@
-//! Tests that contexts with an order key are appended in the order of their submission.
+//! Tests that plain appends, and contexts with an order key, are committed in the order of their calls.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use waltz_client::testing::TestCluster;
-use waltz_client::{Client, Deciding, NoDatabase, PartitionId, SubmitOptions};
+use waltz_client::{
+    AppendRequest, Client, Deciding, NoDatabase, PartitionId, SubmitOptions, TransactionId,
+};
 
 use crate::gated::{P, SECOND};
 
@@ -72,4 +74,17 @@ async fn a_context_that_declines_times_out_or_is_withdrawn_lets_later_ones_pass(
     drop(withdrawn);
     assert_eq!(id_of(last).await, Some(0));
     assert!(began.elapsed() < 4 * SECOND, "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn resent_appends_keep_their_order() {
+    for lost in 1..=5 {
+        let cluster = TestCluster::start();
+        let client = cluster.client(NoDatabase::newest()).await;
+        client.flush().await.expect("all partitions are mounted");
+        cluster.lose_appends(lost);
+        let appends = (0..5).map(|_| client.append(P, AppendRequest::new("x").retries(3)));
+        let ids: Vec<_> = (0..5).map(|id| Ok(TransactionId(id))).collect();
+        assert_eq!(join_all(appends).await, ids, "{lost} were lost");
+    }
 }

@@ -24,6 +24,9 @@ pub(super) struct Base {
     pub(super) log: Option<LogId>,
     /// Whether the application ignores the records of the feed.
     pub(super) is_append_only: bool,
+    /// Whether the application has no callbacks, so that its feed may continue after a gap. This stays set when
+    /// entities or workers ask for records, because they notice a new start of the feed and read the log again.
+    pub(super) skips_trimmed: bool,
     pub(super) random: Random,
     /// The time of this step.
     pub(super) now: Time,
@@ -43,6 +46,7 @@ impl Base {
             cluster,
             log: None,
             is_append_only: false,
+            skips_trimmed: false,
             random,
             now: Time::ZERO,
             effects: Vec::new(),

@@ -4,12 +4,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use waltz_protocol::id::{ClusterKey, PartitionId};
-use waltz_protocol::limits::Limits;
+use waltz_protocol::limits::{Limits, TIME_BYTES};
 use waltz_protocol::net::Address;
 use waltz_protocol::net::tls::TlsFiles;
 use waltz_protocol::planted::Planted;
+use waltz_protocol::record::RecordError;
 use waltz_protocol::text::secret::Secret;
-use waltz_protocol::wire::FeedMode;
+use waltz_protocol::wire::{AppendRefusal, FeedMode, Version};
+
+use crate::call::Failure;
 
 /// Which partitions a client mounts.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -90,7 +93,8 @@ pub struct ClientConfig {
     pub request_timeout: Duration,
     /// How long appends in flight may make no progress before the client mounts again to learn their outcome.
     pub nudge_interval: Duration,
-    /// Size limits for frames and outgoing records. Incoming records are accepted at any size.
+    /// Size limits for frames and outgoing records. Unless the limit of records is changed, the cluster's limit applies
+    /// in its place. Incoming records are accepted at any size.
     pub limits: Limits,
     /// A deliberately injected bug, for simulations only.
     pub planted: Planted,
@@ -223,5 +227,30 @@ impl ClientConfig {
     #[must_use]
     pub fn limits(self, limits: Limits) -> Self {
         Self { limits, ..self }
+    }
+
+    fn follows_record_limit_of_cluster(&self) -> bool {
+        self.limits.record == Limits::default().record
+    }
+
+    /// The limits that the client itself checks before it sends a record to a server of this version.
+    #[inline]
+    pub(crate) fn limits_for(&self, server: Version) -> Limits {
+        let fits_frame = self.limits.frame_payload.saturating_sub(TIME_BYTES as u32);
+        match self.follows_record_limit_of_cluster() && server >= Version::HISTORY {
+            true => Limits { record: fits_frame.min(Limits::WIDEST.record), ..self.limits },
+            false => self.limits,
+        }
+    }
+
+    /// Converts a server's refusal. Applications recognize a record that is over the default limit by
+    /// [`RecordError::TooLong`], whichever side has checked it.
+    pub(crate) fn failure_of(&self, refusal: &AppendRefusal) -> Failure {
+        match refusal.record_over_limit().filter(|_| self.follows_record_limit_of_cluster()) {
+            Some((length, limit)) if length > self.limits.record as usize => {
+                Failure::Record(RecordError::TooLong { length, limit })
+            }
+            _ => Failure::Refused(refusal.clone()),
+        }
     }
 }

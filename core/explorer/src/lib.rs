@@ -59,27 +59,7 @@ impl Simulation {
 
     /// The one that is to notice when this rule is broken. Rules without one show in whole clusters.
     pub fn of(bug: PlantedBug) -> Option<Self> {
-        use PlantedBug::{
-            AcceptStaleMount, AcknowledgeBeforeSync, AnswerUnrecorded, AppendWhileSealed,
-            ArchiveIgnoresFork, BackupWithoutHold, ChangeBeforeCommitted, ChooseByLength,
-            ClaimAnyMark, ConditionSeesNewest, ConsumerMovesHold, CopyAfterAnything, CopyAsOwn,
-            CountBeforeJoin, CountLearner, CutToLowWater, DeleteUnarchived, DropBatchEarly,
-            DropDonor, DuplicateRequest, ExclusionStopsFollower, FailedIsLacking, FeedGap,
-            FeedUncommitted, FollowAfterTakeover, ForgetLocks, ForgetRestorePoint,
-            ForgetUnarchived, FoundAgain, GiveUpBusy, GiveUpHeld, GiveWayForEver,
-            HistoryOutlivesSession, IgnoreCaughtDeadlock, IgnoreInFlightLocks, IgnoreLockFloor,
-            IndexSurvivesCut, IndexSurvivesReset, JoinAnywhere, JoinBeforeSync, JoinStrangers,
-            KeepDoubles, KeepLogName, KeepLongerTail, KeepTakeover, LeaseForEver, MarkBeforeApply,
-            MoveWithoutFence, NeverHeal, OldBytesRevive, OpenBeforeInFlight, PromiseBeforeSync,
-            PruneSharedFolder, QuorumMinusOne, ReadyWithoutDrain, ReadyWithoutRound,
-            RepairUnchecked, ReplaceInOneStep, ResolveUndecided, RestoreBeforeArchive,
-            ResumeAtLogEnd, ResumeBlindly, ReturnAlone, ReuseLogName, ReuseSession, RewindFollower,
-            SearchSkipsDamage, SearchSkipsTrimmed, SearchWithoutRound, ShareProcess,
-            SkipLostManifest, SkipPromiseCheck, SkipSavepointCheck, SkipUnarchived,
-            StaleCompletion, SuspectVotes, TrimBeforeArchive, TrimRestored, TrimUnarchived,
-            TrimUncommitted, TrimUnconsumed, TrustLostCommit, TrustSetBack, TrustShedIndex,
-            TrustStaleSet, WithdrawSent,
-        };
+        use PlantedBug::*;
         match bug {
             AcknowledgeBeforeSync
             | PromiseBeforeSync
@@ -106,7 +86,8 @@ impl Simulation {
             | TrimUncommitted => Some(Self::Sessions),
             FeedGap | SkipUnarchived | ForgetUnarchived | ReadyWithoutDrain | ReadyWithoutRound
             | AcceptStaleMount => Some(Self::Mounts),
-            DuplicateRequest | ResolveUndecided | WithdrawSent => Some(Self::Clients),
+            DuplicateRequest | ResolveUndecided | WithdrawSent | ResendInReverse
+            | ResendOvertaken => Some(Self::Clients),
             ForgetLocks | IgnoreInFlightLocks | IgnoreLockFloor | FeedUncommitted => {
                 Some(Self::Locks)
             }
@@ -114,99 +95,11 @@ impl Simulation {
             IndexSurvivesCut
             | IndexSurvivesReset
             | TrustShedIndex
-            | PlantedBug::TableOutlivesLog
-            | PlantedBug::KeepIndexGap
+            | TableOutlivesLog
+            | KeepIndexGap
             | HistoryOutlivesSession
             | SearchSkipsDamage => Some(Self::Searches),
-            AnswerUnrecorded
-            | FailedIsLacking
-            | FoundAgain
-            | GiveUpBusy
-            | GiveUpHeld
-            | LeaseForEver
-            | TrimUnconsumed
-            | KeepTakeover
-            | GiveWayForEver
-            | NeverHeal
-            | TrustSetBack
-            | JoinStrangers
-            | ReturnAlone
-            | ReuseLogName
-            | ShareProcess
-            | KeepLogName
-            | ConditionSeesNewest
-            | PlantedBug::SplitGroup
-            | PlantedBug::CheckLastOfGroup
-            | PlantedBug::TrimInsideGroup
-            | PlantedBug::ApplyPartOfGroup
-            | PlantedBug::IgnoreDigests
-            | PlantedBug::SkipRequestSearch
-            | SearchSkipsTrimmed
-            | PlantedBug::SkipUnindexed
-            | PlantedBug::ForgetDeferred
-            | PlantedBug::DropReceipt
-            | PlantedBug::SkipUndecided
-            | SearchWithoutRound
-            | ResumeAtLogEnd
-            | KeepDoubles
-            | TrimUnarchived
-            | TrimBeforeArchive
-            | ConsumerMovesHold
-            | CopyAfterAnything
-            | ClaimAnyMark
-            | MarkBeforeApply
-            | SkipSavepointCheck
-            | TrustLostCommit
-            | IgnoreCaughtDeadlock
-            | PlantedBug::TrimEntities
-            | PlantedBug::EntityByLockAlone
-            | PlantedBug::EntityIgnoresGap
-            | PlantedBug::EntityReadsStale
-            | PlantedBug::EntityIgnoresLayout
-            | PlantedBug::EntityIgnoresRepair
-            | PlantedBug::CommitOfOldGeneration
-            | PlantedBug::KeepMembersWhenFenced
-            | PlantedBug::OffsetsFromCache
-            | PlantedBug::KeepSilentMember
-            | PlantedBug::OffsetOfOtherHistory
-            | PlantedBug::CommitLostJob
-            | PlantedBug::JobsOutOfOrder
-            | PlantedBug::FireTimerEarly
-            | PlantedBug::CompleteCancelledTimer
-            | PlantedBug::TrimUnfinishedJobs
-            | PlantedBug::CheckpointDropsTimers
-            | PlantedBug::DeliverMessageTwice
-            | PlantedBug::SkipErasureReplay
-            | FollowAfterTakeover
-            | ArchiveIgnoresFork
-            | DeleteUnarchived
-            | RestoreBeforeArchive
-            | TrimRestored
-            | BackupWithoutHold
-            | ExclusionStopsFollower
-            | RewindFollower
-            | ForgetRestorePoint
-            | SkipLostManifest
-            | AppendWhileSealed
-            | DropBatchEarly
-            | PruneSharedFolder
-            | MoveWithoutFence
-            | PlantedBug::SpinWhilePlanning
-            | PlantedBug::ForgetClosedRequest
-            | PlantedBug::GiveUpOnTrim
-            | PlantedBug::NeverShrinkFullSet
-            | PlantedBug::RepairTwice
-            | PlantedBug::SendPastTrimmedChange
-            | PlantedBug::SilentWhileFull
-            | PlantedBug::ReclaimWhileFailed
-            | PlantedBug::SpreadBeforeBootstrap
-            | PlantedBug::TrustLateCoordinator
-            | PlantedBug::WipeOneOfTwoVoters
-            | PlantedBug::ConflictNeedsFetch
-            | PlantedBug::FeedWithoutLabels
-            | PlantedBug::MoveOnlyListed
-            | PlantedBug::ChaseFollower
-            | PlantedBug::WaitForRenamedLog => None,
+            _ => None,
         }
     }
 

@@ -285,11 +285,37 @@ pub enum PlantedBug {
     ChaseFollower,
     /// A restore waits for a log under a name that a follower has just changed.
     WaitForRenamedLog,
+    /// A client puts each refused append at the front of its queue, so a batch is resent in reverse order.
+    ResendInReverse,
+    /// A client resends a lost append although a later append has committed.
+    ResendOvertaken,
+    /// A server gives a final refusal without having a quorum confirm its session.
+    RefuseUnconfirmed,
+    /// A client trusts that the `since` mark of a named request is in the log.
+    TrustSinceMark,
+    /// A client without callbacks fails permanently when retention passes its mark.
+    StopWriterOnTrim,
+    /// A node looks for the voters in its own replica of the metadata only when it starts.
+    IgnoreReplicatedVoters,
+    /// A process with an earlier definition of a worker makes that definition current again.
+    RevertDefinition,
+    /// A message's job id is derived from its delivery, which a restore can repeat.
+    MessageIdFromDelivery,
+    /// A job starts although the application has not applied its transaction.
+    StartBeforeApply,
+    /// A worker does not check whether the database still has what it has applied.
+    TrustDatabase,
+    /// An attempt that ends with its process never counts as failed.
+    IgnoreCrashes,
+    /// A job whose result keeps conflicting never fails.
+    ConflictForEver,
+    /// A job is retried however many of its earlier attempts still hang.
+    RetryWhileStuck,
 }
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 133] = [
+    pub const ALL: [Self; 146] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -423,6 +449,19 @@ impl PlantedBug {
         Self::MoveOnlyListed,
         Self::ChaseFollower,
         Self::WaitForRenamedLog,
+        Self::ResendInReverse,
+        Self::ResendOvertaken,
+        Self::RefuseUnconfirmed,
+        Self::TrustSinceMark,
+        Self::StopWriterOnTrim,
+        Self::IgnoreReplicatedVoters,
+        Self::RevertDefinition,
+        Self::MessageIdFromDelivery,
+        Self::StartBeforeApply,
+        Self::TrustDatabase,
+        Self::IgnoreCrashes,
+        Self::ConflictForEver,
+        Self::RetryWhileStuck,
     ];
 }
 

@@ -225,7 +225,8 @@ section! {
         bytes: Option<Bytes>, such as "10G", flag "retain-bytes" "BYTES";
         /// Trim transactions older than this.
         age: Option<Period>, such as "7d", flag "retain-age" "TIME";
-        /// Trim transactions that every registered consumer has applied.
+        /// Trim transactions that every registered consumer has applied. The newest ones stay for conflict
+        /// checks, up to limits.lock_transactions.
         consumed: bool = "false", flag "trim-consumed";
     }
 }

@@ -101,10 +101,13 @@ impl ClientMachine {
         }
     }
 
-    /// Says whether the application ignores all transactions. Servers then need not send them.
+    /// Says whether the application ignores all transactions. Servers then need not send them, and the client continues
+    /// at the end of the log if retention overtakes it.
     #[must_use]
     pub fn append_only(mut self, is_append_only: bool) -> Self {
         self.base.is_append_only = is_append_only;
+        self.base.skips_trimmed =
+            is_append_only && !self.base.config.planted.has(PlantedBug::StopWriterOnTrim);
         self
     }
 

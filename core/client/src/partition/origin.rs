@@ -33,7 +33,10 @@ impl Partition {
         }
         let start = start.map(|FeedStart { start, log }| {
             self.name_log(log);
-            start
+            match self.trimmed.take_if(|_| base.skips_trimmed) {
+                Some(_) => Start::Newest,
+                None => start,
+            }
         });
         if let Ok(start) = &start
             && let Some(failure) = self.failure_of(*start)

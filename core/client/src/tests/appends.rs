@@ -247,7 +247,8 @@ fn a_record_over_the_size_limit_fails_without_being_sent() {
     assert_eq!(
         rig.turn([large, fits]),
         [
-            "c1 failed: record of 71 bytes is over the limit of 70; raise the record limit or send less",
+            "c1 failed: record of 71 bytes is over the limit of 70; send less, or raise `limits.record` of the \
+             nodes (8M at most) and any lower limit that this client sets",
             "#1 append m1 e1 [\"0@none\"]",
         ]
     );

@@ -67,7 +67,7 @@ fn contexts_are_executed_again_after_the_database_reverts() {
     let told = rig.feed(1, 2, 1, &[(OTHER, 1), (OTHER, 2), (ME, 0)]);
     assert_eq!(told, ["apply 1..=3 own [3=c1]"]);
     let told = rig.make_ready(1, 2, 1, 4);
-    assert_eq!(told, ["execute c4 at 0", "execute c3 at 0", "execute c2 at 0"]);
+    assert_eq!(told, ["execute c2 at 0", "execute c3 at 0", "execute c4 at 0"]);
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod doubts;
 mod feeding;
 mod followed;
 mod mounting;
+mod order;
 mod questions;
 mod rig;
 mod turns;

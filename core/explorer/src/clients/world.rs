@@ -295,7 +295,8 @@ impl World {
     pub(super) fn call(&mut self, n: u64) {
         let call = CallId(n);
         self.submitted.insert(call);
-        let limits = call_limits(None, None);
+        let is_resent = is_append(call) && !n.is_multiple_of(5);
+        let limits = call_limits(None, is_resent.then_some(u32::MAX));
         let input = if is_append(call) {
             let draft = Draft::default();
             ClientInput::Append { call, partition: P, draft, at: None, patience: limits }
@@ -360,6 +361,11 @@ impl World {
             .map(|(id, _)| *id)
             .collect();
         ensure(committed == in_log, "what ended as committed is not what is in the log")?;
+        let appended = self.endings.iter().filter_map(|(call, ending)| match ending {
+            Ending::Committed(id) if is_append(*call) => Some(id),
+            _ => None,
+        });
+        ensure(appended.is_sorted(), "appends are not committed in the order of their calls")?;
         for (call, ending) in &self.endings {
             let is_context = !is_append(*call);
             let is_right = match ending {
@@ -391,5 +397,5 @@ fn draft(call: CallId) -> Draft {
 
 /// Whether the call is an append; the others are contexts.
 fn is_append(call: CallId) -> bool {
-    call.0.is_multiple_of(3)
+    call.0 % 5 < 3
 }

@@ -74,6 +74,7 @@ impl World {
                 Some(told),
             ) => {
                 let is_other = told.log == NamedLog::Known(client) && client != log && log == LOG;
+                ensure(told.confirmed.is_some(), "refused as another log without a quorum round")?;
                 let client = told.name.client;
                 self.told.remove(&client);
                 ensure(is_other, "refused for following another log, which it does not")
@@ -108,7 +109,7 @@ impl World {
                 ServerReply::Unmounted { reason: MountRefusal::Trimmed { start }, .. },
                 Some(told),
             ) => {
-                let is_behind = Mark::before(told.next) < start && start == self.start;
+                let is_behind = Mark::before(told.next) < start && start <= self.start;
                 let client = told.name.client;
                 self.told.remove(&client);
                 let may_be = self.lacked || !self.has_archive;
@@ -119,7 +120,17 @@ impl World {
                 self.told.remove(&client);
                 Ok(())
             }
-            (ServerReply::Unmounted { reason: MountRefusal::Replaced, .. }, None) => Ok(()),
+            // The client has given the mount up, for example while its refusal waited for a quorum round.
+            (
+                ServerReply::Unmounted {
+                    reason:
+                        MountRefusal::Replaced
+                        | MountRefusal::Trimmed { .. }
+                        | MountRefusal::OtherLog { .. },
+                    ..
+                },
+                None,
+            ) => Ok(()),
             (reply, told) => Err(format!("unexpected {reply:?} for {told:?}")),
         }
     }

@@ -61,7 +61,7 @@ pub(super) struct World {
     pub(super) start: Mark,
     /// Whether it is in an archive.
     pub(super) has_archive: bool,
-    /// Whether the archive has just said of something that it lacks it.
+    /// Whether the archive has ever said of something that it lacks it.
     pub(super) lacked: bool,
     pub(super) told: BTreeMap<ClientId, Told>,
     /// Reads in flight, and what they are still to be answered with.
@@ -196,7 +196,6 @@ impl World {
         self.mounts.assert_sound();
         out.letters.into_iter().try_for_each(|message| self.check_message(message))?;
         out.news.into_iter().try_for_each(|output| self.check(output))?;
-        self.lacked = false;
         match self.replaced.iter().find(|name| self.mounts.admits(**name, SESSION)) {
             None => Ok(()),
             Some(name) => Err(format!("an earlier mount may append: {name:?}")),

@@ -107,6 +107,7 @@ impl Serving {
                 } else if !knows_history
                     && record.plain_bytes() - record.digest_bytes()
                         > Limits::default().record as usize
+                    && over_limit(record, limits).is_none()
                 {
                     // A replica that runs an older version may reject a record of this size.
                     Some(AppendRefusal::Busy)
@@ -122,10 +123,14 @@ impl Serving {
                 Some(reason) => {
                     self.count_refusal(&reason);
                     let partition = self.partition;
+                    let is_verdict = matches!(reason, AppendRefusal::Ahead { .. });
                     let (first, last) = (members[0].req_id().sequence, req_id.sequence);
                     let reply =
                         ServerReply::AppendRefused { partition, mount, first, last, reason };
-                    outputs.send(OutboundMessage::reply(conn, reply));
+                    match is_verdict {
+                        true => self.send_verdict(conn, reply, outputs),
+                        false => outputs.send(OutboundMessage::reply(conn, reply)),
+                    }
                 }
                 // The record's only label holds its lock digests. Strip them, so that appends go on during a rolling
                 // upgrade.
@@ -249,7 +254,7 @@ fn over_limit(record: &RecordView<'_>, limits: &Limits) -> Option<String> {
     if bytes > most {
         let bytes = if bytes > frame { bytes } else { bytes - record.digest_bytes() };
         if bytes > most {
-            return Some(format!("{bytes} bytes; the server takes {most}"));
+            return Some(format!("{bytes}{}{most}", AppendRefusal::BYTES_OVER_LIMIT));
         }
     }
     if record.labels().condition().is_some_and(|text| Condition::parse(text).is_none()) {

@@ -37,7 +37,18 @@ pub(super) struct Copying {
     /// The ReqId of the log's last record, unless that record was trimmed before the session opened.
     pub(super) last: Option<ReqId>,
     /// Requests that are answered once the log is committed up to their mark, ordered by mark.
-    waiting: VecDeque<(ConnectionId, u64, Mark)>,
+    waiting: VecDeque<Batch>,
+}
+
+/// A request whose records were accepted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Batch {
+    conn: ConnectionId,
+    call: u64,
+    /// The end of the log, including the batch.
+    end: Mark,
+    /// An empty batch only asks whether the log ends there, and no commit confirms the session for it.
+    is_empty: bool,
 }
 
 impl Copying {
@@ -56,16 +67,9 @@ impl Copying {
         self.is_on.then_some(READ_ONLY).or(self.is_sealed.then_some(SEALED))
     }
 
-    /// Answers the requests whose records are now committed.
-    pub(super) fn committed(&mut self, committed: Mark, outputs: &mut PartitionOutputs) {
-        while let Some((conn, call, _)) = self.waiting.pop_front_if(|(.., end)| *end <= committed) {
-            answer((conn, call), Ok(()), outputs);
-        }
-    }
-
     /// Refuses all waiting requests when the session ends. Their clients retry with the next session.
     pub(super) fn end(self, outputs: &mut PartitionOutputs) {
-        for (conn, call, _) in self.waiting {
+        for Batch { conn, call, .. } in self.waiting {
             answer((conn, call), Err(OperatorRefusal::NotOwner), outputs);
         }
     }
@@ -85,6 +89,13 @@ impl Serving {
             self.check_place(after, previous).and_then(|()| self.validate(after, records));
         let records = match records {
             Ok(records) => records,
+            Err(
+                refusal @ (OperatorRefusal::CopyElsewhere { .. }
+                | OperatorRefusal::CopyDiffers { .. }),
+            ) => {
+                let reply = ServerReply::Operated { call, result: Err(refusal) };
+                return self.send_verdict(conn, reply, outputs);
+            }
             Err(refusal) => return answer((conn, call), Err(refusal), outputs),
         };
         for record in &records {
@@ -96,8 +107,23 @@ impl Serving {
             self.copying.last = Some(record.req_id());
         }
         self.counts.appended += records.len() as u64;
-        self.copying.waiting.push_back((conn, call, self.sequencer.sequenced()));
-        self.copying.committed(self.sequencer.committed(), outputs);
+        let (end, is_empty) = (self.sequencer.sequenced(), records.is_empty());
+        self.copying.waiting.push_back(Batch { conn, call, end, is_empty });
+        self.answer_copies(outputs);
+    }
+
+    /// Answers the requests whose records are committed.
+    pub(super) fn answer_copies(&mut self, outputs: &mut PartitionOutputs) {
+        let committed = self.sequencer.committed();
+        while let Some(Batch { conn, call, is_empty, .. }) =
+            self.copying.waiting.pop_front_if(|batch| batch.end <= committed)
+        {
+            let reply = ServerReply::Operated { call, result: Ok(()) };
+            match is_empty {
+                true => self.send_verdict(conn, reply, outputs),
+                false => outputs.send(OutboundMessage::reply(conn, reply)),
+            }
+        }
     }
 
     fn check_place(&self, after: Mark, previous: Option<ReqId>) -> Result<(), OperatorRefusal> {

@@ -155,7 +155,7 @@ impl Serving {
                         waiting.push_front(call)
                     }
                     true => outputs.send(call.refused(FetchRefusal::NotOwner)),
-                    false => outputs.send(call.refused(reason)),
+                    false => self.refuse_search(&call, reason, next, outputs),
                 }
             }
         }
@@ -177,7 +177,7 @@ impl Serving {
     fn go_on_searching(&mut self, next: &mut SequencerOutputs, outputs: &mut PartitionOutputs) {
         let (log, start) = (self.mounts.lineage().log(), self.sequencer.start());
         let Searches { waiting, in_flight, numbered, confirmed, .. } = &mut self.searches;
-        let mut archived = Vec::new();
+        let mut trimmed = Vec::new();
         let leaves = |call: &mut SearchCall, outputs: &mut PartitionOutputs| {
             let page = call.page.take_if(|_| call.round <= *confirmed);
             page.map(|page| outputs.send(call.answer(log, page))).is_some()
@@ -191,10 +191,7 @@ impl Serving {
             if call.search.is_over() {
                 call.page = Some(call.search.empty_page());
             } else if call.is_trimmed(start, self.planted) {
-                match call.reads_archive {
-                    true => archived.push((*numbered, call)),
-                    false => outputs.send(call.refused(FetchRefusal::Trimmed { start })),
-                }
+                trimmed.push((*numbered, call));
                 continue;
             } else {
                 self.sequencer.search(*numbered, kept, next);
@@ -203,10 +200,26 @@ impl Serving {
                 in_flight.push_back((*numbered, call));
             }
         }
-        for (request, call) in archived {
-            let name = self.mounts.lineage().first_with(call.search.first_id());
-            self.search_archive(request, call, name, outputs);
+        for (request, call) in trimmed {
+            if call.reads_archive {
+                let name = self.mounts.lineage().first_with(call.search.first_id());
+                self.search_archive(request, call, name, outputs);
+            } else {
+                self.refuse_search(&call, FetchRefusal::Trimmed { start }, next, outputs);
+            }
         }
+    }
+
+    fn refuse_search(
+        &mut self,
+        call: &SearchCall,
+        reason: FetchRefusal,
+        next: &mut SequencerOutputs,
+        outputs: &mut PartitionOutputs,
+    ) {
+        let mut said = MountsOutputs::new();
+        self.mounts.refuse_call(call.conn, call.call, reason, &mut said);
+        self.on_mounts(said, next, outputs);
     }
 
     /// Searches the archive of the log `creation`. If that log is an ancestor, the search stops at `shared`, the last
@@ -257,7 +270,8 @@ impl Serving {
         match call.page {
             Some(_) => self.searches.in_flight.push_back((request, call)),
             None => {
-                outputs.send(call.refused(FetchRefusal::Trimmed { start: self.sequencer.start() }))
+                let start = self.sequencer.start();
+                self.refuse_search(&call, FetchRefusal::Trimmed { start }, next, outputs);
             }
         }
         self.go_on_searching(next, outputs);

@@ -302,6 +302,22 @@ impl PartitionServer {
         self.settle_mounts(cx, said, outputs);
     }
 
+    /// Answers an admin request once a quorum has confirmed the session, because the result depends on where the log
+    /// ends or starts.
+    pub fn answer_confirmed(
+        &mut self,
+        (conn, call): (ConnectionId, u64),
+        result: Result<(), OperatorRefusal>,
+        outputs: &mut PartitionOutputs,
+    ) {
+        if let State::Serving(serving) = &mut self.state {
+            serving.send_verdict(conn, ServerReply::Operated { call, result }, outputs);
+        } else {
+            let reply = ServerReply::Operated { call, result: Err(OperatorRefusal::NotOwner) };
+            outputs.send(OutboundMessage::reply(conn, reply));
+        }
+    }
+
     /// A client's connection is gone.
     pub fn on_gone(&mut self, conn: ConnectionId) {
         if let State::Serving(serving) = &mut self.state {

@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use waltz_io::outputs::OutboundMessage;
 use waltz_io::{ArchiveRead, ArchiveTicket};
 use waltz_protocol::id::PartitionId;
+use waltz_protocol::net::ConnectionId;
 use waltz_protocol::planted::{Planted, PlantedBug};
 use waltz_protocol::record::Run;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{ReplicaRequest, ToReplica};
+use waltz_protocol::wire::{ReplicaRequest, ServerReply, ToReplica};
 
 use super::archive::Archive;
 use super::batching::Batching;
@@ -94,7 +95,7 @@ impl Serving {
         match output {
             SequencerOutput::Committed(run) => {
                 self.on_committed(now, &run, &mut said);
-                self.copying.committed(run.last(), outputs);
+                self.answer_copies(outputs);
             }
             SequencerOutput::Confirmed { round, committed } => {
                 self.unanswered_since = None;
@@ -192,6 +193,22 @@ impl Serving {
                 MountsOutput::Confirm { round } => self.sequencer.confirm(round, next),
             }
         }
+    }
+
+    /// Sends a final reply about the log's end, start or identity once a quorum has confirmed the session.
+    pub(super) fn send_verdict(
+        &mut self,
+        conn: ConnectionId,
+        reply: ServerReply,
+        outputs: &mut PartitionOutputs,
+    ) {
+        let is_append = matches!(reply, ServerReply::AppendRefused { .. });
+        let next_id = is_append.then(|| self.sequencer.sequenced().next());
+        let (mut said, mut sent) = (MountsOutputs::new(), SequencerOutputs::new());
+        self.mounts.send_verdict(conn, reply, next_id, &mut said);
+        self.on_mounts(said, &mut sent, outputs);
+        let events = outputs.pass_on(sent);
+        assert!(events.is_empty(), "starting a quorum round only sends requests to replicas");
     }
 
     /// Builds the message that requests a read from the archive.

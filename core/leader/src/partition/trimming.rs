@@ -98,7 +98,12 @@ impl PartitionServer {
             if result.is_ok() {
                 self.trim(cx, request.start, outputs);
             }
-            request.answer(result, outputs);
+            match result {
+                Ok(()) | Err(OperatorRefusal::BeyondLog { .. }) => {
+                    self.answer_confirmed((request.conn, request.call), result, outputs);
+                }
+                Err(_) => request.answer(result, outputs),
+            }
         }
     }
 

@@ -18,7 +18,7 @@ use waltz_protocol::record::{HEADER_BYTES, said_count};
 use waltz_protocol::time::WallTime;
 use waltz_protocol::wire::{
     AppendRefusal, ClientRequest, ConsumerStatus, FetchRefusal, Lineages, Message, MountRefusal,
-    NodeStatus, OperatorRequest, PartitionStatus, ServerReply,
+    NodeStatus, OperatorRefusal, OperatorRequest, PartitionStatus, ServerReply,
 };
 
 use super::Body;
@@ -147,10 +147,16 @@ impl Body {
             }
             ClientRequest::Operate { call, request } => {
                 let (call, request) = (*call, request.clone());
-                return match self.check_hold(&request).and_then(|()| self.check_consumer(&request))
-                {
-                    Ok(()) => self.on_operator(cx, conn, call, request),
-                    Err(refusal) => self.tell_operator(cx, (conn, call), Err(refusal)),
+                let checked =
+                    self.check_hold(&request).and_then(|()| self.check_consumer(&request));
+                return match (checked, request.served()) {
+                    (Ok(()), _) => self.on_operator(cx, conn, call, request),
+                    (Err(refusal @ OperatorRefusal::ConsumerBeyondLog { .. }), Some(partition)) => {
+                        self.with_partition(cx, partition, |server, _, out| {
+                            server.answer_confirmed((conn, call), Err(refusal), out);
+                        });
+                    }
+                    (Err(refusal), _) => self.tell_operator(cx, (conn, call), Err(refusal)),
                 };
             }
             ClientRequest::Mount { partition, .. }

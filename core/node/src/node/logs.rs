@@ -28,8 +28,9 @@ impl Body {
             let is_it = insisted.is_none_or(|name| directory.log_name(scope) == Some(name));
             is_it.then_some(scope).ok_or(LogRefusal::Unknown)
         });
-        if scope == Err(LogRefusal::Unknown) && !self.agent.is_synced() {
-            let reason = "this node does not know the cluster's logs yet; another one may";
+        if scope == Err(LogRefusal::Unknown) && !self.agent.is_current(cx.now) {
+            let reason =
+                "this node's list of logs may be out of date; another node may know the log";
             return self.with_links(|links, events| links.close(cx, conn, reason, events));
         }
         self.operators.set_restore(conn, name == ALL_LOGS_OF_COPY);

@@ -173,12 +173,25 @@ impl Body {
         self.tell_operator(cx, asked, result);
     }
 
+    /// Sends the result of a request. A node whose lease may have expired can't say that something does not exist,
+    /// because its copy of the metadata may be out of date.
     pub(super) fn tell_operator(
         &mut self,
         cx: &mut Context<'_>,
         (conn, call): Asked,
         result: Result<(), OperatorRefusal>,
     ) {
+        let result = result.map_err(|refusal| match refusal {
+            OperatorRefusal::UnknownPartition { .. }
+            | OperatorRefusal::UnknownNode { .. }
+            | OperatorRefusal::UnknownLog { .. }
+            | OperatorRefusal::UnknownConsumer { .. }
+                if !self.agent.is_current(cx.now) =>
+            {
+                OperatorRefusal::NoCoordinator
+            }
+            refusal => refusal,
+        });
         let reply = ServerReply::Operated { call, result };
         self.links.send(cx, conn, &Message::Server(reply));
     }

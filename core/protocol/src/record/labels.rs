@@ -129,6 +129,18 @@ impl Labels {
         self.texts.contains_key(CONDITION)
     }
 
+    /// Returns the event name.
+    #[inline]
+    pub fn event(&self) -> Option<&str> {
+        self.get(EVENT)
+    }
+
+    /// Returns the text of a label.
+    #[inline]
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.texts.get(name).map(String::as_str)
+    }
+
     /// Sets a label, replacing any label of the same name.
     ///
     /// # Errors

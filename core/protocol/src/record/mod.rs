@@ -53,7 +53,8 @@ pub enum RecordError {
     },
     /// Longer than the configured limit.
     #[error(
-        "record of {length} bytes is over the limit of {limit}; raise the record limit or send less"
+        "record of {length} bytes is over the limit of {limit}; send less, or raise `limits.record` of the nodes (8M at \
+         most) and any lower limit that this client sets"
     )]
     TooLong {
         /// The record's declared length, in bytes.

@@ -25,6 +25,9 @@
 //! exceeds its credit by at most one record. A client that only appends sends `Skip`, and then gets receipts for its
 //! records in `Skipped`, which prove the same.
 //!
+//! A refusal that says where the log ends or starts, or which log it is, is sent only after a quorum has confirmed the
+//! session. If the session ends first, the client is told to ask the next server.
+//!
 //! Partition numbers are relative to the connection's log, which is `default` until `UseLog` selects another. A client
 //! that knows its log's id includes it in later `UseLog`s, so that it never switches to a new log of the same name. A
 //! node sends `Log` again when the log is deleted, or renamed if the client requires the name.
@@ -610,6 +613,18 @@ impl AppendRefusal {
     /// The reason given for a record whose condition is over the limit of queries.
     #[doc(hidden)]
     pub const LONG_CONDITION: &str = "its condition has too many alternatives, events and locks";
+
+    /// What separates the two numbers in the reason for a record that is too long.
+    #[doc(hidden)]
+    pub const BYTES_OVER_LIMIT: &str = " bytes; the server takes ";
+
+    /// The record's length and the server's limit, if the record was refused for its length.
+    #[doc(hidden)]
+    pub fn record_over_limit(&self) -> Option<(usize, u32)> {
+        let Self::Limit(reason) = self else { return None };
+        let (length, limit) = reason.split_once(Self::BYTES_OVER_LIMIT)?;
+        length.parse().ok().zip(limit.parse().ok())
+    }
 
     /// Whether the record was refused for its size, its number of locks or the size of its condition.
     ///

@@ -48,7 +48,7 @@ impl Window {
         self.doubts.passed(base, sequence, id);
         self.progress = base.now;
         if !lost.is_empty() {
-            self.retry_all(base, lost);
+            self.overtaken(base, lost);
         }
         found.map(|attempt| attempt.call)
     }
@@ -123,7 +123,8 @@ impl Window {
                     | AppendRefusal::Full,
                     _,
                 ) => {
-                    self.fail(base, &attempt, Failure::Refused(reason.clone()));
+                    let failure = base.config.failure_of(reason);
+                    self.fail(base, &attempt, failure);
                 }
             }
         }
@@ -149,6 +150,16 @@ impl Window {
         self.wait_again(base, released);
     }
 
+    /// Handles attempts that a later attempt has passed in the log. The server has refused them, and its replies were
+    /// lost. Plain appends fail, because resending them would commit them out of order.
+    fn overtaken(&mut self, base: &mut Base, mut lost: Vec<Attempt>) {
+        if !base.config.planted.has(PlantedBug::ResendOvertaken) {
+            let appends = lost.iter_mut().filter(|attempt| attempt.kind == Kind::Append);
+            appends.for_each(|attempt| attempt.retries = Some(0));
+        }
+        self.retry_all(base, lost);
+    }
+
     /// Retries lost attempts in their original order: appends are resent unchanged, and contexts are executed again.
     fn retry_all(&mut self, base: &mut Base, lost: Vec<Attempt>) {
         let mut again = Vec::with_capacity(lost.len());
@@ -164,7 +175,7 @@ impl Window {
                 None => Waiting::Execute(attempt),
             });
         }
-        self.go_first(base, again);
+        self.requeue(base, again);
     }
 
     /// Uses up one retry and returns the attempt. If no retry is left, fails the call and returns `None`.
@@ -185,16 +196,18 @@ impl Window {
         Some(attempt)
     }
 
-    /// Queues contexts to be executed again, in the given order and ahead of all other waiting calls.
+    /// Queues contexts to be executed again.
     pub(super) fn wait_again(
         &mut self,
         base: &Base,
         attempts: impl IntoIterator<Item = Attempt, IntoIter: DoubleEndedIterator>,
     ) {
-        self.go_first(base, attempts.into_iter().map(Waiting::Execute));
+        self.requeue(base, attempts.into_iter().map(Waiting::Execute));
     }
 
-    fn go_first(
+    /// Puts calls back into `waiting`, each ahead of all later calls. Attempts are decided in any order and often one
+    /// at a time, so only their call ids tell where they belong.
+    pub(super) fn requeue(
         &mut self,
         base: &Base,
         again: impl IntoIterator<Item = Waiting, IntoIter: DoubleEndedIterator>,
@@ -202,7 +215,12 @@ impl Window {
         for mut waiting in again.into_iter().rev() {
             let (Waiting::Execute(attempt) | Waiting::Send(attempt, ..)) = &mut waiting;
             attempt.since = base.now;
-            self.waiting.push_front(waiting);
+            let call = attempt.call;
+            let place = match base.config.planted.has(PlantedBug::ResendInReverse) {
+                true => 0,
+                false => self.waiting_before(call).count(),
+            };
+            self.waiting.insert(place, waiting);
         }
     }
 

@@ -34,7 +34,8 @@ impl Window {
         if draft.labels.preceding.is_empty() {
             return self.push(base, gate, &[record(first, draft, &draft.labels, at)]);
         }
-        let (limits, length) = (&base.config.limits, draft.labels.preceding.len() as u32 + 1);
+        let (limits, length) =
+            (&base.config.limits_for(gate.version), draft.labels.preceding.len() as u32 + 1);
         let labels: Vec<_> = (0..)
             .zip(draft.members())
             .map(|(index, member)| member.labels.in_group(GroupPosition { index, length }))
@@ -71,8 +72,9 @@ impl Window {
             self.frame = RunWriter::new(Encoding::known_to(gate.version));
             self.frame.reserve(self.last_frame_bytes);
         }
+        let limits = base.config.limits_for(gate.version);
         for record in records {
-            self.frame.push_new(record, &base.config.limits).map_err(Failure::Record)?;
+            self.frame.push_new(record, &limits).map_err(Failure::Record)?;
             self.next_sequence += 1;
         }
         Ok(())

@@ -9,7 +9,8 @@
 //! ```
 //!
 //! A plain append is retried only if it was lost and the application has allowed retries. The same record is then sent
-//! to the next server, ahead of all unsent records.
+//! to the next server. Appends commit in the order of their calls: a server keeps the order of one mount, a lost append
+//! waits ahead of all later calls, and an append that a later one has passed in the log is not resent.
 //!
 //! An executed context that needs a lock which another context of this client is changing is held until its
 //! [turn](turns), and then returns to `waiting`.
@@ -349,19 +350,24 @@ impl Window {
         &mut self,
         base: &mut Base,
         gate: Option<&Gate>,
-        mut attempt: Attempt,
+        attempt: Attempt,
         draft: Draft,
         at: Mark,
     ) {
         if !self.turns.set_out(attempt, Needs::of(&draft)) {
             return base.wake_by(base.now + SLOW);
         }
-        if let Some(gate) = gate {
-            self.encode(base, gate, attempt, &draft, at);
-        } else {
-            attempt.since = base.now;
-            self.waiting.push_front(Waiting::Send(attempt, draft, Some(at)));
+        let is_next =
+            !self.waiting_before(attempt.call).any(|one| matches!(one, Waiting::Send(..)));
+        match gate {
+            Some(gate) if is_next => _ = self.encode(base, gate, attempt, &draft, at),
+            _ => self.requeue(base, [Waiting::Send(attempt, draft, Some(at))]),
         }
+    }
+
+    /// The waiting calls that go before `call`.
+    fn waiting_before(&self, call: CallId) -> impl Iterator<Item = &Waiting> {
+        self.waiting.iter().take_while(move |one| one.attempt().call < call)
     }
 
     /// Handles a database that has reverted to an older state: unsent contexts that have read it will be executed

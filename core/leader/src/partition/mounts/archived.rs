@@ -1,9 +1,8 @@
 //! Serves feeds and fetches of trimmed records from the archive, if there is one. Clients can then read before the
 //! log's start, as far back as the archive reaches.
 
-use waltz_io::outputs::OutboundMessage;
 use waltz_protocol::id::ClientId;
-use waltz_protocol::wire::{FetchRefusal, MountRefusal, ServerReply};
+use waltz_protocol::wire::{FetchRefusal, MountRefusal};
 
 use super::reads::{Keeper, MountReadPurpose};
 use super::{Mounts, MountsOutputs};
@@ -26,11 +25,7 @@ impl Mounts {
         match self.reads.end(request) {
             Some(MountReadPurpose::Feed(client)) => self.end_behind(client, request, out),
             Some(MountReadPurpose::Fetch(fetch)) => {
-                let reason = FetchRefusal::Trimmed { start };
-                out.send(OutboundMessage::reply(
-                    fetch.conn,
-                    ServerReply::FetchRefused { call: fetch.call, reason },
-                ));
+                self.refuse_call(fetch.conn, fetch.call, FetchRefusal::Trimmed { start }, out);
             }
             Some(MountReadPurpose::Nobody) | None => {}
         }
@@ -43,7 +38,7 @@ impl Mounts {
             return;
         };
         self.remove(client);
-        out.send(self.unmounted(conn, id, MountRefusal::Trimmed { start: self.start }));
+        self.refuse_mount(conn, id, MountRefusal::Trimmed { start: self.start }, out);
     }
 
     /// Whether a feed waits for [`retry_archive`](Self::retry_archive).

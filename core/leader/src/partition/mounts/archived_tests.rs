@@ -43,7 +43,7 @@ fn a_mount_ends_as_trimmed_if_the_archive_lacks_its_records() {
         |m, out| m.records(ARCHIVED | 1, &run(0..1), true, out),
         ["1: feed 0 x1", "archive read 2: 1 to 2, 1048476 bytes"],
     );
-    rig.expect(
+    rig.expect_after_round(
         |m, out| m.not_archived(ARCHIVED | 2, out),
         ["1: unmounted m1, Trimmed { start: Mark(3) }"],
     );
@@ -100,7 +100,7 @@ fn a_trimmed_record_is_fetched_from_the_archive() {
     rig.expect(fetch(1, 2), ["archive read 1: 2 to 2, 1 bytes"]);
     rig.expect(|m, out| m.records(ARCHIVED | 1, &run(2..3), true, out), ["1: fetched, call 1"]);
     rig.expect(fetch(2, 1), ["archive read 2: 1 to 1, 1 bytes"]);
-    rig.expect(
+    rig.expect_after_round(
         |m, out| m.not_archived(ARCHIVED | 2, out),
         ["1: call 2 refused, Trimmed { start: Mark(3) }"],
     );

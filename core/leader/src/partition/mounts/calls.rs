@@ -31,13 +31,13 @@ impl Mounts {
     ) {
         let fetch = Fetch { conn, call, id };
         if self.start.includes(id) && !self.has_archive() {
-            out.send(self.fetch_failed(fetch, ""));
+            self.refuse_call(conn, call, FetchRefusal::Trimmed { start: self.start }, out);
         } else if !self.committed.includes(id) {
-            out.send(refused(conn, call, FetchRefusal::NotCommitted));
+            self.refuse_call(conn, call, FetchRefusal::NotCommitted, out);
         } else if let Some(run) = self.recent.record(id) {
             out.send(fetch.answer(&run));
         } else if self.reads.waiting_fetches() >= self.config.calls {
-            out.send(self.fetch_failed(fetch, TOO_MANY));
+            self.fail_fetch(fetch, TOO_MANY, out);
         } else {
             self.reads.add_fetch(fetch, Keeper::of(id, self.start));
             self.begin_reads(out);
@@ -61,14 +61,32 @@ impl Mounts {
         }
     }
 
-    /// The reply to a failed fetch: `Trimmed` if the record was trimmed and there is no archive, otherwise `reason`.
-    pub(super) fn fetch_failed(&self, fetch: Fetch, reason: &str) -> OutboundMessage {
+    /// Refuses a failed fetch: as `Trimmed` if the record was trimmed and there is no archive, otherwise with `reason`.
+    pub(super) fn fail_fetch(&mut self, fetch: Fetch, reason: &str, out: &mut MountsOutputs) {
         let start = self.start;
         let refusal = match start.includes(fetch.id) && !self.has_archive() {
             true => FetchRefusal::Trimmed { start },
             false => FetchRefusal::Failed(reason.into()),
         };
-        refused(fetch.conn, fetch.call, refusal)
+        self.refuse_call(fetch.conn, fetch.call, refusal, out);
+    }
+
+    /// Refuses a fetch or a search, after a quorum round if the client would take the reason as final.
+    pub(in crate::partition) fn refuse_call(
+        &mut self,
+        conn: ConnectionId,
+        call: u64,
+        reason: FetchRefusal,
+        out: &mut MountsOutputs,
+    ) {
+        match reason {
+            FetchRefusal::NotCommitted | FetchRefusal::Trimmed { .. } => {
+                self.send_verdict(conn, ServerReply::FetchRefused { call, reason }, None, out);
+            }
+            FetchRefusal::NotOwner | FetchRefusal::Failed(_) => {
+                out.send(refused(conn, call, reason));
+            }
+        }
     }
 
     /// Refuses all pending calls with `NotOwner`, because the session has ended.

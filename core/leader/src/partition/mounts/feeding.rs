@@ -27,7 +27,8 @@ impl Mounts {
         self.unsettled.committed(self.committed);
         self.recent.push(run);
         self.pacing.committed(run.bytes.len());
-        // Conflicts are sent before the feed, because a client considers an append lost once the feed has passed it.
+        // Refusals are sent before the feed, because a client considers an append lost once the feed has passed it.
+        self.verdicts.committed(self.committed, out);
         let refused = self.tell_conflicts(out);
         let defers = self.pacing.is_on && self.mounts.len() > FEW;
         let authors =
@@ -146,7 +147,7 @@ impl Mounts {
             Some(MountReadPurpose::Fetch(fetch)) if self.moved_to_archive(fetch, request) => {
                 self.reads.add_fetch(fetch, Keeper::Archive);
             }
-            Some(MountReadPurpose::Fetch(fetch)) => out.send(self.fetch_failed(fetch, reason)),
+            Some(MountReadPurpose::Fetch(fetch)) => self.fail_fetch(fetch, reason, out),
             Some(MountReadPurpose::Nobody) | None => {}
         }
         self.begin_reads(out);

@@ -41,6 +41,9 @@ mod tests;
 #[cfg(test)]
 mod trimming;
 mod unsettled;
+#[cfg(test)]
+mod verdict_tests;
+mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,6 +56,7 @@ use recent::Recent;
 use rounds::Rounds;
 use serde::{Deserialize, Serialize};
 use unsettled::Unsettled;
+use verdicts::Verdicts;
 use waltz_io::outputs::{OutboundMessage, Outputs};
 use waltz_protocol::id::{
     ClientId, CreationId, Generation, Mark, MountId, PartitionId, SessionId, TransactionId,
@@ -71,7 +75,8 @@ pub struct MountsConfig {
     pub mounts: usize,
     /// The maximum number of conflict responses per mount that wait for the conflicting record to commit.
     pub held_conflicts: usize,
-    /// The maximum number of high-water mark requests that wait for a quorum round, and separately of queued fetches.
+    /// The maximum number of high-water mark requests that wait for a quorum round, and separately of verdicts and of
+    /// queued fetches.
     pub calls: usize,
     /// The maximum number of storage reads in flight.
     pub reads: usize,
@@ -196,6 +201,7 @@ pub struct Mounts {
     reads: MountReads,
     rounds: Rounds,
     conflicts: Conflicts,
+    verdicts: Verdicts,
     unsettled: Unsettled,
     pacing: Pacing,
     /// Whether any client has asked for receipts.
@@ -233,6 +239,7 @@ impl Mounts {
             unarchived: BTreeSet::new(),
             rounds: Rounds::default(),
             conflicts: Conflicts::default(),
+            verdicts: Verdicts::default(),
             unsettled: Unsettled::default(),
             pacing: Pacing::default(),
             has_receipts: false,
@@ -307,8 +314,7 @@ impl Mounts {
     pub fn mount(&mut self, request: MountRequest, out: &mut MountsOutputs) {
         let MountRequest { name, after, mode, credit, log, .. } = request;
         if let Err(reason) = self.make_room(&request, out) {
-            out.send(self.unmounted(name.conn, name.mount, reason));
-            return;
+            return self.refuse_mount(name.conn, name.mount, reason, out);
         }
         let round = self.rounds.add_mount(name.client);
         let numbered = self.unsettled.take(name.client);
@@ -412,6 +418,7 @@ impl Mounts {
             self.remove(client);
         }
         self.rounds.remove_connection(conn);
+        self.verdicts.closed(conn);
         self.reads.remove_connection(conn);
     }
 
@@ -454,6 +461,7 @@ impl Mounts {
         let Some((clients, calls)) = self.rounds.succeeded(round) else {
             return;
         };
+        self.verdicts.confirmed(round, out);
         for call in calls {
             self.clients_of(call.conn).into_iter().for_each(|client| self.expedite(client));
             out.send(OutboundMessage::reply(
@@ -510,7 +518,7 @@ impl Mounts {
             behind.map(|(client, mount)| (*client, mount.conn, mount.id)).collect();
         for (client, conn, id) in behind {
             self.remove(client);
-            out.send(self.unmounted(conn, id, MountRefusal::Trimmed { start }));
+            self.refuse_mount(conn, id, MountRefusal::Trimmed { start }, out);
         }
         self.begin_reads(out);
     }
@@ -534,10 +542,11 @@ impl Mounts {
 
     /// Ends all mounts and refuses all calls, because the session is over. Delayed conflicts are not sent: the client
     /// learns the outcome of those appends from its next mount.
-    pub fn end(self, reason: MountRefusal, out: &mut MountsOutputs) {
+    pub fn end(mut self, reason: MountRefusal, out: &mut MountsOutputs) {
         for mount in self.mounts.values() {
             out.send(self.unmounted(mount.conn, mount.id, reason.clone()));
         }
+        self.verdicts.end(out);
         self.end_calls(out);
     }
 
@@ -576,6 +585,23 @@ impl Mounts {
     fn begin_round(&mut self, out: &mut MountsOutputs) {
         if let Some(round) = self.rounds.begin() {
             out.push(MountsOutput::Confirm { round });
+        }
+    }
+
+    /// Tells a client why it has no mount, after a quorum round if the client would take the reason as final.
+    fn refuse_mount(
+        &mut self,
+        conn: ConnectionId,
+        mount: MountId,
+        reason: MountRefusal,
+        out: &mut MountsOutputs,
+    ) {
+        use MountRefusal::{Forked, OtherLog, Trimmed};
+        if matches!(reason, Trimmed { .. } | OtherLog { .. } | Forked { .. }) {
+            let reply = ServerReply::Unmounted { partition: self.partition, mount, reason };
+            self.send_verdict(conn, reply, None, out);
+        } else {
+            out.send(self.unmounted(conn, mount, reason));
         }
     }
 

@@ -117,6 +117,29 @@ impl Rig {
         assert_eq!(briefs, expected);
     }
 
+    /// Like [`Self::expect`], for the messages that follow once all quorum rounds have succeeded. None may be sent before.
+    #[track_caller]
+    pub(super) fn expect_after_round<const N: usize>(
+        &mut self,
+        call: impl FnOnce(&mut Mounts, &mut MountsOutputs),
+        expected: [&str; N],
+    ) {
+        let mut out = MountsOutputs::new();
+        call(&mut self.mounts, &mut out);
+        assert_eq!(out.letters, [], "a message is sent before the round");
+        self.expect_rounds(expected);
+    }
+
+    /// Lets all quorum rounds succeed, and compares the messages that are sent with `expected`.
+    #[track_caller]
+    pub(super) fn expect_rounds<const N: usize>(&mut self, expected: [&str; N]) {
+        let mut out = MountsOutputs::new();
+        for round in 1..100 {
+            self.mounts.confirmed(round, self.mounts.committed, &mut out);
+        }
+        assert_eq!(out.letters.iter().map(message_text).collect::<Vec<_>>(), expected);
+    }
+
     /// Mounts a caught-up client and makes it ready. Requires that nobody else is waiting for a quorum round.
     pub(super) fn ready(&mut self, name: MountName) {
         let (committed, mut out) = (self.mounts.committed, MountsOutputs::new());
@@ -439,7 +462,7 @@ fn a_committed_record_is_fetched_from_memory_or_storage() {
     rig.expect(|m, out| m.committed(&newest, out), []);
     rig.expect(|m, out| m.fetch(conn(1), 1, TransactionId(3), out), ["1: fetched, call 1"]);
     assert_eq!(rig.payloads(), [run(3..4).bytes]);
-    rig.expect(
+    rig.expect_after_round(
         |m, out| m.fetch(conn(1), 2, TransactionId(4), out),
         ["1: call 2 refused, NotCommitted"],
     );
@@ -547,13 +570,12 @@ fn a_mark_from_another_log_is_refused_even_if_this_log_is_long_enough() {
     let of = |number, mount, log| MountRequest { log, ..request(name(number, mount), 3, PLENTY) };
     let foreign = of(1, 2, NamedLog::Known(CreationId(8)));
     let refusal = "1: unmounted m2, OtherLog { client: CreationId(8), log: CreationId(7) }";
-    rig.expect(|m, out| m.mount(foreign, out), [refusal]);
-    rig.expect(|m, out| m.confirmed(1, mark(9), out), []);
+    rig.expect_after_round(|m, out| m.mount(foreign, out), [refusal]);
     assert!(!rig.mounts.admits(name(1, 2), SESSION));
     let told = |number: u64| format!("{number}: mounted m1 of {LOG}");
     let [unknown, known] = [of(2, 1, NamedLog::Unknown), of(3, 1, NamedLog::Known(LOG))];
     let read = "read 1: 3 to 8, 1048576 bytes";
-    rig.expect(|m, out| m.mount(unknown, out), [&told(2), read, "round 1"]);
+    rig.expect(|m, out| m.mount(unknown, out), [&told(2), read, "round 2"]);
     rig.expect(|m, out| m.mount(known, out), [&told(3), "read 2: 3 to 8, 1048576 bytes"]);
 }
 
@@ -569,11 +591,11 @@ fn a_mark_from_before_a_fork_is_refused_with_the_fork_point() {
         "1: unmounted m1, {:?}",
         MountRefusal::Forked { client: creation, log, shared: mark(5) }
     );
-    rig.expect(|m, out| m.mount(of(creation), out), [forked.as_str()]);
+    rig.expect_after_round(|m, out| m.mount(of(creation), out), [forked.as_str()]);
     let mounted = format!("1: mounted m1 of {log}");
     rig.expect(
         |m, out| m.mount(of(log), out),
-        [&mounted, "read 1: 3 to 8, 1048576 bytes", "round 1"],
+        [&mounted, "read 1: 3 to 8, 1048576 bytes", "round 2"],
     );
 }
 
@@ -583,12 +605,7 @@ fn a_mount_request_for_another_log_still_ends_the_previous_mount() {
     rig.ready(name(1, 1));
     let log = NamedLog::Known(CreationId(8));
     let foreign = MountRequest { log, ..request(name(1, 2), 0, PLENTY) };
-    rig.expect(
-        |m, out| m.mount(foreign, out),
-        [
-            "1: unmounted m1, Replaced",
-            "1: unmounted m2, OtherLog { client: CreationId(8), log: CreationId(7) }",
-        ],
-    );
+    rig.expect(|m, out| m.mount(foreign, out), ["1: unmounted m1, Replaced", "round 2"]);
+    rig.expect_rounds(["1: unmounted m2, OtherLog { client: CreationId(8), log: CreationId(7) }"]);
     assert!(!rig.mounts.admits(name(1, 1), SESSION));
 }

@@ -17,11 +17,14 @@ fn rig() -> super::tests::Rig {
 fn a_mount_before_the_start_of_the_log_is_refused() {
     let mut rig = rig();
     let behind = request(name(1, 1), 2, PLENTY);
-    rig.expect(|m, out| m.mount(behind, out), ["1: unmounted m1, Trimmed { start: Mark(3) }"]);
+    rig.expect_after_round(
+        |m, out| m.mount(behind, out),
+        ["1: unmounted m1, Trimmed { start: Mark(3) }"],
+    );
     let at_the_start = request(name(1, 2), 3, PLENTY);
     rig.expect(
         |m, out| m.mount(at_the_start, out),
-        ["1: mounted m2", "read 1: 3 to 4, 1048576 bytes", "round 1"],
+        ["1: mounted m2", "read 1: 3 to 4, 1048576 bytes", "round 2"],
     );
 }
 
@@ -32,8 +35,9 @@ fn a_trim_ends_the_mounts_that_still_need_trimmed_records() {
     for (client, after, credit) in [(1, 3, PLENTY), (2, 6, 0), (3, 10, PLENTY)] {
         rig.mounts.mount(request(name(client, 1), after, credit), &mut MountsOutputs::new());
     }
+    rig.expect_rounds(["3: ready 9"]);
     rig.expect(|m, out| m.trimmed(mark(3), out), []);
-    rig.expect(
+    rig.expect_after_round(
         |m, out| m.trimmed(mark(7), out),
         [
             "1: unmounted m1, Trimmed { start: Mark(7) }",
@@ -58,11 +62,11 @@ fn a_fetch_is_refused_as_trimmed_even_if_the_trim_happens_during_its_read() {
             m.fetch(conn(1), call, TransactionId(id), out);
         }
     };
-    rig.expect(fetch(1, 2), [refused(1, 3).as_str()]);
+    rig.expect_after_round(fetch(1, 2), [refused(1, 3).as_str()]);
     rig.expect(fetch(2, 3), ["read 1: 3 to 3, 1 bytes"]);
     rig.expect(|m, out| m.trimmed(mark(4), out), []);
     let gone = |m: &mut Mounts, out: &mut MountsOutputs| m.read_failed(1, "not there", out);
-    rig.expect(gone, [refused(2, 4).as_str()]);
+    rig.expect_after_round(gone, [refused(2, 4).as_str()]);
     rig.expect(fetch(3, 4), ["read 2: 4 to 4, 1 bytes"]);
     let failed = |m: &mut Mounts, out: &mut MountsOutputs| m.read_failed(2, "rot", out);
     rig.expect(failed, ["1: call 3 refused, Failed(\"rot\")"]);

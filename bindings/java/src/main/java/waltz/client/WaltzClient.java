@@ -169,7 +169,7 @@ public class WaltzClient implements AutoCloseable {
 
     /**
      * Appends one transaction without retries. The future completes with the transaction id. Appends to the same
-     * partition are sent in call order.
+     * partition commit in call order.
      */
     public CompletableFuture<Long> append(int partitionId, Draft draft) {
         return append(partitionId, Patience.DEFAULT, draft);
