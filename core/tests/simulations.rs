@@ -47,7 +47,7 @@ fn assert_reached(tallies: impl IntoIterator<Item = BTreeMap<&'static str, u64>>
     for (kind, count) in tallies.into_iter().flatten() {
         *reached.entry(kind).or_insert(0) += count;
     }
-    let kinds = ["caught up", "committed", "cut", "fenced", "opened", "read"];
+    let kinds = ["caught up", "changed", "committed", "cut", "fenced", "opened", "read"];
     assert!(reached.keys().copied().eq(kinds), "{reached:?}");
     assert!(reached.values().all(|count| *count > 20), "{reached:?}");
 }
@@ -62,6 +62,7 @@ fn the_runs_reach_what_they_are_for() {
 fn every_state_near_a_start_keeps_every_promise() {
     let explore = |start: &Start| {
         let depth = match start.faults {
+            _ if start.is_in_round_trips => usize::MAX,
             "none" => 13,
             "a crash and a reset" => 6,
             _ => 7,
@@ -71,7 +72,7 @@ fn every_state_near_a_start_keeps_every_promise() {
         if let Some(counterexample) = found.counterexample {
             panic!("{about}:\n{}", counterexample.transcript);
         }
-        assert_eq!(found.depth, depth, "{about}");
+        assert!(found.is_complete || found.depth == depth, "{about}");
         found.tally
     };
     let starts = Start::all();
@@ -103,10 +104,10 @@ fn an_exploration_says_how_far_it_left_nothing_out() {
 /// What shows a broken rule, after so many steps from a start.
 #[track_caller]
 fn assert_caught(bug: PlantedBug, name: &str, steps: usize, what: &str) {
-    let found = start(name).explore(Planted::bug(bug), 14, &|_| true);
+    let found = start(name).explore(Planted::bug(bug), 40, &|_| true);
     let shown = found.counterexample.expect("the broken rule shows");
     assert_eq!(shown.steps, steps, "{}", shown.transcript);
-    assert!(shown.transcript.starts_with("> open s1\n"), "{}", shown.transcript);
+    assert!(shown.transcript.contains("> open s1\n"), "{}", shown.transcript);
     assert!(shown.what.starts_with(what), "{}", shown.transcript);
 }
 
@@ -117,4 +118,15 @@ fn the_shortest_story_shows_a_broken_rule() {
     assert_caught(AcknowledgeBeforeSync, "open", 5, "committed record 0 is on []");
     assert_caught(QuorumMinusOne, "open", 4, "committed record 0 is on [NodeId(1)]");
     assert_caught(SkipPromiseCheck, "tail", 10, "committed record 1 is on [NodeId(1)]");
+}
+
+#[test]
+fn the_shortest_story_shows_a_broken_rule_of_replica_set_changes() {
+    use PlantedBug::{ChangeBeforeCommitted, CountLearner, TrustStaleSet};
+
+    let lost_change = "e1.n1.00000001 commits a set that no quorum has";
+    assert_caught(ChangeBeforeCommitted, "replace", 3, lost_change);
+    assert_caught(CountLearner, "replace", 8, lost_change);
+    // This one needs a failover in the middle of the change.
+    assert_caught(TrustStaleSet, "replace", 12, lost_change);
 }

@@ -184,6 +184,19 @@ impl Cluster {
         }
     }
 
+    /// One round trip: a session's next request reaches a node, which syncs and reads, and all answers come back.
+    pub(crate) fn exchange(&mut self, epoch: u64, node: NodeId) {
+        let number = self.up(epoch, node).expect("a connection");
+        self.deliver_request(number);
+        while self.unsynced(node) > 0 {
+            self.sync(node, usize::MAX);
+        }
+        while !self.nodes[&node].reads.is_empty() {
+            self.finish_read(node);
+        }
+        self.deliver_answers(number, usize::MAX);
+    }
+
     /// Entries a node has not made durable.
     pub(crate) fn unsynced(&self, node: NodeId) -> usize {
         self.nodes[&node].journal.len() - self.nodes[&node].durable

@@ -32,6 +32,7 @@ impl Event {
             Self::Said { output: SequencerOutput::Opened { .. }, .. } => "opened",
             Self::Said { output: SequencerOutput::Committed(_), .. } => "committed",
             Self::Said { output: SequencerOutput::Over { promise: Some(_), .. }, .. } => "fenced",
+            Self::Said { output: SequencerOutput::SetCommitted(_), .. } => "changed",
             Self::Wrote { head: EntryHead::Cut { .. }, .. } => "cut",
             Self::Answer { answer: ReplicaAnswer::Copied { .. }, .. } => "caught up",
             Self::Answer { answer: ReplicaAnswer::Records { .. }, .. } => "read",

@@ -5,6 +5,9 @@
 //! [commands](super::script). The initial state bounds the number of records, quorum rounds and faults; within these
 //! bounds the search is complete. Of two commands that commute only one order is tried, using sleep sets (Godefroid
 //! 1996).
+//!
+//! A replica set change and a failover together take too many messages for that. Their starts are explored in round
+//! trips, to the end: a failover begins at every step of the change, and both sessions proceed in every order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
@@ -57,6 +60,24 @@ const BEGINNINGS: [Beginning; 7] = [
     ),
 ];
 
+/// Starts in which s1 changes the replica set. The requests of s2, which knows only the first set, may arrive at any time.
+/// Where there are four nodes, s2 does not reach n1, which has served s1.
+const CHANGES: [Beginning; 4] = [
+    (
+        "add",
+        "spare n4; open s1; settle; append s1 1; settle; aim s1 n1 n2 n3 n4; open s2 n2 n3 n4",
+        &["append s1"],
+    ),
+    ("remove", "open s1; settle; aim s1 n1 n2; open s2 at n2", &["append s1", "append s2"]),
+    ("replace", "spare n4; open s1; settle; aim s1 n1 n2 n4; open s2 n2 n3 n4", &["append s1"]),
+    // Each session is told to make another change, as when an operator corrects a request.
+    (
+        "rival-changes",
+        "spare n4; open s1; settle; aim s1 n1 n2 n3 n4; open s2 n2 n3 n4; aim s2 n2 n3",
+        &["append s2"],
+    ),
+];
+
 /// In words, and as commands. A node that is killed may have written some of what it had not synced.
 const FAULTS: [(&str, &[&str]); 4] = [
     ("none", &[]),
@@ -72,6 +93,8 @@ pub struct Start {
     pub name: &'static str,
     /// The faults that may follow, in words.
     pub faults: &'static str,
+    /// Whether a step is a whole round trip, and not one message or sync.
+    pub is_in_round_trips: bool,
     story: &'static str,
     once: Vec<&'static str>,
 }
@@ -105,15 +128,22 @@ pub struct Counterexample {
 }
 
 impl Start {
-    /// All of them with every kind of faults, fewest faults first.
+    /// The replica set changes, and then the others with every kind of faults, fewest faults first.
     pub fn all() -> Vec<Self> {
         let with = |(faults, more): (&'static str, &[&'static str])| {
             BEGINNINGS.map(|(name, story, once)| {
                 let once = [once, more].concat();
-                Self { name, faults, story, once }
+                Self { name, faults, is_in_round_trips: false, story, once }
             })
         };
-        FAULTS.into_iter().flat_map(with).collect()
+        let changes = CHANGES.map(|(name, story, once)| Self {
+            name,
+            faults: "none",
+            is_in_round_trips: true,
+            story,
+            once: once.to_vec(),
+        });
+        changes.into_iter().chain(FAULTS.into_iter().flat_map(with)).collect()
     }
 
     /// Visits every state up to so many steps away, nearest first, until a promise is broken or
@@ -221,6 +251,7 @@ fn machine(command: &str) -> Option<&str> {
 struct State {
     /// What is left of the start's story.
     ahead: &'static str,
+    is_in_round_trips: bool,
     once: Vec<&'static str>,
     cluster: Cluster,
     oracle: Oracle,
@@ -230,7 +261,8 @@ impl State {
     fn new(start: &Start, planted: Planted) -> Self {
         let cluster = Cluster::new(3, planted);
         let oracle = Oracle::new(&cluster);
-        Self { ahead: start.story, once: start.once.clone(), cluster, oracle }
+        let Start { story: ahead, is_in_round_trips, .. } = *start;
+        Self { ahead, is_in_round_trips, once: start.once.clone(), cluster, oracle }
     }
 
     /// What can happen next, always in the same order.
@@ -238,6 +270,10 @@ impl State {
         let mut commands = Vec::new();
         if !self.ahead.is_empty() {
             commands.extend(self.ahead.split("; ").next().map(str::to_owned));
+            return commands;
+        }
+        // Whatever follows the end of a session also follows if that session merely takes no more steps.
+        if self.is_in_round_trips && self.cluster.sessions.len() < 2 {
             return commands;
         }
         for (number, connection) in &self.cluster.connections {
@@ -250,7 +286,10 @@ impl State {
                 continue;
             }
             if !connection.requests.is_empty() {
-                commands.push(format!("deliver {session} {name} 1"));
+                commands.push(match self.is_in_round_trips {
+                    true => format!("exchange {session} {name}"),
+                    false => format!("deliver {session} {name} 1"),
+                });
             }
             if !connection.answers.is_empty() {
                 commands.push(format!("deliver {name} {session} 1"));
@@ -265,6 +304,9 @@ impl State {
             let session = format!("s{epoch}");
             let is_its = |once: &&&str| sequencer.is_open() && once.ends_with(&session);
             commands.extend(self.once.iter().filter(is_its).map(|once| format!("{once} 1")));
+            if self.is_in_round_trips {
+                continue;
+            }
             commands.extend(sequencer.deadline().map(|_| format!("wait {session}")));
             let nodes = self.cluster.nodes.keys();
             let away = nodes.filter(|node| !self.cluster.is_linked(*epoch, **node));

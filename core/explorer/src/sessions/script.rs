@@ -13,7 +13,8 @@
 //! > crash n2 / swap n2      power is lost / and the node comes back with its other disk
 //! > kill n2 1               power is lost once one more entry is durable, and no session notices yet
 //! > deliver s1 n2 1         one message on its way to the other arrives; without a number all do
-//! > late s1 n2              the same with requests of connections that were lost
+//! > exchange s1 n2          the next request arrives, the node syncs and reads, and its answers arrive
+//! > late s1 n2              the requests of connections that were lost arrive
 //! > late s1 n2 1 of 2       one request of the second such connection arrives
 //! > repeat s1 n2            the next request on its way will arrive twice
 //! > sync n2 1               one entry that the node wrote becomes durable; or all
@@ -66,6 +67,7 @@ pub(super) fn obey(cluster: &mut Cluster, command: &str) {
         ["kill", node, kept] => cluster.kill(node_of(node), number(kept) as usize),
         ["swap", node] => cluster.swap_disk(node_of(node)),
         ["deliver", from, to, ref count @ ..] => deliver(cluster, from, to, at_most(count)),
+        ["exchange", session, node] => cluster.exchange(epoch(session), node_of(node)),
         ["late", session, node, count, "of", which] => {
             let lost = cluster.lost(epoch(session), node_of(node));
             cluster.deliver_requests(lost[number(which) as usize - 1], number(count) as usize);
