@@ -316,6 +316,20 @@ impl MetadataQuorum {
         }
     }
 
+    /// Handles the replica set in this node's own replica of the metadata log. If the coordinator failed during a change
+    /// of the voters, only that replica shows that this node has become a voter and may have to succeed it.
+    pub fn on_replicated_set(&mut self, log: CreationId, set: &SetChange) {
+        let Some(known) = self.voters.as_ref().filter(|_| self.role == Role::Follower) else {
+            return;
+        };
+        let replicated = Voters::unlocated(log, set);
+        if replicated.follow(known) && !self.config.planted.has(PlantedBug::IgnoreReplicatedVoters)
+        {
+            self.voters = Some(replicated.located(|node| self.address(node).cloned()));
+            self.locate_members();
+        }
+    }
+
     /// Another node says where it listens. A session may want it.
     pub fn on_address(&mut self, node: NodeId, address: Address, out: &mut MetadataQuorumOutputs) {
         let is_wanted = self.sequencer().is_some_and(|one| one.nodes().any(|other| other == node));

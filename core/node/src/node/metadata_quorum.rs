@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use waltz_io::{Context, Effect};
 use waltz_protocol::cluster::Voters;
-use waltz_protocol::id::NodeId;
+use waltz_protocol::id::{NodeId, PartitionId};
 use waltz_protocol::net::{Address, ConnectionId};
 use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::report::Level;
@@ -36,6 +36,13 @@ impl Body {
         for output in outputs.news {
             self.on_quorum_output(cx, output);
         }
+    }
+
+    pub(super) fn on_quorum_timer(&mut self, cx: &mut Context<'_>) {
+        if let Some(replica) = self.storage.replica(PartitionId::RECORD) {
+            self.quorum.on_replicated_set(replica.creation(), replica.summary().set());
+        }
+        self.with_quorum(cx, MetadataQuorum::on_timer);
     }
 
     fn on_quorum_output(&mut self, cx: &mut Context<'_>, output: MetadataQuorumOutput) {

@@ -358,7 +358,7 @@ impl Body {
         while let Some(alarm) = self.timers.due(cx.now) {
             match alarm {
                 Alarm::Links => self.with_links(|links, events| links.on_timer(cx, events)),
-                Alarm::MetadataQuorum => self.with_quorum(cx, MetadataQuorum::on_timer),
+                Alarm::MetadataQuorum => self.on_quorum_timer(cx),
                 Alarm::Agent => {
                     let (mut out, mut events) = (Vec::new(), Vec::new());
                     self.agent.on_timer(cx, &mut out, &mut events);
