@@ -82,7 +82,8 @@ fn the_first_line_that_is_not_committed_is_named() {
     let input = format!("a\n{}\nb\n", "x".repeat(200));
     let output = node.run_with_input(["append", "--partition=0", "--max-record=100", "-"], &input);
     let expected = "line 2 is not committed: refused: record of 264 bytes is over the limit of 100; \
-        raise the record limit or send less\nlines read: 3, committed: 2, not committed: 1 (2)";
+        send less, or raise `limits.record` of the nodes (8M at most) and any lower limit that this client \
+        sets\nlines read: 3, committed: 2, not committed: 1 (2)";
     assert_fails(&output, 1, expected);
 }
 

@@ -77,6 +77,28 @@ fn an_atomic_request_appends_all_of_its_transactions_or_none() {
     );
 }
 
+#[test]
+fn a_group_that_is_repeated_with_other_members_gets_the_ids_of_its_first_attempt() {
+    let site = Site::new();
+    let node = Node::start(&site.path("data"), &["--http=0"]);
+    let address = node.http.clone().unwrap();
+    let ids_of = |name: &str, members: usize| {
+        let mut transactions = vec![json!({"partition": 0, "data": "x"}); members];
+        transactions[0]["request"] = json!(name);
+        let body = json!({"atomic": true, "transactions": transactions}).to_string();
+        let headers = [("Content-Type", "application/json")];
+        let answer = ask(&address, "POST /v1/transactions", &headers, body.as_bytes());
+        let results = answer.of_status(200)["results"].as_array().unwrap().clone();
+        results.iter().map(|result| result["id"].as_u64().unwrap()).collect::<Vec<_>>()
+    };
+    assert_eq!(ids_of("none.three", 3), [0, 1, 2]);
+    assert_eq!(ids_of("none.two", 2), [3, 4]);
+    assert_eq!(ids_of("none.one", 1), [5]);
+    assert_eq!(ids_of("none.two", 4), [3, 4]);
+    assert_eq!(ids_of("none.three", 2), [0, 1, 2]);
+    assert_eq!(ids_of("none.one", 2), [5]);
+}
+
 /// Each group is larger than a block of the archive, and two are larger than a batch of a restore.
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_and_archives_keep_groups_whole() {

@@ -136,6 +136,22 @@ impl<'a> Attempt<'a> {
         })
     }
 
+    /// Like [`Self::settle`], with a result for each member. A repeated group gets the members of its first attempt,
+    /// whose number may differ.
+    ///
+    /// # Errors
+    /// As [`append`].
+    pub(super) async fn settle_members(&self, sent: Sent) -> Result<Vec<InLog>, Refusal> {
+        let last = self.settle(sent).await?;
+        let first = if last.repeated && self.members.len() > 1 {
+            let stored = self.caller.client.fetch(self.partition, TransactionId(last.id)).await?;
+            stored.group().map_or(last.id, |ids| ids.start().0)
+        } else {
+            last.id.saturating_sub(self.members.len() as u64 - 1)
+        };
+        Ok((first..=last.id).map(|id| InLog { id, ..last.clone() }).collect())
+    }
+
     fn doubt(&self, error: &ClientError) -> Refusal {
         match self.members.iter().find_map(|wanted| wanted.request) {
             Some(_) => Refusal::later(format_args!(

@@ -89,23 +89,22 @@ impl Callers {
         }
     }
 
-    /// Checks a failure to connect against the list of logs: a log that does not exist is 404, and one that some
-    /// node has not heard of yet is 503.
+    /// Checks a node's word that there is no such log against the list of logs: a log that some node has not heard of
+    /// yet is 503. The list may be out of date, so it never turns a temporary failure into 404.
     async fn real_cause(&self, who: &Who, refusal: Refusal) -> Refusal {
         let is_missing = refusal.status == StatusCode::NOT_FOUND;
-        if [DEFAULT_LOG, ALL_LOGS].contains(&who.log.as_str()) || !(is_missing || refusal.passes) {
+        if [DEFAULT_LOG, ALL_LOGS].contains(&who.log.as_str()) || !is_missing {
             return refusal;
         }
-        match (self.is_listed(who).await, is_missing) {
-            (Some(false), _) | (None, true) => Refusal::new(
-                StatusCode::NOT_FOUND,
-                format_args!("the cluster has no log {:?}; /v1/logs lists all logs", who.log),
-            ),
-            (Some(true), true) => Refusal::later(format_args!(
+        match self.is_listed(who).await {
+            Some(true) => Refusal::later(format_args!(
                 "the log {:?} is new, and a node does not know it yet; send the request again",
                 who.log
             )),
-            (_, false) => refusal,
+            Some(false) | None => Refusal::new(
+                StatusCode::NOT_FOUND,
+                format_args!("the cluster has no log {:?}; /v1/logs lists all logs", who.log),
+            ),
         }
     }
 

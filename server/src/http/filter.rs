@@ -54,7 +54,7 @@ impl Filter {
 
     /// Whether a lock counts where a transaction only read it.
     pub(super) fn with_readers(&self) -> bool {
-        matches!(self.selection, Some(Selection::AnyOf { .. }))
+        self.selection.as_ref().is_some_and(Selection::with_readers)
     }
 
     /// Whether a transaction has one of the headers and all of the labels, and is selected.
@@ -98,6 +98,11 @@ impl Selection {
             Self::Query(query) => Ok(query.clone()),
             Self::AnyOf { events, locks } => LogQuery::any_of_keys(events, locks),
         }
+    }
+
+    /// Whether a lock counts where a transaction only read it.
+    pub(super) fn with_readers(&self) -> bool {
+        matches!(self, Self::AnyOf { .. })
     }
 
     fn has(&self, transaction: &Transaction) -> bool {

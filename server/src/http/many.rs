@@ -123,17 +123,18 @@ pub(super) async fn append(caller: &Caller, all: &[Unit]) -> Response {
     let sent = join_all(attempts.iter().map(send).collect::<Vec<_>>()).await;
     let mut results = Vec::with_capacity(all.len());
     for ((attempt, sent), (_, members)) in attempts.into_iter().zip(sent).zip(all) {
-        let ended = async { attempt?.settle(sent?).await }.await;
-        // The outcome of a group has the id of its last member.
-        results.extend((0..members.len() as u64).rev().map(|following| match ended.clone() {
-            Ok(mut appended) => {
-                appended.id = appended.id.saturating_sub(following);
-                Ended { status: 201, appended: Some(appended), refused: None }
-            }
-            Err(Refusal { status, body, .. }) => {
-                Ended { status: status.as_u16(), appended: None, refused: Some(body) }
-            }
-        }));
+        match async { attempt?.settle_members(sent?).await }.await {
+            Ok(appended) => results.extend(appended.into_iter().map(|member| Ended {
+                status: 201,
+                appended: Some(member),
+                refused: None,
+            })),
+            Err(Refusal { status, body, .. }) => results.extend(members.iter().map(|_| Ended {
+                status: status.as_u16(),
+                appended: None,
+                refused: Some(body.clone()),
+            })),
+        }
     }
     json(&Answered { results })
 }

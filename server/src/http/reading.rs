@@ -58,8 +58,9 @@ pub(super) async fn page(
     let after = query.one("after", str::parse::<LogMark>)?.unwrap_or(Mark::NONE.into());
     let is_named = query.one("marks", read_marks)?.unwrap_or_default();
     let limit = query.one("limit", read_limit)?;
-    let wanted = Selection::read(&mut query)?.as_ref().map(Selection::query);
-    let wanted = wanted.transpose().map_err(Refusal::wrong)?;
+    let selection = Selection::read(&mut query)?;
+    let wanted = selection.as_ref().map(Selection::query).transpose().map_err(Refusal::wrong)?;
+    let with_readers = selection.as_ref().is_some_and(Selection::with_readers);
     let wait = query.one("wait", read_wait)?.unwrap_or_default();
     let form = query.one("data", Form::read)?.unwrap_or_default();
     query.end()?;
@@ -68,7 +69,7 @@ pub(super) async fn page(
     let after = history.take(after).await?;
     let reading = Reading { caller, partition, head, after, wait };
     let Read { transactions, mark, newest } = match wanted {
-        Some(wanted) => reading.matches(&wanted, limit.unwrap_or(MOST), log).await?,
+        Some(wanted) => reading.matches(&wanted, with_readers, limit.unwrap_or(MOST), log).await?,
         None => reading.all(limit.unwrap_or(USUAL), form).await?,
     };
     let mut loaded = Vec::with_capacity(transactions.len());
@@ -119,11 +120,13 @@ impl Reading<'_> {
     async fn matches(
         self,
         query: &LogQuery,
+        with_readers: bool,
         limit: u64,
         log: Option<CreationId>,
     ) -> Result<Read, Refusal> {
         let Self { caller, partition, mut head, after, wait } = self;
         let pages = log.into_iter().fold(HistoryOptions::new().partial(), HistoryOptions::log);
+        let pages = if with_readers { pages.with_readers() } else { pages };
         let (began, mut length) = (Instant::now(), 0);
         let mut read = Read { transactions: Vec::new(), mark: after, newest: after };
         loop {

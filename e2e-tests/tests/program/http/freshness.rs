@@ -11,7 +11,7 @@ use crate::support::WALTZ;
 const PAGE: &str = "/v1/partitions/0/transactions";
 
 /// Starts three nodes, and appends one transaction through each.
-async fn start(directory: &TempDir) -> LocalCluster {
+pub(super) async fn start(directory: &TempDir) -> LocalCluster {
     let plan = ClusterPlan {
         nodes: 3,
         replicas: 3,

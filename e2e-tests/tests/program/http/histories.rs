@@ -30,7 +30,9 @@ fn a_history_is_found_however_far_back_it_is() {
     let ask = |rest: &str| get(&address, &format!("/v1/partitions/0/{rest}"));
 
     let page = ask("transactions?lock=account:7").of_status(200);
-    assert_eq!((ids(&page), &page["mark"]), (vec![0, 2], &json!("40002")));
+    assert_eq!((ids(&page), &page["mark"]), (vec![0, 1, 2], &json!("40002")), "readers, too");
+    let changes = "transactions?query=[%7B%22locks%22:[%22account:7%22]%7D]";
+    assert_eq!(ids(&ask(changes).of_status(200)), [0, 2]);
     assert_eq!(ids(&ask("transactions?lock=account:7&event=deposited").of_status(200)), [2]);
     let first = ask("transactions?lock=x:1&limit=2").of_status(200);
     assert_eq!(

@@ -8,6 +8,7 @@ mod bounds;
 mod description;
 mod feeds;
 mod freshness;
+mod handovers;
 mod histories;
 mod logs;
 mod names;
