@@ -26,6 +26,8 @@ mod deploy;
 mod disk;
 mod drill;
 mod entities;
+#[path = "../shared/ext4_disk.rs"]
+mod ext4_disk;
 mod failover;
 mod feeds;
 #[path = "../shared/first_release.rs"]
@@ -48,11 +50,13 @@ mod old_data;
 mod other_clusters;
 mod other_log;
 mod overload;
+mod power_cuts;
 #[path = "../../../integrations/coordinators/tests/conformance/proxy.rs"]
 mod proxy;
 #[path = "../../../client/tests/client/purses.rs"]
 mod purses;
 mod quota;
+mod record_limit;
 mod recording;
 mod recover;
 mod released_paths;

@@ -8,17 +8,22 @@ use super::first_release::{data, sample};
 use super::restore::{Site, done};
 use super::support::{Node, assert_fails, json_lines, waltz};
 
-const UPGRADE: [&str; 5] = ["admin", "cluster", "upgrade", "--yes", "--timeout=60s"];
+pub(crate) const UPGRADE: [&str; 5] = ["admin", "cluster", "upgrade", "--yes", "--timeout=60s"];
 
 fn site_of(release: &str) -> Site {
     let site = Site::new();
-    for node in ["node-1", "node-2", "node-3"] {
-        data(&format!("{release}/{node}"), &site.path(node));
-    }
+    unpack(release, &site);
     site
 }
 
-fn start(site: &Site, flags: &[&str]) -> [Node; 3] {
+/// Creates the data directories of three nodes, as a release has left them.
+pub(crate) fn unpack(release: &str, site: &Site) {
+    for node in ["node-1", "node-2", "node-3"] {
+        data(&format!("{release}/{node}"), &site.path(node));
+    }
+}
+
+pub(crate) fn start(site: &Site, flags: &[&str]) -> [Node; 3] {
     let first = Node::start(&site.path("node-1"), flags);
     let [second, third] = ["2", "3"].map(|node| {
         let own = ["--node", node, "--coordinator", &first.address];
@@ -27,7 +32,7 @@ fn start(site: &Site, flags: &[&str]) -> [Node; 3] {
     [first, second, third]
 }
 
-fn until_all_speak(node: &Node, version: u64) {
+pub(crate) fn until_all_speak(node: &Node, version: u64) {
     let speak = || {
         let status = json_lines(&node.run(["status", "--json"])).pop().unwrap_or_default();
         status["nodes"]
@@ -37,7 +42,7 @@ fn until_all_speak(node: &Node, version: u64) {
     wait_until(speak, &format!("all nodes speak version {version}"));
 }
 
-fn count(node: &Node, log: &str) -> usize {
+pub(crate) fn count(node: &Node, log: &str) -> usize {
     json_lines(&done(node.run(["feed", "--log", log, "--partition=0", "--json", "--timeout=60s"])))
         .len()
 }
