@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use tokio::sync::oneshot;
 use waltz_core::cluster::{MetadataEntry, Name, PartitionMeta};
 use waltz_core::coordinator::Change;
-use waltz_core::id::{CreationId, Fork, Member, PartitionId, SessionId, TransactionId};
+use waltz_core::id::{CreationId, Fork, Mark, Member, PartitionId, SessionId, TransactionId};
 use waltz_core::index::jobs::IndexJob;
 use waltz_core::io::Ticket;
 use waltz_core::journal::{Entry, EntryHead, Place};
@@ -53,6 +53,8 @@ struct State {
     brink: Option<oneshot::Sender<Member>>,
     /// What was trimmed anywhere, and so committed.
     trimmed: Trimmed,
+    /// The furthest start that any replica was told to trim a partition to, durably or not.
+    starts: BTreeMap<PartitionId, Mark>,
     violations: Vec<String>,
 }
 
@@ -262,6 +264,11 @@ impl JournalHistory {
         self.lock().trimmed.clone()
     }
 
+    /// The furthest start that any replica has accepted for a partition, even if that is not durable yet.
+    pub(crate) fn start(&self, partition: PartitionId) -> Mark {
+        self.lock().starts.get(&partition).copied().unwrap_or(Mark::NONE)
+    }
+
     /// The sessions of a partition that some replica has joined, where nothing is lost.
     pub(crate) fn joined(&self, partition: PartitionId) -> BTreeSet<SessionId> {
         let state = self.lock();
@@ -372,6 +379,10 @@ impl<J: JournalPort> JournalPort for Watched<J> {
         {
             // Nobody may wait any more.
             let _ = waiting.send(self.disk);
+        }
+        if let EntryHead::Trim { partition, start } = entry.head {
+            let furthest = state.starts.entry(partition).or_default();
+            *furthest = start.max(*furthest);
         }
         let history = state.disks.entry(self.disk).or_default();
         history.pending.push_back((ticket, entry.clone()));

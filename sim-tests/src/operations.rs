@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use waltz_client::classify::ErrorKind;
 use waltz_client::{Conflict, Mark, PartitionId, Query, Resolution, TransactionId};
 use waltz_core::query::Search;
 use waltz_core::time::Time;
@@ -102,10 +103,49 @@ pub(crate) struct Reading {
     pub(crate) mark: Mark,
 }
 
+/// The operations of one client and partition that must commit in the order of their calls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lane {
+    /// Plain appends.
+    Appends,
+    /// Contexts with this order key that were executed only once.
+    Key(u64),
+}
+
+/// What a call needs of the log. An error is true only if one of these needs was not met.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Needs {
+    /// The log must reach this mark.
+    pub(crate) reaches: Mark,
+    /// The transactions after this mark must not be trimmed, if the call reads any.
+    pub(crate) reads_after: Option<Mark>,
+    /// Whether the record or group is so close to the size limit that it may exceed it.
+    pub(crate) is_at_limit: bool,
+}
+
+/// An error that a call has returned, with what the simulator knew during the call.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Refused {
+    pub(crate) partition: PartitionId,
+    pub(crate) needs: Needs,
+    pub(crate) kind: ErrorKind,
+    pub(crate) text: String,
+    /// What was committed when the call began.
+    pub(crate) committed: Mark,
+    /// What any replica had trimmed when the call ended.
+    pub(crate) trimmed: Mark,
+    /// Whether the application left some partitions unmounted during the call.
+    pub(crate) was_narrowed: bool,
+}
+
 /// Everything that clients did.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ClientHistory {
     pub(crate) operations: BTreeMap<Number, Operation>,
+    pub(crate) lanes: BTreeMap<Number, Lane>,
+    pub(crate) refused: Vec<Refused>,
+    /// The newest transaction of each partition that a client was told is committed.
+    pub(crate) acknowledged: BTreeMap<PartitionId, Mark>,
     pub(crate) met: Vec<Met>,
     pub(crate) searched: Vec<Searched>,
     pub(crate) readings: Vec<Reading>,
@@ -188,6 +228,25 @@ impl Operations {
         assert_eq!(before, None, "each operation has a number of its own");
     }
 
+    /// Sets or clears the lane in which an operation must keep its place.
+    pub(crate) fn set_lane(&self, number: Number, lane: Option<Lane>) {
+        let lanes = &mut self.lock().lanes;
+        match lane {
+            Some(lane) => lanes.insert(number, lane),
+            None => lanes.remove(&number),
+        };
+    }
+
+    /// A call has returned an error.
+    pub(crate) fn refused(&self, refused: Refused) {
+        self.lock().refused.push(refused);
+    }
+
+    /// The newest transaction of a partition that a client was told is committed.
+    pub(crate) fn acknowledged(&self, partition: PartitionId) -> Mark {
+        self.lock().acknowledged.get(&partition).copied().unwrap_or(Mark::NONE)
+    }
+
     /// An attempt carries this data.
     pub(crate) fn sends(&self, number: Number, data: &[u8]) {
         let mut history = self.lock();
@@ -265,6 +324,11 @@ impl Operations {
         change: impl FnOnce(&mut Option<(Time, Ending)>, Time) -> bool,
     ) {
         let mut history = self.lock();
+        if let Ending::Committed(id) = ending {
+            let partition = history.operations[&number].partition;
+            let newest = history.acknowledged.entry(partition).or_default();
+            *newest = id.mark().max(*newest);
+        }
         let operation = history.operations.get_mut(&number).expect("it has begun");
         let text = format_args!("operation {} ends: {ending:?}", number.0);
         let words = format_args!("operation {} ends: {ending}", number.0);

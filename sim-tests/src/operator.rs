@@ -12,7 +12,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use madsim::time::sleep;
-use waltz_client::{Client, ClientConfig, Mark, NoDatabase, OperatorRequest, Partitions};
+use waltz_client::{
+    Client, ClientConfig, Mark, NoDatabase, OperateError, OperatorRefusal, OperatorRequest,
+    Partitions,
+};
 use waltz_core::id::{Member, NodeId, PartitionId, ReplicaSet, TransactionId};
 use waltz_core::io::Address;
 use waltz_core::journal::Place;
@@ -384,12 +387,19 @@ impl Operator {
         (0..self.plan.shape.partitions + self.lock().added).map(PartitionId)
     }
 
-    async fn ask(&self, request: OperatorRequest) {
-        let client = self.lock().client.clone();
-        if let Some(client) = client {
-            // A refusal is as good: what is wanted still is asked for again.
-            drop(client.operate(request).await);
+    /// Sends a request, and returns whether it was granted. Callers repeat a refused request if they still want it.
+    async fn ask(&self, request: OperatorRequest) -> bool {
+        let Some(client) = self.lock().client.clone() else { return false };
+        let result = client.operate(request.clone()).await;
+        // The operator only uses marks that some client has applied.
+        if let Err(OperateError::Refused(
+            refusal @ (OperatorRefusal::BeyondLog { .. }
+            | OperatorRefusal::ConsumerBeyondLog { .. }),
+        )) = &result
+        {
+            self.history.accuse(format!("refusals: {request:?} was told \"{refusal}\""));
         }
+        result.is_ok()
     }
 
     fn note(&self, partition: PartitionId, text: fmt::Arguments<'_>) {

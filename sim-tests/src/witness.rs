@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use waltz_client::Transaction;
-use waltz_core::id::{PartitionId, ReqId, TransactionId};
+use waltz_core::id::{Mark, PartitionId, ReqId, TransactionId};
 use waltz_core::io::Address;
 use waltz_runtime_sim::{Event, SimWorld};
 use waltz_trace_viewer::Kind;
@@ -105,6 +105,17 @@ impl Witness {
             self.accuse(&mut state, text);
         }
         state.shown.insert((partition, id), shown);
+    }
+
+    /// The newest transaction of a partition that any client was shown.
+    pub(crate) fn newest(&self, partition: PartitionId) -> Mark {
+        let ids = (partition, TransactionId(0))..=(partition, TransactionId(u64::MAX));
+        self.lock().shown.range(ids).next_back().map_or(Mark::NONE, |((_, id), _)| id.mark())
+    }
+
+    /// The furthest mark up to which any replica has trimmed a partition.
+    pub(crate) fn start(&self, partition: PartitionId) -> Mark {
+        self.history.start(partition)
     }
 
     /// Something that a client was shown is not as it must be.

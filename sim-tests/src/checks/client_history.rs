@@ -8,6 +8,8 @@
 //! - Each operation completes once, unless its client was killed. If an in-doubt result is resolved later, that answer
 //!   must be correct.
 //! - Real-time order: an operation reported as committed before another one started has the lower id in its partition.
+//! - Call order: one client's plain appends to a partition have ascending ids. So have its contexts with one order key,
+//!   except those that were executed again.
 //! - Current reads: a request for the end of a log covers everything reported as committed before the request.
 //!
 //! Prefix agreement and conflict freedom are the promises 3 and 5.
@@ -39,6 +41,7 @@ fn judge(clients: &ClientHistory, logs: &BTreeMap<PartitionId, &[Stored]>) -> Ve
     broken.extend(endless.map(|number| format!("operation {} was not told its end", number.0)));
     broken.extend(fates(clients, &places));
     broken.extend(real_time_order(clients, &places));
+    broken.extend(call_order(clients, &places));
     broken.extend(stale_readings(clients, &places));
     broken
 }
@@ -155,6 +158,24 @@ fn real_time_order(clients: &ClientHistory, places: &Places) -> Vec<String> {
     broken
 }
 
+/// Operations are numbered in the order of their calls.
+fn call_order(clients: &ClientHistory, places: &Places) -> Vec<String> {
+    let (mut last, mut broken) = (BTreeMap::new(), Vec::new());
+    for (number, lane) in &clients.lanes {
+        let Some(&(partition, id)) = places.get(number) else { continue };
+        let life = clients.operations[number].life;
+        if let Some((earlier, its_id)) = last.insert((life, partition, lane), (number.0, id))
+            && its_id > id
+        {
+            broken.push(format!(
+                "operation {} is {partition} {id}, and the same client's earlier operation {earlier} is {its_id}",
+                number.0
+            ));
+        }
+    }
+    broken
+}
+
 fn stale_readings(clients: &ClientHistory, places: &Places) -> Vec<String> {
     let known = acknowledged(clients, places);
     let mut broken = Vec::new();
@@ -174,7 +195,7 @@ fn stale_readings(clients: &ClientHistory, places: &Places) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::{Life, Operation, Reading};
+    use crate::operations::{Lane, Life, Operation, Reading};
     use crate::testing::{P0, SESSION, record};
 
     const LIFE: Life = Life(1);
@@ -256,6 +277,19 @@ mod tests {
         let completed = history(&[(1, 0, 5, Ending::Completed), (2, 6, 9, Ending::Completed)]);
         assert_eq!(broken(&completed, &[2, 1]).len(), 1);
         assert_eq!(broken(&completed, &[1, 2]), [""; 0]);
+    }
+
+    #[test]
+    fn concurrent_operations_of_one_lane_keep_the_order_of_their_calls() {
+        let mut clients = history(&[(1, 0, 5, committed(1)), (2, 0, 5, committed(0))]);
+        for (lanes, violations) in [
+            ([Lane::Appends, Lane::Appends], 1),
+            ([Lane::Key(7), Lane::Key(7)], 1),
+            ([Lane::Key(7), Lane::Key(8)], 0),
+        ] {
+            clients.lanes = [Number(1), Number(2)].into_iter().zip(lanes).collect();
+            assert_eq!(broken(&clients, &[2, 1]).len(), violations, "{lanes:?}");
+        }
     }
 
     #[test]

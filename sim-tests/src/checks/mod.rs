@@ -17,6 +17,7 @@ mod p6_no_false_conflict;
 mod p7_fenced_sessions;
 mod p8_no_corrupt_byte;
 mod p9_liveness;
+mod refusals;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -94,7 +95,7 @@ type Check = fn(&Evidence) -> Vec<String>;
 
 /// Every broken promise, in words.
 pub(crate) fn all(evidence: &Evidence) -> Vec<String> {
-    let checks: [(&str, Check); 14] = [
+    let checks: [(&str, Check); 15] = [
         ("promise 1", p1_dense_ids::check),
         ("promise 2", p2_on_a_quorum::check),
         ("promise 3", p3_prefix_agreement::check),
@@ -106,6 +107,7 @@ pub(crate) fn all(evidence: &Evidence) -> Vec<String> {
         ("promise 9", p9_liveness::check),
         ("promise 10", p10_bounded_memory::check),
         ("client history", client_history::check),
+        ("refusals", refusals::check),
         ("histories", histories::check),
         ("groups", groups::check),
         ("archive", archive::check),

@@ -69,7 +69,7 @@ impl Operator {
         if !reported.is_first_gone {
             let consumer = FIRST.to_owned();
             let gone = OperatorRequest::RemoveConsumer { partition, consumer };
-            reported.is_first_gone = self.operate(gone).await;
+            reported.is_first_gone = self.ask(gone).await;
         }
         for (index, mark) in marks.iter().enumerate().take(known) {
             // Whatever is answered, it may be recorded.
@@ -80,15 +80,7 @@ impl Operator {
 
     async fn report(&self, partition: PartitionId, consumer: &str, mark: Mark) -> bool {
         let consumer = consumer.to_owned();
-        self.operate(OperatorRequest::AdvanceConsumer { partition, consumer, mark }).await
-    }
-
-    async fn operate(&self, request: OperatorRequest) -> bool {
-        let client = self.lock().client.clone();
-        match client {
-            Some(client) => client.operate(request).await.is_ok(),
-            None => false,
-        }
+        self.ask(OperatorRequest::AdvanceConsumer { partition, consumer, mark }).await
     }
 
     /// The partitions that are there from the beginning: nobody appends to others.

@@ -80,6 +80,8 @@ pub struct Overrides {
     pub histories: Option<u32>,
     /// 1: most clients only append, and get receipts instead of records.
     pub writers: Option<u32>,
+    /// 1: clients send bursts that must keep their order, and use marks that only other clients have seen.
+    pub answers: Option<u32>,
     /// 1: the workloads of `histories`, `databases` and `restores` append atomic groups. That of `histories` also uses
     /// colliding keys and request names.
     pub groups: Option<u32>,
@@ -179,6 +181,9 @@ impl Overrides {
         if self.writers.is_some_and(|writers| writers != 0) {
             (plan.workload, plan.services) = (WorkloadKind::Writers, plan.services + 6);
         }
+        if self.answers.is_some_and(|answers| answers != 0) {
+            (plan.workload, plan.services) = (WorkloadKind::Answers, plan.services + 2);
+        }
         if self.groups.is_some_and(|groups| groups != 0) {
             plan.groups = true;
             // Older versions refuse groups.
@@ -196,7 +201,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 29] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 30] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -221,6 +226,7 @@ impl Overrides {
             ("logs", self.logs),
             ("histories", self.histories),
             ("writers", self.writers),
+            ("answers", self.answers),
             ("groups", self.groups),
             ("disasters", self.disasters),
             ("hours", self.hours),
@@ -254,6 +260,7 @@ impl Overrides {
             "calm" => Some(&mut self.calm),
             "logs" => Some(&mut self.logs),
             "writers" => Some(&mut self.writers),
+            "answers" => Some(&mut self.answers),
             "histories" => Some(&mut self.histories),
             "groups" => Some(&mut self.groups),
             // `upheaval` is the older name, which saved commands may still use.

@@ -43,7 +43,7 @@ struct Part<S> {
 /// The memory of one instance. It outlives the instance's process, as a database does.
 pub(crate) struct App<S> {
     host: Address,
-    witness: Witness,
+    pub(super) witness: Witness,
     /// How long a transaction takes to apply.
     pace: Duration,
     /// Its client has no callbacks, so its state stays empty.
@@ -83,14 +83,6 @@ impl<S: State> App<S> {
     /// What is applied of a partition.
     pub(crate) fn mark(&self, partition: PartitionId) -> Mark {
         self.lock().get(&partition).map_or(Mark::NONE, |part| part.mark)
-    }
-
-    /// Raises the mark of an append-only instance to that of its client, and returns it.
-    pub(super) fn advance(&self, partition: PartitionId, mark: Mark) -> Mark {
-        let mut parts = self.lock();
-        let part = parts.entry(partition).or_default();
-        part.mark = part.mark.max(mark);
-        part.mark
     }
 
     /// The event of a record with this data.

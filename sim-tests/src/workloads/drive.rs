@@ -136,16 +136,11 @@ async fn start<S: State>(
     let history = (stage.operations.clone(), numbers);
     let instance =
         Instance::start(&stage.world, (app.host().clone(), config), app.clone(), history);
+    // Trims don't wait for clients that only append.
     if !app.is_append_only {
         stage.followers.add(move |partition| app.mark(partition));
-        return instance.await;
     }
-    let instance = instance.await;
-    let follower = instance.clone();
-    stage.followers.add(move |partition| {
-        app.advance(partition, follower.client().high_water_mark(partition).unwrap_or_default())
-    });
-    instance
+    instance.await
 }
 
 /// Spreads the steps over the storm and over the workers of all instances.

@@ -1,31 +1,27 @@
 //! A simulated application instance: calls its client and records each call in the operation history.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use madsim::time::{sleep, timeout};
 use tokio::sync::oneshot;
 use waltz_client::{
-    AppendError, Client, ClientConfig, Conflict, FeedError, History, HistoryOptions, Mark,
-    NoDatabase, Outcome, PartitionId, Partitions, RequestName, SubmitOptions,
+    AppendError, Client, ClientConfig, Conflict, FeedError, FetchError, History, HistoryOptions,
+    Mark, NoDatabase, Outcome, PartitionId, Partitions, RequestName, SubmitOptions, TransactionId,
 };
 use waltz_core::io::Address;
 use waltz_core::query::{Order, Search};
 use waltz_runtime_sim::SimWorld;
 
 use super::app::{App, Callbacks, State};
+use super::calls::Calls;
 use super::intent::{Intent, Numbers, Timeout};
 use super::questions::Questions;
 use super::submitted::Submitted;
 use super::succession::{Living, Succession};
-use crate::operations::{Ending, Met, Operations, Reading, Searched};
-
-#[derive(Debug, Default)]
-struct Narrowed {
-    times: AtomicU64,
-    now: AtomicU64,
-}
+use crate::operations::{Ending, Lane, Met, Needs, Operations, Reading, Searched};
 
 /// One application instance on a host of its own; clones share it.
 pub(crate) struct Instance<S> {
@@ -37,9 +33,7 @@ pub(crate) struct Instance<S> {
     numbers: Numbers,
     clients: Succession,
     questions: Questions,
-    /// How often some partitions were left out, and how many wait to be mounted again: a flush
-    /// does not wait for what is not mounted.
-    narrowed: Arc<Narrowed>,
+    calls: Calls,
     /// One restart at a time: another one would end it halfway.
     restarting: Arc<tokio::sync::Mutex<()>>,
 }
@@ -55,7 +49,7 @@ impl<S> Clone for Instance<S> {
             numbers: self.numbers.clone(),
             clients: self.clients.clone(),
             questions: self.questions.clone(),
-            narrowed: self.narrowed.clone(),
+            calls: self.calls.clone(),
             restarting: self.restarting.clone(),
         }
     }
@@ -91,9 +85,10 @@ impl<S: State> Instance<S> {
     ) -> Self {
         let client = start_client(world, &host, config.clone(), &app).await;
         let clients = Succession::new(Living { client, life: operations.live() });
-        let questions = Questions::start(operations.clone(), clients.clone());
-        let world = world.clone();
-        let (narrowed, restarting) = Default::default();
+        let witness = app.witness.clone();
+        let calls = Calls { operations: operations.clone(), witness, narrowed: Arc::default() };
+        let questions = Questions::start(calls.clone(), clients.clone());
+        let (world, restarting) = (world.clone(), Arc::default());
         Self {
             world,
             host,
@@ -103,7 +98,7 @@ impl<S: State> Instance<S> {
             numbers,
             clients,
             questions,
-            narrowed,
+            calls,
             restarting,
         }
     }
@@ -118,6 +113,11 @@ impl<S: State> Instance<S> {
 
     pub(crate) fn host(&self) -> &Address {
         &self.host
+    }
+
+    /// The newest transaction that any client knows to be committed.
+    pub(crate) fn committed(&self, partition: PartitionId) -> Mark {
+        self.calls.committed(partition)
     }
 
     /// Ends the client's process and starts it again, with what it has applied: asked to close
@@ -135,13 +135,13 @@ impl<S: State> Instance<S> {
 
     /// Mounts only some partitions for a while, then all of them again.
     pub(crate) async fn narrow(&self, some: Partitions, pause: Duration) {
-        self.narrowed.times.fetch_add(1, Ordering::Relaxed);
-        self.narrowed.now.fetch_add(1, Ordering::Relaxed);
+        self.calls.narrowed.times.fetch_add(1, Ordering::Relaxed);
+        self.calls.narrowed.now.fetch_add(1, Ordering::Relaxed);
         // A client that was closed meanwhile mounts nothing, and that is fine.
         drop(self.client().set_partitions(some).await);
         sleep(pause).await;
         drop(self.client().set_partitions(Partitions::All).await);
-        self.narrowed.now.fetch_sub(1, Ordering::Relaxed);
+        self.calls.narrowed.now.fetch_sub(1, Ordering::Relaxed);
     }
 
     /// Submits a context that computes its intent from what was applied, as often as it takes;
@@ -152,9 +152,23 @@ impl<S: State> Instance<S> {
         timeout: Timeout,
         compute: impl Fn(&S) -> Option<Intent> + Send + Sync + 'static,
     ) -> Ending {
-        let number = self.numbers.next();
+        self.submit_ordered(partition, timeout, None, compute).await
+    }
+
+    /// Like [`Self::submit`]. `order` has an order key, and how long each execution takes.
+    pub(crate) async fn submit_ordered(
+        &self,
+        partition: PartitionId,
+        timeout: Timeout,
+        order: Option<(u64, Duration)>,
+        compute: impl Fn(&S) -> Option<Intent> + Send + Sync + 'static,
+    ) -> Ending {
+        let (number, (key, takes)) = (self.numbers.next(), order.unzip());
         let Living { client, life } = self.clients.now();
         self.operations.begin(number, partition, life);
+        self.operations.set_lane(number, key.map(Lane::Key));
+        let is_at_limit = self.app.with(partition, &compute).is_some_and(|it| it.is_at_limit());
+        let call = self.calls.begin(partition, Needs { is_at_limit, ..Needs::default() });
         let context = Submitted {
             number,
             partition,
@@ -162,10 +176,11 @@ impl<S: State> Instance<S> {
             operations: self.operations.clone(),
             questions: self.questions.clone(),
             compute,
-            computed_at: Mark::NONE,
+            takes: takes.unwrap_or_default(),
+            computed_at: None,
             unless: None,
         };
-        let mut options = SubmitOptions::default();
+        let mut options = key.into_iter().fold(SubmitOptions::default(), SubmitOptions::order_key);
         if let Timeout::Until(time) = timeout {
             options = options.timeout(time);
         }
@@ -173,7 +188,10 @@ impl<S: State> Instance<S> {
         let ending = match await_for(timeout, submission).await {
             Some(Outcome::Committed(id)) => Ending::Committed(id),
             Some(Outcome::Ignored) => Ending::Never("ignored".to_owned()),
-            Some(Outcome::Failed(error)) => Ending::Never(error.to_string()),
+            Some(Outcome::Failed(error)) => {
+                call.fails(&error);
+                Ending::Never(error.to_string())
+            }
             Some(Outcome::InDoubt(_)) => Ending::InDoubt,
             Some(Outcome::Abandoned) | None => return Ending::InDoubt,
         };
@@ -206,6 +224,10 @@ impl<S: State> Instance<S> {
         self.operations.begin(number, partition, life);
         let data = intent.data(number);
         self.operations.sends(number, &data);
+        self.operations.set_lane(number, intent.unless.is_none().then_some(Lane::Appends));
+        let is_at_limit = intent.is_at_limit();
+        let needs = Needs { reaches: computed_at, reads_after: None, is_at_limit };
+        let call = self.calls.begin(partition, needs);
         let event = self.app.event_in(&data);
         let mut request = intent.request(data, event, computed_at);
         if let Timeout::Until(time) = timeout {
@@ -226,6 +248,7 @@ impl<S: State> Instance<S> {
                 return Ending::InDoubt;
             }
             Some(Err(error)) => {
+                call.fails(&error);
                 if let AppendError::Conflict { id, lock, exact } = error {
                     let conflict = Conflict { id, lock, exact };
                     let (unless, looks_up) = (intent.checked(), intent.unless.is_some());
@@ -247,17 +270,21 @@ impl<S: State> Instance<S> {
     }
 
     /// Sends an intent three times under one request name: twice concurrently, and then with a newer mark.
-    pub(crate) async fn append_named(&self, partition: PartitionId, intent: Intent) {
+    pub(crate) async fn append_named(&self, partition: PartitionId, since: Mark, intent: Intent) {
         let number = self.numbers.next();
         let Living { client, life } = self.clients.now();
         self.operations.begin(number, partition, life);
         let data = intent.data(number);
         self.operations.sends(number, &data);
-        let name = RequestName::new(&number.0.to_string()).since(self.app.mark(partition));
+        let name = RequestName::new(&number.0.to_string()).since(since);
         let attempt = || {
-            let request =
-                intent.request(data.clone(), self.app.event_in(&data), self.app.mark(partition));
-            client.append_once(partition, request, name, None)
+            let at = self.app.mark(partition);
+            let request = intent.request(data.clone(), self.app.event_in(&data), at);
+            let (reaches, is_at_limit) = (since.max(at), intent.is_at_limit());
+            let needs = Needs { reaches, reads_after: Some(since.min(at)), is_at_limit };
+            let call = self.calls.begin(partition, needs);
+            let append = client.append_once(partition, request, name, None);
+            async move { append.await.inspect_err(|error| call.fails(error)) }
         };
         let (first, second) = futures_util::future::join(attempt(), attempt()).await;
         let results = [first, second, attempt().await];
@@ -283,7 +310,10 @@ impl<S: State> Instance<S> {
         let options = if *with_readers { options.with_readers() } else { options };
         let options = if *order == Order::NewestFirst { options.newest_first() } else { options };
         let invoked = self.operations.now();
-        let history = self.client().history_with(partition, query, options).await?;
+        let needs = Needs { reaches: *after, reads_after: Some(*after), is_at_limit: false };
+        let call = self.calls.begin(partition, needs);
+        let history = self.client().history_with(partition, query, options).await;
+        let history = history.inspect_err(|error| call.fails(error))?;
         if history.newest < *upto {
             self.operations.reads(Reading { partition, invoked, mark: history.newest });
         }
@@ -296,6 +326,19 @@ impl<S: State> Instance<S> {
         Ok(history)
     }
 
+    /// Fetches the data of a transaction.
+    pub(crate) async fn fetch(
+        &self,
+        partition: PartitionId,
+        id: TransactionId,
+    ) -> Result<Bytes, FetchError> {
+        let reads_after = Some(Mark::before(id));
+        let needs = Needs { reaches: id.mark(), reads_after, is_at_limit: false };
+        let call = self.calls.begin(partition, needs);
+        let fetched = async { self.client().fetch(partition, id).await?.bytes().await };
+        fetched.await.inspect_err(|error| call.fails(error))
+    }
+
     /// Waits until it is known what became of everything that ended in doubt, or that it can't be.
     pub(crate) async fn settle(&self) {
         self.questions.settle().await;
@@ -304,10 +347,11 @@ impl<S: State> Instance<S> {
     /// Flushes, and notes how far every partition was applied then. Says what went wrong.
     pub(crate) async fn flush(&self, partitions: u32) -> Result<(), String> {
         let (client, invoked) = (self.client(), self.operations.now());
-        let before = self.narrowed.times.load(Ordering::Relaxed);
-        let whole = self.narrowed.now.load(Ordering::Relaxed) == 0;
-        client.flush().await.map_err(|error| error.to_string())?;
-        if !whole || before != self.narrowed.times.load(Ordering::Relaxed) {
+        let call = self.calls.begin(PartitionId(0), Needs::default());
+        let flushed = client.flush().await.inspect_err(|error| call.fails(error));
+        flushed.map_err(|error| error.to_string())?;
+        // A flush does not wait for partitions that are not mounted.
+        if call.was_narrowed() {
             return Ok(());
         }
         for partition in (0..partitions).map(PartitionId) {

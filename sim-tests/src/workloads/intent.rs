@@ -9,7 +9,11 @@ use waltz_client::{
 };
 
 use super::groups::header_of;
+use crate::cluster::LIMITS;
 use crate::operations::Number;
+
+/// The most bytes that a record of any workload has beside its body.
+const MOST_OVERHEAD: usize = 256;
 
 pub(super) type Locks = Vec<(LockKind, PartitionLocalLock)>;
 
@@ -23,6 +27,8 @@ pub(crate) struct Intent {
     /// Its condition.
     pub(crate) unless: Option<Query>,
     pub(crate) body: Vec<u8>,
+    /// Whether the client resends it as an append if it gets lost.
+    pub(crate) is_resent: bool,
 }
 
 impl Intent {
@@ -56,7 +62,15 @@ impl Intent {
             let request = AppendRequest::new(data.clone()).header(header).event(&event);
             locks.iter().fold(request, |request, (kind, lock)| request.lock(*kind, *lock))
         });
-        members.reduce(AppendRequest::followed_by).expect("there is a member").at(computed_at)
+        let request = members.reduce(AppendRequest::followed_by).expect("there is a member");
+        if self.is_resent { request.retries(u32::MAX) } else { request }.at(computed_at)
+    }
+
+    /// Whether its records may be over the nodes' size limit, allowing for headers, locks and labels.
+    pub(super) fn is_at_limit(&self) -> bool {
+        let members = self.following.len() + 1;
+        let limit = if members == 1 { LIMITS.record } else { LIMITS.group() };
+        members * (self.body.len() + MOST_OVERHEAD) > limit as usize
     }
 
     /// Asks for it in a context that executes.

@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use madsim::time::{sleep, timeout};
+use madsim::time::{Instant, sleep, timeout};
 use tokio::sync::oneshot;
 use waltz_client::{
-    AppendRequest, Client, ClientConfig, FeedOptions, Log, LogChange, LogId, LogSettings, Mark,
-    NoDatabase, OperateError, OperatorRefusal, OperatorRequest, PartitionId, Partitions,
+    AppendRequest, Client, ClientConfig, ConnectError, FeedOptions, Log, LogChange, LogId,
+    LogSettings, Mark, NoDatabase, OperateError, OperatorRefusal, OperatorRequest, PartitionId,
+    Partitions,
 };
 use waltz_core::io::Address;
 use waltz_core::time::Random;
@@ -23,6 +24,8 @@ const P: PartitionId = PartitionId(0);
 const PAUSE: Duration = Duration::from_millis(100);
 /// After so many answers that there is no such log nobody asks once more: no node is cut off for so long.
 const DOUBTS: u32 = 100;
+/// No node's lease lasts this long, even on a slow clock. After that, no node may deny that a log exists.
+const LONGEST_LEASE: Duration = Duration::from_secs(4);
 /// How many records a log gets at most before it is deleted.
 const RECORDS: u64 = 8;
 
@@ -96,7 +99,8 @@ impl<R: Runtime + Clone> Keeper<R> {
         let former = self.former.take();
         let name = former.map_or(NAMES[(self.random.bits() % 2) as usize], |(name, _)| name);
         let id = self.make(name).await;
-        let client = self.connect(name).await;
+        let mut broken = Vec::new();
+        let client = self.connect(name, &mut broken).await;
         let (mut committed, mut sent) = (BTreeSet::new(), BTreeSet::new());
         for number in 0..1 + self.random.bits() % RECORDS {
             let data = format!("{name} {} {number}", id.0);
@@ -105,7 +109,6 @@ impl<R: Runtime + Clone> Keeper<R> {
                 committed.insert(data);
             }
         }
-        let mut broken = Vec::new();
         let read = read(&self.operator, name).await;
         let once: BTreeSet<_> = read.iter().cloned().collect();
         if once.len() != read.len() || !once.is_subset(&sent) || !committed.is_subset(&once) {
@@ -158,11 +161,20 @@ impl<R: Runtime + Clone> Keeper<R> {
     }
 
     /// Asks any node, as every service does that is told the name alone.
-    async fn connect(&self, name: &str) -> Client {
+    async fn connect(&self, name: &str, broken: &mut Vec<String>) -> Client {
+        let listed = Instant::now();
         loop {
+            let is_known_to_all = listed.elapsed() > LONGEST_LEASE;
             let config = self.config.clone().log(name);
             match Client::connect_on(self.runtime.clone(), config, NoDatabase::newest()).await {
                 Ok(client) => return client,
+                Err(ConnectError::Unreachable { addresses, reason })
+                    if addresses.is_empty() && is_known_to_all =>
+                {
+                    broken.push(format!(
+                        "refusals: log {name} exists, and a client was told: {reason}"
+                    ));
+                }
                 // A node may not have heard of it.
                 Err(_) => sleep(PAUSE).await,
             }

@@ -1,8 +1,10 @@
 //! The client workloads, one per file. All use the public client API.
 
+mod answers;
 mod app;
 pub(crate) mod bank;
 mod big_records;
+mod calls;
 mod drive;
 mod family;
 mod flood;
@@ -71,6 +73,8 @@ pub enum WorkloadKind {
     Histories,
     /// Clients that only append. `--set writers=1` chooses it.
     Writers,
+    /// Bursts of ordered calls, and calls with other clients' marks. `--set answers=1` chooses it.
+    Answers,
 }
 
 impl WorkloadKind {
@@ -162,6 +166,7 @@ pub(crate) async fn perform(stage: &Stage) -> Finished {
             drive(stage, histories::Histories { is_upgraded, has_groups: stage.plan.groups }).await
         }
         WorkloadKind::Writers => drive(stage, writers::Writers).await,
+        WorkloadKind::Answers => drive(stage, answers::Answers).await,
         WorkloadKind::Flood => drive(stage, flood::Flood).await,
     };
     Finished { unfinished, bank: None }

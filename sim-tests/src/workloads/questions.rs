@@ -3,8 +3,9 @@
 use tokio::sync::{mpsc, oneshot};
 use waltz_client::{ClientError, InDoubt};
 
+use super::calls::Calls;
 use super::succession::Succession;
-use crate::operations::{Number, Operations};
+use crate::operations::{Needs, Number};
 
 /// How many clients are asked at most.
 const MOST_CLIENTS: usize = 20;
@@ -21,9 +22,9 @@ pub(super) struct Questions(mpsc::UnboundedSender<Message>);
 
 impl Questions {
     /// Begins to ask the client that there is at each time.
-    pub(super) fn start(operations: Operations, clients: Succession) -> Self {
+    pub(super) fn start(calls: Calls, clients: Succession) -> Self {
         let (sender, messages) = mpsc::unbounded_channel();
-        drop(madsim::task::spawn(answer_all(messages, operations, clients)));
+        drop(madsim::task::spawn(answer_all(messages, calls, clients)));
         Self(sender)
     }
 
@@ -44,14 +45,14 @@ impl Questions {
 
 async fn answer_all(
     mut messages: mpsc::UnboundedReceiver<Message>,
-    operations: Operations,
+    calls: Calls,
     clients: Succession,
 ) {
     let mut asking = Vec::new();
     while let Some(message) = messages.recv().await {
         match message {
             Message::Ask(number, in_doubt) => {
-                let answer = answer(operations.clone(), clients.clone(), number, in_doubt);
+                let answer = answer(calls.clone(), clients.clone(), number, in_doubt);
                 asking.push(madsim::task::spawn(answer));
             }
             Message::Settle(settled) => {
@@ -66,10 +67,12 @@ async fn answer_all(
 }
 
 /// Asks until a client answers: one that is closed or killed meanwhile has a successor.
-async fn answer(operations: Operations, clients: Succession, number: Number, in_doubt: InDoubt) {
+async fn answer(calls: Calls, clients: Succession, number: Number, in_doubt: InDoubt) {
+    let needs = Needs { reads_after: Some(in_doubt.mark), ..Needs::default() };
+    let (call, operations) = (calls.begin(in_doubt.partition(), needs), &calls.operations);
     let (mut resolution, mut living) = (None, clients.now());
     for _ in 0..MOST_CLIENTS {
-        match living.client.outcome_of(&in_doubt).await {
+        match living.client.outcome_of(&in_doubt).await.inspect_err(|error| call.fails(error)) {
             Ok(answer) => {
                 resolution = Some(answer);
                 break;

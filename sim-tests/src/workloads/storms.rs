@@ -68,11 +68,7 @@ async fn fetch(instance: &Instance<Bodies>, step: &mut Step) {
         return;
     }
     let id = TransactionId(step.below(count));
-    let fetched = match instance.client().fetch(partition, id).await {
-        Ok(fetched) => fetched.bytes().await,
-        Err(error) => Err(error),
-    };
-    match fetched {
+    match instance.fetch(partition, id).await {
         Ok(data) => {
             let applied = instance.app().with(partition, |bodies| bodies.0[id.0 as usize].clone());
             if data.get(8..) != Some(&applied) {
@@ -80,9 +76,8 @@ async fn fetch(instance: &Instance<Bodies>, step: &mut Step) {
                 instance.app().object(text);
             }
         }
-        // A server that was replaced may not know it yet.
-        Err(FetchError::Closed | FetchError::NotCommitted { .. } | FetchError::Failed(_)) => {}
-        Err(FetchError::Trimmed { start, .. }) if start.includes(id) => {}
+        // `checks/refusals.rs` judges whether it was trimmed.
+        Err(FetchError::Closed | FetchError::Failed(_) | FetchError::Trimmed { .. }) => {}
         Err(error) => instance.app().object(format!("{partition} {id} was fetched: {error}")),
     }
 }

@@ -1,7 +1,9 @@
 //! The context of a submitted operation. It records its outcome in the history even if its handle was dropped.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use madsim::time::sleep;
 use waltz_client::{
     CallbackError, Conflict, InDoubt, Mark, PartitionId, Query, SubmitError, TransactionBuilder,
     TransactionContext,
@@ -20,8 +22,10 @@ pub(super) struct Submitted<S, F> {
     pub(super) operations: Operations,
     pub(super) questions: Questions,
     pub(super) compute: F,
-    /// The mark of the last execution.
-    pub(super) computed_at: Mark,
+    /// How long an execution takes.
+    pub(super) takes: Duration,
+    /// The mark of the last execution, if there was one.
+    pub(super) computed_at: Option<Mark>,
     /// What that has checked, if it had a condition.
     pub(super) unless: Option<Query>,
 }
@@ -34,7 +38,12 @@ impl<S: State, F: Fn(&S) -> Option<Intent> + Send + Sync + 'static> TransactionC
     }
 
     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
-        self.computed_at = builder.high_water_mark();
+        if self.computed_at.replace(builder.high_water_mark()).is_some() {
+            self.operations.set_lane(self.number, None);
+        }
+        if !self.takes.is_zero() {
+            sleep(self.takes).await;
+        }
         let Some(intent) = self.app.with(self.partition, &self.compute) else { return Ok(false) };
         self.unless = intent.checked();
         let data = intent.data(self.number);
@@ -55,7 +64,7 @@ impl<S: State, F: Fn(&S) -> Option<Intent> + Send + Sync + 'static> TransactionC
     }
 
     fn on_lock_failure(&mut self, conflict: &Conflict) {
-        let (partition, computed_at) = (self.partition, self.computed_at);
+        let (partition, computed_at) = (self.partition, self.computed_at.expect("it was executed"));
         let (conflict, unless) = (*conflict, self.unless.clone());
         self.operations.meets(Met { partition, computed_at, conflict, unless, looks_up: false });
     }

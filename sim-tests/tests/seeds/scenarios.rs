@@ -65,6 +65,11 @@ fn append_only_clients_learn_each_outcome_from_receipts() {
 }
 
 #[test]
+fn calls_keep_their_order_and_refusals_are_true() {
+    assert_passes("answers=1", 4, 0..300);
+}
+
+#[test]
 fn groups_are_atomic_and_keys_and_request_names_are_exact() {
     assert_passes("groups=1,histories=1", 3, 0..100);
     assert_passes("groups=1,histories=1,archiving=1", 1, 40..60);

@@ -43,7 +43,7 @@ pub(crate) struct Arguments {
     #[arg(long, requires = "table")]
     pub(crate) json: bool,
 
-    /// Visit every state of two sessions on three replicas, breadth first, from all start states or from this one
+    /// Visit every state of two sessions on three or four replicas, breadth first, from all start states or from this one
     #[arg(long, value_name = "START", group = "what", value_parser = start)]
     pub(crate) explore: Option<Option<String>>,
 
