@@ -236,9 +236,11 @@ impl State {
                 };
                 // A restore adds earlier identities to a log's lineage. A fork also gives the log a new identity.
                 let is_renamed = name.is_some_and(|name| name != first.lineage.log());
-                if index == 0 || has_past(&first.lineage) && !is_renamed {
-                    one.lacks.take_if(|id| first.start.includes(*id) && one.end.includes(*id));
-                }
+                // What follows the restored transactions was appended here, and was trimmed without being archived.
+                let restored = first.lineage.names().find_map(|(_, shared)| shared);
+                let restored = restored.filter(|_| !is_renamed).unwrap_or(Mark::NONE);
+                let excused = if index == 0 { first.start } else { first.start.min(restored) };
+                one.lacks.take_if(|id| excused.includes(*id) && one.end.includes(*id));
                 false
             });
             if open.is_empty() {

@@ -183,6 +183,17 @@ async fn a_restored_log_lacks_nothing_before_its_start_and_a_forked_one_does() {
 }
 
 #[tokio::test]
+async fn a_restored_log_lacks_its_own_transactions_that_were_trimmed_before_its_first_manifest() {
+    let site = Site::new();
+    site.write(2, 0..4, 5).await;
+    site.write(1, 7..10, 5).await;
+    let lineage = Lineage::new(CreationId(1), vec![(CreationId(2), mark(4))]);
+    let later = ManifestPartition { lineage, start: mark(7), ..partition(1, 10) };
+    site.list(&[manifest(1, &[(0, partition(1, 0))]), manifest(200, &[(0, later)])]).await;
+    assert_eq!(site.told(RestoreTime::Newest).await, [(1, 7, 10, Some(6))]);
+}
+
+#[tokio::test]
 async fn a_restored_cluster_has_no_restore_point_before_its_restore() {
     let site = Site::new();
     site.write(1, 0..10, 5).await;
