@@ -7,6 +7,8 @@ unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS
 unset CARGO_TARGET_DIR
 # A test that lacks a database fails instead of being skipped. Nothing is compiled twice.
 export CI=true CARGO_INCREMENTAL=0
+# `.cargo/config.toml` gives property tests fewer cases unless this is set.
+export PROPTEST_CASES=256
 export PATH=$PATH:$PWD/target/conda/seaweedfs/bin:$PWD/target/conda/cargo-deny/bin
 
 step() { printf '\n== %s (%ss)\n' "$1" "$SECONDS"; }
