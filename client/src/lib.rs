@@ -75,6 +75,7 @@ mod erased;
 #[cfg(feature = "erasure")]
 pub mod erasure;
 mod error;
+mod event_kind;
 mod feed;
 mod health;
 mod history;
@@ -137,6 +138,7 @@ pub use error::{
     AppendError, CallbackError, ClientEnd, ClientError, ConnectError, DataError, FeedError,
     FetchError, OperateError, Outcome, OutcomeError, RefusedAppend, SubmitError,
 };
+pub use event_kind::{EventKind, SkipRecords};
 #[doc(hidden)]
 pub use feed::SharedFeed;
 pub use feed::{Feed, FeedAll, FeedOptions};

@@ -19,6 +19,7 @@ use waltz_protocol::time::WallTime;
 
 use crate::context::AppendRequest;
 use crate::error::{DataError, FetchError};
+use crate::event_kind::EventKind;
 use crate::serializer::Serializer;
 
 /// A committed transaction. Cheap to clone: its bytes are shared.
@@ -212,6 +213,17 @@ impl Transaction {
     /// The event name, if one was set.
     pub fn event(&self) -> Option<&str> {
         self.view().labels().event()
+    }
+
+    /// Whether this is one of the application's events, or which kind of Waltz's own records it is.
+    pub fn event_kind(&self) -> EventKind {
+        EventKind::of(self.event())
+    }
+
+    /// Whether this is a worker's [bookkeeping](EventKind::Bookkeeping). Feeds and custom callbacks get these records,
+    /// and should do nothing with them but advance their mark.
+    pub fn is_bookkeeping(&self) -> bool {
+        self.event_kind() == EventKind::Bookkeeping
     }
 
     /// Returns the value of the label with this name.
