@@ -75,6 +75,11 @@ impl<C: ClientCallbacks> ClientCallbacks for AtOnce<C> {
         }
     }
 
+    async fn stored_mark(&self, partition: PartitionId) -> Result<Option<Mark>, CallbackError> {
+        let _turn = self.turns.acquire().await?;
+        self.callbacks.stored_mark(partition).await
+    }
+
     fn on_feed_end(&self, partition: PartitionId, error: &FeedError) {
         self.callbacks.on_feed_end(partition, error);
     }

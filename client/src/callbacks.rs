@@ -113,6 +113,19 @@ pub trait ClientCallbacks: Send + Sync + 'static {
         }
     }
 
+    /// Reads the mark that the database has now, without changing anything. A worker asks for it before it starts a job
+    /// and before it commits the result, so that it notices a database that has gone back. Calls are coalesced.
+    ///
+    /// The default returns `None`, which turns the check off. Workers then notice such a database only when an apply
+    /// returns [`DatabaseWentBack`](crate::DatabaseWentBack).
+    fn stored_mark(
+        &self,
+        partition: PartitionId,
+    ) -> impl Future<Output = Result<Option<Mark>, CallbackError>> + Send {
+        let _ = partition;
+        async { Ok(None) }
+    }
+
     /// Called when this client can no longer read or append to a partition. For example, the log was trimmed beyond the
     /// application's mark, ends before that mark, or is not the log that the application follows. The default does
     /// nothing; the client logs the error in any case.

@@ -76,10 +76,12 @@ use crate::transaction::{Loader, Transaction};
 /// ```
 #[derive(Debug, Clone)]
 pub struct Client {
-    id: ClientId,
+    pub(crate) id: ClientId,
     pub(crate) calls: CallSender,
     pub(crate) shared: Arc<Shared>,
-    clock: Clock,
+    pub(crate) clock: Clock,
+    #[cfg_attr(not(feature = "workers"), expect(dead_code))]
+    pub(crate) has_callbacks: bool,
     pub(crate) planted: Planted,
     pub(crate) connect_timeout: Duration,
 }
@@ -138,14 +140,8 @@ impl Client {
         let (calls, receiver) = call_queue();
         let shared = Shared::new(config.max_pending, config.max_pending_bytes, telemetry);
         let id = ClientId(runtime.random());
-        let client = Self {
-            id,
-            calls,
-            shared,
-            clock: Clock::of(runtime.clone()),
-            planted: config.planted,
-            connect_timeout: config.connect_timeout,
-        };
+        let client =
+            Self::of_parts(id, calls, shared, &runtime, &config, !callbacks.is_append_only());
         let handles = driver::Handles {
             calls: receiver,
             weak: client.calls.downgrade(),
@@ -165,6 +161,27 @@ impl Client {
                 Err(ConnectError::Unreachable { addresses: Vec::new(), reason: other.to_string() })
             }
             Err(other) => Err(ConnectError::Unreachable { addresses, reason: other.to_string() }),
+        }
+    }
+
+    pub(crate) fn of_parts(
+        id: ClientId,
+        calls: CallSender,
+        shared: Arc<Shared>,
+        runtime: &impl Runtime,
+        config: &ClientConfig,
+        has_callbacks: bool,
+    ) -> Self {
+        let (clock, ClientConfig { planted, connect_timeout, .. }) =
+            (Clock::of(runtime.clone()), config);
+        Self {
+            id,
+            calls,
+            shared,
+            clock,
+            has_callbacks,
+            planted: *planted,
+            connect_timeout: *connect_timeout,
         }
     }
 
@@ -413,14 +430,7 @@ impl Client {
         let (calls, receiver) = call_queue();
         self.begin(Begun::idle(log.to_owned(), receiver, calls.downgrade()));
         let shared = Shared::new(0, 0, Telemetry::silent());
-        Self {
-            id: self.id,
-            calls,
-            shared,
-            clock: self.clock.clone(),
-            planted: self.planted,
-            connect_timeout: self.connect_timeout,
-        }
+        Self { calls, shared, has_callbacks: false, ..self.clone() }
     }
 
     /// Has transactions load their data by this client.

@@ -18,6 +18,8 @@ pub struct Health {
     pub connection_problem: Option<String>,
     /// The partitions that the client has mounted or is trying to mount.
     pub partitions: BTreeMap<PartitionId, PartitionHealth>,
+    /// The problem of each worker whose handlers still run after their timeout, by the worker's name.
+    pub workers: BTreeMap<String, String>,
 }
 
 /// The state of one partition of a client.
@@ -56,11 +58,15 @@ impl Health {
     }
 
     fn disconnected(problem: String) -> Self {
-        Self { connection_problem: Some(problem), partitions: BTreeMap::new() }
+        Self {
+            connection_problem: Some(problem),
+            partitions: BTreeMap::new(),
+            workers: BTreeMap::new(),
+        }
     }
 
-    /// Whether the client is connected and all of its partitions are [ready](PartitionState::Ready). Lag alone does
-    /// not make a client unhealthy.
+    /// Whether the client is connected, all of its partitions are [ready](PartitionState::Ready), and no worker has a
+    /// stuck handler. Lag alone does not make a client unhealthy.
     pub fn is_healthy(&self) -> bool {
         self.problem().is_none()
     }
@@ -72,11 +78,18 @@ impl Health {
 
     /// The first reason why the client is not healthy, if there is one.
     pub fn problem(&self) -> Option<String> {
-        self.connection_problem.clone().or_else(|| {
-            self.partitions.iter().find_map(|(id, PartitionHealth { state, problem, .. })| {
-                Some(format!("partition {id} is {state}: {}", problem.as_ref()?))
+        self.connection_problem
+            .clone()
+            .or_else(|| {
+                self.partitions.iter().find_map(|(id, PartitionHealth { state, problem, .. })| {
+                    Some(format!("partition {id} is {state}: {}", problem.as_ref()?))
+                })
             })
-        })
+            .or_else(|| {
+                self.workers
+                    .first_key_value()
+                    .map(|(name, problem)| format!("worker {name}: {problem}"))
+            })
     }
 }
 

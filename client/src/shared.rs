@@ -37,6 +37,8 @@ pub(crate) struct Shared {
     pub(crate) watches: Arc<Watches>,
     #[cfg(feature = "workers")]
     pub(crate) taps: crate::taps::Taps,
+    #[cfg(feature = "workers")]
+    pub(crate) workers: crate::workers::Registry,
     /// Why the client has ended, once it has.
     pub(crate) end: watch::Sender<Option<ClientEnd>>,
     pub(crate) telemetry: Telemetry,
@@ -62,6 +64,8 @@ impl Shared {
             watches: Arc::default(),
             #[cfg(feature = "workers")]
             taps: Default::default(),
+            #[cfg(feature = "workers")]
+            workers: Default::default(),
             end: watch::Sender::new(None),
             permits: CallPermits::new(most, telemetry.pending.clone()),
             telemetry,

@@ -16,6 +16,8 @@ const BUFFER_BYTES: usize = 8 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct Taps {
     open: Mutex<BTreeMap<PartitionId, Vec<Weak<Tap>>>>,
+    /// Taps of another client, which are only woken.
+    woken: Mutex<BTreeMap<PartitionId, Vec<Weak<Tap>>>>,
     count: AtomicU64,
 }
 
@@ -41,15 +43,27 @@ pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+fn add(taps: &mut Vec<Weak<Tap>>, tap: &Arc<Tap>) {
+    taps.retain(|tap| tap.strong_count() > 0);
+    taps.push(Arc::downgrade(tap));
+}
+
 impl Taps {
+    /// Returns a number that is unique within the client.
+    pub(crate) fn next_number(&self) -> u64 {
+        self.count.fetch_add(1, Ordering::Relaxed)
+    }
+
     pub(crate) fn open(&self, partition: PartitionId) -> Arc<Tap> {
-        let number = self.count.fetch_add(1, Ordering::Relaxed);
+        let number = self.next_number();
         let tap = Arc::new(Tap { number, wake: Notify::new(), buffer: Mutex::default() });
-        let mut open = locked(&self.open);
-        let taps = open.entry(partition).or_default();
-        taps.retain(|tap| tap.strong_count() > 0);
-        taps.push(Arc::downgrade(&tap));
+        add(locked(&self.open).entry(partition).or_default(), &tap);
         tap
+    }
+
+    /// Wakes the reader of another client's tap whenever this client has applied transactions.
+    pub(crate) fn wake_also(&self, partition: PartitionId, tap: &Arc<Tap>) {
+        add(locked(&self.woken).entry(partition).or_default(), tap);
     }
 
     /// The client has applied a partition up to a mark. `runs` has the records that came with their data.
@@ -66,6 +80,13 @@ impl Taps {
             drop(buffer);
             tap.wake.notify_one();
         }
+        let woken = locked(&self.woken);
+        woken
+            .get(&partition)
+            .into_iter()
+            .flatten()
+            .filter_map(Weak::upgrade)
+            .for_each(|tap| tap.wake.notify_one());
     }
 }
 

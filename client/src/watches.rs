@@ -30,6 +30,20 @@ pub(crate) struct FeedPlace {
     pub(crate) beginnings: u64,
     /// What was applied, while the partition is mounted.
     pub(crate) applied: Option<Mark>,
+    /// How often the application's database was found to have gone back.
+    pub(crate) rewinds: u64,
+    /// Whether the database lacks some of what was applied.
+    pub(crate) is_behind: bool,
+}
+
+/// The outcome of comparing the database's stored mark with what was applied.
+#[cfg(feature = "workers")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Checked {
+    /// If the database has gone back, the partition's [`FeedPlace`] says so.
+    Done,
+    Unsupported,
+    Failed,
 }
 
 /// The changes of a lock since they were last taken.
@@ -83,7 +97,16 @@ impl Watches {
     /// A partition's feed begins after a mark.
     pub(crate) fn attached(&self, partition: PartitionId, mark: Mark) {
         self.shift(partition, |place| {
+            let was_behind = std::mem::take(&mut place.is_behind);
+            place.rewinds += u64::from(!was_behind && place.applied > Some(mark));
             (place.beginnings, place.applied) = (place.beginnings + 1, Some(mark));
+        });
+    }
+
+    /// The database lacks transactions that were applied. That lasts until the feed begins again or an apply succeeds.
+    pub(crate) fn went_back(&self, partition: PartitionId) {
+        self.shift(partition, |place| {
+            place.rewinds += u64::from(!std::mem::replace(&mut place.is_behind, true))
         });
     }
 
@@ -109,7 +132,8 @@ impl Watches {
         let Some(last) = runs.last() else { return };
         let mut state = self.state();
         let State { places, inboxes, kept_bytes, .. } = &mut *state;
-        places.entry(partition).or_default().applied = Some(last.last());
+        let place = places.entry(partition).or_default();
+        (place.applied, place.is_behind) = (Some(last.last()), false);
         let watched = if inboxes.is_empty() { &[] } else { runs };
         for record in watched.iter().flat_map(Run::records) {
             for (_, lock) in record.locks().filter(|(kind, _)| kind.changes()) {

@@ -40,6 +40,12 @@ pub(crate) enum Call {
     },
     /// Entities or workers need the records of the feed from now on.
     NeedRecords,
+    /// Starts another client with the same configuration, no partitions and no callbacks.
+    #[cfg(feature = "workers")]
+    Companion(waltz_protocol::id::ClientId, Box<crate::driver::Handles>),
+    /// Compares the database's stored mark with what was applied.
+    #[cfg(feature = "workers")]
+    CheckDatabase(PartitionId, oneshot::Sender<crate::watches::Checked>),
     /// A feed with a machine of its own.
     Feed(Box<Begun>),
     Ask {

@@ -171,6 +171,10 @@ impl<R: Runtime> Driver<R> {
                 client::Executed::Failed
             }
         };
+        #[cfg(feature = "workers")]
+        if let client::Executed::Append { draft, .. } = &result {
+            self.register_holds(partition, draft);
+        }
         self.order.executed(call, partition, result);
     }
 

@@ -11,6 +11,8 @@ mod order;
 mod seeker;
 mod slots;
 mod worker;
+#[cfg(feature = "workers")]
+mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -67,7 +69,7 @@ pub(crate) fn start<R: Runtime>(
 ) {
     let loader = match config.feed {
         FeedMode::Records => None,
-        FeedMode::Headers => Some(Loader(Arc::new(handles.weak))),
+        FeedMode::Headers => Some(Loader(Arc::new(handles.weak.clone()))),
     };
     let (sender, events) = mpsc::unbounded_channel();
     let machine = handles.shared.monitor.share(machine);
@@ -92,6 +94,10 @@ pub(crate) fn start<R: Runtime>(
         apply_deadlines: BTreeSet::new(),
         overdue: 0,
         tally: Tally::default(),
+        #[cfg(feature = "workers")]
+        holds: Default::default(),
+        #[cfg(feature = "workers")]
+        weak: handles.weak,
         runtime: runtime.clone(),
     };
     let end = End { shared: driver.shared.clone(), why: ClientEnd::Abandoned };
@@ -145,6 +151,10 @@ struct Driver<R: Runtime> {
     overdue: usize,
     /// What the turn adds to the counters.
     tally: Tally,
+    #[cfg(feature = "workers")]
+    holds: crate::workers::holds::Holds,
+    #[cfg(feature = "workers")]
+    weak: WeakCallSender,
 }
 
 /// Tells why a client has ended, also when its driver is dropped.
@@ -313,6 +323,8 @@ impl<R: Runtime> Driver<R> {
         if let Call::Append { partition, draft, at, limits, append } = call {
             let call = append.waiter.call();
             self.tally.add(Count::Appends, 1);
+            #[cfg(feature = "workers")]
+            self.register_holds(partition, &draft);
             self.slots.insert(call, Slot::Append { partition, since: now, append });
             let input = ClientInput::Append { call, partition, draft, at, patience: limits };
             machine.step(now, input, effects);
@@ -354,6 +366,16 @@ impl<R: Runtime> Driver<R> {
                 return Some(ClientInput::Cancel { call, partition });
             }
             Call::NeedRecords => return Some(ClientInput::NeedRecords),
+            #[cfg(feature = "workers")]
+            Call::Companion(id, handles) => {
+                self.start_companion(id, *handles);
+                return None;
+            }
+            #[cfg(feature = "workers")]
+            Call::CheckDatabase(partition, done) => {
+                self.work(partition, Work::Check(done));
+                return None;
+            }
             Call::Feed(begun) => {
                 self.feed(*begun);
                 return None;

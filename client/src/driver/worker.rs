@@ -28,6 +28,8 @@ use crate::shared::Shared;
 use crate::stall::not_applied;
 use crate::telemetry::{Count, PartitionTelemetry, Telemetry};
 use crate::transaction::{Loader, Transaction};
+#[cfg(feature = "workers")]
+use crate::watches::Checked;
 
 pub(crate) enum Work {
     Begin {
@@ -51,6 +53,9 @@ pub(crate) enum Work {
         attachment: Attachment,
         fork: LogFork,
     },
+    /// Compares the database's stored mark with what was applied.
+    #[cfg(feature = "workers")]
+    Check(tokio::sync::oneshot::Sender<Checked>),
     /// More was applied than is left after a fork.
     Forked(LogFork),
     /// The feed has ended for good.
@@ -130,6 +135,8 @@ impl<T: Timer> Worker<T> {
                     let result = result.map_err(|error| in_words(&error));
                     self.tell(Event::Followed { attachment, result });
                 }
+                #[cfg(feature = "workers")]
+                Work::Check(done) => _ = done.send(self.check().await),
                 Work::Forked(fork) => self.callbacks.on_fork(self.partition, &fork),
                 Work::Apply { attachment, runs, owned } => {
                     self.committed.extend(owned);
@@ -153,6 +160,24 @@ impl<T: Timer> Worker<T> {
         }
         self.shared.watches.follow(self.partition, start.as_ref().ok().and_then(|start| start.log));
         self.tell(Event::Began { attachment, start: start.map_err(|error| in_words(&error)) });
+    }
+
+    #[cfg(feature = "workers")]
+    async fn check(&mut self) -> Checked {
+        let (partition, shared) = (self.partition, &self.shared);
+        match self.callbacks.stored_mark(partition).await {
+            Ok(None) => Checked::Unsupported,
+            Ok(Some(stored)) => {
+                if shared.marks.of(partition) > Some(stored) {
+                    shared.watches.went_back(partition);
+                }
+                Checked::Done
+            }
+            Err(error) => {
+                tracing::warn!(%partition, %error, "jobs wait, because the database's mark can't be read");
+                Checked::Failed
+            }
+        }
     }
 
     async fn apply(&mut self, attachment: Attachment, runs: &[Run]) {
@@ -183,6 +208,10 @@ impl<T: Timer> Worker<T> {
         let runs: Vec<_> = runs.iter().filter_map(|run| run.slice(first, mark)).collect();
         self.shared.watches.applied(self.partition, &runs, self.loader.is_none());
         self.shared.marks.store(self.partition, mark);
+        let failure = result.as_ref().err().map(not_applied);
+        if matches!(failure, Some(NotApplied::WentBack(_))) {
+            self.shared.watches.went_back(self.partition);
+        }
         #[cfg(feature = "workers")]
         self.shared.taps.applied(
             self.partition,
@@ -190,7 +219,6 @@ impl<T: Timer> Worker<T> {
             if self.loader.is_none() { &runs } else { &[] },
         );
         self.telemetry.high_water_mark.set(mark.count() as f64);
-        let failure = result.as_ref().err().map(not_applied);
         self.count(&runs, matches!(failure, Some(NotApplied::Failed(_))));
         self.stand_still(mark, failure.as_ref());
         self.shared.telemetry.applies.record(ended - began);

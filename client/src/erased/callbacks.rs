@@ -4,7 +4,7 @@ use std::any::TypeId;
 use std::pin::Pin;
 
 use waltz_core_client::{FeedStart, LogFork};
-use waltz_protocol::id::{CreationId, PartitionId};
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
 use waltz_protocol::record::Run;
 
 use crate::callbacks::{ClientCallbacks, NoDatabase};
@@ -39,6 +39,11 @@ pub(crate) trait AnyCallbacks: Send + Sync {
         fed: Fed<'a>,
         batch: &'a mut Vec<Transaction>,
     ) -> Boxed<'a, (usize, Done)>;
+    #[cfg_attr(not(feature = "workers"), expect(dead_code))]
+    fn stored_mark(&self, _: PartitionId) -> Boxed<'_, Result<Option<Mark>, CallbackError>> {
+        Box::pin(async { Ok(None) })
+    }
+
     fn on_fork(&self, partition: PartitionId, fork: &LogFork);
     fn on_feed_end(&self, partition: PartitionId, error: &FeedError);
     fn uncaught_exception(&self, transaction: &Transaction, error: &CallbackError);
@@ -70,6 +75,13 @@ impl<C: ClientCallbacks> AnyCallbacks for C {
             fed.runs.iter().for_each(|run| Transaction::of_run(run, fed.loader, batch));
         }
         Box::pin(ClientCallbacks::apply_batch(self, batch))
+    }
+
+    fn stored_mark(
+        &self,
+        partition: PartitionId,
+    ) -> Boxed<'_, Result<Option<Mark>, CallbackError>> {
+        Box::pin(ClientCallbacks::stored_mark(self, partition))
     }
 
     fn on_fork(&self, partition: PartitionId, fork: &LogFork) {

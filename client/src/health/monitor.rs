@@ -35,7 +35,11 @@ pub(super) fn health_of(shared: &Shared) -> Health {
         (id, PartitionHealth::new(progress.obstacle, applied, end))
     });
     let connection_problem = problem.map(|problem| format!("no node is reachable: {problem}"));
-    Health { connection_problem, partitions: partitions.collect() }
+    #[cfg(feature = "workers")]
+    let workers = shared.workers.problems();
+    #[cfg(not(feature = "workers"))]
+    let workers = Default::default();
+    Health { connection_problem, partitions: partitions.collect(), workers }
 }
 
 /// Whether servers can tell more about the lag than the feeds do.

@@ -1,59 +1,17 @@
-//! Lists workers and their parked jobs, and retries or discards those. No process of the worker needs to run.
+//! Parks, retries and discards jobs, and upgrades and removes workers. No process of the worker needs to run.
 
-use std::collections::BTreeSet;
-use std::time::SystemTime;
-
-use futures_util::StreamExt;
-use waltz_protocol::id::{PartitionId, TransactionId};
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::query::Query;
 
 use super::format::{BACKLOG_CONSUMER, STATE_CONSUMER, Step};
+use super::status::Inspected;
 use super::store::Store;
-use super::{WorkerError, WorkerOptions};
+use super::{JobState, Timer, WorkerError, WorkerOptions};
 use crate::client::Client;
-use crate::error::{AppendError, FeedError};
+use crate::context::AppendRequest;
+use crate::error::AppendError;
 
-/// A status lists at most so many parked jobs.
-const LISTED: usize = 1000;
 const STEPS_PER_RECORD: usize = 256;
-
-/// A worker's state in all partitions.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
-pub struct WorkerStatus {
-    /// The event names of its jobs.
-    pub events: Vec<String>,
-    /// The number of its processes. A dead process counts until a live one evicts it.
-    pub processes: usize,
-    /// Unfinished jobs and undelivered messages, including parked jobs.
-    pub backlog: usize,
-    /// Whether the backlog is too long to count, so that `backlog` is a lower bound.
-    pub has_more: bool,
-    /// When the oldest job of the backlog became due.
-    pub oldest: Option<SystemTime>,
-    /// Timers that have not fired.
-    pub timers: usize,
-    /// The number of parked jobs, without the later jobs that wait for them.
-    pub parked: usize,
-    /// The first 1,000 parked jobs.
-    pub parked_jobs: Vec<ParkedJob>,
-}
-
-/// A job that has used up its attempts.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ParkedJob {
-    /// The job's partition.
-    pub partition: PartitionId,
-    /// The job's transaction.
-    pub id: TransactionId,
-    /// The key whose later jobs wait.
-    pub key: Option<String>,
-    /// The number of failed attempts.
-    pub attempts: u32,
-    /// The last attempt's error.
-    pub error: String,
-}
 
 /// What to do with parked jobs. Either way, the later jobs of their keys go on afterwards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,129 +22,228 @@ pub enum Unpark {
     Discard,
 }
 
-fn unknown(worker: &str) -> WorkerError {
+pub(super) fn unknown(worker: &str) -> WorkerError {
     WorkerError::NotFound(format!(
         "this log has no worker {worker:?}; `waltz worker list` shows its workers"
     ))
 }
 
-impl Client {
-    /// Returns the names of the log's workers.
-    ///
-    /// # Errors
-    /// When a server does not answer in time.
-    pub async fn workers(&self) -> Result<BTreeSet<String>, WorkerError> {
-        let servers: BTreeSet<_> =
-            self.cluster().await?.partitions.iter().filter_map(|one| one.owner).collect();
-        let mut names = BTreeSet::new();
-        for server in servers {
-            let consumers = self.consumers(Some(server)).await?;
-            names.extend(
-                consumers
-                    .iter()
-                    .filter_map(|one| one.name.strip_prefix(BACKLOG_CONSUMER))
-                    .map(str::to_owned),
+fn parking(job: TransactionId) -> Step {
+    Step::Failed { job, retry_after: None, error: "an operator has parked it".to_owned() }
+}
+
+impl Inspected<'_> {
+    /// Appends an operator's record. Returns its mark, or `None` if the state has changed after `mark`.
+    async fn append(
+        &self,
+        request: AppendRequest,
+        mark: Mark,
+    ) -> Result<Option<Mark>, WorkerError> {
+        let Store { client, partition, name, .. } = &self.store;
+        let request = request.append_lock(name.parked_lock()).retries(u32::MAX);
+        match client
+            .append_unless(*partition, request, &Query::new().lock(name.parked_lock()), mark)
+            .await
+        {
+            Err(AppendError::Conflict { .. }) => Ok(None),
+            appended => Ok(Some(appended?.mark())),
+        }
+    }
+
+    fn record(&self, steps: Vec<Step>) -> Result<AppendRequest, WorkerError> {
+        if !self.has_started {
+            return Err(
+                self.refusal("has never started; start it, or remove it with all its messages")
             );
         }
-        Ok(names)
+        Ok(self.store.name.progress(None, steps))
     }
 
-    /// Reads a worker's state from the log. The partitions need not be mounted.
-    ///
-    /// # Errors
-    /// When there is no such worker, or its state can't be read.
-    pub async fn worker_status(&self, worker: &str) -> Result<WorkerStatus, WorkerError> {
-        let (options, mut total) = (WorkerOptions::new(worker), None::<WorkerStatus>);
-        for partition in (0..self.partitions()).map(PartitionId) {
-            let store = Store::new(self, &options, partition);
-            let Some(mut queue) = store.load().await? else { continue };
-            while queue.wants_scan() {
-                let page = store.event_page(&queue.definition, queue.scanned, queue.mark).await?;
-                queue.scan(&page.transactions, page.mark);
-            }
-            let status = total.get_or_insert_default();
-            status.events.clone_from(&queue.definition.events);
-            status.processes = status.processes.max(queue.roster.members.len());
-            status.backlog += queue.unfinished();
-            status.has_more |= queue.scanned < queue.mark;
-            status.timers += queue.pending_timers();
-            // A job whose transaction was trimmed must still be listed, so that it can be discarded.
-            let unless_trimmed = |fetched| match fetched {
-                Err(WorkerError::Read(FeedError::Trimmed { .. })) => Ok(None),
-                fetched => fetched.map(Some),
-            };
-            if let Some(id) = queue.oldest()
-                && let Some(oldest) = unless_trimmed(store.fetch(id).await)?
-            {
-                status.oldest = status.oldest.into_iter().chain(oldest.time()).min();
-            }
-            let mut parked: Vec<_> = queue.backlog.parked().collect();
-            status.parked += parked.len();
-            parked.truncate(LISTED - status.parked_jobs.len());
-            let mut fetches = store.fetch_all(parked.clone());
-            for id in parked {
-                let transaction = fetches.next().await.map_or(Ok(None), unless_trimmed)?;
-                let key = transaction.and_then(|it| queue.definition.key_of(&it).map(String::from));
-                let failure = &queue.backlog.failures()[&id];
-                status.parked_jobs.push(ParkedJob {
-                    partition,
-                    id,
-                    key,
-                    attempts: failure.attempts,
-                    error: failure.error.clone(),
-                });
+    fn refusal(&self, reason: &str) -> WorkerError {
+        WorkerError::Invalid(format!("worker {:?} {reason}", self.store.name.text))
+    }
+
+    fn expect_upgraded(&self) -> Result<(), WorkerError> {
+        match self.queue.definitions.is_upgraded() || !self.has_started {
+            true => Ok(()),
+            false => {
+                Err(self
+                    .refusal("has the format of version 0.1.2; run `waltz worker upgrade` first"))
             }
         }
-        total.ok_or_else(|| unknown(worker))
     }
 
-    /// Retries or discards one parked job, or all of them. Returns their number. Their partitions must be mounted.
+    fn destination_of(&self, message: TransactionId) -> Option<PartitionId> {
+        self.queue.outbox.iter().find(|(_, ids)| ids.contains(&message)).map(|(to, _)| *to)
+    }
+
+    fn is_pending_timer(&self, id: TransactionId) -> bool {
+        self.queue.deadlines().any(|(_, timer)| timer == id)
+    }
+
+    async fn discarding(&self, id: TransactionId) -> Result<AppendRequest, WorkerError> {
+        let job = self.job(id).await?;
+        if let Some(key) = job.key.filter(|_| self.is_pending_timer(id)) {
+            return Ok(Timer::new(&self.store.name.text, key).cancel());
+        }
+        self.record(match self.destination_of(id) {
+            Some(to) if self.queue.outbox[&to].first() == Some(&id) => {
+                vec![Step::Delivered { to, last: id }]
+            }
+            Some(to) => {
+                self.expect_upgraded()?;
+                vec![Step::Divert { message: id, to, key: 0 }, parking(id), Step::Discard(id)]
+            }
+            None => vec![parking(id), Step::Discard(id)],
+        })
+    }
+
+    fn retrying(&self, id: TransactionId) -> Result<AppendRequest, WorkerError> {
+        let partition = self.store.partition.0;
+        if self.queue.backlog.is_parked(id) {
+            return self.record(vec![Step::Retry(id)]);
+        }
+        Err(
+            match self.queue.misaddressed(self.store.client.partitions()).find(|(_, it)| *it == id)
+            {
+                Some((to, _)) => self.refusal(&format!(
+                    "will deliver {partition}/{id} once the log has a partition {}",
+                    to.0
+                )),
+                None => WorkerError::NotFound(format!(
+                    "worker {:?} has no parked job {partition}/{id}",
+                    self.store.name.text
+                )),
+            },
+        )
+    }
+
+    /// The steps for all parked jobs, each with the number of jobs that it covers.
+    fn unparking(&self, action: Unpark) -> Vec<(Step, usize)> {
+        let step = if action == Unpark::Retry { Step::Retry } else { Step::Discard };
+        let mut steps: Vec<_> = self.queue.backlog.parked().map(|id| (step(id), 1)).collect();
+        if action == Unpark::Discard {
+            let missing = self.queue.outbox.range(PartitionId(self.store.client.partitions())..);
+            steps.extend(missing.filter_map(|(&to, ids)| {
+                Some((Step::Delivered { to, last: *ids.last()? }, ids.len()))
+            }));
+        }
+        steps
+    }
+}
+
+/// What an operator does to one job.
+#[derive(Clone, Copy)]
+enum Action {
+    Park,
+    Unpark(Unpark),
+}
+
+impl Client {
+    /// Retries a parked job, or discards any unfinished job, timer or message. Without a job, it retries or discards all
+    /// parked ones. Returns their number. Their partitions must be mounted.
+    ///
+    /// A running handler is not interrupted, and its result is refused unless it was committed first.
     ///
     /// # Errors
-    /// [`WorkerError::NotFound`] if there is no such worker, or the given job is not parked.
+    /// [`WorkerError::NotFound`] if there is no such worker or job.
     pub async fn unpark(
         &self,
         worker: &str,
         job: Option<(PartitionId, TransactionId)>,
         action: Unpark,
     ) -> Result<usize, WorkerError> {
+        if let Some((partition, id)) = job {
+            return self
+                .change_job(worker, partition, id, Action::Unpark(action))
+                .await
+                .map(|()| 1);
+        }
         let (options, mut total) = (WorkerOptions::new(worker), None);
-        let step = if action == Unpark::Retry { Step::Retry } else { Step::Discard };
-        let partitions =
-            job.map_or(0..self.partitions(), |(PartitionId(only), _)| only..only.saturating_add(1));
-        for partition in partitions.map(PartitionId) {
-            let store = Store::new(self, &options, partition);
-            let lock = store.name.parked_lock();
-            'load: while let Some(queue) = store.load().await? {
-                let (count, mut mark) = (total.get_or_insert(0), queue.mark);
-                let chosen =
-                    queue.backlog.parked().filter(|id| job.is_none_or(|(_, only)| only == *id));
-                let steps: Vec<_> = chosen.map(step).collect();
-                for steps in steps.chunks(STEPS_PER_RECORD) {
-                    let request = store
-                        .name
-                        .progress(None, steps.to_vec())
-                        .append_lock(lock)
-                        .retries(u32::MAX);
-                    match self
-                        .append_unless(partition, request, &Query::new().lock(lock), mark)
-                        .await
-                    {
-                        Err(AppendError::Conflict { .. }) => continue 'load,
-                        appended => mark = appended?.mark(),
-                    }
-                    *count += steps.len();
+        for partition in (0..self.partitions()).map(PartitionId) {
+            'read: while let Some(inspected) = Inspected::read(self, &options, partition).await? {
+                let (count, mut mark) = (total.get_or_insert(0), inspected.queue.mark);
+                for steps in inspected.unparking(action).chunks(STEPS_PER_RECORD) {
+                    let record =
+                        inspected.record(steps.iter().map(|(step, _)| step.clone()).collect())?;
+                    let Some(appended) = inspected.append(record, mark).await? else {
+                        continue 'read;
+                    };
+                    mark = appended;
+                    *count += steps.iter().map(|(_, jobs)| jobs).sum::<usize>();
                 }
                 break;
             }
         }
-        match (total, job) {
-            (Some(0), Some((partition, id))) => Err(WorkerError::NotFound(format!(
-                "worker {worker:?} has no parked job {}/{id}",
-                partition.0
-            ))),
-            _ => total.ok_or_else(|| unknown(worker)),
+        total.ok_or_else(|| unknown(worker))
+    }
+
+    /// Parks an unfinished job, so that it gets no further attempt. A running attempt can still complete it. The partition
+    /// must be mounted.
+    ///
+    /// # Errors
+    /// When there is no such worker or job, the job is a timer that has not fired or an undelivered message, or the
+    /// worker needs [an upgrade](Self::upgrade_worker).
+    pub async fn park(
+        &self,
+        worker: &str,
+        partition: PartitionId,
+        id: TransactionId,
+    ) -> Result<(), WorkerError> {
+        self.change_job(worker, partition, id, Action::Park).await
+    }
+
+    async fn change_job(
+        &self,
+        worker: &str,
+        partition: PartitionId,
+        id: TransactionId,
+        action: Action,
+    ) -> Result<(), WorkerError> {
+        let options = WorkerOptions::new(worker);
+        loop {
+            let inspected =
+                Inspected::read(self, &options, partition).await?.ok_or_else(|| unknown(worker))?;
+            let request = match action {
+                Action::Unpark(Unpark::Retry) => inspected.retrying(id)?,
+                Action::Unpark(Unpark::Discard) => inspected.discarding(id).await?,
+                Action::Park if inspected.job(id).await?.state == JobState::Parked => return Ok(()),
+                Action::Park
+                    if inspected.is_pending_timer(id) || inspected.destination_of(id).is_some() =>
+                {
+                    let reason = "can't park a timer before it fires, or a message before it is delivered; it can discard them";
+                    return Err(inspected.refusal(reason));
+                }
+                Action::Park => {
+                    // Version 0.1.2 would run a job twice at a time if it were parked and retried during an attempt.
+                    inspected.expect_upgraded()?;
+                    inspected.record(vec![parking(id)])?
+                }
+            };
+            if inspected.append(request, inspected.queue.mark).await?.is_some() {
+                return Ok(());
+            }
         }
+    }
+
+    /// Upgrades a worker that version 0.1.2 has created, and returns whether that was necessary. Processes of that version
+    /// then stop with an error. Existing jobs keep their ids and keys. All partitions must be mounted.
+    ///
+    /// # Errors
+    /// When there is no such worker, or its state can't be read or changed.
+    pub async fn upgrade_worker(&self, worker: &str) -> Result<bool, WorkerError> {
+        let (options, mut was_needed) = (WorkerOptions::new(worker), None);
+        for partition in (0..self.partitions()).map(PartitionId) {
+            let store = Store::new(self, &options, partition);
+            while let Some(queue) = store.load().await? {
+                *was_needed.get_or_insert(false) |= !queue.definitions.is_upgraded();
+                if queue.definitions.is_upgraded() {
+                    break;
+                }
+                store.define(&queue, queue.definitions.current().clone()).await?;
+            }
+        }
+        was_needed.ok_or_else(|| unknown(worker))
     }
 
     /// Removes the consumers of a worker whose processes have all stopped, so that retention can trim its state.

@@ -2,6 +2,7 @@
 //! waits for a retry or is parked.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{Mark, TransactionId};
@@ -13,6 +14,9 @@ use super::format::KeyHash;
 use super::roster::{SLOTS, each_slot, slot_of};
 use crate::transaction::Transaction;
 
+/// What a job takes in all collections, if it has a key of its own.
+const BYTES_PER_JOB: usize = 256;
+
 /// Orders jobs: the transaction at which a job became due, then its own. They differ only for timers.
 type Position = (TransactionId, TransactionId);
 
@@ -21,6 +25,8 @@ pub(super) enum Source {
     Event,
     Timer(KeyHash),
     Message,
+    /// A message that has left its destination's sequence. Only format 2 has it.
+    Diverted,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +34,13 @@ pub(super) struct Entry {
     pub(super) key: u64,
     pub(super) due_at: TransactionId,
     pub(super) source: Source,
+}
+
+impl Entry {
+    pub(super) fn lacks_key(self) -> bool {
+        static EMPTY: LazyLock<KeyHash> = LazyLock::new(|| KeyHash::of(""));
+        self.source == Source::Event && self.key == EMPTY.0
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,8 +56,13 @@ pub(super) struct Backlog {
     jobs: BTreeMap<TransactionId, Entry>,
     /// Each key's jobs in order. The map is never iterated, so its random order has no effect.
     by_key: HashMap<u64, VecDeque<Position>>,
-    /// The jobs that may run and that this process has not taken, by slot.
-    ready: [BTreeSet<Position>; SLOTS],
+    /// The jobs that may run and that this process has not taken, by slot. Each has the mark at which it became ready.
+    /// The application must have applied that mark, which includes the results of earlier jobs of the same key.
+    ready: [BTreeMap<Position, Mark>; SLOTS],
+    /// The queue's mark.
+    pub(super) mark: Mark,
+    /// Whether the memory budget is used up, so that no transaction is cached.
+    pub(super) is_short_of_memory: bool,
     /// Also has jobs that are not in memory yet.
     failures: BTreeMap<TransactionId, Failure>,
     /// When each backoff ends on this process's clock, or `None` until that is computed.
@@ -56,13 +74,15 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub(super) fn new(planted: Planted) -> Self {
+    pub(super) fn new(mark: Mark, planted: Planted) -> Self {
         let (jobs, by_key, failures, backoffs, backoffs_by_end) = Default::default();
-        let ready = std::array::from_fn(|_| BTreeSet::new());
+        let ready = std::array::from_fn(|_| BTreeMap::new());
         Self {
             jobs,
             by_key,
             ready,
+            mark,
+            is_short_of_memory: false,
             failures,
             backoffs,
             backoffs_by_end,
@@ -78,6 +98,23 @@ impl Backlog {
 
     pub(super) fn contains(&self, id: TransactionId) -> bool {
         self.jobs.contains_key(&id)
+    }
+
+    pub(super) fn entry(&self, id: TransactionId) -> Option<Entry> {
+        self.jobs.get(&id).copied()
+    }
+
+    pub(super) fn has_key(&self, key: u64) -> bool {
+        self.by_key.contains_key(&key)
+    }
+
+    pub(super) fn is_first_of_its_key(&self, id: TransactionId) -> bool {
+        self.entry(id).is_some_and(|it| self.by_key[&it.key].front() == Some(&(it.due_at, id)))
+    }
+
+    /// An estimate of the memory in use.
+    pub(super) fn bytes(&self) -> usize {
+        self.cache.bytes() + self.jobs.len() * BYTES_PER_JOB
     }
 
     pub(super) fn failures(&self) -> &BTreeMap<TransactionId, Failure> {
@@ -111,7 +148,7 @@ impl Backlog {
         entry: Entry,
         transaction: Option<Transaction>,
     ) {
-        if let Some(transaction) = transaction {
+        if let Some(transaction) = transaction.filter(|_| !self.is_short_of_memory) {
             self.cache.insert(transaction, self.jobs.len());
         }
         self.events += usize::from(entry.source == Source::Event);
@@ -167,6 +204,13 @@ impl Backlog {
         }
     }
 
+    /// Holds a job that this process has taken until a time, without recording anything.
+    pub(super) fn postpone(&mut self, id: TransactionId, until: Time) {
+        if !self.is_held(id) {
+            self.back_off(id, Some(until));
+        }
+    }
+
     fn back_off(&mut self, id: TransactionId, end: Option<Time>) {
         self.backoffs.insert(id, end);
         self.backoffs_by_end.insert((end, id));
@@ -182,34 +226,38 @@ impl Backlog {
             }
             self.backoffs_by_end.pop_first();
             self.backoffs.remove(&id);
-            match self.failures[&id].retry_at.filter(|_| end.is_none()) {
+            match self.failures.get(&id).and_then(|it| it.retry_at).filter(|_| end.is_none()) {
                 Some(retry_at) => self.back_off(id, Some(now + retry_at.since(committed))),
                 None => self.release(id),
             }
         }
     }
 
-    /// The oldest job in these slots that may run. A job beyond `scanned` may have unknown predecessors.
-    pub(super) fn next(&self, slots: u64, scanned: Mark) -> Option<(Position, usize)> {
-        let firsts = each_slot(slots).filter_map(|slot| Some((*self.ready[slot].first()?, slot)));
-        firsts.min().filter(|((due_at, _), _)| scanned.includes(*due_at))
+    /// The oldest job in these slots that may run, became due up to `upto`, and needs no more than `applied`.
+    pub(super) fn next(&self, slots: u64, upto: Mark, applied: Mark) -> Option<(Position, usize)> {
+        let firsts = each_slot(slots).filter_map(|slot| {
+            let (position, needed) = self.ready[slot].first_key_value()?;
+            (*needed <= applied).then_some((*position, slot))
+        });
+        firsts.min().filter(|((due_at, _), _)| upto.includes(*due_at))
     }
 
     /// Takes the [next](Self::next) job. It is not offered again until it is released, or its failure is recorded.
     pub(super) fn take(
         &mut self,
         slots: u64,
-        scanned: Mark,
+        upto: Mark,
+        applied: Mark,
     ) -> Option<(TransactionId, usize, Option<Transaction>)> {
-        let ((_, id), slot) = self.next(slots, scanned)?;
+        let ((_, id), slot) = self.next(slots, upto, applied)?;
         self.ready[slot].pop_first();
         Some((id, slot, self.cache.get(id)))
     }
 
     /// Offers a job again, if it may run.
     pub(super) fn release(&mut self, id: TransactionId) {
-        if let Some(&Entry { key, due_at, .. }) = self.jobs.get(&id)
-            && self.by_key[&key].front() == Some(&(due_at, id))
+        if let Some(Entry { key, due_at, .. }) =
+            self.entry(id).filter(|_| self.is_first_of_its_key(id))
         {
             self.offer(key, (due_at, id));
         }
@@ -217,7 +265,7 @@ impl Backlog {
 
     fn offer(&mut self, key: u64, position: Position) {
         if !self.is_held(position.1) {
-            self.ready[slot_of(key)].insert(position);
+            self.ready[slot_of(key)].insert(position, self.mark);
         }
     }
 

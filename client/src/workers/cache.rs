@@ -19,6 +19,10 @@ pub(super) struct Cache {
 }
 
 impl Cache {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(super) fn get(&self, id: TransactionId) -> Option<Transaction> {
         let index = self.transactions.binary_search_by_key(&id, Transaction::id).ok()?;
         Some(self.transactions[index].clone())

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use waltz_protocol::id::Mark;
+use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::time::Time;
 
 use super::format::{MemberId, Step};
@@ -25,11 +25,13 @@ pub(super) struct Detector {
 }
 
 impl Detector {
-    /// Returns the roll call or the evictions that are due.
+    /// Returns the roll call or the evictions that are due. Undelivered messages count as work only if this process
+    /// could deliver them itself, that is, if their destination is `reachable`.
     pub(super) fn steps(
         &mut self,
         queue: &Queue,
         own: MemberId,
+        reachable: &[PartitionId],
         lease: Duration,
         now: Time,
     ) -> Vec<Step> {
@@ -44,9 +46,11 @@ impl Detector {
                 .map(|member| Step::Evict { member, call })
                 .collect();
         }
-        let relays = queue.outbox.keys().fold(0, |slots, to| slots | 1 << slot_of(to.0.into()));
+        let relays = reachable.iter().fold(0, |slots, to| slots | 1 << slot_of(to.0.into()));
         let busy = others().filter(|(_, it)| {
-            it.surplus() | it.owned & relays != 0 || queue.backlog.ready_in(it.owned) > 0
+            let upto = queue.barrier().unwrap_or(queue.mark);
+            it.surplus() | it.owned & relays != 0
+                || queue.backlog.next(it.owned, upto, queue.mark).is_some()
         });
         let known = |id, heard| self.silent.get(id).copied().filter(|(last, _)| *last == heard);
         self.silent =

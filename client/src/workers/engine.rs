@@ -1,25 +1,41 @@
 //! The state that a worker's handles share with its partition tasks, and the task that starts those.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Once};
+use std::time::Duration;
 
 use futures_util::future::select;
 use tokio::sync::{Notify, oneshot, watch};
-use waltz_protocol::id::PartitionId;
-use waltz_protocol::time::Time;
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::time::{Time, WallTime};
 
+use super::companion::Companion;
 use super::format::Name;
-use super::member::{Assignment, Demand, Member, PAUSE, Ticket};
+use super::member::{Assignment, Demand, Member, Outcome, PAUSE, Ticket};
+use super::options::Policy;
 use super::queue::Queue;
 use super::{JobError, WorkerError, WorkerOptions, task};
 use crate::channel::call::Call;
 use crate::client::Client;
 use crate::taps::{Tap, locked};
 
+/// A job is not started while this process still runs so many of its earlier attempts.
+const MOST_OVERLAPS: usize = 2;
+/// How long a handler gets to react to its timeout before it counts as stuck.
+const CANCELLATION_TIME: Duration = Duration::from_millis(200);
+
+pub(super) type Waiter = oneshot::Sender<Result<(), JobError>>;
+
 pub(super) struct Engine {
+    /// The application's client.
     pub(super) client: Client,
+    /// The client that reads and appends: the same one, or its [`Companion`].
+    pub(super) log: Client,
+    pub(super) started_at: WallTime,
+    pub(super) missing_key_warning: Once,
     pub(super) options: WorkerOptions,
     pub(super) name: Name,
     state: Mutex<State>,
@@ -35,13 +51,30 @@ pub(super) struct Engine {
 pub(super) struct Loaded {
     pub(super) member: Member,
     pub(super) tap: Arc<Tap>,
-    pub(super) waiters: BTreeMap<Ticket, oneshot::Sender<Result<(), JobError>>>,
+    pub(super) waiters: BTreeMap<Ticket, Waiter>,
+    /// Callers whose outcome is committed, each with the mark that the application has to apply before they are told.
+    pub(super) committed: VecDeque<(Mark, Waiter)>,
+}
+
+impl Drop for Loaded {
+    fn drop(&mut self) {
+        self.committed.drain(..).for_each(|(_, waiter)| _ = waiter.send(Ok(())));
+    }
+}
+
+/// A handler that has not returned. Its attempt may have lost the job.
+pub(super) struct Handler {
+    pub(super) partition: PartitionId,
+    pub(super) job: TransactionId,
+    pub(super) deadline: Time,
 }
 
 #[derive(Default)]
 pub(super) struct State {
     pub(super) partitions: BTreeMap<PartitionId, Loaded>,
     pub(super) tasks: BTreeSet<PartitionId>,
+    /// By the number of the partition's tap, and the attempt's ticket.
+    pub(super) handlers: BTreeMap<(u64, Ticket), Handler>,
     /// The last error in each partition, and when it happened.
     pub(super) problems: BTreeMap<PartitionId, (WorkerError, Time)>,
     /// How many callers wait for a job.
@@ -55,17 +88,34 @@ pub(super) struct State {
 
 impl State {
     /// Takes a job. The tap's number tells its member from a later one of the same partition.
-    pub(super) fn take(&mut self, now: Time) -> Option<(PartitionId, u64, Assignment)> {
+    pub(super) fn take(
+        &mut self,
+        policy: Policy,
+        now: Time,
+    ) -> Option<(PartitionId, u64, Assignment)> {
         let last = PartitionId(self.turn);
         let ranges =
             [(Bound::Excluded(last), Bound::Unbounded), (Bound::Unbounded, Bound::Included(last))];
-        let taken = ranges.into_iter().find_map(|range| {
-            self.partitions
-                .range_mut(range)
-                .find_map(|(partition, it)| Some((*partition, it.tap.number, it.member.take(now)?)))
+        let mut taken = ranges.into_iter().find_map(|range| {
+            self.partitions.range_mut(range).find_map(|(partition, it)| {
+                Some((*partition, it.tap.number, it.member.take(policy)?))
+            })
         })?;
         (self.turn, self.active_at) = (taken.0.0, Some(now));
+        let (partition, _, assignment) = &mut taken;
+        let is_same = |it: &&Handler| (it.partition, it.job) == (*partition, assignment.job);
+        if assignment.attempt > 1
+            && self.handlers.values().filter(is_same).count() >= MOST_OVERLAPS
+            && !self.partitions[partition].member.queue.planted.has(PlantedBug::RetryWhileStuck)
+        {
+            let error = "two earlier attempts have timed out, and their handlers still run";
+            assignment.verdict.get_or_insert(Outcome::Failed(error.to_owned()));
+        }
         Some(taken)
+    }
+
+    pub(super) fn stuck(&self, now: Time) -> impl Iterator<Item = &Handler> {
+        self.handlers.values().filter(move |it| now.since(it.deadline) >= CANCELLATION_TIME)
     }
 
     pub(super) fn demand(&self, options: &WorkerOptions, now: Time) -> Demand {
@@ -89,14 +139,28 @@ impl Engine {
     pub(super) fn start(client: Client, options: WorkerOptions) -> Arc<Self> {
         let (name, stopped) = (Name::new(&options.name), watch::Sender::new(false));
         let (state, jobs, changed) = Default::default();
-        let engine = Arc::new(Self { client, options, name, state, jobs, changed, stopped });
+        let companion = Companion::of(&client);
+        let engine = Arc::new(Self {
+            log: companion.as_ref().map_or(&client, |companion| &companion.0).clone(),
+            started_at: client.clock().wall_time(),
+            missing_key_warning: Once::new(),
+            client,
+            options,
+            name,
+            state,
+            jobs,
+            changed,
+            stopped,
+        });
         engine.start_tasks();
         let (supervised, guard) = (engine.clone(), StopOnDrop(engine.clone()));
+        let mut health = HealthEntry(engine.clone(), engine.client.shared.taps.next_number());
         engine.spawn(async move {
             // The worker stops with its client or its runtime.
-            let _guard = guard;
+            let _guards = (guard, companion);
             while supervised.client.pause(2 * PAUSE).await.is_ok() {
                 supervised.start_tasks();
+                health.update();
             }
         });
         engine
@@ -174,6 +238,29 @@ impl Engine {
             select(pin!(async { drop(stopped.wait_for(|stopped| *stopped).await) }), pin!(task))
                 .await;
         })));
+    }
+}
+
+/// Keeps the number of a worker's stuck handlers in the client's health, until it is dropped.
+struct HealthEntry(Arc<Engine>, u64);
+
+impl HealthEntry {
+    fn update(&mut self) {
+        let Self(engine, number) = self;
+        let stuck = engine.state().stuck(engine.client.clock().now()).count();
+        let mut entries = locked(&engine.client.shared.workers.stuck);
+        if stuck == 0 {
+            entries.remove(number);
+        } else {
+            entries.insert(*number, (engine.name.text.clone(), stuck));
+            engine.changed.notify_waiters();
+        }
+    }
+}
+
+impl Drop for HealthEntry {
+    fn drop(&mut self) {
+        locked(&self.0.client.shared.workers.stuck).remove(&self.1);
     }
 }
 

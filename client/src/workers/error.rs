@@ -12,7 +12,7 @@ pub enum WorkerError {
     /// The options are invalid, or differ from those that the log records.
     #[error("{0}")]
     Invalid(String),
-    /// There is no such worker or parked job.
+    /// There is no such worker or job.
     #[error("{0}")]
     NotFound(String),
     /// A record of the worker can't be decoded.
@@ -27,7 +27,7 @@ pub enum WorkerError {
     },
     /// An explicit trim has removed the worker's checkpoint.
     #[error(
-        "partition {0} was trimmed beyond the worker's state, so its unfinished jobs and timers are unknown; restore the log, or start a worker with a new name"
+        "partition {0} was trimmed beyond the worker's state, so its unfinished jobs and timers are unknown; restore the log. A worker with a new name would have no timers, and would run finished jobs again with new ids unless it starts at the end"
     )]
     StateTrimmed(PartitionId),
     /// Commit times never decrease, so they stand still after the nodes' clocks were set back.
@@ -35,6 +35,28 @@ pub enum WorkerError {
         "the timers of partition {0} are late, because its commit time is ahead of the nodes' clocks and stands still; check those clocks"
     )]
     ClockStuck(PartitionId),
+    /// This process has an earlier definition of the worker, and no newer process runs.
+    #[error(
+        "job {}/{id} waits for a newer process, because this one lacks its event; to go back to this definition for good, raise its version",
+        partition.0
+    )]
+    Outdated {
+        /// The partition.
+        partition: PartitionId,
+        /// The job's transaction.
+        id: TransactionId,
+    },
+    /// Jobs from after a change of the key wait for all earlier events, and one of those is parked.
+    #[error(
+        "all jobs since the worker's key was changed wait for the parked job {}/{id}; retry or discard it",
+        partition.0
+    )]
+    OldKey {
+        /// The partition.
+        partition: PartitionId,
+        /// The parked job's transaction.
+        id: TransactionId,
+    },
     /// The log can't be read.
     #[error(transparent)]
     Read(#[from] FeedError),
@@ -54,7 +76,8 @@ pub enum WorkerError {
 
 impl WorkerError {
     /// Whether waiting for the cluster can't help.
-    pub(super) fn is_permanent(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_permanent(&self) -> bool {
         matches!(
             self,
             Self::Invalid(_)
@@ -69,12 +92,13 @@ impl WorkerError {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum JobError {
-    /// The attempt timed out, its timer was cancelled, or another process took the job over.
+    /// The attempt timed out, its timer was cancelled, the database went back, or another process took the job over.
     #[error(
         "this attempt no longer has the job: it timed out, was cancelled or was taken over; nothing was appended"
     )]
     Lost,
-    /// A lock or condition of the result has a conflict. The job runs again, and the attempt does not count.
+    /// A lock or condition of the result has a conflict. The job runs again. 16 conflicts in a row count as one
+    /// failed attempt.
     #[error("the job's result conflicts with transaction {0}; the job will run again")]
     Conflict(TransactionId),
     /// The result can't be appended, for example because it is too large. The attempt counts as failed.

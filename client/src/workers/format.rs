@@ -2,17 +2,18 @@
 //!
 //! | event | labels | other locks | data |
 //! |---|---|---|---|
-//! | `waltz-timer` | `key`, and `at` or `after` in microseconds | appends to `waltz-timer=WORKER/KEY` | the application's |
+//! | `waltz-timer` | `worker`, `key`, and `at` or `after` in microseconds | appends to `waltz-timer=WORKER/KEY` | the application's |
 //! | `waltz-timer-cancelled` | `key` | writes the same | none |
-//! | `waltz-message` | `key`, `to` | | the application's |
-//! | `waltz-delivery` | `key`, `from` as `PARTITION/ID/TIME` | | that of the message |
+//! | `waltz-message` | `worker`, `key`, `to` | | the application's |
+//! | `waltz-delivery` | those of the message, and `from` as `PARTITION/ID/TIME`, with `/late` if it was diverted | | that of the message |
 //! | `waltz-jobs` | `worker` | fences, timers, `waltz-checkpoint=WORKER` | [`Progress`] |
 //! | `waltz-checkpoint` | | | a part of an encoded `Checkpoint` |
 //!
-//! Progress records and checkpoints are a version byte, [`VERSION`], and then their type in the postcard encoding.
+//! Progress records and checkpoints are a format byte, their type in the postcard encoding, and an optional extension
+//! in the same encoding. Version 0.1.2 reads format 1, and ignores the extension. Format 2 stops it: that byte is on the
+//! checkpoints of an upgraded worker, and on progress records with the steps that only such a worker has.
 
-use std::borrow::Cow;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -21,13 +22,19 @@ use sha2::{Digest, Sha256};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::locks::{LockId, PartitionLocalLock};
 use waltz_protocol::query::Query;
-use waltz_protocol::record::RecordView;
+use waltz_protocol::record::{Labels, RecordView};
 use waltz_protocol::time::WallTime;
 
+use super::claims::Note;
+use super::definitions::Definition;
+use super::roster::Priority;
 use crate::context::AppendRequest;
 use crate::transaction::Transaction;
 
-const VERSION: u8 = 1;
+const FIRST_FORMAT: u8 = 1;
+const NEWEST_FORMAT: u8 = 2;
+/// 1,000 years, in microseconds.
+const LONGEST_DELAY: u64 = 1000 * 366 * 86_400 * 1_000_000;
 
 pub(super) const TIMER: &str = "waltz-timer";
 pub(super) const CANCELLATION: &str = "waltz-timer-cancelled";
@@ -54,34 +61,6 @@ impl MemberId {
     /// The fencing lock. An eviction changes it, and all records of the member are conditional on it.
     pub(super) fn fence(self) -> LockId {
         LockId::new("waltz-member", self.0)
-    }
-}
-
-/// Which transactions are a worker's jobs. It never changes, because all processes must agree on the jobs.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Definition {
-    /// Sorted, without duplicates.
-    pub(super) events: Vec<String>,
-    pub(super) key: Option<String>,
-}
-
-impl Definition {
-    /// Returns a job's key: a label, a tag or a JSON field. Jobs that lack it share the empty key.
-    pub(super) fn key_of<'a>(&self, job: &'a Transaction) -> Option<Cow<'a, str>> {
-        if matches!(job.event(), Some(TIMER | DELIVERY)) {
-            return job.label("key").map(Cow::from);
-        }
-        let name = self.key.as_deref()?;
-        let tagged = || job.tags().find_map(|tag| tag.strip_prefix(name)?.strip_prefix(['=', ':']));
-        let field = || {
-            let data = job.loaded_bytes()?;
-            let data = data.strip_prefix("\u{feff}".as_bytes()).unwrap_or(data);
-            match serde_json::from_slice::<serde_json::Value>(data).ok()?.get_mut(name)?.take() {
-                serde_json::Value::String(text) => Some(text.into()),
-                other => Some(other.to_string().into()),
-            }
-        };
-        Some(job.label(name).or_else(tagged).map(Cow::from).or_else(field).unwrap_or_default())
     }
 }
 
@@ -136,6 +115,22 @@ pub(super) enum Step {
     Retry(TransactionId),
     Discard(TransactionId),
     Checkpoint(CheckpointHead),
+    /// This and the following steps need format 2.
+    Define(Definition),
+    /// Changes the writer's claim to a share of the slots.
+    Prioritize(Priority),
+    /// Takes a message out of its destination's sequence. It becomes a job, which has to deliver it late.
+    Divert {
+        message: TransactionId,
+        to: PartitionId,
+        key: u64,
+    },
+}
+
+impl Step {
+    fn needs_upgrade(&self) -> bool {
+        matches!(self, Self::Define(_) | Self::Prioritize(_) | Self::Divert { .. })
+    }
 }
 
 /// Publishes a checkpoint, after all its parts are committed.
@@ -151,7 +146,7 @@ pub(super) struct CheckpointHead {
 
 /// A message's place in its source partition. A fork reuses ids, but at later commit times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Sent(TransactionId, WallTime);
+pub(super) struct Sent(pub(super) TransactionId, pub(super) WallTime);
 
 impl Sent {
     pub(super) fn of(message: &Transaction) -> Self {
@@ -163,13 +158,62 @@ impl Sent {
     }
 }
 
+/// The label `from` of a delivery.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Origin {
+    pub(super) partition: PartitionId,
+    pub(super) sent: Sent,
+    /// Whether the message was diverted, so that later messages with other keys may have overtaken it.
+    pub(super) is_late: bool,
+}
+
+impl Origin {
+    pub(super) fn parse(label: &str) -> Option<Self> {
+        let late = label.strip_suffix("/late");
+        let (partition, rest) = late.unwrap_or(label).split_once('/')?;
+        let (id, time) = rest.split_once('/')?;
+        let sent = Sent(TransactionId(id.parse().ok()?), WallTime(time.parse().ok()?));
+        Some(Self {
+            partition: PartitionId(partition.parse().ok()?),
+            sent,
+            is_late: late.is_some(),
+        })
+    }
+}
+
+/// The key under which a diverted message waits for earlier ones.
+pub(super) fn route_of(to: PartitionId, message: &Transaction) -> u64 {
+    KeyHash::of(&format!("{}/{}", to.0, message.label("key").unwrap_or_default())).0
+}
+
+/// Explains why a timer or message in a job's result could never run.
+pub(super) fn check_request(
+    labels: &Labels,
+    now: impl Fn() -> WallTime,
+) -> Result<(), &'static str> {
+    let number = |name| labels.get(name)?.parse::<u64>().ok();
+    let delay = || number("at").map(|at| at.saturating_sub(now().0)).or_else(|| number("after"));
+    match labels.event() {
+        Some(TIMER | MESSAGE | CANCELLATION) if labels.get("key").is_none() => {
+            Err("it has a timer or message without the label `key`")
+        }
+        Some(TIMER) if delay().is_none_or(|delay| delay > LONGEST_DELAY) => {
+            Err("it has a timer without a valid deadline within 1,000 years")
+        }
+        Some(MESSAGE) if number("to").is_none_or(|to| u32::try_from(to).is_err()) => {
+            Err("it has a message without a valid destination")
+        }
+        _ => Ok(()),
+    }
+}
+
 /// What a record with the worker's lock means.
 pub(super) enum Control {
-    Progress(Progress),
+    Progress(Progress, Vec<Note>),
     Timer(KeyHash, WallTime),
     Cancellation(KeyHash),
     Message(PartitionId),
-    Delivery(KeyHash, PartitionId, Sent),
+    Delivery(KeyHash, Origin),
     /// An application has written a timer or message that lacks a label or lock.
     Malformed,
 }
@@ -199,7 +243,12 @@ impl Name {
         PartitionLocalLock::keyed(CHECKPOINT, &self.text)
     }
 
-    /// Serializes the operators' retries and discards.
+    /// Serializes changes of the definition.
+    pub(super) fn definition_lock(&self) -> PartitionLocalLock {
+        PartitionLocalLock::keyed("waltz-definition", &self.text)
+    }
+
+    /// Operators change this lock when they park, retry or discard jobs. The records of members are conditional on it.
     pub(super) fn parked_lock(&self) -> PartitionLocalLock {
         PartitionLocalLock::keyed("waltz-parked", &self.text)
     }
@@ -214,17 +263,29 @@ impl Name {
     }
 
     pub(super) fn progress(&self, member: Option<MemberId>, steps: Vec<Step>) -> AppendRequest {
-        self.record(PROGRESS, encode(&Progress { member, steps })).label("worker", &self.text)
+        self.progress_with(member, steps, Vec::new())
     }
 
-    pub(super) fn delivery(&self, message: &Transaction) -> AppendRequest {
+    pub(super) fn progress_with(
+        &self,
+        member: Option<MemberId>,
+        steps: Vec<Step>,
+        notes: Vec<Note>,
+    ) -> AppendRequest {
+        let data =
+            encode(steps.iter().any(Step::needs_upgrade), &Progress { member, steps }, &notes);
+        self.record(PROGRESS, data).label("worker", &self.text)
+    }
+
+    pub(super) fn delivery(&self, message: &Transaction, is_late: bool) -> AppendRequest {
+        let suffix = if is_late { "/late" } else { "" };
         let Sent(id, WallTime(time)) = Sent::of(message);
         let labels = message.labels().filter(|(name, _)| *name != "to");
         labels
             .fold(self.record(DELIVERY, message.data_at_hand()), |it, (name, text)| {
                 it.label(name, text)
             })
-            .label("from", format!("{}/{}/{time}", message.partition().0, id.0))
+            .label("from", format!("{}/{}/{time}{suffix}", message.partition().0, id.0))
     }
 
     /// Reads a record of this worker. An error says why a progress record can't be decoded.
@@ -249,34 +310,47 @@ impl Name {
                 .and(labels.get("to")?.parse().ok())
                 .map(PartitionId)
                 .map(Control::Message),
-            DELIVERY => {
-                let (from, rest) = labels.get("from")?.split_once('/')?;
-                let (id, time) = rest.split_once('/')?;
-                let sent = Sent(TransactionId(id.parse().ok()?), WallTime(time.parse().ok()?));
-                Some(Control::Delivery(
-                    KeyHash::of(labels.get("key")?),
-                    PartitionId(from.parse().ok()?),
-                    sent,
-                ))
-            }
+            DELIVERY => Some(Control::Delivery(
+                KeyHash::of(labels.get("key")?),
+                Origin::parse(labels.get("from")?)?,
+            )),
             _ => None,
         };
         Ok(Some(match labels.event() {
-            Some(PROGRESS) => Control::Progress(decode(record.data())?),
+            Some(PROGRESS) => {
+                let (progress, notes) = decode(record.data())?;
+                Control::Progress(progress, notes)
+            }
             event => parse(event).unwrap_or(Control::Malformed),
         }))
     }
 }
 
-pub(super) fn encode(value: &impl Serialize) -> Bytes {
-    postcard::to_extend(value, vec![VERSION]).expect("these types can be encoded").into()
+/// Encodes a progress record or a checkpoint. An extension that equals its default is left out.
+pub(super) fn encode<E: Serialize + Default + PartialEq>(
+    is_upgraded: bool,
+    value: &impl Serialize,
+    extension: &E,
+) -> Bytes {
+    let format = if is_upgraded { NEWEST_FORMAT } else { FIRST_FORMAT };
+    let encoded = postcard::to_extend(value, vec![format]).and_then(|bytes| {
+        if *extension == E::default() { Ok(bytes) } else { postcard::to_extend(extension, bytes) }
+    });
+    encoded.expect("these types can be encoded").into()
 }
 
-pub(super) fn decode<T: DeserializeOwned>(data: &[u8]) -> Result<T, String> {
+pub(super) fn decode<T: DeserializeOwned, E: DeserializeOwned + Default>(
+    data: &[u8],
+) -> Result<(T, E), String> {
     match data.split_first() {
-        Some((&VERSION, rest)) => postcard::from_bytes(rest).map_err(|error| error.to_string()),
-        Some((version, _)) => Err(format!(
-            "it has format {version}, and this client reads {VERSION}; upgrade the client"
+        Some((FIRST_FORMAT..=NEWEST_FORMAT, rest)) => postcard::take_from_bytes(rest)
+            .and_then(|(value, rest)| match rest {
+                [] => Ok((value, E::default())),
+                rest => Ok((value, postcard::from_bytes(rest)?)),
+            })
+            .map_err(|error| error.to_string()),
+        Some((format, _)) => Err(format!(
+            "it has format {format}, and this client reads up to {NEWEST_FORMAT}; upgrade the client"
         )),
         None => Err("it is empty".to_owned()),
     }
@@ -284,4 +358,9 @@ pub(super) fn decode<T: DeserializeOwned>(data: &[u8]) -> Result<T, String> {
 
 pub(super) fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// Later times than the year 9999 become its last second, which every language can show.
+pub(super) fn system_time_of(WallTime(micros): WallTime) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_micros(micros).min(Duration::from_secs(253_402_300_799))
 }

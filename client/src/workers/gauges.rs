@@ -5,16 +5,20 @@ use waltz_protocol::id::PartitionId;
 
 use super::queue::Queue;
 
-const GAUGES: [(&str, &str); 3] = [
+const GAUGES: [(&str, &str); 4] = [
     (
         "waltz_client_worker_backlog",
         "Unfinished jobs in memory and undelivered messages; by `worker` and `partition`",
     ),
     ("waltz_client_worker_parked", "Parked jobs; by `worker` and `partition`"),
     ("waltz_client_worker_timers", "Timers that have not fired; by `worker` and `partition`"),
+    (
+        "waltz_client_worker_stuck",
+        "Handlers of this process that still run after their timeout; by `worker` and `partition`",
+    ),
 ];
 
-pub(super) struct Gauges([Gauge; 3]);
+pub(super) struct Gauges([Gauge; 4]);
 
 impl Gauges {
     pub(super) fn register(worker: &str, partition: PartitionId) -> Self {
@@ -24,8 +28,9 @@ impl Gauges {
         }))
     }
 
-    pub(super) fn update(&self, queue: &Queue) {
-        let values = [queue.unfinished(), queue.backlog.parked().count(), queue.pending_timers()];
+    pub(super) fn update(&self, queue: &Queue, partitions: u32, stuck: usize) {
+        let parked = queue.backlog.parked().count() + queue.misaddressed(partitions).count();
+        let values = [queue.unfinished(), parked, queue.pending_timers(), stuck];
         self.0.iter().zip(values).for_each(|(gauge, value)| gauge.set(value as f64));
     }
 }

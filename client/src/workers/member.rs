@@ -5,44 +5,43 @@
 //!
 //! - it is in one atomic group with the step that finishes its job;
 //! - the group is sent at a mark at which the job is unfinished and this member owns its slot, on condition that the
-//!   member's fence has not changed since;
+//!   member's fence has not changed since, and that no operator has changed a job;
 //! - a slot moves only by an eviction, which changes the fence, or when its owner has nothing of it in flight;
 //! - a group is sent again only if it has certainly failed. After an append in doubt the member takes a new identity.
 
-use std::collections::{BTreeMap, VecDeque};
+mod attempts;
+
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::time::Duration;
 
+pub(super) use attempts::{Assignment, Outcome, Output, Ticket};
+use attempts::{Attempt, Finished};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
-use waltz_protocol::locks::LockId;
 use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 use waltz_protocol::time::{Random, Time};
 use waltz_protocol::wire::AppendRefusal;
 
+use super::claims::Note;
+use super::database::Database;
+use super::definitions::Definition;
 use super::detector::Detector;
 use super::format::{MemberId, Step};
 use super::log_clock::{LogClock, Now};
 use super::queue::Queue;
-use super::roster::{Membership, slot_of};
-use super::{JobError, WorkerOptions};
+use super::relay::Relayed;
+use super::roster::{Membership, Priority, slot_of};
+use super::{JobError, WorkerError, WorkerOptions};
 use crate::context::AppendRequest;
 use crate::error::{AppendError, RefusedAppend};
-use crate::transaction::Transaction;
 
-/// No job is handed out while so many attempts, or results of so many bytes, are uncommitted.
-const MOST_ATTEMPTS: usize = 4096;
-const MOST_BYTES: usize = 16 << 20;
 /// The limits of a batch. The count is halved whenever a server refuses a batch.
 pub(super) const BATCH_JOBS: usize = 512;
 pub(super) const BATCH_BYTES: usize = 256 << 10;
-const LONGEST_ERROR: usize = 500;
 /// The wait after an append has failed, and the longest time between two polls.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
 /// How long other members leave a timer to the owner of its slot.
 const OWNER_LEAD: Duration = Duration::from_millis(20);
-
-/// Identifies an attempt within a member.
-pub(super) type Ticket = u64;
 
 /// Whether the process wants jobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,53 +50,6 @@ pub(super) enum Demand {
     /// Nobody has asked for a job for a while. The member leaves if it has none.
     Idle,
     Closing,
-}
-
-#[derive(Debug)]
-pub(super) struct Assignment {
-    pub(super) ticket: Ticket,
-    pub(super) job: TransactionId,
-    pub(super) attempt: u32,
-    pub(super) cached: Option<Transaction>,
-}
-
-/// What a handler has produced.
-#[derive(Debug, Default)]
-pub(super) struct Output {
-    pub(super) request: Option<AppendRequest>,
-    pub(super) unless: Option<Query>,
-    /// The mark of the state that the handler has read.
-    pub(super) read_at: Mark,
-    /// The lock of the job's timer.
-    pub(super) timer: Option<LockId>,
-}
-
-impl Output {
-    /// Such a result has a mark and conflicts of its own, so it can't share a group.
-    fn is_conditional(&self) -> bool {
-        self.unless.is_some()
-            || self.request.as_ref().is_some_and(|it| it.draft.checked_locks().next().is_some())
-    }
-
-    fn bytes(&self) -> usize {
-        self.request.as_ref().map_or(0, |it| it.draft.data_bytes())
-    }
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Attempt {
-    ticket: Ticket,
-    job: TransactionId,
-    slot: usize,
-    deadline: Time,
-}
-
-/// An attempt whose outcome is not committed yet.
-#[derive(Debug)]
-struct Finished {
-    attempt: Attempt,
-    step: Step,
-    output: Output,
 }
 
 #[derive(Debug, Default)]
@@ -121,24 +73,49 @@ pub(super) struct Write {
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) queue: Queue,
-    /// The attempts that have ended, for the driver to report.
+    /// The attempts that may begin and those that have ended, for the driver to report.
+    pub(super) prepared: Vec<Ticket>,
     pub(super) settled: Vec<(Ticket, Result<(), JobError>)>,
-    options: WorkerOptions,
+    /// What has happened to jobs without their handlers knowing, for the driver to log.
+    pub(super) notices: Vec<(TransactionId, String)>,
+    /// The destinations of undelivered messages that this process has loaded. The driver sets it.
+    pub(super) reachable: Vec<PartitionId>,
+    definition: Definition,
+    lease: Duration,
     id: MemberId,
+    /// The previous identity, whose claims don't mean that a process has died.
+    former_id: MemberId,
     has_joined: bool,
     random: Random,
     serial: u64,
     running: BTreeMap<Ticket, Attempt>,
     finished: VecDeque<Finished>,
     flights: BTreeMap<u64, Flight>,
-    /// The number of attempts in these three collections, and the size of their results.
-    load: (usize, usize),
+    /// The jobs of the attempts in these three collections. It is never iterated, so its random order has no effect.
+    active: HashSet<TransactionId>,
+    result_bytes: usize,
+    /// The mark at which a result of this member was last committed.
+    last_result: Mark,
+    /// How many conflicts in a row the results of each job have had.
+    conflicts: BTreeMap<TransactionId, u32>,
+    /// The newest eviction, and how many of the next jobs it may have interrupted.
+    after_eviction: (Mark, usize),
+    /// The last job whose event this process does not know.
+    left_to_newer: Option<TransactionId>,
+    database: Database,
+    /// Since when ready jobs wait only for the application.
+    starved_since: Option<Time>,
+    /// The mark that the application has to reach before this process wants jobs.
+    resumes_at: Option<Mark>,
+    owes_heartbeat: bool,
     /// The slots that the batch in flight gives up, if there is such a batch.
     batch: Option<u64>,
     batch_jobs: usize,
     paused_until: Time,
     /// The newest message that this process knows to be delivered, by destination.
     delivered: BTreeMap<PartitionId, TransactionId>,
+    /// The next message to each destination and its route, if it has to be diverted.
+    diverting: BTreeMap<PartitionId, (TransactionId, u64)>,
     detector: Detector,
     clock: LogClock,
 }
@@ -154,24 +131,46 @@ pub(super) fn is_unfit(error: &AppendError) -> bool {
 }
 
 impl Member {
-    pub(super) fn new(queue: Queue, options: WorkerOptions, seed: u64) -> Self {
+    pub(super) fn new(
+        queue: Queue,
+        options: &WorkerOptions,
+        has_callbacks: bool,
+        seed: u64,
+    ) -> Self {
         let mut random = Random::new(seed);
+        let id = MemberId(random.bits());
         Self {
+            database: Database::new(has_callbacks && !queue.planted.has(PlantedBug::TrustDatabase)),
+            starved_since: None,
+            // A process whose database is being rebuilt could not run its share of the jobs.
+            resumes_at: Some(queue.mark),
+            owes_heartbeat: false,
             queue,
+            prepared: Vec::new(),
             settled: Vec::new(),
-            options,
-            id: MemberId(random.bits()),
+            notices: Vec::new(),
+            reachable: Vec::new(),
+            definition: options.definition.clone(),
+            lease: options.lease,
+            id,
+            former_id: id,
             has_joined: false,
             random,
             serial: 0,
             running: BTreeMap::new(),
             finished: VecDeque::new(),
             flights: BTreeMap::new(),
-            load: (0, 0),
+            active: HashSet::new(),
+            result_bytes: 0,
+            last_result: Mark::NONE,
+            conflicts: BTreeMap::new(),
+            after_eviction: (Mark::NONE, 0),
+            left_to_newer: None,
             batch: None,
             batch_jobs: BATCH_JOBS,
             paused_until: Time::ZERO,
             delivered: BTreeMap::new(),
+            diverting: BTreeMap::new(),
             detector: Detector::default(),
             clock: LogClock::default(),
         }
@@ -199,68 +198,27 @@ impl Member {
         !self.running.is_empty()
     }
 
-    /// The slots whose jobs may be started.
-    fn open_slots(&self) -> u64 {
-        let has_room = self.load.0 < MOST_ATTEMPTS && self.load.1 < MOST_BYTES;
-        self.membership()
-            .filter(|_| has_room)
-            .map_or(0, |it| it.owned & !it.surplus() & !self.batch.unwrap_or(0))
+    /// Whether the application has applied the results that this member has committed, or can't.
+    pub(super) fn are_results_applied(&self) -> bool {
+        self.database.applied().is_none_or(|applied| applied >= self.last_result)
     }
 
-    pub(super) fn has_job(&self) -> bool {
-        self.queue.backlog.next(self.open_slots(), self.queue.scanned).is_some()
-    }
-
-    pub(super) fn take(&mut self, now: Time) -> Option<Assignment> {
-        let (job, slot, cached) = self.queue.backlog.take(self.open_slots(), self.queue.scanned)?;
-        self.serial += 1;
-        self.load.0 += 1;
-        // An eviction may be applied before the next poll has seen the membership.
-        self.has_joined = true;
-        let ticket = self.serial;
-        self.running
-            .insert(ticket, Attempt { ticket, job, slot, deadline: now + self.options.timeout });
-        Some(Assignment {
-            ticket,
-            job,
-            attempt: self.queue.backlog.attempts(job).saturating_add(1),
-            cached,
-        })
-    }
-
-    /// Takes back a job that no handler has seen.
-    pub(super) fn put_back(&mut self, ticket: Ticket) {
-        if let Some(attempt) = self.running.remove(&ticket) {
-            self.load.0 -= 1;
-            self.queue.backlog.release(attempt.job);
-        }
-    }
-
-    /// Takes a handler's result or error. Returns `false` if the attempt has lost its job.
-    pub(super) fn finish(&mut self, ticket: Ticket, result: Result<Output, String>) -> bool {
-        let Some(attempt) = self.running.remove(&ticket) else { return false };
-        match result {
-            Ok(output) => {
-                self.load.1 += output.bytes();
-                self.finished.push_back(Finished {
-                    attempt,
-                    step: Step::Done(attempt.job),
-                    output,
-                });
-            }
-            Err(error) => self.fail(attempt, error),
-        }
-        true
-    }
-
-    fn fail(&mut self, attempt: Attempt, mut error: String) {
-        error.truncate(error.floor_char_boundary(LONGEST_ERROR));
-        let backoff =
-            self.options.backoff_after(self.queue.backlog.attempts(attempt.job).saturating_add(1));
-        // The jitter spreads the retries of jobs that failed together.
-        let retry_after = backoff.map(|wait| self.random.between(wait, wait + wait / 4));
-        let step = Step::Failed { job: attempt.job, retry_after, error };
-        self.finished.push_back(Finished { attempt, step, output: Output::default() });
+    /// A job that waits for a person, and is not parked or holds up more than its key.
+    pub(super) fn problem(&self, partition: PartitionId) -> Option<WorkerError> {
+        let queue = &self.queue;
+        let owns = |key| self.membership().is_some_and(|it| it.owned & 1 << slot_of(key) != 0);
+        let unknown =
+            self.left_to_newer.filter(|id| queue.backlog.entry(*id).is_some_and(|it| owns(it.key)));
+        let parked = || {
+            let barrier = queue.barrier()?;
+            queue
+                .backlog
+                .parked()
+                .find(|id| barrier.includes(*id) && queue.oldest_event() == Some(*id))
+        };
+        unknown
+            .map(|id| WorkerError::Outdated { partition, id })
+            .or_else(|| parked().map(|id| WorkerError::OldKey { partition, id }))
     }
 
     pub(super) fn appended(&mut self, flight: u64, outcome: Result<TransactionId, AppendError>) {
@@ -272,16 +230,20 @@ impl Member {
         &self,
     ) -> impl Iterator<Item = (PartitionId, impl Iterator<Item = TransactionId>)> {
         let owned = self.membership().map_or(0, |it| it.owned);
-        let own =
-            self.queue.outbox.iter().filter(move |(to, _)| owned & 1 << slot_of(to.0.into()) != 0);
+        let own = self.queue.outbox.iter().filter(move |(to, _)| {
+            owned & 1 << slot_of(to.0.into()) != 0 && !self.diverting.contains_key(to)
+        });
         own.map(|(to, ids)| {
             let first = self.delivered.get(to).map_or(Mark::NONE, |last| last.mark()).next();
             (*to, ids.range(first..).copied())
         })
     }
 
-    pub(super) fn delivered(&mut self, to: PartitionId, last: TransactionId) {
-        self.delivered.insert(to, last);
+    pub(super) fn relayed(&mut self, to: PartitionId, relayed: Relayed) {
+        match relayed {
+            Relayed::Upto(last) => _ = self.delivered.insert(to, last),
+            Relayed::Divert(message, key) => _ = self.diverting.insert(to, (message, key)),
+        }
     }
 
     /// Adds the appends that are due to `writes`. Returns how soon to poll again if nothing else happens.
@@ -291,20 +253,16 @@ impl Member {
         if self.has_joined && self.membership().is_none() {
             self.renew_identity();
         }
-        while let Some(late) = self.running.first_entry().filter(|it| it.get().deadline <= now.time)
-        {
-            let attempt = late.remove();
-            self.fail(
-                attempt,
-                format!("the handler did not finish within {:?}", self.options.timeout),
-            );
-        }
+        self.advance_attempts(now.time);
+        let is_lagging = self.is_lagging(now.time);
+        let demand = if is_lagging && demand == Demand::Wanted { Demand::Idle } else { demand };
         if now.time < self.paused_until {
             return self.paused_until.since(now.time);
         }
         let Some(membership) = self.membership() else {
             if demand == Demand::Wanted && self.batch.is_none() {
-                writes.push(self.send(vec![Step::Join], Flight::default()));
+                let steps = [Step::Join].into_iter().chain(self.priority_step(demand)).collect();
+                writes.push(self.send(steps, Vec::new(), Flight::default()));
             }
             return PAUSE;
         };
@@ -319,9 +277,11 @@ impl Member {
         if self.batch.is_none() {
             batch.releasing = self.plan(membership, demand, now.time, &mut steps);
         }
-        self.collect_results(&mut batch, writes);
+        self.collect_results(&mut batch, writes, now.time);
         if self.batch.is_none() {
-            let mut is_due = membership.heard < self.queue.roster.call;
+            let notes = self.claim_notes();
+            let mut is_due = std::mem::take(&mut self.owes_heartbeat)
+                || membership.heard < self.queue.roster.call;
             if let Some((deadline, key)) = self.queue.next_timer() {
                 let lead = if membership.owned & 1 << slot_of(key.0) != 0 {
                     Duration::ZERO
@@ -338,8 +298,8 @@ impl Member {
                     left => wait = wait.min(left),
                 }
             }
-            if is_due || !steps.is_empty() || !batch.results.is_empty() {
-                writes.push(self.send(steps, batch));
+            if is_due || !steps.is_empty() || !notes.is_empty() || !batch.results.is_empty() {
+                writes.push(self.send(steps, notes, batch));
             }
         }
         wait.min(PAUSE)
@@ -356,11 +316,21 @@ impl Member {
         let outbox = &self.queue.outbox;
         self.delivered.retain(|to, last| outbox.get(to).is_some_and(|ids| ids.contains(last)));
         steps.extend(self.delivered.iter().map(|(&to, &last)| Step::Delivered { to, last }));
-        if demand != Demand::Wanted && self.load.0 == 0 {
+        self.diverting.retain(|to, (message, _)| {
+            membership.owned & 1 << slot_of(to.0.into()) != 0
+                && outbox.get(to).is_some_and(|ids| ids.contains(message))
+        });
+        steps.extend(self.diverting.iter().map(|(&to, &(message, key))| Step::Divert {
+            message,
+            to,
+            key,
+        }));
+        if demand != Demand::Wanted && self.active.is_empty() {
             steps.push(Step::Leave);
             return u64::MAX;
         }
-        steps.extend(self.detector.steps(&self.queue, self.id, self.options.lease, now));
+        steps.extend(self.detector.steps(&self.queue, self.id, &self.reachable, self.lease, now));
+        steps.extend(self.priority_step(demand));
         if membership.surplus() == 0 {
             return 0;
         }
@@ -373,21 +343,42 @@ impl Member {
         drained
     }
 
+    fn priority_step(&self, demand: Demand) -> Option<Step> {
+        let Queue { definitions, roster, .. } = &self.queue;
+        let priority = match demand {
+            Demand::Wanted if *definitions.current() == self.definition => Priority::Current,
+            Demand::Wanted => Priority::Outdated,
+            Demand::Idle | Demand::Closing => Priority::Draining,
+        };
+        (definitions.is_upgraded() && priority != roster.priority(self.id))
+            .then_some(Step::Prioritize(priority))
+    }
+
     /// Sends conditional results on their own. The others fill the next batch, unless one is in flight.
-    fn collect_results(&mut self, batch: &mut Flight, writes: &mut Vec<Write>) {
+    fn collect_results(&mut self, batch: &mut Flight, writes: &mut Vec<Write>, now: Time) {
         let mut bytes = 0;
         while let Some(result) = self.finished.pop_front_if(|next| {
-            next.output.is_conditional()
-                || self.batch.is_none()
-                    && batch.results.len() < self.batch_jobs
-                    && bytes < BATCH_BYTES
+            let has_room = self.batch.is_none()
+                && batch.results.len() < self.batch_jobs
+                && bytes < BATCH_BYTES;
+            (self.database.has_passed(next.check.0) || now >= next.check.1)
+                && (next.output.is_conditional() || has_room)
         }) {
-            if !self.queue.backlog.contains(result.attempt.job) {
+            let job = result.attempt.job;
+            if !self.queue.backlog.contains(job) {
+                self.note_cancelled(job);
+                self.settle(result, Err(JobError::Lost));
+            } else if !self.database.has_passed(result.check.0) {
+                let text = "the database did not report its mark after this attempt; the job will run again";
+                self.notices.push((job, text.to_owned()));
+                self.settle(result, Err(JobError::Lost));
+            } else if self.queue.backlog.is_parked(job) && !matches!(result.step, Step::Done(_)) {
+                // The failure would schedule a retry of a job that an operator has parked.
                 self.settle(result, Err(JobError::Lost));
             } else if result.output.is_conditional() {
                 let flight =
                     Flight { results: vec![result], is_conditional: true, ..Flight::default() };
-                writes.push(self.send(Vec::new(), flight));
+                writes.push(self.send(Vec::new(), Vec::new(), flight));
             } else {
                 bytes += result.output.bytes();
                 batch.results.push(result);
@@ -395,7 +386,7 @@ impl Member {
         }
     }
 
-    fn send(&mut self, mut steps: Vec<Step>, flight: Flight) -> Write {
+    fn send(&mut self, mut steps: Vec<Step>, mut notes: Vec<Note>, flight: Flight) -> Write {
         let (planted, owned) = (self.queue.planted, self.membership().map_or(0, |it| it.owned));
         let evicted = steps.iter().filter_map(|step| match step {
             Step::Evict { member, .. } if !planted.has(PlantedBug::CommitLostJob) => {
@@ -405,15 +396,18 @@ impl Member {
         });
         let fences: Vec<_> = evicted.collect();
         steps.extend(flight.results.iter().map(|result| result.step.clone()));
+        notes.extend(flight.results.iter().filter_map(|result| result.note));
         // The progress record comes first, so that a timer's handler can schedule the same timer again.
-        let request = self.queue.name.progress(Some(self.id), steps);
+        let request = self.queue.name.progress_with(Some(self.id), steps, notes);
         let timers = flight.results.iter().filter_map(|result| result.output.timer);
         let timers = timers.filter(|_| !planted.has(PlantedBug::CompleteCancelledTimer));
         let mut request = timers.fold(
             fences.into_iter().fold(request, AppendRequest::append_lock),
             AppendRequest::write_lock,
         );
-        let (mut unless, mut at) = (Query::new().lock(self.id.fence()), self.queue.mark);
+        let operators = Query::new().lock(self.queue.name.parked_lock());
+        let mut unless = Query::new().lock(self.id.fence()).or(operators);
+        let mut at = self.queue.mark;
         for Finished { attempt, output, .. } in &flight.results {
             assert!(
                 owned & 1 << attempt.slot != 0,
@@ -457,7 +451,8 @@ impl Member {
                     Err(JobError::InDoubt)
                 }
                 Err(AppendError::Conflict { id, .. }) if is_conditional => {
-                    Err(JobError::Conflict(id))
+                    results.into_iter().for_each(|result| self.conflict(result, id, now));
+                    continue;
                 }
                 Err(error) => {
                     self.resend(results, &error, now);
@@ -472,14 +467,15 @@ impl Member {
     }
 
     /// Queues the results of an append that is certainly not in the log.
-    fn resend(&mut self, results: Vec<Finished>, error: &AppendError, now: Time) {
+    fn resend(&mut self, mut results: Vec<Finished>, error: &AppendError, now: Time) {
+        let is_only = results.len() == 1 && is_unfit(error);
+        if let Some(only) = results.pop_if(|last| is_only && last.output.request.is_some()) {
+            let refused = JobError::Refused(error.to_string());
+            self.result_bytes -= only.output.bytes();
+            self.settled.push((only.attempt.ticket, Err(refused.clone())));
+            return self.fail(only.attempt, refused.to_string());
+        }
         match &results[..] {
-            [only] if is_unfit(error) && only.output.request.is_some() => {
-                let refused = JobError::Refused(error.to_string());
-                self.load.1 -= only.output.bytes();
-                self.fail(only.attempt, refused.to_string());
-                return self.settled.push((only.attempt.ticket, Err(refused)));
-            }
             [_, _, ..] if is_unfit(error) => self.batch_jobs = results.len() / 2,
             _ if matches!(error, AppendError::Conflict { .. }) => {}
             _ => self.paused_until = now + PAUSE,
@@ -487,27 +483,33 @@ impl Member {
         results.into_iter().rev().for_each(|result| self.finished.push_front(result));
     }
 
-    fn settle(&mut self, Finished { attempt, output, .. }: Finished, ending: Result<(), JobError>) {
-        self.load = (self.load.0 - 1, self.load.1 - output.bytes());
-        if ending.is_err() {
-            self.queue.backlog.release(attempt.job);
+    fn settle(&mut self, result: Finished, ending: Result<(), JobError>) {
+        let Finished { attempt, output, step, .. } = result;
+        self.active.remove(&attempt.job);
+        self.result_bytes -= output.bytes();
+        match (&ending, step) {
+            (Ok(()), Step::Done(_)) => self.last_result = self.queue.mark,
+            (Ok(()), Step::Failed { retry_after: None, error, .. })
+                if self.queue.backlog.is_parked(attempt.job) =>
+            {
+                self.notices.push((attempt.job, format!("it is parked: {error}")));
+            }
+            // Its backoff may be over already, or an operator may have retried it.
+            _ => self.queue.backlog.release(attempt.job),
         }
         self.settled.push((attempt.ticket, ending));
     }
 
     /// Gives up all attempts. If the old identity is still a member, it is evicted like any silent one.
     fn renew_identity(&mut self) {
-        while let Some((&ticket, _)) = self.running.first_key_value() {
-            self.put_back(ticket);
-        }
-        while let Some(result) = self.finished.pop_front() {
-            self.settle(result, Err(JobError::Lost));
-        }
+        self.give_up_unsent();
+        self.diverting.clear();
         for result in
             std::mem::take(&mut self.flights).into_values().flat_map(|flight| flight.results)
         {
             self.settle(result, Err(JobError::InDoubt));
         }
+        self.former_id = self.id;
         (self.id, self.has_joined, self.batch) = (MemberId(self.random.bits()), false, None);
         self.detector = Detector::default();
     }

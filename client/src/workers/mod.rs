@@ -17,25 +17,36 @@
 //! ```
 
 // The state machines, which do no I/O:
-// - `queue` is the replicated state of one partition, with its `backlog` and `roster`. `format` has its records.
-// - `member` is one process's part, with its `detector` and `log_clock`.
+// - `queue` is the replicated state of one partition, with its `backlog`, `claims`, `definitions` and `roster`. `format`
+//   and `checkpoint` have its records.
+// - `member` is one process's part, with its `database`, `detector` and `log_clock`.
 // The rest reaches the cluster and the clock only through a client, so the simulator runs it unchanged.
 mod admin;
 mod backlog;
+mod budget;
 mod cache;
+mod checkpoint;
+mod claims;
+mod companion;
+mod database;
+mod definitions;
 mod detector;
 mod engine;
 mod error;
 mod format;
 mod gauges;
+mod handle;
+pub(crate) mod holds;
 mod job;
 mod log_clock;
 mod member;
 mod options;
 mod queue;
+mod registry;
 mod relay;
 mod requests;
 mod roster;
+mod status;
 mod store;
 mod task;
 #[cfg(test)]
@@ -46,14 +57,17 @@ use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
 
-pub use admin::{ParkedJob, Unpark, WorkerStatus};
+pub use admin::Unpark;
+pub use budget::MemoryBudget;
 use engine::{Engine, StopOnDrop};
 pub use error::{JobError, WorkerError};
 use futures_util::future::{join_all, select};
 pub use job::{Completion, Job};
 use member::Demand;
 pub use options::{WorkerOptions, WorkerStart};
+pub(crate) use registry::Registry;
 pub use requests::{Timer, message};
+pub use status::{JobState, JobStatus, ParkedJob, WorkerStatus};
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::time::Time;
 
@@ -70,30 +84,23 @@ impl Client {
     /// Opens a worker in all partitions that this client mounts, and creates it if it is new. The process gets a share
     /// of the jobs once it asks for one.
     ///
-    /// A job starts only after this client's callbacks have applied its transaction. The callbacks also see the
-    /// worker's own records, whose event names begin with `waltz-`, and have to skip them.
+    /// A job starts only after this client's callbacks have applied its transaction. The database integrations pass
+    /// over the worker's bookkeeping. Custom callbacks get it, and have to skip it.
     ///
     /// # Errors
-    /// When the options are invalid or differ from the recorded ones, or the cluster refuses the worker. Other
+    /// When the options are invalid or conflict with the recorded definition, or the cluster refuses the worker. Other
     /// errors are retried for the client's [`connect_timeout`](crate::ClientConfig::connect_timeout).
     pub async fn worker(&self, options: WorkerOptions) -> Result<Worker, WorkerError> {
-        options.check()?;
-        let worker = Worker(Arc::new(StopOnDrop(Engine::start(self.clone(), options))));
-        let began = self.clock().now();
-        let is_final = |(error, time): &&(WorkerError, Time)| {
-            error.is_permanent() || time.since(began) >= self.connect_timeout
-        };
-        let opened =
-            worker.engine().wait_for(|state| match state.problems.values().find(is_final) {
-                _ if state.is_closing => Some(Err(ClientError::Closed.into())),
-                Some((error, _)) => Some(Err(error.clone())),
-                None if state.tasks.is_empty() => Some(Err(WorkerError::Invalid(
-                    "a worker needs a client that mounts partitions".to_owned(),
-                ))),
-                None => (state.partitions.len() == state.tasks.len()).then_some(Ok(())),
-            });
-        opened.await?;
+        let worker = self.start_worker(options)?;
+        worker.opened().await?;
         Ok(worker)
+    }
+
+    /// Like [`Self::worker`], without waiting for [`Worker::opened`].
+    #[doc(hidden)]
+    pub fn start_worker(&self, options: WorkerOptions) -> Result<Worker, WorkerError> {
+        options.check()?;
+        Ok(Worker(Arc::new(StopOnDrop(Engine::start(self.clone(), options)))))
     }
 }
 
@@ -102,15 +109,46 @@ impl Worker {
         &self.0.0
     }
 
+    /// Waits until all partitions are loaded. The worker keeps trying after an error.
+    #[doc(hidden)]
+    pub async fn opened(&self) -> Result<(), WorkerError> {
+        let client = &self.engine().client;
+        let began = client.clock().now();
+        let is_final = |(error, time): &&(WorkerError, Time)| {
+            error.is_permanent() || time.since(began) >= client.connect_timeout
+        };
+        let opened = self.engine().wait_for(|state| match state.problems.values().find(is_final) {
+            _ if state.is_closing => Some(Err(ClientError::Closed.into())),
+            Some((error, _)) => Some(Err(error.clone())),
+            None if state.tasks.is_empty() => Some(Err(WorkerError::Invalid(
+                "a worker needs a client that mounts partitions".to_owned(),
+            ))),
+            None => (state.partitions.len() == state.tasks.len()).then_some(Ok(())),
+        });
+        opened.await
+    }
+
+    /// How many partitions can hand out jobs.
+    #[doc(hidden)]
+    pub fn loaded_partitions(&self) -> usize {
+        self.engine().state().partitions.len()
+    }
+
     /// Waits for a job. Returns `None` once the worker or its client is closed. Any number of tasks may call this, and
     /// it is cancel safe.
     pub async fn next(&self) -> Option<Job> {
-        let (engine, mut waiting) = (self.engine(), None);
+        self.next_with(&self.engine().options).await
+    }
+
+    /// Like [`Self::next`], with the attempts, backoff and timeout of other options.
+    #[doc(hidden)]
+    pub async fn next_with(&self, options: &WorkerOptions) -> Option<Job> {
+        let (engine, policy, mut waiting) = (self.engine(), options.policy, None);
         loop {
             let offered = engine.jobs.notified();
             let taken = match &mut *engine.state() {
                 state if state.is_closing => return None,
-                state => state.take(engine.client.clock().now()),
+                state => state.take(policy, engine.client.clock().now()),
             };
             let Some(taken) = taken else {
                 waiting.get_or_insert_with(|| Taker::new(engine));
@@ -119,7 +157,7 @@ impl Worker {
             };
             // There may be a job for the next caller too.
             engine.jobs.notify_one();
-            if let Some(job) = Job::start(engine, taken).await {
+            if let Some(job) = handle::start(engine, taken, policy.timeout).await {
                 return Some(job);
             }
         }
@@ -132,18 +170,15 @@ impl Worker {
         concurrency: usize,
         handler: impl AsyncFn(&Job) -> Result<Option<AppendRequest>, CallbackError>,
     ) {
-        let Engine { client, options, .. } = &**self.engine();
+        let client = &self.engine().client;
         let work = |_| async {
             while let Some(job) = self.next().await {
-                let late = || {
-                    Err(format!("the handler did not finish within {:?}", options.timeout).into())
+                // The member fails and logs an attempt that has timed out.
+                let Some(ended) = client.clock().timeout(self.timeout(), handler(&job)).await
+                else {
+                    continue;
                 };
-                match client
-                    .clock()
-                    .timeout(options.timeout, handler(&job))
-                    .await
-                    .unwrap_or_else(late)
-                {
+                match ended {
                     Ok(result) => drop(job.complete(result)),
                     Err(error) => {
                         tracing::warn!(job = job.id(), attempt = job.attempt(), %error, "a job has failed");
@@ -157,7 +192,23 @@ impl Worker {
 
     /// Returns how long an attempt may take.
     pub fn timeout(&self) -> std::time::Duration {
-        self.engine().options.timeout
+        self.engine().options.policy.timeout
+    }
+
+    /// Returns how many attempts have timed out while their [`Job`] has not been ended or dropped.
+    pub fn stuck(&self) -> usize {
+        self.engine().state().stuck(self.engine().client.clock().now()).count()
+    }
+
+    /// Waits until [`Self::stuck`] exceeds `count`, and returns it. Returns `None` once the worker is stopped.
+    #[doc(hidden)]
+    pub async fn more_stuck_than(&self, count: usize) -> Option<usize> {
+        let clock = self.engine().client.clock();
+        let exceeded = self.engine().wait_for(|state| match state.stuck(clock.now()).count() {
+            _ if state.is_closing => Some(None),
+            stuck => (stuck > count).then_some(Some(stuck)),
+        });
+        exceeded.await
     }
 
     /// Returns the errors that currently block this process, by partition. The worker keeps trying.
@@ -168,6 +219,11 @@ impl Worker {
             .iter()
             .map(|(partition, (error, _))| (*partition, error.clone()))
             .collect()
+    }
+
+    /// Stops taking jobs, and hands over the slots in which none runs. To close several workers, stop all of them first.
+    pub fn stop(&self) {
+        self.engine().begin_to_close();
     }
 
     /// Stops taking jobs, waits until the running ones are committed, and hands this process's share to the others.

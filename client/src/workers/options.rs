@@ -5,7 +5,9 @@ use std::time::{Duration, SystemTime};
 use waltz_protocol::query::Query;
 
 use super::WorkerError;
-use super::format::{Definition, is_reserved};
+use super::budget::MemoryBudget;
+use super::definitions::{Definition, Selection};
+use super::format::is_reserved;
 
 /// The longest name that fits into the names of a worker's consumers.
 const LONGEST_NAME: usize = 48;
@@ -24,16 +26,37 @@ pub enum WorkerStart {
     Time(SystemTime),
 }
 
-/// The settings of a [`Worker`](super::Worker). The log records the events and the key, which can never change.
+/// How attempts are limited and retried.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Policy {
+    attempts: u32,
+    backoff: Duration,
+    max_backoff: Duration,
+    pub(super) timeout: Duration,
+}
+
+impl Policy {
+    /// The wait after this attempt has failed, or `None` if it was the last one.
+    pub(super) fn backoff_after(&self, attempt: u32) -> Option<Duration> {
+        let doubled = self.backoff.saturating_mul(1 << (attempt - 1).min(31));
+        (attempt < self.attempts).then(|| doubled.min(self.max_backoff).max(self.backoff).min(YEAR))
+    }
+}
+
+pub(super) fn is_valid_name(name: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    (1..=LONGEST_NAME).contains(&name.len()) && name.bytes().all(is_plain)
+}
+
+/// The settings of a [`Worker`](super::Worker). The log records its definition: the events, the key and the
+/// [version](Self::version).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorkerOptions {
     pub(super) name: String,
     pub(super) definition: Definition,
     pub(super) start: WorkerStart,
-    pub(super) attempts: u32,
-    backoff: Duration,
-    max_backoff: Duration,
-    pub(super) timeout: Duration,
+    pub(super) policy: Policy,
+    pub(super) memory: Option<MemoryBudget>,
     pub(super) lease: Duration,
     pub(super) window: usize,
     pub(super) report_every: Duration,
@@ -44,33 +67,45 @@ impl WorkerOptions {
     pub fn new(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
-            definition: Definition { events: Vec::new(), key: None },
+            definition: Definition::default(),
             start: WorkerStart::default(),
-            attempts: 10,
-            backoff: Duration::from_secs(1),
-            max_backoff: Duration::from_secs(300),
-            timeout: Duration::from_secs(30),
+            policy: Policy {
+                attempts: 10,
+                backoff: Duration::from_secs(1),
+                max_backoff: Duration::from_secs(300),
+                timeout: Duration::from_secs(30),
+            },
+            memory: None,
             lease: Duration::from_secs(3),
             window: 1 << 13,
             report_every: Duration::from_secs(5),
         }
     }
 
-    /// Makes every transaction with this event name a job.
+    /// Makes every transaction with this event name a job. An event that is added to an existing worker makes jobs
+    /// only from then on.
     #[must_use]
     pub fn event(mut self, name: impl Into<String>) -> Self {
         let name = name.into();
-        if let Err(index) = self.definition.events.binary_search(&name) {
-            self.definition.events.insert(index, name);
+        if let Err(index) = self.definition.selection.events.binary_search(&name) {
+            self.definition.selection.events.insert(index, name);
         }
         self
     }
 
-    /// Runs the jobs of a partition in order if they have the same value in the label, tag or top-level JSON field of
-    /// this name. Jobs without the value share one key. By default jobs are not ordered.
+    /// Runs the jobs of a partition in order if they have the same value in the label, tag or JSON field of this
+    /// name, which may be nested as in `customer.id`. Jobs without the value share one key. By default jobs are not ordered.
     #[must_use]
     pub fn key(mut self, name: impl Into<String>) -> Self {
-        self.definition.key = Some(name.into());
+        self.definition.selection.key = Some(name.into());
+        self
+    }
+
+    /// Sets the version of the definition; 0 by default. Raise it to remove events or to change the key. A process with
+    /// an earlier definition changes nothing, and gets jobs only while no newer process runs.
+    #[must_use]
+    pub fn version(mut self, version: u32) -> Self {
+        self.definition.version = version;
         self
     }
 
@@ -83,25 +118,25 @@ impl WorkerOptions {
     /// Parks a job after this many failed attempts; 10 by default.
     #[must_use]
     pub fn attempts(self, attempts: u32) -> Self {
-        Self { attempts, ..self }
+        Self { policy: Policy { attempts, ..self.policy }, ..self }
     }
 
     /// Sets the wait before the first retry; 1 s by default. It doubles with each failure.
     #[must_use]
     pub fn backoff(self, backoff: Duration) -> Self {
-        Self { backoff, ..self }
+        Self { policy: Policy { backoff, ..self.policy }, ..self }
     }
 
     /// Limits the doubling of the backoff; 5 minutes by default.
     #[must_use]
     pub fn max_backoff(self, max_backoff: Duration) -> Self {
-        Self { max_backoff, ..self }
+        Self { policy: Policy { max_backoff, ..self.policy }, ..self }
     }
 
     /// Fails an attempt that takes longer, and refuses its result; 30 s by default.
     #[must_use]
     pub fn timeout(self, timeout: Duration) -> Self {
-        Self { timeout, ..self }
+        Self { policy: Policy { timeout, ..self.policy }, ..self }
     }
 
     /// Sets how long a silent process keeps its jobs; 3 s by default. All processes should use the same value.
@@ -117,36 +152,41 @@ impl WorkerOptions {
         Self { window: 16, report_every: Duration::from_millis(200), ..self }
     }
 
-    /// The wait after this attempt has failed, or `None` if it was the last one.
-    pub(super) fn backoff_after(&self, attempt: u32) -> Option<Duration> {
-        let doubled = self.backoff.saturating_mul(1 << (attempt - 1).min(31));
-        (attempt < self.attempts).then(|| doubled.min(self.max_backoff).max(self.backoff))
+    /// Shares a memory limit with other workers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory(self, budget: MemoryBudget) -> Self {
+        Self { memory: Some(budget), ..self }
     }
 
-    pub(super) fn check(&self) -> Result<(), WorkerError> {
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        let Definition { events, key } = &self.definition;
-        let problem =
-            if !(1..=LONGEST_NAME).contains(&self.name.len()) || !self.name.bytes().all(is_plain) {
-                "a name has 1 to 48 letters, digits, `-`, `_` and `.`"
-            } else if events.iter().any(|event| event.is_empty() || is_reserved(event)) {
-                "an event name can't be empty or begin with `waltz-`, except `waltz-erased`"
-            } else if events.iter().fold(Query::new(), Query::event).check().is_err() {
-                "it has more events than a query can have"
-            } else if key.as_deref() == Some("") {
-                "the name of its key is empty"
-            } else if self.attempts == 0 || self.timeout.is_zero() {
-                "its attempts and its timeout must be above zero"
-            } else if self.lease < Duration::from_millis(100) {
-                "its lease must be at least 100 ms"
-            } else if [self.backoff, self.max_backoff, self.timeout, self.lease]
-                .iter()
-                .any(|time| *time > YEAR)
-            {
-                "its backoff, timeout and lease can't exceed a year"
-            } else {
-                return Ok(());
-            };
+    /// Whether both have the same name, events, key and version.
+    #[doc(hidden)]
+    pub fn has_definition_of(&self, other: &Self) -> bool {
+        self.name == other.name && self.definition == other.definition
+    }
+
+    /// Checks the options, as opening a worker does.
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<(), WorkerError> {
+        let Selection { events, key } = &self.definition.selection;
+        let Policy { attempts, backoff, max_backoff, timeout } = self.policy;
+        let problem = if !is_valid_name(&self.name) {
+            "a name has 1 to 48 letters, digits, `-`, `_` and `.`"
+        } else if events.iter().any(|event| event.is_empty() || is_reserved(event)) {
+            "an event name can't be empty or begin with `waltz-`, except `waltz-erased`"
+        } else if events.iter().fold(Query::new(), Query::event).check().is_err() {
+            "it has more events than a query can have"
+        } else if key.as_deref() == Some("") {
+            "the name of its key is empty"
+        } else if attempts == 0 || timeout.is_zero() {
+            "its attempts and its timeout must be above zero"
+        } else if self.lease < Duration::from_millis(100) {
+            "its lease must be at least 100 ms"
+        } else if [backoff, max_backoff, timeout, self.lease].iter().any(|time| *time > YEAR) {
+            "its backoff, timeout and lease can't exceed a year"
+        } else {
+            return Ok(());
+        };
         Err(WorkerError::Invalid(format!("worker {:?}: {problem}", self.name)))
     }
 }

@@ -11,34 +11,54 @@
 //!
 //! Processes may differ in `scanned`, but at the same `mark` they agree on which jobs are unfinished and who owns them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::query::Query;
 use waltz_protocol::record::RecordView;
 use waltz_protocol::time::WallTime;
 
 use super::backlog::{Backlog, Entry, Failure, Source};
+use super::checkpoint::{Base, Checkpoint, Extension};
+use super::claims::{Claim, Claims, Note, Watch};
+use super::definitions::{Definition, Definitions};
 use super::format::{
-    CheckpointHead, Control, Definition, KeyHash, MemberId, Name, Progress, Sent, Step,
-    is_reserved, micros,
+    CheckpointHead, Control, KeyHash, MemberId, Name, Progress, Sent, Step, is_reserved, micros,
 };
 use super::roster::{Roster, mix};
 use crate::transaction::Transaction;
 
 /// If few jobs can run, the window grows by up to this factor to reach other keys.
 const WINDOW_GROWTH: usize = 128;
+/// The window while the memory budget is used up.
+const SMALLEST_WINDOW: usize = 256;
+
+pub(super) const MALFORMED: &str = "this timer or message lacks a valid label or lock; discard it";
+
+/// A page of events that a queue wants. They all have the same definition.
+#[derive(Debug)]
+pub(super) struct Scan {
+    pub(super) query: Query,
+    pub(super) after: Mark,
+    pub(super) upto: Mark,
+    pub(super) limit: u64,
+}
 
 #[derive(Debug)]
 pub(super) struct Queue {
     pub(super) name: Name,
-    pub(super) definition: Arc<Definition>,
+    pub(super) definitions: Arc<Definitions>,
+    /// The changes of the key that later jobs wait at, so that they can't overtake events with an old key.
+    barriers: VecDeque<Mark>,
     pub(super) mark: Mark,
     pub(super) scanned: Mark,
     pub(super) backlog: Backlog,
     pub(super) roster: Roster,
+    pub(super) claims: Claims,
+    /// The newest eviction since the checkpoint that this queue was loaded from.
+    pub(super) last_eviction: Mark,
     finished_ahead: BTreeSet<TransactionId>,
     /// The deadline and transaction of each timer that is pending, or has fired and is unfinished.
     timers: BTreeMap<KeyHash, (WallTime, TransactionId)>,
@@ -46,7 +66,9 @@ pub(super) struct Queue {
     /// The undelivered messages by destination.
     pub(super) outbox: BTreeMap<PartitionId, BTreeSet<TransactionId>>,
     /// The newest message that was delivered from each partition.
-    pub(super) inbox: BTreeMap<PartitionId, Sent>,
+    inbox: BTreeMap<PartitionId, Sent>,
+    /// The same for diverted messages, which keep their order only within a key.
+    late_inbox: BTreeMap<(PartitionId, KeyHash), Sent>,
     /// The commit time of the newest progress record.
     pub(super) time: WallTime,
     /// The newest checkpoint, and the record that published it.
@@ -58,110 +80,136 @@ pub(super) struct Queue {
     pub(super) planted: Planted,
 }
 
-/// The stored form of a [`Queue`].
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Checkpoint {
-    definition: Definition,
-    pub(super) mark: Mark,
-    scanned: Mark,
-    roster: Roster,
-    jobs: Vec<(TransactionId, Entry)>,
-    failures: BTreeMap<TransactionId, Failure>,
-    finished_ahead: BTreeSet<TransactionId>,
-    pending: Vec<((WallTime, TransactionId), KeyHash)>,
-    outbox: BTreeMap<PartitionId, BTreeSet<TransactionId>>,
-    inbox: BTreeMap<PartitionId, Sent>,
-}
-
-impl Checkpoint {
-    /// The state of a new worker. Its jobs are the events after `scanned`, and the timers and messages after `mark`.
-    pub(super) fn empty(definition: Definition, mark: Mark, scanned: Mark) -> Self {
-        let (roster, jobs, failures, finished_ahead, pending, outbox, inbox) = Default::default();
-        Self {
-            definition,
-            mark,
-            scanned,
-            roster,
-            jobs,
-            failures,
-            finished_ahead,
-            pending,
-            outbox,
-            inbox,
-        }
-    }
-
-    /// Returns the checkpoint's head, still without parts.
-    pub(super) fn head(&self, partitions: u32, planted: Planted) -> CheckpointHead {
-        let ids =
-            self.jobs.iter().map(|(id, _)| id).chain(self.pending.iter().map(|((_, id), _)| id));
-        let oldest = ids.chain(self.outbox.values().filter_map(BTreeSet::first)).min();
-        let oldest = oldest.filter(|_| !planted.has(PlantedBug::TrimUnfinishedJobs));
-        let hold = oldest.map_or(self.mark, |id| Mark::before(*id)).min(self.scanned);
-        CheckpointHead { parts: Vec::new(), scanned: self.scanned, hold, partitions }
-    }
-}
-
 impl Queue {
     pub(super) fn new(name: Name, stored: Checkpoint, window: usize, planted: Planted) -> Self {
-        let Checkpoint {
-            definition,
-            mark,
-            scanned,
-            roster,
-            jobs,
-            failures,
-            finished_ahead,
-            pending,
-            outbox,
-            inbox,
-        } = stored;
+        let Checkpoint { base, extension } = stored;
         let mut timers: BTreeMap<_, _> =
-            pending.iter().map(|(timer, key)| (*key, *timer)).collect();
-        let mut backlog = Backlog::new(planted);
-        failures.into_iter().for_each(|(id, failure)| backlog.fail(id, failure));
-        for (id, entry) in jobs {
+            base.pending.iter().map(|(timer, key)| (*key, *timer)).collect();
+        let mut backlog = Backlog::new(base.mark, planted);
+        base.failures.into_iter().for_each(|(id, failure)| backlog.fail(id, failure));
+        for (id, entry) in base.jobs {
             if let Source::Timer(key) = entry.source {
                 timers.insert(key, (WallTime(0), id));
             }
             backlog.insert(id, entry, None);
         }
-        let (definition, pending) = (Arc::new(definition), pending.into_iter().collect());
+        let original = Definition { selection: base.original, version: extension.original_version };
+        let definitions = Arc::new(Definitions { original, changes: extension.changes });
         let (time, head, finished) = Default::default();
-        Self {
+        let mut queue = Self {
             name,
-            definition,
-            mark,
-            scanned,
+            barriers: definitions.key_changes().collect(),
+            definitions,
+            mark: base.mark,
+            scanned: base.scanned,
             backlog,
-            roster,
-            finished_ahead,
+            roster: Roster { priorities: extension.priorities, ..base.roster },
+            claims: extension.claims,
+            last_eviction: Mark::NONE,
+            finished_ahead: base.finished_ahead,
             timers,
-            pending,
-            outbox,
-            inbox,
+            pending: base.pending.into_iter().collect(),
+            outbox: base.outbox,
+            inbox: base.inbox,
+            late_inbox: extension.late_inbox,
             time,
             head,
             finished,
             window,
             planted,
-        }
+        };
+        queue.lift_barriers();
+        queue
     }
 
     pub(super) fn checkpoint(&self) -> Checkpoint {
         let kept = if self.planted.has(PlantedBug::CheckpointDropsTimers) { 0 } else { usize::MAX };
-        Checkpoint {
-            definition: Definition::clone(&self.definition),
+        let Definitions { original, changes } = Definitions::clone(&self.definitions);
+        let mut roster = self.roster.clone();
+        let extension = Extension {
+            claims: self.claims.clone(),
+            original_version: original.version,
+            changes,
+            priorities: std::mem::take(&mut roster.priorities),
+            late_inbox: self.late_inbox.clone(),
+        };
+        let base = Base {
+            original: original.selection,
             mark: self.mark,
             scanned: self.scanned,
-            roster: self.roster.clone(),
+            roster,
             jobs: self.backlog.jobs().collect(),
             failures: self.backlog.failures().clone(),
             finished_ahead: self.finished_ahead.clone(),
             pending: self.pending.iter().take(kept).map(|(timer, key)| (*timer, *key)).collect(),
             outbox: self.outbox.clone(),
             inbox: self.inbox.clone(),
+        };
+        Checkpoint { base, extension }
+    }
+
+    /// Whether a job is unfinished and not parked.
+    pub(super) fn may_run(&self, job: TransactionId) -> bool {
+        self.backlog.contains(job) && !self.backlog.is_parked(job)
+    }
+
+    /// Whether a transaction that is not scanned yet is an unfinished job.
+    pub(super) fn is_unscanned_job(&self, event: &Transaction) -> bool {
+        let id = event.id();
+        self.mark.includes(id)
+            && !self.scanned.includes(id)
+            && !self.finished_ahead.contains(&id)
+            && self.definitions.at(id).0.has_event(event.event().unwrap_or_default())
+    }
+
+    /// The mark up to which due jobs may start. Later ones may have predecessors that are unknown or have an old key.
+    pub(super) fn startable(&self) -> Mark {
+        self.barrier().map_or(self.scanned, |barrier| barrier.min(self.scanned))
+    }
+
+    /// A change of the key that still has unfinished events before it.
+    pub(super) fn barrier(&self) -> Option<Mark> {
+        self.barriers.front().copied()
+    }
+
+    pub(super) fn oldest_event(&self) -> Option<TransactionId> {
+        self.backlog.jobs().find(|(_, entry)| entry.source == Source::Event).map(|(id, _)| id)
+    }
+
+    fn lift_barriers(&mut self) {
+        while let Some(barrier) = self.barrier()
+            && barrier <= self.scanned
+            && self.oldest_event().is_none_or(|id| !barrier.includes(id))
+        {
+            self.barriers.pop_front();
         }
+    }
+
+    /// Whether this partition has received a message.
+    pub(super) fn has_received(&self, message: &Transaction, is_late: bool) -> bool {
+        let from = message.partition();
+        let newest = match is_late {
+            true => {
+                self.late_inbox.get(&(from, KeyHash::of(message.label("key").unwrap_or_default())))
+            }
+            false => self.inbox.get(&from),
+        };
+        newest.is_some_and(|newest| newest.includes(Sent::of(message)))
+    }
+
+    /// The deadline and transaction of each timer that has not fired, the earliest first.
+    pub(super) fn deadlines(&self) -> impl Iterator<Item = (WallTime, TransactionId)> {
+        self.pending.keys().copied()
+    }
+
+    /// The messages to partitions that don't exist. They count as parked, until the partition is added.
+    pub(super) fn misaddressed(
+        &self,
+        partitions: u32,
+    ) -> impl Iterator<Item = (PartitionId, TransactionId)> {
+        self.outbox
+            .range(PartitionId(partitions)..)
+            .flat_map(|(to, ids)| ids.iter().map(|id| (*to, *id)))
     }
 
     pub(super) fn pending_timers(&self) -> usize {
@@ -191,14 +239,27 @@ impl Queue {
 
     fn has_room(&self) -> bool {
         let events = self.backlog.events();
+        if self.backlog.is_short_of_memory {
+            return events < self.window.min(SMALLEST_WINDOW);
+        }
         events < self.window
             || events < self.window * WINDOW_GROWTH
                 && self.backlog.ready_in(u64::MAX) <= self.window / 8
     }
 
-    /// Whether events should be read for [`Self::scan`].
-    pub(super) fn wants_scan(&self) -> bool {
-        self.scanned < self.mark && self.has_room()
+    /// The events to read for [`Self::scan`], if there is room for them.
+    pub(super) fn next_scan(&self) -> Option<Scan> {
+        if self.scanned >= self.mark || !self.has_room() {
+            return None;
+        }
+        let (selection, end) = self.definitions.at(self.scanned.next());
+        let limit = if self.backlog.is_short_of_memory { SMALLEST_WINDOW } else { usize::MAX };
+        Some(Scan {
+            query: selection.events.iter().fold(Query::new(), Query::event),
+            after: self.scanned,
+            upto: end.map_or(self.mark, |end| end.min(self.mark)),
+            limit: limit.min(self.window) as u64,
+        })
     }
 
     /// Takes all of the worker's events between `scanned` and `upto`.
@@ -219,15 +280,22 @@ impl Queue {
         for id in failed.filter(|id| !self.backlog.contains(*id)).collect::<Vec<_>>() {
             self.backlog.forget_failure(id);
         }
+        self.claims.retain(|id, _| !upto.includes(*id) || self.backlog.contains(*id));
         self.scanned = upto;
+        self.skip_to(self.mark);
     }
 
     /// Moves over a range that has no further control records.
     pub(super) fn skip_to(&mut self, mark: Mark) {
         self.mark = self.mark.max(mark);
-        if self.definition.events.is_empty() {
-            self.scanned = self.mark;
+        self.backlog.mark = self.mark;
+        while self.scanned < self.mark
+            && let (selection, end) = self.definitions.at(self.scanned.next())
+            && selection.events.is_empty()
+        {
+            self.scanned = end.map_or(self.mark, |end| end.min(self.mark));
         }
+        self.lift_barriers();
     }
 
     /// Applies a record. The caller may leave out any but control records. An error says why it can't be decoded.
@@ -238,8 +306,9 @@ impl Queue {
         }
         let event = record.labels().event().unwrap_or_default();
         let control = if is_reserved(event) { self.name.control(record)? } else { None };
+        self.backlog.mark = id.mark();
         if self.scanned.next() == id {
-            if !self.definition.events.iter().any(|own| own == event) {
+            if !self.definitions.at(id).0.has_event(event) {
                 self.scanned = id.mark();
             } else if self.has_room() {
                 self.add_event(Transaction::copy_of(record));
@@ -249,8 +318,11 @@ impl Queue {
         self.skip_to(id.mark());
         match control {
             None => {}
-            Some(Control::Progress(progress)) => {
-                self.progress(progress, id, record.time().unwrap_or(self.time))
+            Some(Control::Progress(progress, notes)) => {
+                let member = progress.member;
+                self.progress(progress, id, record.time().unwrap_or(self.time));
+                notes.into_iter().for_each(|note| self.note(member, note));
+                self.lift_barriers();
             }
             Some(Control::Timer(key, deadline)) => {
                 self.cancel(key);
@@ -259,14 +331,16 @@ impl Queue {
             }
             Some(Control::Cancellation(key)) => self.cancel(key),
             Some(Control::Message(to)) => _ = self.outbox.entry(to).or_default().insert(id),
-            Some(Control::Delivery(key, from, sent)) => {
-                self.inbox.insert(from, sent);
+            Some(Control::Delivery(key, origin)) => {
+                match origin.is_late {
+                    true => self.late_inbox.insert((origin.partition, key), origin.sent),
+                    false => self.inbox.insert(origin.partition, origin.sent),
+                };
                 let entry = Entry { key: key.0, due_at: id, source: Source::Message };
                 self.backlog.insert(id, entry, Some(Transaction::copy_of(record)));
             }
             Some(Control::Malformed) => {
-                let error =
-                    "this timer or message lacks a valid label or lock; discard it".to_owned();
+                let error = MALFORMED.to_owned();
                 self.backlog.fail(id, Failure { attempts: 0, retry_at: None, error });
                 self.backlog.insert(
                     id,
@@ -280,7 +354,7 @@ impl Queue {
 
     fn add_event(&mut self, event: Transaction) {
         let id = event.id();
-        let key = self.definition.key_of(&event).map_or(mix(id.0), |key| KeyHash::of(&key).0);
+        let key = self.definitions.key_of(&event).map_or(mix(id.0), |key| KeyHash::of(&key).0);
         self.backlog.insert(id, Entry { key, due_at: id, source: Source::Event }, Some(event));
     }
 
@@ -288,6 +362,7 @@ impl Queue {
         if let Some(timer) = self.timers.remove(&key) {
             self.pending.remove(&timer);
             self.backlog.remove(timer.1);
+            self.claims.remove(&timer.1);
         }
     }
 
@@ -319,7 +394,8 @@ impl Queue {
         match (step, writer) {
             (Step::Done(job), _) => self.finish(job),
             (Step::Failed { job, retry_after, error }, _) => {
-                if self.backlog.contains(job) || !self.scanned.includes(job) {
+                self.claims.remove(&job);
+                if self.may_be_unfinished(job) {
                     let retry_at = retry_after
                         .map(|after| WallTime(self.time.0.saturating_add(micros(after))));
                     let attempts = self.backlog.attempts(job).saturating_add(1);
@@ -327,12 +403,17 @@ impl Queue {
                 }
             }
             (Step::Join, Some(writer)) => self.roster.join(writer, self.mark),
-            (Step::Leave, Some(writer)) => self.roster.remove(writer),
+            (Step::Leave, Some(writer)) => {
+                self.roster.remove(writer);
+                self.claims.retain(|_, claim| claim.member != Some(writer));
+            }
+            (Step::Prioritize(priority), Some(writer)) => self.roster.prioritize(writer, priority),
             (Step::HandOver(slots), Some(writer)) => self.roster.hand_over(writer, slots),
             (Step::RollCall, _) => self.roster.call = self.mark,
             (Step::Evict { member, call }, _) => {
                 if self.roster.members.get(&member).is_some_and(|it| it.heard < call) {
                     self.roster.remove(member);
+                    self.last_eviction = self.mark;
                 }
             }
             (Step::Delivered { to, last }, _) => {
@@ -342,6 +423,17 @@ impl Queue {
                 }
                 self.outbox.retain(|_, ids| !ids.is_empty());
             }
+            (Step::Divert { message, to, key }, _) => {
+                if self.outbox.get_mut(&to).is_some_and(|ids| ids.remove(&message)) {
+                    self.outbox.retain(|_, ids| !ids.is_empty());
+                    let entry = Entry { key, due_at: message, source: Source::Diverted };
+                    self.backlog.insert(message, entry, None);
+                }
+            }
+            (Step::Define(definition), _) => {
+                Arc::make_mut(&mut self.definitions).changes.push((self.mark, definition));
+                self.barriers = self.definitions.key_changes().collect();
+            }
             (Step::Retry(job), _) if self.backlog.is_parked(job) => {
                 self.backlog.forget_failure(job);
                 self.backlog.release(job);
@@ -349,11 +441,29 @@ impl Queue {
             (Step::Discard(job), _) if self.backlog.is_parked(job) => self.finish(job),
             (Step::Checkpoint(head), _) => (self.head, self.finished) = ((head, self.mark), 0),
             (Step::Retry(_) | Step::Discard(_), _)
-            | (Step::Join | Step::Leave | Step::HandOver(_), None) => {}
+            | (Step::Join | Step::Leave | Step::HandOver(_) | Step::Prioritize(_), None) => {}
         }
     }
 
+    fn may_be_unfinished(&self, job: TransactionId) -> bool {
+        self.backlog.contains(job)
+            || !self.scanned.includes(job) && !self.finished_ahead.contains(&job)
+    }
+
+    fn note(&mut self, member: Option<MemberId>, note: Note) {
+        let (job, claim) = match note {
+            Note::Started(job, watch) => (job, Some(Claim { member, watch })),
+            Note::Suspected(job) => (job, Some(Claim { member: None, watch: Watch::Announced })),
+            Note::Released(job) => (job, None),
+        };
+        match claim.filter(|_| self.may_be_unfinished(job)) {
+            Some(claim) => self.claims.insert(job, claim),
+            None => self.claims.remove(&job),
+        };
+    }
+
     fn finish(&mut self, job: TransactionId) {
+        self.claims.remove(&job);
         self.finished += 1;
         match self.backlog.remove(job) {
             Some(Entry { source: Source::Timer(key), .. }) => _ = self.timers.remove(&key),

@@ -52,6 +52,7 @@ impl Timer {
     fn schedule(&self, data: Bytes) -> AppendRequest {
         self.worker
             .record(TIMER, data)
+            .label("worker", &self.worker.text)
             .label("key", &self.key)
             .append_lock(self.worker.timer_lock(&self.key))
     }
@@ -65,5 +66,9 @@ pub fn message(
     key: impl Into<String>,
     data: impl Into<Bytes>,
 ) -> AppendRequest {
-    Name::new(worker).record(MESSAGE, data.into()).label("key", key).label("to", to.0.to_string())
+    Name::new(worker)
+        .record(MESSAGE, data.into())
+        .label("worker", worker)
+        .label("key", key)
+        .label("to", to.0.to_string())
 }

@@ -47,11 +47,25 @@ impl Membership {
     }
 }
 
+/// Only the members with the highest priority in the roster have a share of the slots.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+pub(super) enum Priority {
+    /// The member only finishes its attempts, and never has a share.
+    Draining,
+    /// Its process has an earlier definition of the worker.
+    Outdated,
+    #[default]
+    Current,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Roster {
     pub(super) members: BTreeMap<MemberId, Membership>,
     /// The newest roll call.
     pub(super) call: Mark,
+    /// The priorities that members have announced. A checkpoint has them in its extension.
+    #[serde(skip)]
+    pub(super) priorities: BTreeMap<MemberId, Priority>,
 }
 
 impl Roster {
@@ -63,7 +77,19 @@ impl Roster {
 
     pub(super) fn remove(&mut self, member: MemberId) {
         self.members.remove(&member);
+        self.priorities.remove(&member);
         self.balance();
+    }
+
+    pub(super) fn priority(&self, member: MemberId) -> Priority {
+        self.priorities.get(&member).copied().unwrap_or_default()
+    }
+
+    pub(super) fn prioritize(&mut self, member: MemberId, priority: Priority) {
+        if self.members.contains_key(&member) {
+            self.priorities.insert(member, priority);
+            self.balance();
+        }
     }
 
     pub(super) fn hand_over(&mut self, member: MemberId, slots: u64) {
@@ -73,10 +99,16 @@ impl Roster {
 
     /// Computes the shares by rendezvous hashing with bounded loads, which moves few slots.
     fn balance(&mut self) {
-        let most = SLOTS.div_ceil(self.members.len().max(1)) as u32;
+        let highest =
+            self.members.keys().map(|id| self.priority(*id)).max().max(Some(Priority::Outdated));
+        let eligible: Vec<_> =
+            self.members.keys().copied().filter(|id| Some(self.priority(*id)) == highest).collect();
+        let most = SLOTS.div_ceil(eligible.len().max(1)) as u32;
         self.members.values_mut().for_each(|it| it.share = 0);
         for slot in 0..SLOTS as u64 {
-            let candidates = self.members.iter_mut().filter(|(_, it)| it.share.count_ones() < most);
+            let candidates = self.members.iter_mut().filter(|(id, it)| {
+                it.share.count_ones() < most && eligible.binary_search(id).is_ok()
+            });
             if let Some((_, chosen)) = candidates.max_by_key(|(id, _)| mix(id.0 ^ mix(slot))) {
                 chosen.share |= 1 << slot;
             }

@@ -1,17 +1,23 @@
 //! Reads a worker's state from one partition, and writes its checkpoints and retention holds.
 
+use std::time::SystemTime;
+
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_protocol::locks::PartitionLocalLock;
+use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 use waltz_protocol::record::RecordView;
-use waltz_protocol::wire::OperatorRefusal;
+use waltz_protocol::wire::{OperatorRefusal, Version};
 
+use super::checkpoint::Checkpoint;
+use super::claims::Note;
+use super::definitions::{Definition, Definitions, Relation};
 use super::format::{
-    self, BACKLOG_CONSUMER, CHECKPOINT, CheckpointHead, Definition, Name, Progress, STATE_CONSUMER,
-    Step,
+    self, BACKLOG_CONSUMER, CHECKPOINT, CheckpointHead, Name, Progress, STATE_CONSUMER, Step,
 };
 use super::member::{PAUSE, is_unfit};
-use super::queue::{Checkpoint, Queue};
+use super::queue::{Queue, Scan};
 use super::{WorkerError, WorkerOptions, WorkerStart};
 use crate::client::Client;
 use crate::context::AppendRequest;
@@ -31,6 +37,8 @@ pub(super) struct Store<'a> {
     pub(super) name: Name,
     /// The log that all reads must come from.
     pub(super) log: Option<CreationId>,
+    /// When the process opened the worker, if it could not reach this partition then.
+    pub(super) delayed_since: Option<SystemTime>,
 }
 
 impl<'a> Store<'a> {
@@ -39,7 +47,14 @@ impl<'a> Store<'a> {
         options: &'a WorkerOptions,
         partition: PartitionId,
     ) -> Self {
-        Self { client, options, partition, name: Name::new(&options.name), log: None }
+        Self {
+            client,
+            options,
+            partition,
+            name: Name::new(&options.name),
+            log: None,
+            delayed_since: None,
+        }
     }
 
     fn history(&self) -> HistoryOptions {
@@ -71,16 +86,9 @@ impl<'a> Store<'a> {
     }
 
     /// Reads a page of events for [`Queue::scan`].
-    pub(super) async fn event_page(
-        &self,
-        definition: &Definition,
-        after: Mark,
-        upto: Mark,
-    ) -> Result<History, FeedError> {
-        let query = definition.events.iter().fold(Query::new(), Query::event);
-        let options =
-            self.history().after(after).upto(upto).partial().limit(self.options.window as u64);
-        self.client.history_with(self.partition, &query, options).await
+    pub(super) async fn event_page(&self, scan: Scan) -> Result<History, FeedError> {
+        let options = self.history().after(scan.after).upto(scan.upto).partial().limit(scan.limit);
+        self.client.history_with(self.partition, &scan.query, options).await
     }
 
     /// Fetches a transaction from the log or its archive.
@@ -114,7 +122,7 @@ impl<'a> Store<'a> {
         let found = self.client.retained_history(self.partition, &query, newest).await?;
         let Some(record) = found.transactions.first() else { return Ok((None, found)) };
         let id = record.id();
-        let mut progress: Progress =
+        let (mut progress, _): (Progress, Vec<Note>) =
             format::decode(&record.data_at_hand()).map_err(self.unreadable(id))?;
         match progress.steps.pop() {
             Some(Step::Checkpoint(head)) => Ok((Some((head, id)), found)),
@@ -144,7 +152,7 @@ impl<'a> Store<'a> {
                 while let Some(part) = parts.try_next().await? {
                     bytes.extend_from_slice(&part.data_at_hand());
                 }
-                let checkpoint = format::decode(&bytes).map_err(self.unreadable(id))?;
+                let checkpoint = Checkpoint::decode(&bytes).map_err(self.unreadable(id))?;
                 self.replay(checkpoint, found.newest).await
             };
             match read.await {
@@ -160,23 +168,77 @@ impl<'a> Store<'a> {
         }
     }
 
-    /// Reads the state, and creates the worker first if it is new.
+    /// Reads the timers and messages of a worker that has never started in this partition.
+    pub(super) async fn load_unstarted(&self) -> Result<Option<Queue>, WorkerError> {
+        let (None, History { after: first, newest: end, .. }) = self.find_head().await? else {
+            return self.load().await;
+        };
+        if self.has_run().await? {
+            // Another process may have created it just now.
+            return self.load().await?.map(Some).ok_or(WorkerError::StateTrimmed(self.partition));
+        }
+        self.replay(Checkpoint::empty(Definitions::default(), first, first), end).await.map(Some)
+    }
+
+    /// Reads the state. Creates the worker first if it is new, and records this process's definition if that is newer.
     pub(super) async fn open(&self) -> Result<Queue, WorkerError> {
+        let (own, name) = (&self.options.definition, &self.name.text);
+        if self.client.status_with_version(None).await?.1 < Version::HOLDS {
+            return Err(WorkerError::Invalid(format!(
+                "worker {name:?} needs protocol 14; upgrade all nodes, and run `waltz admin cluster upgrade`"
+            )));
+        }
         loop {
-            match self.load().await? {
-                Some(queue) if *queue.definition == self.options.definition => return Ok(queue),
-                Some(Queue { definition, .. }) => {
-                    let key = definition
+            let Some(queue) = self.load().await? else {
+                self.create().await?;
+                continue;
+            };
+            match queue.definitions.relation_of(own) {
+                Relation::Outdated if self.client.planted.has(PlantedBug::RevertDefinition) => {
+                    self.define(&queue, own.clone()).await?;
+                }
+                Relation::Current | Relation::Outdated => return Ok(queue),
+                Relation::Newer => self.define(&queue, own.clone()).await?,
+                Relation::Conflicting => {
+                    let Definition { selection, version } = queue.definitions.current();
+                    let key = selection
                         .key
                         .as_ref()
                         .map_or("no key".to_owned(), |key| format!("the key {key:?}"));
                     return Err(WorkerError::Invalid(format!(
-                        "worker {:?} exists with the events {:?} and {key}; use these, or choose a new name",
-                        self.name.text, definition.events
+                        "worker {name:?} exists with the events {:?} and {key}; to remove events or change the key, set its version to {}",
+                        selection.events,
+                        version.saturating_add(1)
                     )));
                 }
-                None => self.create().await?,
             }
+        }
+    }
+
+    /// Appends a definition, unless another one was appended after the queue's mark.
+    pub(super) async fn define(
+        &self,
+        queue: &Queue,
+        definition: Definition,
+    ) -> Result<(), WorkerError> {
+        self.publish(Step::Define(definition), self.name.definition_lock(), queue.mark).await
+    }
+
+    /// Appends a step and changes a lock, unless the lock has changed after `mark`.
+    async fn publish(
+        &self,
+        step: Step,
+        lock: PartitionLocalLock,
+        mark: Mark,
+    ) -> Result<(), WorkerError> {
+        let request = self.name.progress(None, vec![step]).append_lock(lock).retries(u32::MAX);
+        match self
+            .client
+            .append_unless(self.partition, request, &Query::new().lock(lock), mark)
+            .await
+        {
+            Ok(_) | Err(AppendError::Conflict { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -197,16 +259,24 @@ impl<'a> Store<'a> {
             // Another process may have created it just now.
             return self.find_head().await?.0.map(drop).ok_or(WorkerError::StateTrimmed(partition));
         }
-        let recorded = Self::new(client, self.options, PartitionId(0)).find_head().await?.0;
-        let partitions = recorded.map_or(client.partitions(), |(head, _)| head.partitions);
-        let scanned = match self.options.start {
-            WorkerStart::End if partition.0 < partitions => end,
-            WorkerStart::Time(time) => client.mark_before(partition, time).await?.clamp(first, end),
-            _ => first,
+        // Partitions that are added later continue the worker of the first one, also in its format.
+        let (definitions, partitions) =
+            match Self::new(client, self.options, PartitionId(0)).load().await? {
+                Some(first) => (first.definitions.for_new_partition(), first.head.0.partitions),
+                None => (Definitions::new(self.options.definition.clone()), client.partitions()),
+            };
+        let start = match self.options.start {
+            WorkerStart::End if partition.0 >= partitions => WorkerStart::Beginning,
+            // The partition was unavailable, and others may have handed out jobs since.
+            WorkerStart::End => self.delayed_since.map_or(WorkerStart::End, WorkerStart::Time),
+            start => start,
         };
-        let queue = self
-            .replay(Checkpoint::empty(self.options.definition.clone(), first, scanned), end)
-            .await?;
+        let scanned = match start {
+            WorkerStart::Beginning => first,
+            WorkerStart::End => end,
+            WorkerStart::Time(time) => client.mark_before(partition, time).await?.clamp(first, end),
+        };
+        let queue = self.replay(Checkpoint::empty(definitions, first, scanned), end).await?;
         self.write_checkpoint(queue.checkpoint(), partitions).await?;
         self.hold(BACKLOG_CONSUMER, Mark::NONE).await
     }
@@ -235,8 +305,9 @@ impl<'a> Store<'a> {
         checkpoint: Checkpoint,
         partitions: u32,
     ) -> Result<(), WorkerError> {
-        let (mut head, mark) = (checkpoint.head(partitions, self.client.planted), checkpoint.mark);
-        let (mut rest, mut size) = (format::encode(&checkpoint), PART_BYTES.0);
+        let (mut head, mark) =
+            (checkpoint.head(partitions, self.client.planted), checkpoint.base.mark);
+        let (mut rest, mut size) = (checkpoint.encode(), PART_BYTES.0);
         drop(checkpoint);
         while !rest.is_empty() {
             size = size.min(rest.len());
@@ -249,20 +320,7 @@ impl<'a> Store<'a> {
                 }
             }
         }
-        let lock = self.name.checkpoint_lock();
-        let request = self
-            .name
-            .progress(None, vec![Step::Checkpoint(head)])
-            .append_lock(lock)
-            .retries(u32::MAX);
-        match self
-            .client
-            .append_unless(self.partition, request, &Query::new().lock(lock), mark)
-            .await
-        {
-            Ok(_) | Err(AppendError::Conflict { .. }) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        self.publish(Step::Checkpoint(head), self.name.checkpoint_lock(), mark).await
     }
 
     /// Registers or advances one of the worker's consumers.

@@ -1,36 +1,40 @@
-//! The task that drives a worker's [`Member`] in one partition. It supplies the transactions that the client has applied,
-//! and performs appends, deliveries, checkpoints and retention holds. After a read error it loads the state again.
+//! The task that drives a worker's [`Member`] in one partition. It supplies the committed transactions and the
+//! application's position, and performs appends, deliveries, checkpoints and retention holds. After a read error it loads the state again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::time::Time;
 
+use super::budget::Usage;
 use super::engine::{Engine, Loaded};
-use super::format::{BACKLOG_CONSUMER, STATE_CONSUMER};
+use super::format::{BACKLOG_CONSUMER, STATE_CONSUMER, system_time_of};
 use super::gauges::Gauges;
 use super::log_clock::Now;
 use super::member::{BATCH_JOBS, Demand, Member, PAUSE, Write};
+use super::relay::Relayed;
 use super::roster::mix;
 use super::store::Store;
 use super::{WorkerError, relay};
 use crate::error::{AppendError, FeedError};
 use crate::taps::Tap;
+use crate::watches::{Checked, FeedPlace};
 
 /// The wait after an error.
 const RETRY: Duration = Duration::from_secs(1);
 
 enum Event {
     Appended(u64, Result<TransactionId, AppendError>),
-    /// The last message that was delivered, unless the delivery failed.
-    Relayed(PartitionId, Option<TransactionId>),
+    /// `None` if the delivery failed.
+    Relayed(PartitionId, Option<Relayed>),
+    Checked(Checked),
     Checkpointed,
     /// The marks of the consumers, if they were stored.
     Reported(Option<[Mark; 2]>),
@@ -59,13 +63,17 @@ async fn or_report<T>(
 }
 
 async fn load_and_serve(engine: &Engine, partition: PartitionId) -> Result<(), WorkerError> {
-    let client = &engine.client;
+    let (client, watches) = (&engine.log, &engine.log.shared.watches);
     let mounted = async {
         loop {
-            let moved = client.shared.watches.moved();
-            match client.shared.watches.place(partition) {
-                place if place.log.is_some() && place.applied.is_some() => return place.log,
-                _ => moved.await,
+            let (moved, also_moved) = (watches.moved(), engine.client.shared.watches.moved());
+            match (watches.place(partition), engine.client.shared.watches.place(partition)) {
+                (FeedPlace { log: Some(log), applied: Some(_), .. }, other)
+                    if other.log == Some(log) =>
+                {
+                    return Some(log);
+                }
+                _ => _ = select(pin!(moved), pin!(also_moved)).await,
             }
         }
     };
@@ -75,14 +83,23 @@ async fn load_and_serve(engine: &Engine, partition: PartitionId) -> Result<(), W
     })?;
     client.need_records();
     let tap = client.shared.taps.open(partition);
-    let store = Store { log, ..Store::new(client, &engine.options, partition) };
-    let member =
-        Member::new(store.open().await?, engine.options.clone(), client.id().0 ^ mix(tap.number));
+    if engine.client.has_callbacks {
+        engine.client.shared.taps.wake_also(partition, &tap);
+    }
+    let is_in_use = engine.state().active_at.is_some();
+    let is_delayed = is_in_use && client.clock().wall_time().since(engine.started_at) > RETRY;
+    let delayed_since = is_delayed.then(|| system_time_of(engine.started_at));
+    let store = Store { log, delayed_since, ..Store::new(client, &engine.options, partition) };
+    let (queue, seed) = (store.open().await?, client.id().0 ^ mix(tap.number));
+    if partition.0 == 0 && !queue.definitions.is_upgraded() {
+        let text = "the worker has the format of version 0.1.2; run `waltz worker upgrade` once no process needs that";
+        tracing::warn!(worker = engine.name.text, "{text}");
+    }
+    let member = Member::new(queue, &engine.options, engine.client.has_callbacks, seed);
     engine.change(|state| {
         state.problems.remove(&partition);
-        state
-            .partitions
-            .insert(partition, Loaded { member, tap: tap.clone(), waiters: BTreeMap::new() });
+        let (waiters, committed) = Default::default();
+        state.partitions.insert(partition, Loaded { member, tap: tap.clone(), waiters, committed });
     });
     let now = client.clock().now();
     let (io, relaying) = Default::default();
@@ -96,6 +113,8 @@ async fn load_and_serve(engine: &Engine, partition: PartitionId) -> Result<(), W
         report_at: Some(now),
         reported: None,
         gauges: Gauges::register(&engine.name.text, partition),
+        gauges_at: now,
+        usage: engine.options.memory.clone().map(Usage::new),
     };
     task.serve().await
 }
@@ -112,6 +131,8 @@ struct Task<'a> {
     report_at: Option<Time>,
     reported: Option<[Mark; 2]>,
     gauges: Gauges,
+    gauges_at: Time,
+    usage: Option<Usage>,
 }
 
 impl Task<'_> {
@@ -132,7 +153,9 @@ impl Task<'_> {
         loop {
             let (tapped, place) =
                 (self.tap.take(), client.shared.watches.place(self.store.partition));
-            let Some(applied) = place.applied.filter(|_| place.log == self.store.log) else {
+            let of_application = self.engine.client.shared.watches.place(self.store.partition).log;
+            let is_same_log = [place.log, of_application] == [self.store.log; 2];
+            let Some(applied) = place.applied.filter(|_| is_same_log) else {
                 return Ok(());
             };
             for run in &tapped.runs {
@@ -142,11 +165,11 @@ impl Task<'_> {
                         .try_for_each(|record| self.store.apply(&mut member.queue, &record))
                 })?;
             }
-            // A feed that begins again skips what another instance has applied to a shared database.
+            // A feed may skip transactions when it begins again.
             let has_begun = beginnings.replace(place.beginnings) != Some(place.beginnings);
             self.catch_up(if has_begun { applied } else { tapped.applied }).await?;
             self.scan().await?;
-            let Some(wait) = self.poll_member(applied) else { return Ok(()) };
+            let Some(wait) = self.poll_member() else { return Ok(()) };
             self.wait(wait).await;
         }
     }
@@ -164,11 +187,8 @@ impl Task<'_> {
 
     /// Reads one page of the events that are not in memory.
     async fn scan(&mut self) -> Result<(), WorkerError> {
-        let range = self.with_member(|Member { queue, .. }| {
-            queue.wants_scan().then_some((queue.scanned, queue.mark))
-        });
-        if let Some((after, upto)) = range {
-            let page = self.store.event_page(&self.engine.options.definition, after, upto).await?;
+        if let Some(scan) = self.with_member(|member| member.queue.next_scan()) {
+            let page = self.store.event_page(scan).await?;
             self.with_member(|member| member.queue.scan(&page.transactions, page.mark));
             self.tap.wake.notify_one();
         }
@@ -176,18 +196,35 @@ impl Task<'_> {
     }
 
     /// Starts all I/O that is due. Returns how long to wait, or `None` once the closing member has left.
-    fn poll_member(&mut self, applied: Mark) -> Option<Duration> {
+    fn poll_member(&mut self) -> Option<Duration> {
         let (engine, Store { client, partition, .. }) = (self.engine, self.store);
         let now = Now { time: client.clock().now(), wall: client.clock().wall_time() };
-        let state = &mut *engine.state();
-        let mut demand = state.demand(&engine.options, now.time);
-        let Loaded { member, waiters, .. } = state.partitions.get_mut(partition)?;
-        // A process whose database is being rebuilt could not run its share of the jobs.
-        if demand == Demand::Wanted && applied < member.queue.mark {
-            demand = Demand::Idle;
+        let mut guard = engine.state();
+        let state = &mut *guard;
+        let demand = state.demand(&engine.options, now.time);
+        let destinations = state.partitions.get(partition)?.member.queue.outbox.keys().copied();
+        let reachable = destinations.filter(|to| state.partitions.contains_key(to)).collect();
+        if now.time >= self.gauges_at {
+            let stuck = state.stuck(now.time).filter(|it| it.partition == *partition).count();
+            self.gauges.update(
+                &state.partitions.get(partition)?.member.queue,
+                client.partitions(),
+                stuck,
+            );
+            self.gauges_at = now.time + RETRY / 2;
         }
+        let Loaded { member, waiters, committed, .. } = state.partitions.get_mut(partition)?;
+        let place = engine.client.shared.watches.place(*partition);
+        member.observe(place, now.time);
+        member.reachable = reachable;
         let mut writes = Vec::new();
         let wait = member.poll(now, demand, &mut writes);
+        if member.start_check(now.time) {
+            self.io.push(Box::pin(engine.client.check_database(*partition).map(Event::Checked)));
+        }
+        if let Some(usage) = &mut self.usage {
+            member.queue.backlog.is_short_of_memory = usage.set(member.queue.backlog.bytes());
+        }
         for Write { flight, request, unless, at } in writes {
             self.io.push(Box::pin(async move {
                 Event::Appended(
@@ -196,9 +233,21 @@ impl Task<'_> {
                 )
             }));
         }
+        // A caller need not wait for its outcome.
+        for ticket in member.prepared.drain(..) {
+            let _ = waiters.remove(&ticket).map(|waiter| waiter.send(Ok(())));
+        }
         for (ticket, ending) in member.settled.drain(..) {
-            // The caller need not wait for the outcome.
-            let _ = waiters.remove(&ticket).map(|waiter| waiter.send(ending));
+            match waiters.remove(&ticket).filter(|waiter| !waiter.is_closed()) {
+                Some(waiter) if ending.is_ok() => committed.push_back((member.queue.mark, waiter)),
+                Some(waiter) => _ = waiter.send(ending),
+                None => {}
+            }
+        }
+        while let Some((_, waiter)) =
+            committed.pop_front_if(|(mark, _)| place.applied >= Some(*mark))
+        {
+            let _ = waiter.send(Ok(()));
         }
         if state.takers > 0 || member.is_running() {
             state.active_at = Some(now.time);
@@ -213,7 +262,15 @@ impl Task<'_> {
         self.start_relays(member);
         self.start_checkpoint(member, now.time);
         self.start_report(member, now.time);
-        (demand != Demand::Closing || !member.has_left()).then_some(wait)
+        let has_ended =
+            demand == Demand::Closing && member.has_left() && member.are_results_applied();
+        let (notices, problem) = (std::mem::take(&mut member.notices), member.problem(*partition));
+        drop(guard);
+        for (id, text) in notices {
+            tracing::warn!(worker = engine.name.text, "job {}/{id}: {text}", partition.0);
+        }
+        problem.into_iter().for_each(|problem| engine.report(*partition, problem));
+        (!has_ended).then_some(wait)
     }
 
     fn start_relays(&mut self, member: &Member) {
@@ -271,7 +328,6 @@ impl Task<'_> {
         }
         let marks =
             [queue.head.0.hold, queue.oldest().map_or(queue.mark, Mark::before).min(queue.scanned)];
-        self.gauges.update(queue);
         let reported = self.reported;
         self.io.push(Box::pin(async move {
             let advance = async {
@@ -318,11 +374,14 @@ impl Task<'_> {
                 }
                 self.with_member(|member| member.appended(flight, outcome));
             }
-            Event::Relayed(to, last) => {
+            Event::Relayed(to, relayed) => {
                 self.relaying.remove(&to);
-                if let Some(last) = last {
-                    self.with_member(|member| member.delivered(to, last));
+                if let Some(relayed) = relayed {
+                    self.with_member(|member| member.relayed(to, relayed));
                 }
+            }
+            Event::Checked(outcome) => {
+                self.with_member(|member| member.checked(outcome, clock.now()))
             }
             Event::Checkpointed => self.checkpointed_at = Some(clock.now()),
             Event::Reported(marks) => {

@@ -34,4 +34,7 @@ mod test_cluster;
 mod trace_context;
 mod trimmed_writers;
 mod turns;
+mod worker_databases;
+mod worker_faults;
+mod worker_operations;
 mod workers;

@@ -12,14 +12,14 @@ use waltz_client::{
     Query, TransactionId,
 };
 
-const P: PartitionId = PartitionId(0);
-const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const P: PartitionId = PartitionId(0);
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
-fn options() -> WorkerOptions {
+pub(crate) fn options() -> WorkerOptions {
     WorkerOptions::new("w").event("order").key("k")
 }
 
-async fn start(options: WorkerOptions) -> (TestCluster, Client, Worker) {
+pub(crate) async fn start(options: WorkerOptions) -> (TestCluster, Client, Worker) {
     let config = TestClusterConfig { nodes: 3, replicas: 3, partitions: 2, ..Default::default() };
     let cluster = TestCluster::start_with(config).unwrap();
     let client = cluster.client(NoDatabase::newest()).await;
@@ -27,28 +27,28 @@ async fn start(options: WorkerOptions) -> (TestCluster, Client, Worker) {
     (cluster, client, worker)
 }
 
-async fn order(client: &Client, key: &str, data: &str) -> TransactionId {
+pub(crate) async fn order(client: &Client, key: &str, data: &str) -> TransactionId {
     client
         .append(P, AppendRequest::new(data.to_owned()).event("order").label("k", key))
         .await
         .unwrap()
 }
 
-async fn expect(worker: &Worker, data: &str) -> Job {
+pub(crate) async fn expect(worker: &Worker, data: &str) -> Job {
     let job = timeout(60 * SECOND, worker.next()).await.expect(data).unwrap();
     assert_eq!(String::from_utf8_lossy(job.data()), data);
     job
 }
 
-async fn expect_none(worker: &Worker) {
+pub(crate) async fn expect_none(worker: &Worker) {
     timeout(5 * SECOND, worker.next()).await.unwrap_err();
 }
 
-fn done() -> AppendRequest {
+pub(crate) fn done() -> AppendRequest {
     AppendRequest::new("").event("done")
 }
 
-async fn results(client: &Client) -> usize {
+pub(crate) async fn results(client: &Client) -> usize {
     client.history(P, &Query::new().event("done")).await.unwrap().transactions.len()
 }
 
@@ -187,9 +187,12 @@ async fn a_worker_keeps_its_start_its_definition_and_its_progress() {
         .event("order")
         .start(WorkerStart::Time(SystemTime::now() + 4000 * SECOND));
     expect(&client.worker(timed).await.unwrap(), "new").await;
-    for wrong in
-        [late().key("k"), late().event("other"), WorkerOptions::new("a/b"), options().attempts(0)]
-    {
+    for wrong in [
+        late().key("k"),
+        WorkerOptions::new("late").event("other"),
+        WorkerOptions::new("a/b"),
+        options().attempts(0),
+    ] {
         assert!(matches!(client.worker(wrong).await, Err(WorkerError::Invalid(_))));
     }
     expect(&worker, "old").await.complete(None).await.unwrap();

@@ -2,10 +2,13 @@
 //!
 //! Besides the cluster's faults, the processes are killed and paused, and their clocks jump. A quarter of all attempts
 //! fail, and servers trim all that they may. `oracle.rs` checks the log. With `restores=1` the cluster is lost and
-//! restored instead (`restores/jobs.rs`).
+//! restored instead (`restores/jobs.rs`). `jobs=2` runs `handlers.rs` instead.
 
+mod database;
 mod erasure;
+mod handlers;
 mod oracle;
+mod releases;
 mod service;
 
 use std::time::Duration;
@@ -36,6 +39,17 @@ pub(crate) fn prepare(plan: &mut Plan) {
 
 /// Runs the service through the storm. Returns the number of results, and the first violation.
 pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
+    let checked = match stage.plan.awkward_handlers {
+        true => handlers::perform(stage).await,
+        false => share_jobs(stage).await,
+    };
+    match checked {
+        Ok(results) => (results, Vec::new()),
+        Err(violation) => (0, vec![format!("jobs: {violation:#}")]),
+    }
+}
+
+async fn share_jobs(stage: &Stage) -> anyhow::Result<u64> {
     let (config, storm) = (stage.client_config(), stage.plan.storm);
     let service = Service::new(stage.world.clone(), config.clone());
     let mut whole = stage.whole.clone();
@@ -66,8 +80,5 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
         erasure::check(&client, host.random()).await.context("erasure")?;
         anyhow::Ok(oracle.results)
     });
-    match checked.await.expect("nobody kills the auditor") {
-        Ok(results) => (results, Vec::new()),
-        Err(violation) => (0, vec![format!("jobs: {violation:#}")]),
-    }
+    checked.await.expect("nobody kills the auditor")
 }

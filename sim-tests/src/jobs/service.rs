@@ -27,7 +27,7 @@ const DRAIN_ROUNDS: u32 = 300;
 pub(crate) struct Service {
     world: SimWorld,
     pub(crate) config: ClientConfig,
-    /// The idempotency key of each order, by its unique data.
+    /// The idempotency key of each order and message, by its unique data.
     ids: Arc<Mutex<BTreeMap<Vec<u8>, String>>>,
 }
 
@@ -131,7 +131,7 @@ impl Service {
 
     async fn handle(&self, worker: &Worker, mut random: Random) {
         while let Some(job) = worker.next().await {
-            if job.transaction().event() == Some("order") {
+            if job.transaction().event() != Some("waltz-timer") {
                 let earlier =
                     self.ids.lock().expect("nobody panics").insert(job.data().to_vec(), job.id());
                 assert!(earlier.is_none_or(|id| id == job.id()), "the id of {job:?} has changed");

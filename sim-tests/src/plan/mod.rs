@@ -146,6 +146,8 @@ pub struct Plan {
     pub kafka: bool,
     /// Processes that share a worker take the place of the workload.
     pub jobs: bool,
+    /// Whether the handlers of those jobs hang, crash and conflict, and deployments change the worker.
+    pub awkward_handlers: bool,
     /// Carriers take the place of the workload.
     pub carriers: bool,
     /// What servers keep of the logs, where no operator trims them. All who follow the logs are
@@ -218,6 +220,7 @@ impl Plan {
             entities: false,
             kafka: false,
             jobs: false,
+            awkward_handlers: false,
             carriers: false,
             retention: retention::draw(seed, is_trimmed),
             logs: false,

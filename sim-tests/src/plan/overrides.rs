@@ -59,7 +59,7 @@ pub struct Overrides {
     pub databases: Option<u32>,
     /// Instances that decide on entities take the place of the workload: 1 or 0.
     pub entities: Option<u32>,
-    /// Processes that share a worker take the place of the workload: 1 or 0.
+    /// Processes that share a worker take the place of the workload: 1 or 0, or 2 for awkward handlers.
     pub jobs: Option<u32>,
     /// Carriers take the place of the workload: 1 or 0.
     pub carriers: Option<u32>,
@@ -165,6 +165,10 @@ impl Overrides {
         }
         if self.jobs.is_some_and(|jobs| jobs != 0) {
             crate::jobs::prepare(plan);
+        }
+        if self.jobs == Some(2) {
+            // A database that goes back needs the log from its beginning.
+            (plan.awkward_handlers, plan.retention) = (true, Default::default());
         }
         if self.carriers.is_some_and(|carriers| carriers != 0) {
             crate::carriers::prepare(plan);

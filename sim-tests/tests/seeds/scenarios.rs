@@ -133,6 +133,13 @@ fn jobs_timers_and_messages_are_completed_exactly_once() {
 }
 
 #[test]
+fn awkward_jobs_are_parked_and_all_others_finish() {
+    let runs = assert_passes("jobs=2", 1, 0..20);
+    runs.assert_commit_more_than(400);
+    runs.assert_first_is_repeatable();
+}
+
+#[test]
 fn carriers_deliver_every_transfer_once() {
     assert_passes("carriers=1", 1, 0..15);
 }

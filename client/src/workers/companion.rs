@@ -1,0 +1,81 @@
+//! A second client, without callbacks, for the workers of a client that has callbacks.
+//!
+//! A client sees a transaction, and completes its own appends, only once its callbacks have applied them. A worker must
+//! answer roll calls and notice evictions while the application is slow or blocked, so it reads and appends through
+//! the companion. The companion mounts the same partitions of the same logs.
+
+use std::sync::Arc;
+
+use waltz_core_client::{Obstacle, Partitions};
+use waltz_protocol::id::{ClientId, PartitionId};
+
+use super::member::PAUSE;
+use super::roster::mix;
+use crate::channel::call::Call;
+use crate::client::Client;
+use crate::shared::Shared;
+use crate::taps::locked;
+
+/// Closes the companion when the last worker has dropped it.
+#[derive(Debug)]
+pub(crate) struct Companion(pub(super) Client);
+
+impl Companion {
+    /// Returns the client's companion, and starts it if necessary. A client without callbacks needs none.
+    pub(super) fn of(owner: &Client) -> Option<Arc<Self>> {
+        if !owner.has_callbacks {
+            return None;
+        }
+        let mut known = locked(&owner.shared.workers.companion);
+        known.upgrade().or_else(|| {
+            let id = ClientId(mix(owner.id().0 ^ mix(owner.shared.taps.next_number())));
+            let client = owner.without_callbacks(id);
+            // A closed client drops the task.
+            let _ = owner
+                .calls
+                .send(Call::Spawn(Box::pin(follow(client.clone(), owner.shared.clone()))));
+            let companion = Arc::new(Self(client));
+            *known = Arc::downgrade(&companion);
+            Some(companion)
+        })
+    }
+}
+
+impl Drop for Companion {
+    fn drop(&mut self) {
+        drop(self.0.clone().close());
+    }
+}
+
+/// The partitions that a client mounts and whose feed has not ended.
+fn usable_partitions(shared: &Shared) -> Vec<PartitionId> {
+    let usable = shared.inspect(|machine| {
+        let has_ended = |partition| {
+            let progress = machine.progress(partition);
+            progress.is_none_or(|it| matches!(it.obstacle, Some(Obstacle::Ended(_))))
+        };
+        machine.attached_partitions().filter(|one| !has_ended(*one)).collect()
+    });
+    usable.unwrap_or_default()
+}
+
+/// Keeps the companion's partitions equal to its owner's, until it is closed. A feed that has ended, as after a recovery
+/// by force, is left out for one round, and so begins anew.
+async fn follow(companion: Client, owner: Arc<Shared>) {
+    let mut chosen = Vec::new();
+    loop {
+        let usable = usable_partitions(&companion.shared);
+        let mut wanted = usable_partitions(&owner);
+        wanted
+            .retain(|one| usable.binary_search(one).is_ok() || chosen.binary_search(one).is_err());
+        if wanted != chosen {
+            let partitions: Partitions = wanted.iter().copied().collect();
+            if companion.set_partitions(partitions).await.is_ok() {
+                chosen = wanted;
+            }
+        }
+        if companion.pause(PAUSE).await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! A worker's definitions: which transactions are its jobs, and what orders them.
+//!
+//! All processes must agree on the jobs, so a definition begins at a record in the log and applies only to later
+//! transactions. The first such record also upgrades the worker from format 1, because version 0.1.2 can't read past it.
+
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use waltz_protocol::id::{Mark, TransactionId};
+
+use super::format::{DELIVERY, MESSAGE, TIMER};
+use crate::transaction::Transaction;
+
+/// What format 1 stores of a definition.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(super) struct Selection {
+    /// Sorted, without duplicates.
+    pub(super) events: Vec<String>,
+    pub(super) key: Option<String>,
+}
+
+impl Selection {
+    pub(super) fn has_event(&self, event: &str) -> bool {
+        self.events.iter().any(|own| own == event)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(super) struct Definition {
+    pub(super) selection: Selection,
+    pub(super) version: u32,
+}
+
+/// How a process's definition relates to those in the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Relation {
+    Current,
+    /// It has a higher version, or only adds events.
+    Newer,
+    Outdated,
+    Conflicting,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Definitions {
+    /// Applies, in format 1, up to the first change.
+    pub(super) original: Definition,
+    /// Each applies to the transactions after its mark. A worker that was created in format 2 has one at no mark.
+    pub(super) changes: Vec<(Mark, Definition)>,
+}
+
+impl Definitions {
+    pub(super) fn new(definition: Definition) -> Self {
+        Self { original: definition.clone(), changes: vec![(Mark::NONE, definition)] }
+    }
+
+    /// The definitions of a partition that is added to a worker. Earlier ones are kept to recognize outdated processes.
+    pub(super) fn for_new_partition(&self) -> Self {
+        let changes = self.changes.iter().map(|(_, one)| (Mark::NONE, one.clone())).collect();
+        Self { original: self.original.clone(), changes }
+    }
+
+    pub(super) fn is_upgraded(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
+    pub(super) fn is_upgraded_at(&self, id: TransactionId) -> bool {
+        self.changes.first().is_some_and(|(mark, _)| !mark.includes(id))
+    }
+
+    pub(super) fn current(&self) -> &Definition {
+        self.changes.last().map_or(&self.original, |(_, definition)| definition)
+    }
+
+    /// The selection that applies to a transaction, and the mark at which it ends, if it has been replaced.
+    pub(super) fn at(&self, id: TransactionId) -> (&Selection, Option<Mark>) {
+        let next = self.changes.partition_point(|(mark, _)| !mark.includes(id));
+        let definition = next.checked_sub(1).map_or(&self.original, |last| &self.changes[last].1);
+        (&definition.selection, self.changes.get(next).map(|(mark, _)| *mark))
+    }
+
+    pub(super) fn relation_of(&self, own: &Definition) -> Relation {
+        let current = self.current();
+        let adds_events = own.version == current.version
+            && own.selection.key == current.selection.key
+            && current.selection.events.iter().all(|event| own.selection.has_event(event));
+        let is_earlier = *own == self.original || self.changes.iter().any(|(_, one)| one == own);
+        if own == current {
+            Relation::Current
+        } else if own.version > current.version || adds_events {
+            Relation::Newer
+        } else if own.version < current.version || is_earlier {
+            Relation::Outdated
+        } else {
+            Relation::Conflicting
+        }
+    }
+
+    /// The marks after which ordered events get other keys than before.
+    pub(super) fn key_changes(&self) -> impl Iterator<Item = Mark> {
+        self.changes.iter().enumerate().filter_map(|(index, (mark, new))| {
+            let old = index.checked_sub(1).map_or(&self.original, |last| &self.changes[last].1);
+            let key = old.selection.key.as_ref()?;
+            let becomes_nested = index == 0 && key.contains('.');
+            (becomes_nested || new.selection.key.as_ref() != Some(key)).then_some(*mark)
+        })
+    }
+
+    /// Returns a job's key: a label, a tag or a JSON field. Jobs that lack it share the empty key.
+    pub(super) fn key_of<'a>(&self, job: &'a Transaction) -> Option<Cow<'a, str>> {
+        if matches!(job.event(), Some(TIMER | MESSAGE | DELIVERY)) {
+            return job.label("key").map(Cow::from);
+        }
+        let name = self.at(job.id()).0.key.as_deref()?;
+        let tagged = || job.tags().find_map(|tag| tag.strip_prefix(name)?.strip_prefix(['=', ':']));
+        let field = || {
+            let data = job.loaded_bytes()?;
+            let data = data.strip_prefix("\u{feff}".as_bytes()).unwrap_or(data);
+            let json = serde_json::from_slice::<Value>(data).ok()?;
+            let nested = || {
+                let root = Some(&json).filter(|_| self.is_upgraded_at(job.id()))?;
+                name.split('.').try_fold(root, |object, field| object.get(field))
+            };
+            match json.get(name).or_else(nested)? {
+                Value::String(text) => Some(text.clone().into()),
+                other => Some(other.to_string().into()),
+            }
+        };
+        Some(job.label(name).or_else(tagged).map(Cow::from).or_else(field).unwrap_or_default())
+    }
+}

@@ -1,0 +1,213 @@
+//! Takes an assignment from its member to its handler, and its outcome back.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+use tokio::sync::oneshot;
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+
+use super::definitions::Definitions;
+use super::engine::{Engine, Handler, Loaded, State};
+use super::format::{CANCELLATION, Control, DELIVERY, MESSAGE, TIMER};
+use super::member::{Assignment, Outcome, PAUSE, Ticket, is_unfit};
+use super::queue::MALFORMED;
+use super::store::Store;
+use super::{Completion, Job, JobError, WorkerError, relay};
+use crate::error::FeedError;
+use crate::transaction::Transaction;
+
+/// Holds an attempt's ticket, and returns it to the member when dropped.
+pub(super) struct AttemptHandle {
+    pub(super) engine: Arc<Engine>,
+    pub(super) partition: PartitionId,
+    job: TransactionId,
+    /// Tells the attempt's member from a later one of the same partition.
+    tap: u64,
+    ticket: Ticket,
+    has_begun: bool,
+    has_ended: bool,
+}
+
+/// Returns the job for a handler, or `None` if the attempt has ended without one.
+pub(super) async fn start(
+    engine: &Arc<Engine>,
+    (partition, tap, assignment): (PartitionId, u64, Assignment),
+    timeout: Duration,
+) -> Option<Job> {
+    let Assignment { ticket, job, attempt, cached, definitions, runs_alone, lacks_key, verdict } =
+        assignment;
+    let (engine, has_begun, has_ended) = (engine.clone(), false, false);
+    let mut handle = AttemptHandle { engine, partition, job, tap, ticket, has_begun, has_ended };
+    if let Some(outcome) = verdict {
+        drop(handle.finish(outcome));
+        return None;
+    }
+    let transaction = match cached {
+        Some(transaction) => transaction,
+        None => Box::pin(handle.fetch()).await?,
+    };
+    if !handle.is_for_handler(&transaction) {
+        Box::pin(handle.end_without_handler(transaction, &definitions)).await;
+        return None;
+    }
+    let mark = handle.begin(runs_alone, timeout).await?;
+    if lacks_key {
+        handle.warn_of_missing_key();
+    }
+    Some(Job { handle, transaction, definitions, attempt, mark })
+}
+
+impl AttemptHandle {
+    fn loaded<'a>(&self, state: &'a mut State) -> Option<&'a mut Loaded> {
+        state.partitions.get_mut(&self.partition).filter(|it| it.tap.number == self.tap)
+    }
+
+    async fn fetch(&mut self) -> Option<Transaction> {
+        let engine = self.engine.clone();
+        match Store::new(&engine.log, &engine.options, self.partition).fetch(self.job).await {
+            Ok(transaction) => return Some(transaction),
+            Err(error @ WorkerError::Read(FeedError::Trimmed { .. })) => {
+                drop(self.finish(Outcome::Failed(error.to_string())));
+            }
+            Err(error) => {
+                engine.report(self.partition, error);
+                if engine.client.pause(PAUSE).await.is_err() {
+                    engine.begin_to_close();
+                }
+            }
+        }
+        None
+    }
+
+    fn control(&self, transaction: &Transaction) -> Option<Control> {
+        self.engine.name.control(&transaction.view()).ok().flatten()
+    }
+
+    fn is_for_handler(&self, transaction: &Transaction) -> bool {
+        match transaction.event().unwrap_or_default() {
+            TIMER | DELIVERY => !matches!(self.control(transaction), Some(Control::Malformed)),
+            event => self.engine.options.definition.selection.has_event(event),
+        }
+    }
+
+    async fn end_without_handler(&mut self, transaction: Transaction, definitions: &Definitions) {
+        let event = transaction.event().unwrap_or_default().to_owned();
+        let outcome = match (&*event, self.control(&transaction)) {
+            (MESSAGE, Some(Control::Message(_))) => {
+                match relay::deliver_late(&self.engine, transaction).await {
+                    Ok(()) => Outcome::Done(Box::default()),
+                    Err(error) if is_unfit(&error) => Outcome::Hopeless(format!(
+                        "the message can't be delivered; raise the limit and retry it, or discard it: {error}"
+                    )),
+                    Err(error) => {
+                        Outcome::Failed(format!("the message was not delivered: {error}"))
+                    }
+                }
+            }
+            (TIMER | DELIVERY | MESSAGE | CANCELLATION, _) | (_, Some(Control::Malformed)) => {
+                Outcome::Hopeless(MALFORMED.to_owned())
+            }
+            _ if *definitions.current() != self.engine.options.definition => {
+                self.end(|loaded, ticket| loaded.member.set_aside(ticket));
+                return;
+            }
+            _ => Outcome::Hopeless(format!(
+                "the worker no longer has the event {event:?}; add it again and retry this job, or discard it"
+            )),
+        };
+        drop(self.finish(outcome));
+    }
+
+    /// Waits until the handler may start, and returns the mark that the database has.
+    async fn begin(&mut self, runs_alone: bool, timeout: Duration) -> Option<Mark> {
+        let engine = self.engine.clone();
+        let registry = &engine.client.shared.workers;
+        let closing = || engine.wait_for(|state| state.is_closing.then_some(()));
+        let mut permit = match registry.try_admit().filter(|_| !runs_alone) {
+            Some(permit) => Some(permit),
+            None => match select(pin!(registry.admit(runs_alone)), pin!(closing())).await {
+                Either::Left((permit, _)) => Some(permit?),
+                Either::Right(_) => return None,
+            },
+        };
+        loop {
+            let prepared = {
+                let (mut state, now) = (engine.state(), engine.client.clock().now());
+                let loaded = self.loaded(&mut state)?;
+                loaded.member.observe(engine.client.shared.watches.place(self.partition), now);
+                if permit.take().is_none_or(|it| loaded.member.prepare(self.ticket, it, now)) {
+                    let mark = loaded.member.begin(self.ticket, now)?;
+                    let Self { partition, job, .. } = *self;
+                    state.handlers.insert(
+                        (self.tap, self.ticket),
+                        Handler { partition, job, deadline: now + timeout },
+                    );
+                    self.has_begun = true;
+                    return Some(mark);
+                }
+                let (waiter, prepared) = oneshot::channel();
+                loaded.waiters.insert(self.ticket, waiter);
+                loaded.tap.wake.notify_one();
+                prepared
+            };
+            let Either::Left((Ok(Ok(())), _)) = select(prepared, pin!(closing())).await else {
+                return None;
+            };
+        }
+    }
+
+    fn warn_of_missing_key(&self) {
+        let Engine { missing_key_warning, name, .. } = &*self.engine;
+        missing_key_warning.call_once(|| {
+            tracing::warn!(
+                worker = name.text,
+                "job {}/{} lacks the worker's key; all such jobs share one key, and run one at a time",
+                self.partition.0,
+                self.job
+            );
+        });
+    }
+
+    fn end<T>(&mut self, end: impl FnOnce(&mut Loaded, Ticket) -> T) -> Option<T> {
+        if std::mem::replace(&mut self.has_ended, true) {
+            return None;
+        }
+        let mut state = self.engine.state();
+        state.handlers.remove(&(self.tap, self.ticket));
+        let loaded = self.loaded(&mut state)?;
+        loaded.tap.wake.notify_one();
+        Some(end(loaded, self.ticket))
+    }
+
+    pub(super) fn finish(&mut self, outcome: Outcome) -> Completion {
+        let (is_result, now) =
+            (matches!(outcome, Outcome::Done(_)), self.engine.client.clock().now());
+        let receiver = self.end(|loaded, ticket| {
+            let (sender, receiver) =
+                loaded.member.finish(ticket, outcome, now).then(oneshot::channel)?;
+            loaded.waiters.insert(ticket, sender);
+            Some(receiver)
+        });
+        let receiver = receiver.flatten();
+        if is_result && receiver.is_none() {
+            let (worker, partition) = (&self.engine.name.text, self.partition.0);
+            tracing::warn!(
+                worker,
+                "job {partition}/{}: a result is dropped, because its attempt had lost the job",
+                self.job
+            );
+        }
+        Completion(receiver.ok_or(JobError::Lost))
+    }
+}
+
+impl Drop for AttemptHandle {
+    fn drop(&mut self) {
+        if self.has_begun && !self.has_ended {
+            drop(self.finish(Outcome::Failed("the handler ended without a result".to_owned())));
+        }
+        self.end(|loaded, ticket| loaded.member.put_back(ticket));
+    }
+}

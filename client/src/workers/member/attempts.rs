@@ -1,0 +1,432 @@
+//! The life of an attempt: it is taken, prepared, begun and finished. `member.rs` then commits its outcome.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::OwnedSemaphorePermit;
+use waltz_protocol::id::{Mark, TransactionId};
+use waltz_protocol::locks::LockId;
+use waltz_protocol::planted::PlantedBug;
+use waltz_protocol::query::Query;
+use waltz_protocol::time::Time;
+
+use super::Member;
+use crate::context::AppendRequest;
+use crate::transaction::Transaction;
+use crate::watches::{Checked, FeedPlace};
+use crate::workers::JobError;
+use crate::workers::backlog::Entry;
+use crate::workers::claims::{Claim, Note, Watch};
+use crate::workers::database::Check;
+use crate::workers::definitions::Definitions;
+use crate::workers::format::Step;
+use crate::workers::options::Policy;
+
+/// No job is handed out while so many attempts, or results of so many bytes, are uncommitted.
+const MOST_ATTEMPTS: usize = 4096;
+const MOST_BYTES: usize = 16 << 20;
+const LONGEST_ERROR: usize = 500;
+/// An attempt is claimed once it has run for this time.
+const LONG_ATTEMPT: Duration = Duration::from_secs(1);
+/// So many conflicts in a row are one failed attempt. The wait between them doubles from 1 ms up to the maximum.
+const MOST_CONFLICTS: u32 = 16;
+const LONGEST_CONFLICT_WAIT: Duration = Duration::from_millis(200);
+
+/// Identifies an attempt within a member.
+pub(in crate::workers) type Ticket = u64;
+
+#[derive(Debug)]
+pub(in crate::workers) struct Assignment {
+    pub(in crate::workers) ticket: Ticket,
+    pub(in crate::workers) job: TransactionId,
+    pub(in crate::workers) attempt: u32,
+    pub(in crate::workers) cached: Option<Transaction>,
+    pub(in crate::workers) definitions: Arc<Definitions>,
+    pub(in crate::workers) runs_alone: bool,
+    pub(in crate::workers) lacks_key: bool,
+    /// Set if the attempt has to end without a handler.
+    pub(in crate::workers) verdict: Option<Outcome>,
+}
+
+#[derive(Debug)]
+pub(in crate::workers) enum Outcome {
+    Done(Box<Output>),
+    Failed(String),
+    /// No retry can help.
+    Hopeless(String),
+    /// The previous attempt ran alone, and its process died.
+    Crashed,
+}
+
+/// What a handler has produced.
+#[derive(Debug, Default)]
+pub(in crate::workers) struct Output {
+    pub(in crate::workers) request: Option<AppendRequest>,
+    pub(in crate::workers) unless: Option<Query>,
+    /// The mark of the state that the handler has read.
+    pub(in crate::workers) read_at: Mark,
+    /// The lock of the job's timer.
+    pub(in crate::workers) timer: Option<LockId>,
+}
+
+impl Output {
+    /// Such a result has a mark and conflicts of its own, so it can't share a group.
+    pub(super) fn is_conditional(&self) -> bool {
+        self.unless.is_some()
+            || self.request.as_ref().is_some_and(|it| it.draft.checked_locks().next().is_some())
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.request.as_ref().map_or(0, |it| it.draft.data_bytes())
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Taken,
+    /// It waits for its claim to be committed, and for a check of the database, since a time.
+    Preparing(Check, Time),
+    Prepared,
+    Begun(Time),
+}
+
+#[derive(Debug)]
+pub(super) struct Attempt {
+    pub(super) ticket: Ticket,
+    pub(super) job: TransactionId,
+    pub(super) slot: usize,
+    policy: Policy,
+    phase: Phase,
+    watch: Option<Watch>,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Attempt {
+    fn is_overdue(&self, now: Time) -> bool {
+        matches!(self.phase, Phase::Begun(then) if now.since(then) >= self.policy.timeout)
+    }
+}
+
+/// An attempt whose outcome is not committed yet.
+#[derive(Debug)]
+pub(super) struct Finished {
+    pub(super) attempt: Attempt,
+    pub(super) step: Step,
+    pub(super) note: Option<Note>,
+    pub(super) output: Output,
+    /// The check of the database that has to pass first, and until when the outcome waits for it.
+    pub(super) check: (Check, Time),
+}
+
+impl Member {
+    /// The slots whose jobs may be started.
+    fn open_slots(&self) -> u64 {
+        let has_room = self.active.len() < MOST_ATTEMPTS && self.result_bytes < MOST_BYTES;
+        self.membership()
+            .filter(|_| has_room)
+            .map_or(0, |it| it.owned & !it.surplus() & !self.batch.unwrap_or(0))
+    }
+
+    /// The mark that the application has applied.
+    fn applied(&self) -> Option<Mark> {
+        match self.queue.planted.has(PlantedBug::StartBeforeApply) {
+            true => Some(self.queue.mark),
+            false => self.database.applied(),
+        }
+    }
+
+    fn has_job_at(&self, applied: Mark) -> bool {
+        self.queue.backlog.next(self.open_slots(), self.queue.startable(), applied).is_some()
+    }
+
+    pub(in crate::workers) fn has_job(&self) -> bool {
+        self.applied().is_some_and(|applied| self.has_job_at(applied))
+    }
+
+    pub(in crate::workers) fn take(&mut self, policy: Policy) -> Option<Assignment> {
+        let (slots, upto, applied) = (self.open_slots(), self.queue.startable(), self.applied()?);
+        // An operator can park and retry a job while it runs. It is offered again when that attempt ends.
+        let (job, slot, cached) =
+            std::iter::from_fn(|| self.queue.backlog.take(slots, upto, applied))
+                .find(|(job, ..)| self.active.insert(*job))?;
+        self.serial += 1;
+        // An eviction may be applied before the next poll has seen the membership.
+        self.has_joined = true;
+        let (ticket, watch) = (self.serial, self.watch_for(job));
+        let verdict = watch.is_err().then_some(Outcome::Crashed);
+        let (watch, phase) = (watch.unwrap_or(None), Phase::Taken);
+        self.running
+            .insert(ticket, Attempt { ticket, job, slot, policy, phase, watch, permit: None });
+        Some(Assignment {
+            ticket,
+            job,
+            attempt: self.queue.backlog.attempts(job).saturating_add(1),
+            cached,
+            definitions: self.queue.definitions.clone(),
+            runs_alone: watch == Some(Watch::Alone),
+            lacks_key: self.queue.backlog.entry(job).is_some_and(Entry::lacks_key),
+            verdict,
+        })
+    }
+
+    /// Decides how closely an attempt is watched. An error means that the job has killed a process.
+    fn watch_for(&mut self, job: TransactionId) -> Result<Option<Watch>, ()> {
+        // A dead member's attempts were the oldest jobs of its slots, and their number is bounded.
+        if self.after_eviction.0 != self.queue.last_eviction {
+            self.after_eviction = (self.queue.last_eviction, MOST_ATTEMPTS);
+        }
+        let (eviction, left) = &mut self.after_eviction;
+        let may_be_interrupted = *left > 0 && eviction.includes(job);
+        *left = left.saturating_sub(1);
+        match self.queue.claims.get(&job) {
+            _ if self.queue.planted.has(PlantedBug::IgnoreCrashes) => Ok(None),
+            None => Ok(may_be_interrupted.then_some(Watch::Announced)),
+            Some(&Claim { member: Some(own), watch })
+                if [self.id, self.former_id].contains(&own) =>
+            {
+                Ok(Some(watch))
+            }
+            Some(Claim { watch: Watch::Running, .. }) => Ok(Some(Watch::Announced)),
+            Some(Claim { watch: Watch::Announced, .. }) => Ok(Some(Watch::Alone)),
+            Some(Claim { watch: Watch::Alone, .. }) => Err(()),
+        }
+    }
+
+    /// Returns whether the attempt can begin. If not, its ticket is reported as prepared or as settled later.
+    pub(in crate::workers) fn prepare(
+        &mut self,
+        ticket: Ticket,
+        permit: OwnedSemaphorePermit,
+        now: Time,
+    ) -> bool {
+        let check = self.database.check_for_start(now);
+        let Some(attempt) = self.running.get_mut(&ticket) else { return true };
+        let is_prepared = attempt.watch.is_none() && self.database.has_passed(check);
+        attempt.permit = Some(permit);
+        attempt.phase = if is_prepared { Phase::Prepared } else { Phase::Preparing(check, now) };
+        is_prepared
+    }
+
+    /// Starts the attempt's timeout. Returns the mark of the database, or `None` if the attempt has lost its job.
+    pub(in crate::workers) fn begin(&mut self, ticket: Ticket, now: Time) -> Option<Mark> {
+        let job = self.running.get(&ticket)?.job;
+        let Some(applied) = self.applied().filter(|_| self.queue.may_run(job)) else {
+            self.put_back(ticket);
+            return None;
+        };
+        self.running.get_mut(&ticket)?.phase = Phase::Begun(now);
+        self.starved_since = None;
+        Some(applied)
+    }
+
+    /// Takes back a job without counting the attempt.
+    pub(in crate::workers) fn put_back(&mut self, ticket: Ticket) {
+        if let Some(attempt) = self.running.remove(&ticket) {
+            self.active.remove(&attempt.job);
+            self.queue.backlog.release(attempt.job);
+            self.settled.push((ticket, Err(JobError::Lost)));
+        }
+    }
+
+    /// Takes back a job that only another process can handle. This member does not offer it again.
+    pub(in crate::workers) fn set_aside(&mut self, ticket: Ticket) {
+        if let Some(attempt) = self.running.remove(&ticket) {
+            self.active.remove(&attempt.job);
+            self.left_to_newer = Some(attempt.job);
+        }
+    }
+
+    /// Takes an attempt's outcome. Returns `false` if the attempt has lost its job.
+    pub(in crate::workers) fn finish(
+        &mut self,
+        ticket: Ticket,
+        outcome: Outcome,
+        now: Time,
+    ) -> bool {
+        let Some(attempt) = self.running.remove(&ticket) else { return false };
+        if attempt.is_overdue(now) {
+            self.time_out(attempt);
+            return false;
+        }
+        let has_begun = matches!(attempt.phase, Phase::Begun(_));
+        let check = if has_begun { self.database.next_check() } else { 0 };
+        let check = (check, now + attempt.policy.timeout);
+        let finished = match outcome {
+            Outcome::Done(output) => {
+                self.result_bytes += output.bytes();
+                let step = Step::Done(attempt.job);
+                Finished { attempt, step, note: None, output: *output, check }
+            }
+            Outcome::Failed(error) => {
+                if !has_begun {
+                    self.notices.push((attempt.job, error.clone()));
+                }
+                Finished { check, ..self.failure(attempt, error, true) }
+            }
+            Outcome::Hopeless(error) => self.failure(attempt, error, false),
+            Outcome::Crashed => {
+                let error = "the process ended while this job was the only one that it ran";
+                self.notices.push((attempt.job, error.to_owned()));
+                let note = Some(Note::Suspected(attempt.job));
+                Finished { note, ..self.failure(attempt, error.to_owned(), true) }
+            }
+        };
+        self.finished.push_back(finished);
+        true
+    }
+
+    fn failure(&mut self, attempt: Attempt, mut error: String, may_retry: bool) -> Finished {
+        error.truncate(error.floor_char_boundary(LONGEST_ERROR));
+        let number = self.queue.backlog.attempts(attempt.job).saturating_add(1);
+        let backoff = attempt.policy.backoff_after(number).filter(|_| may_retry);
+        // The jitter spreads the retries of jobs that failed together.
+        let retry_after = backoff.map(|wait| self.random.between(wait, wait + wait / 4));
+        let step = Step::Failed { job: attempt.job, retry_after, error };
+        Finished { attempt, step, note: None, output: Output::default(), check: (0, Time::ZERO) }
+    }
+
+    /// Fails an attempt for a reason that its handler does not know, and logs that.
+    pub(super) fn fail(&mut self, attempt: Attempt, error: String) {
+        self.notices.push((attempt.job, error.clone()));
+        let failure = self.failure(attempt, error, true);
+        self.finished.push_back(failure);
+    }
+
+    fn time_out(&mut self, attempt: Attempt) {
+        let error = format!("the handler did not finish within {:?}", attempt.policy.timeout);
+        self.fail(attempt, error);
+    }
+
+    /// Runs a job again after a short wait, or fails the attempt if its results keep conflicting.
+    pub(super) fn conflict(&mut self, result: Finished, rival: TransactionId, now: Time) {
+        let job = result.attempt.job;
+        self.conflicts.retain(|job, _| self.queue.backlog.contains(*job));
+        if !self.queue.backlog.contains(job) {
+            self.note_cancelled(job);
+            return self.settle(result, Err(JobError::Conflict(rival)));
+        }
+        let count = self.conflicts.remove(&job).unwrap_or(0) + 1;
+        if count >= MOST_CONFLICTS && !self.queue.planted.has(PlantedBug::ConflictForEver) {
+            self.result_bytes -= result.output.bytes();
+            self.settled.push((result.attempt.ticket, Err(JobError::Conflict(rival))));
+            let error = format!(
+                "its result had {count} conflicts in a row, the last with transaction {rival}"
+            );
+            return self.fail(result.attempt, error);
+        }
+        self.conflicts.insert(job, count);
+        if count > 1 {
+            let longest =
+                LONGEST_CONFLICT_WAIT.min(Duration::from_millis(1 << (count - 2).min(16)));
+            self.queue.backlog.postpone(job, now + self.random.between(longest / 2, longest));
+        }
+        self.settle(result, Err(JobError::Conflict(rival)));
+    }
+
+    pub(super) fn note_cancelled(&mut self, job: TransactionId) {
+        let text = "its timer was cancelled or replaced, or it was discarded, while its handler ran; the result is dropped";
+        self.notices.push((job, text.to_owned()));
+    }
+
+    /// Takes the position of the application's feed. Attempts may have read a database that has gone back.
+    pub(in crate::workers) fn observe(&mut self, place: FeedPlace, now: Time) {
+        if self.database.observe(place, now) {
+            let text = "the database went back during this attempt; the job will run again";
+            let attempts = self.running.values().chain(self.finished.iter().map(|it| &it.attempt));
+            self.notices.extend(attempts.map(|attempt| (attempt.job, text.to_owned())));
+            self.give_up_unsent();
+            // The client restarts its feed when it fails to apply the next transaction.
+            self.owes_heartbeat = true;
+        }
+    }
+
+    pub(in crate::workers) fn start_check(&mut self, now: Time) -> bool {
+        self.database.start_check(now)
+    }
+
+    pub(in crate::workers) fn checked(&mut self, outcome: Checked, now: Time) {
+        self.database.checked(outcome, now);
+        if outcome == Checked::Failed {
+            self.put_back_unchecked(Duration::ZERO, now);
+        }
+    }
+
+    /// Takes back the jobs that have waited for a check for at least `time`. Returns whether there were any.
+    fn put_back_unchecked(&mut self, time: Duration, now: Time) -> bool {
+        let waits = |attempt: &&Attempt| match attempt.phase {
+            Phase::Preparing(check, since) => {
+                !self.database.has_passed(check) && now.since(since) >= time
+            }
+            _ => false,
+        };
+        let tickets: Vec<_> = self.running.values().filter(waits).map(|it| it.ticket).collect();
+        tickets.iter().for_each(|ticket| self.put_back(*ticket));
+        !tickets.is_empty()
+    }
+
+    pub(super) fn give_up_unsent(&mut self) {
+        while let Some((&ticket, _)) = self.running.first_key_value() {
+            self.put_back(ticket);
+        }
+        while let Some(result) = self.finished.pop_front() {
+            self.settle(result, Err(JobError::Lost));
+        }
+    }
+
+    /// Fails the attempts that have timed out, and lets those begin that are prepared.
+    pub(super) fn advance_attempts(&mut self, now: Time) {
+        let late: Vec<_> = self.running.extract_if(.., |_, it| it.is_overdue(now)).collect();
+        late.into_iter().for_each(|(_, attempt)| self.time_out(attempt));
+        for attempt in self.running.values_mut() {
+            let claim = attempt.watch.map(|watch| Claim { member: Some(self.id), watch });
+            let is_claimed = || {
+                claim.is_none()
+                    || self.queue.claims.get(&attempt.job) == claim.as_ref()
+                    || !self.queue.may_run(attempt.job)
+            };
+            match attempt.phase {
+                Phase::Preparing(check, _) if self.database.has_passed(check) && is_claimed() => {
+                    attempt.phase = Phase::Prepared;
+                    self.prepared.push(attempt.ticket);
+                }
+                Phase::Begun(then) if now.since(then) >= LONG_ATTEMPT => {
+                    attempt.watch.get_or_insert(Watch::Running);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// The notes that make this member's claims in the log match its attempts.
+    pub(super) fn claim_notes(&self) -> Vec<Note> {
+        let (claims, member) = (&self.queue.claims, Some(self.id));
+        let started =
+            self.running.values().filter(|it| it.phase != Phase::Taken).filter_map(|it| {
+                let claim = Claim { member, watch: it.watch? };
+                let is_new = claims.get(&it.job) != Some(&claim) && self.queue.may_run(it.job);
+                is_new.then_some(Note::Started(it.job, claim.watch))
+            });
+        let ended = claims
+            .iter()
+            .filter(|(job, claim)| claim.member == member && !self.active.contains(job));
+        started.chain(ended.map(|(job, _)| Note::Released(*job))).collect()
+    }
+
+    /// Whether the application lags so much that other processes should get the jobs. That begins when it has kept
+    /// ready jobs from starting for a lease, and ends when it has applied the log up to that moment.
+    pub(super) fn is_lagging(&mut self, now: Time) -> bool {
+        if self.put_back_unchecked(self.lease, now) {
+            // The application may have nothing to apply, so it has to show with a new record that it works.
+            (self.resumes_at, self.owes_heartbeat) = (Some(self.queue.mark.next().mark()), true);
+        } else if !self.has_job() && self.has_job_at(self.queue.mark) {
+            if now.since(*self.starved_since.get_or_insert(now)) >= self.lease {
+                (self.starved_since, self.resumes_at) = (None, Some(self.queue.mark));
+            }
+        } else if !self.database.is_failing() {
+            self.starved_since = None;
+        }
+        let applied = self.applied();
+        self.resumes_at.take_if(|mark| applied >= Some(*mark));
+        self.resumes_at.is_some()
+    }
+}

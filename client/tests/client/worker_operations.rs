@@ -1,0 +1,127 @@
+//! Tests deployments that change a worker, and what operators see of its jobs and do to them.
+
+use tokio::time::{Instant, sleep};
+use waltz_client::workers::{JobError, JobState, Timer, Unpark, WorkerError, WorkerOptions};
+use waltz_client::{AppendRequest, Client, NoDatabase};
+
+use crate::workers::{P, SECOND, done, expect, expect_none, options, order, results, start};
+
+async fn refund(client: &Client, data: &'static str) {
+    client.append(P, AppendRequest::new(data).event("refund").label("k", data)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_added_event_makes_jobs_from_then_on_and_an_older_process_does_not_revert_it() {
+    let (_cluster, client, old) = start(options()).await;
+    order(&client, "a", "finished").await;
+    refund(&client, "early").await;
+    order(&client, "b", "unfinished").await;
+    expect(&old, "finished").await.complete(None).await.unwrap();
+    let id = expect(&old, "unfinished").await.id();
+    old.close().await;
+    client.worker(options().event("refund")).await.unwrap().close().await;
+
+    let old = client.worker(options()).await.unwrap();
+    refund(&client, "late").await;
+    sleep(2 * SECOND).await;
+    let again = expect(&old, "unfinished").await;
+    assert_eq!(again.id(), id);
+    again.complete(None).await.unwrap();
+    expect_none(&old).await;
+    assert!(matches!(old.problems()[&P], WorkerError::Outdated { .. }));
+    let new = client.worker(options().event("refund")).await.unwrap();
+    let waiting = tokio::spawn(async move { old.next().await });
+    expect(&new, "late").await.complete(None).await.unwrap();
+    for key in 0..20 {
+        order(&client, &key.to_string(), "").await;
+        expect(&new, "").await.complete(None).await.unwrap();
+    }
+    assert!(!waiting.is_finished());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unfinished_job_of_a_removed_event_is_parked() {
+    let (_cluster, client, _) = start(options().event("refund")).await;
+    refund(&client, "before").await;
+    let worker = client.worker(options().version(1)).await.unwrap();
+    refund(&client, "after").await;
+    expect_none(&worker).await;
+    let status = client.worker_status("w").await.unwrap();
+    assert_eq!((status.backlog, status.version), (1, 1));
+    assert!(status.parked_jobs[0].error.contains("no longer has the event"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stopped_process_hands_over_the_slots_in_which_no_job_runs() {
+    let (cluster, client, first) = start(options()).await;
+    order(&client, "long", "long").await;
+    let long = expect(&first, "long").await;
+    first.stop();
+    let second = cluster.client(NoDatabase::newest()).await.worker(options()).await.unwrap();
+    let began = Instant::now();
+    for key in 0..8 {
+        order(&client, &key.to_string(), "").await;
+        expect(&second, "").await.complete(None).await.unwrap();
+    }
+    assert!(began.elapsed() < SECOND);
+    long.complete(Some(done())).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_job_is_listed_and_can_be_parked_or_discarded() {
+    use JobState::{Ready, Retrying, Running, Scheduled, Waiting};
+    let (_cluster, client, worker) = start(options().backoff(100 * SECOND)).await;
+    let running = order(&client, "a", "a1").await;
+    order(&client, "a", "a2").await;
+    let retrying = order(&client, "b", "b1").await;
+    let timer = client.append(P, Timer::new("w", "t").after(900 * SECOND, "")).await.unwrap();
+    let job = expect(&worker, "a1").await;
+    expect(&worker, "b1").await.fail("declined").await.unwrap();
+    let keyless = client.append(P, AppendRequest::new("").event("order")).await.unwrap();
+    sleep(2 * SECOND).await;
+    let jobs = client.worker_jobs("w", None, 10).await.unwrap();
+    let rows: Vec<_> = jobs
+        .iter()
+        .map(|job| (job.state, job.key.as_deref().unwrap(), job.next.is_some()))
+        .collect();
+    let expected = [
+        (Running, "a", false),
+        (Retrying, "b", true),
+        (Ready, "", false),
+        (Waiting, "a", false),
+        (Scheduled, "t", true),
+    ];
+    assert_eq!(rows, expected);
+    assert_eq!((jobs[1].attempts, jobs[1].error.as_deref()), (1, Some("declined")));
+    assert_eq!(client.worker_status("w").await.unwrap().without_key, 1);
+
+    for id in [retrying, timer, keyless] {
+        assert_eq!(client.unpark("w", Some((P, id)), Unpark::Discard).await, Ok(1));
+    }
+    // The job does not start a second time while its attempt runs.
+    client.park("w", P, running).await.unwrap();
+    client.unpark("w", None, Unpark::Retry).await.unwrap();
+    expect_none(&worker).await;
+    client.unpark("w", Some((P, running)), Unpark::Discard).await.unwrap();
+    assert_eq!(job.complete(Some(done())).await, Err(JobError::Lost));
+    expect(&worker, "a2").await.complete(None).await.unwrap();
+    assert_eq!((client.worker_jobs("w", None, 10).await, results(&client).await), (Ok(vec![]), 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_timers_of_a_worker_that_never_started_are_retained_and_overdue() {
+    let (cluster, client, _) = start(options()).await;
+    client.append(P, Timer::new("later", "t").after(9000 * SECOND, "due")).await.unwrap();
+    sleep(SECOND).await;
+    assert!(client.workers().await.unwrap().contains("later"));
+    assert_eq!(
+        client.consumer_marks("worker-state.later").await.unwrap().partitions().collect::<Vec<_>>(),
+        [P]
+    );
+    let status = client.worker_status("later").await.unwrap();
+    assert_eq!((status.has_started, status.timers, status.backlog), (false, 1, 0));
+    cluster.advance_clock(9001 * SECOND).await;
+    let status = client.worker_status("later").await.unwrap();
+    assert_eq!((status.timers, status.backlog, status.oldest.is_some()), (0, 1, true));
+    expect(&client.worker(WorkerOptions::new("later")).await.unwrap(), "due").await;
+}
