@@ -1,5 +1,6 @@
 //! Applies a batch of transactions, in as many database transactions as it takes.
 
+use std::collections::VecDeque;
 use std::num::NonZeroUsize;
 use std::ops::Range;
 
@@ -14,6 +15,7 @@ use crate::marks::Options;
 use crate::operation::{Loaded, Mode, Reply, Step};
 use crate::progress::Progress;
 use crate::session::{Session, Setback, bigint, retry};
+use crate::skipped::Selection;
 use crate::statement::{Layout, Purpose, claim_of};
 
 /// How many transactions a driver is asked to load at a time.
@@ -32,10 +34,11 @@ pub struct Applied<E> {
 }
 
 /// Consecutive transactions that go into one database transaction.
-struct Batch {
+struct Batch<'a> {
     partition: PartitionId,
-    /// Their indexes as the driver knows them.
-    indexes: Range<usize>,
+    /// Their distances from the operation's first transaction.
+    offsets: Range<usize>,
+    selection: &'a Selection,
     first: TransactionId,
     last: TransactionId,
 }
@@ -61,8 +64,9 @@ impl<E> Session<E> {
         partition: PartitionId,
         first: TransactionId,
         count: NonZeroUsize,
+        selection: &Selection,
     ) -> Applied<E> {
-        let boundaries = match self.load(count).await {
+        let boundaries = match self.load(count, selection).await {
             Ok(boundaries) => boundaries,
             Err(error) => return Applied { count: 0, error: Some(error) },
         };
@@ -71,10 +75,10 @@ impl<E> Session<E> {
         };
         let (mut progress, mut together) =
             (Progress::new(boundaries), self.options().apply_together);
-        while let Some(indexes) = progress.next() {
-            let id = |index: usize| TransactionId(first.0.saturating_add(index as u64));
-            let (start, first, last) = (indexes.start, id(indexes.start), id(indexes.end - 1));
-            let batch = Batch { partition, indexes, first, last };
+        while let Some(offsets) = progress.next() {
+            let id = |offset: usize| TransactionId(first.0.saturating_add(offset as u64));
+            let (start, first, last) = (offsets.start, id(offsets.start), id(offsets.end - 1));
+            let batch = Batch { partition, offsets, selection, first, last };
             let attempt = retry!(self, self.attempt(&batch, together));
             self.release().await;
             self.backoff = Backoff::default();
@@ -104,29 +108,40 @@ impl<E> Session<E> {
     /// Loads data before any lock is taken in the database. Returns the lengths at which the batch may be cut without
     /// splitting an atomic group. The last one is the length of the batch, which exceeds its limits only to complete a
     /// group.
-    async fn load(&mut self, count: NonZeroUsize) -> Result<Vec<usize>, Error<E>> {
+    async fn load(
+        &mut self,
+        count: NonZeroUsize,
+        selection: &Selection,
+    ) -> Result<Vec<usize>, Error<E>> {
         let &Options { max_transactions, max_bytes, planted, .. } = self.options();
         let (most, count) = (count.min(max_transactions).get(), count.get());
         let (mut boundaries, mut length, mut bytes) = (Vec::new(), 0, 0_usize);
+        let mut ahead = VecDeque::new();
         while length < count {
-            let end = if length < most { most } else { count };
-            let wanted = length..end.min(length + LOADS_AT_ONCE);
-            let loaded = match self.port.ask(Step::Load(wanted.clone())).await {
-                Reply::Loaded(loaded) if !loaded.is_empty() => loaded,
-                // The transactions before the failed one are applied first.
-                Reply::Failed(..) if !boundaries.is_empty() => break,
-                Reply::Failed(failure, cause) => {
-                    return Err(Error::Application { reason: failure.message, cause });
-                }
-                _ => vec![Loaded::default(); wanted.len()],
-            };
-            for one in loaded.into_iter().take(wanted.len()) {
-                (length, bytes) = (length + 1, bytes.saturating_add(one.bytes));
-                if !one.group_continues || planted.has(PlantedBug::ApplyPartOfGroup) {
-                    boundaries.push(length);
-                    if length >= most || bytes >= max_bytes {
-                        return Ok(boundaries);
+            let skipped = selection.skipped(length);
+            if skipped.is_none() && ahead.is_empty() {
+                let rest = selection.indexes(length..if length < most { most } else { count });
+                let wanted = rest.start..rest.end.min(rest.start + LOADS_AT_ONCE);
+                let loaded = match self.port.ask(Step::Load(wanted.clone())).await {
+                    Reply::Loaded(loaded) if !loaded.is_empty() => loaded,
+                    // The transactions before the failed one are applied first.
+                    Reply::Failed(..) if !boundaries.is_empty() => break,
+                    Reply::Failed(failure, cause) => {
+                        return Err(Error::Application { reason: failure.message, cause });
                     }
+                    _ => vec![Loaded::default(); wanted.len()],
+                };
+                ahead.extend(loaded.into_iter().take(wanted.len()));
+            }
+            let one = match skipped {
+                Some(skipped) => Loaded { bytes: 0, group_continues: skipped.group_continues },
+                None => ahead.pop_front().expect("at least one transaction was loaded"),
+            };
+            (length, bytes) = (length + 1, bytes.saturating_add(one.bytes));
+            if !one.group_continues || planted.has(PlantedBug::ApplyPartOfGroup) {
+                boundaries.push(length);
+                if length >= most || bytes >= max_bytes {
+                    break;
                 }
             }
         }
@@ -134,7 +149,11 @@ impl<E> Session<E> {
     }
 
     /// Runs one database transaction: see the crate's documentation.
-    async fn attempt(&mut self, batch: &Batch, together: bool) -> Result<Attempt<E>, Setback<E>> {
+    async fn attempt(
+        &mut self,
+        batch: &Batch<'_>,
+        together: bool,
+    ) -> Result<Attempt<E>, Setback<E>> {
         let (partition, dialect, planted) =
             (batch.partition, self.options().dialect, self.options().planted);
         let layout = self.layout().await?;
@@ -186,7 +205,7 @@ impl<E> Session<E> {
     async fn claim_failed(
         &mut self,
         layout: Layout,
-        batch: &Batch,
+        batch: &Batch<'_>,
     ) -> Result<Attempt<E>, Setback<E>> {
         match self.applied_elsewhere(layout, batch).await? {
             Some(0) => Err(Setback::transient("the high-water mark changed concurrently")),
@@ -204,7 +223,7 @@ impl<E> Session<E> {
     async fn applied_elsewhere(
         &mut self,
         layout: Layout,
-        batch: &Batch,
+        batch: &Batch<'_>,
     ) -> Result<Option<usize>, Setback<E>> {
         let Some(position) = self.read(layout, batch.partition).await? else { return Ok(None) };
         self.check(batch.partition, position, Mark::before(batch.first))?;
@@ -214,11 +233,12 @@ impl<E> Session<E> {
     /// Has the application apply the batch. Returns the outcome if that did not succeed.
     async fn run_application(
         &mut self,
-        batch: &Batch,
+        batch: &Batch<'_>,
         together: bool,
     ) -> Result<Option<Attempt<E>>, Setback<E>> {
-        if together && batch.indexes.len() > 1 {
-            let reply = self.port.ask(Step::ApplyTogether(batch.indexes.clone())).await;
+        let indexes = batch.selection.indexes(batch.offsets.clone());
+        if together && indexes.len() > 1 {
+            let reply = self.port.ask(Step::ApplyTogether(indexes)).await;
             let is_declined = matches!(reply, Reply::Declined);
             match self.judge(reply)? {
                 Some(error) => {
@@ -233,11 +253,11 @@ impl<E> Session<E> {
                 None => {}
             }
         }
-        for (offset, index) in batch.indexes.clone().enumerate() {
+        for offset in batch.offsets.clone().filter(|it| batch.selection.skipped(*it).is_none()) {
             self.guard.forget_savepoints();
-            let reply = self.port.ask(Step::Apply(index)).await;
+            let reply = self.port.ask(Step::Apply(batch.selection.index(offset))).await;
             if let Some(error) = self.judge(reply)? {
-                return Ok(Some(Attempt::Rejected(offset, error)));
+                return Ok(Some(Attempt::Rejected(offset - batch.offsets.start, error)));
             }
         }
         Ok(None)
@@ -298,7 +318,7 @@ impl<E> Session<E> {
 
     /// Stops the partition for all instances. After a commit of the application, its claim does
     /// that already. After a rollback there is no claim, but later statements may have committed.
-    async fn stop(&mut self, batch: &Batch) -> Error<E> {
+    async fn stop(&mut self, batch: &Batch<'_>) -> Error<E> {
         let &Batch { partition, first, last, .. } = batch;
         if let Err(error) = retry!(self, self.try_stop(batch)) {
             let text = format!("partition {partition} could not be marked as stopped: {error}");
@@ -307,7 +327,7 @@ impl<E> Session<E> {
         Error::TransactionEnded { partition, first, last }
     }
 
-    async fn try_stop(&mut self, batch: &Batch) -> Result<(), Setback<E>> {
+    async fn try_stop(&mut self, batch: &Batch<'_>) -> Result<(), Setback<E>> {
         let (layout, partition) = (self.layout().await?, batch.partition);
         let claim = claim_of(bigint(partition, batch.first)?);
         self.begin(Mode::Autocommit).await?;

@@ -34,6 +34,9 @@
 //! is in the database, and every instance refuses to go on with the partition, also after a
 //! restart, until an operator has repaired the row. No transaction is skipped or applied twice.
 //!
+//! Step 2 leaves out the transactions that are [`Skipped`], such as the bookkeeping of workers. The
+//! mark advances over them as over any other, and they never split an atomic group.
+//!
 //! If the connection is lost during the commit, the batch is claimed again, which reveals whether
 //! the commit succeeded.
 
@@ -49,6 +52,7 @@ mod operation;
 mod position;
 mod progress;
 mod session;
+mod skipped;
 mod statement;
 mod table;
 
@@ -60,5 +64,6 @@ pub use guard::{Accepted, Guard, Refusal};
 pub use marks::{Marks, Options};
 pub use operation::{Cell, Loaded, Mode, Next, Operation, Reply, Rows, Step};
 pub use position::Position;
+pub use skipped::Skipped;
 pub use statement::{Layout, Purpose, Statement};
 pub use table::{TableName, TableNameError};

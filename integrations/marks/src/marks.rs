@@ -17,6 +17,7 @@ use crate::guard::Guard;
 use crate::operation::{Operation, Port};
 use crate::position::Position;
 use crate::session::Session;
+use crate::skipped::{Selection, Skipped};
 use crate::statement::Layout;
 use crate::table::TableName;
 
@@ -120,6 +121,15 @@ impl Marks {
         self.start(move |mut session| async move { Ok(session.stored(partition).await?.mark) })
     }
 
+    /// Reads a partition's mark with one query, to notice a database that went back. It inserts no row: without one,
+    /// nothing is applied. It fails if the row names another log than the followed one.
+    pub fn stored_mark<E: Send + 'static>(
+        &self,
+        partition: PartitionId,
+    ) -> Operation<Result<Mark, Error<E>>, E> {
+        self.start(move |mut session| async move { session.stored_mark(partition).await })
+    }
+
     /// Stores the log that a partition follows. It fails if the row names another log.
     pub fn follow<E: Send + 'static>(
         &self,
@@ -150,7 +160,25 @@ impl Marks {
         first: TransactionId,
         count: NonZeroUsize,
     ) -> Operation<Applied<E>, E> {
-        self.start(move |mut session| async move { session.apply(partition, first, count).await })
+        self.apply_except(partition, first, count, Vec::new())
+    }
+
+    /// Like [`Self::apply`], but only moves the mark over the `skipped` transactions. The indexes in steps refer to
+    /// the list of the other transactions, while `count` and [`Applied::count`] include the skipped ones.
+    ///
+    /// # Panics
+    /// When the offsets of `skipped` do not ascend.
+    pub fn apply_except<E: Send + 'static>(
+        &self,
+        partition: PartitionId,
+        first: TransactionId,
+        count: NonZeroUsize,
+        skipped: Vec<Skipped>,
+    ) -> Operation<Applied<E>, E> {
+        let selection = Selection::without(skipped);
+        self.start(move |mut session| async move {
+            session.apply(partition, first, count, &selection).await
+        })
     }
 
     /// Opens a read transaction, and leaves it open for the driver to lend out and release.

@@ -18,7 +18,8 @@ use crate::failure::Failure;
 use crate::guard::Guard;
 use crate::statement::Statement;
 
-/// What the driver has to do next. Indexes count from the first transaction of the batch.
+/// What the driver has to do next. Indexes count from the first transaction of the batch, and leave out those
+/// that are [`Skipped`](crate::Skipped).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
     /// Load the data of these transactions, and reply [`Reply::Loaded`]. No connection is held.

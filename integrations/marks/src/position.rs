@@ -36,6 +36,19 @@ impl<E> Session<E> {
         Ok(position)
     }
 
+    pub(crate) async fn stored_mark(&mut self, partition: PartitionId) -> Result<Mark, Error<E>> {
+        retry!(self, self.try_stored_mark(partition))
+    }
+
+    async fn try_stored_mark(&mut self, partition: PartitionId) -> Result<Mark, Setback<E>> {
+        let layout = self.layout().await?;
+        self.begin(Mode::Autocommit).await?;
+        let position = self.read(layout, partition).await?.unwrap_or_default();
+        self.check(partition, position, Mark::NONE)?;
+        self.release().await;
+        Ok(position.mark)
+    }
+
     pub(crate) async fn follow(
         &mut self,
         partition: PartitionId,

@@ -10,7 +10,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use waltz_client::{
     CallbackError, ClientCallbacks, CreationId, FeedStart, LogFork, Mark, PartitionId, Transaction,
 };
-use waltz_marks::{Applied, Marks, Operation, Options, Position};
+use waltz_marks::{Applied, Marks, Operation, Options, Position, Skipped};
 
 use crate::connection::Connection;
 use crate::database::SqlDatabase;
@@ -23,7 +23,8 @@ use crate::options::SqlOptions;
 /// An implementation must depend only on the transaction and the database, and have no other side effects. If the
 /// database transaction can't commit, the changes are rolled back and the method is called again.
 pub trait SqlApply<DB: SqlDatabase>: Send + Sync + 'static {
-    /// Applies one committed transaction.
+    /// Applies one committed transaction. It is not called for the records that [`SqlOptions::skip`] names, so ids can
+    /// have gaps.
     ///
     /// # Errors
     /// An error rolls back the changes and is passed to [`Self::uncaught_exception`], and the transaction is retried.
@@ -38,7 +39,7 @@ pub trait SqlApply<DB: SqlDatabase>: Send + Sync + 'static {
 
     /// Applies several consecutive transactions at once, for example with one statement to save round trips. The effect
     /// must equal that of [`Self::apply`] for each. Returning `false`, as the default does, rolls back any changes and
-    /// applies the transactions one by one.
+    /// applies the transactions one by one. Skipped records are left out here too.
     ///
     /// # Errors
     /// An error also rolls back the changes. The transactions are then applied one by one to find the one that fails.
@@ -163,6 +164,10 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
         Ok(FeedStart { start: mark.into(), log })
     }
 
+    async fn stored_mark(&self, partition: PartitionId) -> Result<Option<Mark>, CallbackError> {
+        self.run(self.shared.marks.stored_mark(partition)).await.map(Some).map_err(callback_error)
+    }
+
     async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), CallbackError> {
         self.run(self.shared.marks.follow(partition, log)).await.map_err(callback_error)
     }
@@ -183,8 +188,19 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
         let mut applied = 0;
         while let Some(left) = NonZeroUsize::new(batch.len() - applied) {
             let rest = &batch[applied..];
-            let operation = self.shared.marks.apply(rest[0].partition(), rest[0].id(), left);
-            let Applied { count, error } = Driver::new(&self.shared, operation, rest).run().await;
+            let (mut selected, mut skipped) = (Vec::new(), Vec::new());
+            for (offset, one) in rest.iter().enumerate() {
+                match self.shared.options.skip.includes(one.event_kind()) {
+                    true => {
+                        skipped.push(Skipped { offset, group_continues: one.group_continues() })
+                    }
+                    false => selected.push(one),
+                }
+            }
+            let (partition, first) = (rest[0].partition(), rest[0].id());
+            let operation = self.shared.marks.apply_except(partition, first, left, skipped);
+            let Applied { count, error } =
+                Driver::new(&self.shared, operation, &selected).run().await;
             applied += count;
             if let Some(error) = error {
                 return (applied, Err(callback_error(error)));

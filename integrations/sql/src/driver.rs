@@ -23,7 +23,7 @@ pub(crate) struct Driver<'a, DB: SqlDatabase, A, T> {
     operation: Operation<T, Cause>,
     began: Instant,
     /// The transactions to apply, and those of them whose data is loaded.
-    batch: &'a [Transaction],
+    batch: &'a [&'a Transaction],
     loaded: Vec<Transaction>,
     /// The read transaction that a snapshot leaves open.
     snapshot: Option<sqlx::Transaction<'static, DB>>,
@@ -33,7 +33,7 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>, T: Send> Driver<'a, DB, A, T> {
     pub(crate) fn new(
         shared: &'a Shared<DB, A>,
         operation: Operation<T, Cause>,
-        batch: &'a [Transaction],
+        batch: &'a [&'a Transaction],
     ) -> Self {
         Self { shared, operation, began: Instant::now(), batch, loaded: Vec::new(), snapshot: None }
     }

@@ -9,6 +9,8 @@
 //! - Each batch is applied in one serializable database transaction. It locks the row if the mark directly precedes the
 //!   batch, [applies](SqlApply::apply) each transaction, and advances the mark. Transactions that another instance has
 //!   applied are skipped. [`waltz_marks`] implements these rules, also for the Python and Java clients.
+//! - The mark advances over the bookkeeping of workers, which the application does not get. [`SqlOptions::skip`] can
+//!   hide timers and messages too. Erasures and repairs are always applied.
 //! - Lost connections, deadlocks and serialization failures are retried with backoff. If the outcome of a commit is
 //!   unknown, the stored mark reveals it.
 //! - If the application fails, its changes are rolled back, [`SqlApply::uncaught_exception`] gets the error, and the

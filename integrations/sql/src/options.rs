@@ -1,8 +1,9 @@
-//! `SqlOptions`: the name of the marks table, batch limits and the retry timeout.
+//! `SqlOptions`: the name of the marks table, batch limits, the retry timeout and the records to skip.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
+use waltz_client::SkipRecords;
 use waltz_marks::{Dialect, Options, TableName};
 
 /// Options for [`SqlCallbacks`](crate::SqlCallbacks).
@@ -22,6 +23,7 @@ pub struct SqlOptions {
     pub(crate) max_transactions: NonZeroUsize,
     pub(crate) max_bytes: usize,
     pub(crate) patience: Duration,
+    pub(crate) skip: SkipRecords,
 }
 
 impl Default for SqlOptions {
@@ -29,7 +31,7 @@ impl Default for SqlOptions {
         // No default depends on the dialect.
         let Options { table, max_transactions, max_bytes, timeout, .. } =
             Options::new(Dialect::Other);
-        Self { table, max_transactions, max_bytes, patience: timeout }
+        Self { table, max_transactions, max_bytes, patience: timeout, skip: SkipRecords::default() }
     }
 }
 
@@ -60,6 +62,14 @@ impl SqlOptions {
     #[must_use]
     pub fn patience(mut self, timeout: Duration) -> Self {
         self.patience = timeout;
+        self
+    }
+
+    /// Sets which of Waltz's own records the application does not get; [`SkipRecords::Bookkeeping`] by default. An
+    /// application that uses timers or messages usually wants [`SkipRecords::Workers`].
+    #[must_use]
+    pub fn skip(mut self, records: SkipRecords) -> Self {
+        self.skip = records;
         self
     }
 }

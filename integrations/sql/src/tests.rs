@@ -4,13 +4,14 @@ use bytes::BytesMut;
 use sqlx::sqlite::SqlitePoolOptions;
 use sqlx::{Sqlite, SqlitePool};
 use waltz_client::{
-    CallbackError, ClientCallbacks, ClientId, Mark, PartitionId, ReqId, Transaction, TransactionId,
+    AppendRequest, CallbackError, ClientCallbacks, ClientId, Mark, PartitionId, ReqId, SkipRecords,
+    Transaction, TransactionId,
 };
 use waltz_protocol::id::Generation;
 use waltz_protocol::limits::Limits;
 use waltz_protocol::record::{Labels, NewRecord, RecordView, append_with_id};
 
-use crate::{Connection, SqlApply, SqlCallbacks, SqlError};
+use crate::{Connection, SqlApply, SqlCallbacks, SqlError, SqlOptions};
 
 /// Has found a way around the checks of statements.
 struct Cheating(&'static str);
@@ -73,6 +74,54 @@ async fn a_batch_is_applied_together_and_one_by_one_if_that_fails_or_is_given_up
         assert_eq!(stored, [0, 1, 2].map(|id| (id, how.to_owned())));
         let mark = callbacks.high_water_mark(PartitionId(0)).await.unwrap();
         assert_eq!(mark, TransactionId(2).mark());
+    }
+}
+
+#[tokio::test]
+async fn skipped_records_reach_neither_apply_nor_apply_together_and_the_mark_passes_them() {
+    let events = [
+        "waltz-jobs",
+        "charged",
+        "waltz-checkpoint",
+        "waltz-timer",
+        "waltz-timer-cancelled",
+        "waltz-message",
+        "waltz-delivery",
+        "waltz-erased",
+        "waltz-repair",
+        "waltz-lessons-booked",
+        "waltz-jobs",
+    ];
+    let batch = (0..).zip(events).map(|(id, event)| {
+        Transaction::new(PartitionId(0), TransactionId(id), AppendRequest::new("").event(event))
+            .unwrap()
+    });
+    let batch: Vec<_> = batch.collect();
+    let choices = [
+        (SqlOptions::default(), vec![1, 3, 4, 5, 6, 7, 8, 9]),
+        (SqlOptions::default().skip(SkipRecords::Workers), vec![1, 7, 8, 9]),
+        (SqlOptions::default().skip(SkipRecords::Nothing), (0..11).collect()),
+    ];
+    for (options, ids) in choices {
+        // With a limit of one, some database transactions only move the mark.
+        for (answer, most, how) in
+            [(true, 256, "together"), (false, 256, "alone"), (true, 1, "alone")]
+        {
+            let pool = memory().await;
+            sqlx::query("CREATE TABLE stored (id, how)").execute(&pool).await.unwrap();
+            let options = options.clone().max_transactions(most.try_into().unwrap());
+            let callbacks =
+                SqlCallbacks::with_options(pool.clone(), AtOnce { answer: Ok(answer) }, options);
+            callbacks.migrate().await.unwrap();
+            assert_eq!(callbacks.stored_mark(PartitionId(0)).await.unwrap(), Some(Mark::NONE));
+            let (applied, ended) = callbacks.apply_batch(&batch).await;
+            assert_eq!((applied, ended.is_ok()), (batch.len(), true));
+            let stored: Vec<(i64, String)> =
+                sqlx::query_as("SELECT * FROM stored ORDER BY id").fetch_all(&pool).await.unwrap();
+            assert_eq!(stored, ids.iter().map(|id| (*id, how.to_owned())).collect::<Vec<_>>());
+            let mark = callbacks.stored_mark(PartitionId(0)).await.unwrap();
+            assert_eq!(mark, Some(TransactionId(10).mark()));
+        }
     }
 }
 

@@ -13,6 +13,7 @@ mod proxy;
 mod rolling;
 mod suite;
 mod support;
+mod workers;
 
 /// Runs each test on every database.
 macro_rules! on_every_database {

@@ -1,0 +1,36 @@
+//! The transactions of a batch that the application does not get, and how steps number the others.
+
+use std::ops::Range;
+
+/// A transaction that [`Marks::apply_except`](crate::Marks::apply_except) neither loads nor passes to the application.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Skipped {
+    /// Its distance from the first transaction of the batch.
+    pub offset: usize,
+    /// Whether the next transaction belongs to the same atomic group.
+    pub group_continues: bool,
+}
+
+/// Converts *offsets*, which count all transactions of a batch, to the *indexes* in steps, which leave out the skipped.
+#[derive(Debug)]
+pub(crate) struct Selection(Vec<Skipped>);
+
+impl Selection {
+    pub(crate) fn without(skipped: Vec<Skipped>) -> Self {
+        assert!(skipped.is_sorted_by(|a, b| a.offset < b.offset), "the offsets have to ascend");
+        Self(skipped)
+    }
+
+    pub(crate) fn skipped(&self, offset: usize) -> Option<Skipped> {
+        self.0.binary_search_by_key(&offset, |one| one.offset).ok().map(|found| self.0[found])
+    }
+
+    /// The index of the first transaction at or after `offset` that is not skipped.
+    pub(crate) fn index(&self, offset: usize) -> usize {
+        offset - self.0.partition_point(|one| one.offset < offset)
+    }
+
+    pub(crate) fn indexes(&self, offsets: Range<usize>) -> Range<usize> {
+        self.index(offsets.start)..self.index(offsets.end)
+    }
+}
