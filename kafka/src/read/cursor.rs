@@ -8,13 +8,15 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use waltz_client::{Client, CreationId, FeedError, SharedFeed};
-use waltz_core::record::Run;
+use waltz_core::record::{RecordView, Run};
 
+use super::Filter;
 use super::budget::Allowance;
 use crate::Broker;
 use crate::epoch::Epochs;
 use crate::error::{ErrorCode, unavailable};
 use crate::wire::records::{BATCH_HEADER_BYTES, BatchBuilder, RecordBatch};
+use crate::wire::request::FetchPartition;
 
 /// The largest batch of several records. Small batches fill a response closely, and stay in the processor's cache.
 const BATCH_BYTES: usize = 64 << 10;
@@ -44,6 +46,7 @@ struct End {
 #[derive(Debug)]
 pub(super) struct Cursor {
     pub(super) epoch: i32,
+    pub(super) filter: Filter,
     items: mpsc::UnboundedReceiver<Item>,
     /// A batch that did not fit the last response.
     next: Option<Item>,
@@ -54,6 +57,7 @@ struct ReadAhead {
     feed: SharedFeed,
     log: CreationId,
     epoch: i32,
+    filter: Filter,
     key_label: String,
     batch_bytes: usize,
     allowance: Allowance,
@@ -70,7 +74,7 @@ impl Cursor {
         feed: SharedFeed,
         epochs: Epochs<'_>,
         allowance: Allowance,
-        max_bytes: usize,
+        FetchPartition { max_bytes, filter, .. }: FetchPartition,
     ) -> Self {
         let (sender, items) = mpsc::unbounded_channel();
         let (epoch, end) = (
@@ -81,6 +85,7 @@ impl Cursor {
             feed,
             log: epochs.lineage.log(),
             epoch,
+            filter,
             key_label: broker.config.key_label.clone(),
             batch_bytes: max_bytes.min(BATCH_BYTES).min(allowance.window()),
             permits: Arc::new(Semaphore::new(allowance.window())),
@@ -95,7 +100,7 @@ impl Cursor {
                 Err(stop) = task.run(client) => drop(sender.send(Err(stop))),
             }
         }));
-        Self { epoch, items, next: None, end }
+        Self { epoch, filter, items, next: None, end }
     }
 
     /// The partition's high-water mark, once it is known. It is known before the first batch.
@@ -172,12 +177,20 @@ impl ReadAhead {
         while let Some(first) = records.peek() {
             let mut builder =
                 BatchBuilder::new(first, &self.key_label, expected.min(self.batch_bytes));
-            while records.next_if(|record| builder.push(record, self.batch_bytes)).is_some() {}
-            let batch = builder.finish(self.epoch);
-            let cost = (batch.bytes.len() + BATCH_OVERHEAD).min(self.allowance.window());
-            let permit = self.permits.clone().acquire_many_owned(cost as u32).await.ok();
-            // If the cursor was dropped, this task is about to be cancelled.
-            let _ = self.items.send(Ok((batch, permit)));
+            let mut take = |record: &RecordView<'_>| match self.filter.shows(record) {
+                true => builder.push(record, self.batch_bytes),
+                false => {
+                    builder.skip(record);
+                    true
+                }
+            };
+            while records.next_if(&mut take).is_some() {}
+            for batch in builder.finish(self.epoch) {
+                let cost = (batch.bytes.len() + BATCH_OVERHEAD).min(self.allowance.window());
+                let permit = self.permits.clone().acquire_many_owned(cost as u32).await.ok();
+                // If the cursor was dropped, this task is about to be cancelled.
+                let _ = self.items.send(Ok((batch, permit)));
+            }
         }
     }
 }

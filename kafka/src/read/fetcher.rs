@@ -48,8 +48,10 @@ struct Position {
 
 impl Position {
     fn continues_with(&self, wanted: FetchPartition) -> bool {
-        let has_epoch = |cursor: &Cursor| wanted.epoch < 0 || wanted.epoch == cursor.epoch;
-        self.mark.count() as i64 == wanted.offset && self.cursor.as_ref().is_some_and(has_epoch)
+        let fits = |cursor: &Cursor| {
+            (wanted.epoch < 0 || wanted.epoch == cursor.epoch) && wanted.filter == cursor.filter
+        };
+        self.mark.count() as i64 == wanted.offset && self.cursor.as_ref().is_some_and(fits)
     }
 }
 
@@ -178,14 +180,8 @@ impl Fetcher {
         let feeds = client.shared_feeds(&starts, &options).into_iter().zip(allowances);
         let (positions, used) = (self.0.entry(topic.to_owned()).or_default(), broker.clock.now());
         for ((number, (entry, mark, epochs)), (feed, allowance)) in opening.into_iter().zip(feeds) {
-            let cursor = Cursor::open(
-                broker,
-                client.clone(),
-                feed,
-                epochs,
-                allowance,
-                entry.wanted.max_bytes,
-            );
+            let cursor =
+                Cursor::open(broker, client.clone(), feed, epochs, allowance, entry.wanted);
             positions.insert(
                 number,
                 Position {

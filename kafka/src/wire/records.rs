@@ -11,13 +11,18 @@ pub(crate) const BATCH_HEADER_BYTES: usize = 61;
 /// The batch's length counts from here.
 const LENGTH_END: usize = 12;
 const CHECKSUM: std::ops::Range<usize> = 17..21;
+/// The attributes of a batch with a transaction marker: transactional, and control.
+const MARKER_ATTRIBUTES: i16 = 0x30;
+/// A commit marker: its length; attributes, timestamp delta and offset delta; a key with version 0 and type 1; a value
+/// with version 0 and coordinator epoch 0; no headers. Lengths are zigzag varints.
+const COMMIT_MARKER: [u8; 17] = [32, 0, 0, 0, 8, 0, 0, 0, 1, 12, 0, 0, 0, 0, 0, 0, 0];
 
 /// A transaction's commit time in milliseconds, or Kafka's -1 if an older version stored it without one.
 pub(crate) fn timestamp(record: &RecordView<'_>) -> i64 {
     record.time().map_or(-1, |time| (time.0 / 1000) as i64)
 }
 
-/// Consecutive records in Kafka's encoding.
+/// The records from `first_offset` to before `next_offset` in Kafka's encoding. Any but the last may be left out.
 #[derive(Debug)]
 pub(crate) struct RecordBatch {
     pub(crate) bytes: Bytes,
@@ -25,14 +30,44 @@ pub(crate) struct RecordBatch {
     pub(crate) next_offset: u64,
 }
 
-/// Builds one batch.
+/// The fields of a batch's header that depend on its records.
+#[derive(Debug, Clone, Copy)]
+struct Contents {
+    base_offset: u64,
+    last_offset: u64,
+    count: i32,
+    first_time: i64,
+    max_time: i64,
+}
+
+impl Contents {
+    fn of(record: &RecordView<'_>) -> Self {
+        let (offset, time) = (record.id().0, timestamp(record));
+        Self {
+            base_offset: offset,
+            last_offset: offset,
+            count: 1,
+            first_time: time,
+            max_time: time,
+        }
+    }
+
+    fn followed_by(self, next: Self) -> Self {
+        let (count, max_time) = (self.count + next.count, self.max_time.max(next.max_time));
+        Self { last_offset: next.last_offset, count, max_time, ..self }
+    }
+}
+
+/// Builds one batch from consecutive transactions, each of which is either pushed or skipped.
 pub(crate) struct BatchBuilder<'a> {
     key_label: &'a str,
     out: Vec<u8>,
     first_offset: u64,
-    count: i32,
-    first_time: i64,
-    max_time: i64,
+    next_offset: u64,
+    /// The records in `out`.
+    pushed: Option<Contents>,
+    /// The last transaction, if it was skipped.
+    marker: Option<Contents>,
     /// The fields of the current record before and after its value. They are encoded first, to learn its length.
     before: Vec<u8>,
     headers: Vec<u8>,
@@ -42,14 +77,13 @@ impl<'a> BatchBuilder<'a> {
     pub(crate) fn new(first: &RecordView<'_>, key_label: &'a str, capacity: usize) -> Self {
         let mut out = Vec::with_capacity(capacity);
         out.resize(BATCH_HEADER_BYTES, 0);
-        let (first_offset, first_time) = (first.id().0, timestamp(first));
         Self {
             key_label,
             out,
-            first_offset,
-            count: 0,
-            first_time,
-            max_time: first_time,
+            first_offset: first.id().0,
+            next_offset: first.id().0,
+            pushed: None,
+            marker: None,
             before: Vec::new(),
             headers: Vec::new(),
         }
@@ -57,12 +91,13 @@ impl<'a> BatchBuilder<'a> {
 
     /// Adds the next record, unless the batch has records and would then exceed `limit` bytes.
     pub(crate) fn push(&mut self, record: &RecordView<'_>, limit: usize) -> bool {
-        assert_eq!(record.id().0, self.first_offset + self.count as u64, "a feed has no gaps");
-        let (time, data) = (timestamp(record), record.data());
+        assert_eq!(record.id().0, self.next_offset, "a feed has no gaps");
+        let (own, data) = (Contents::of(record), record.data());
+        let all = self.pushed.map_or(own, |pushed| pushed.followed_by(own));
         self.before.clear();
         self.before.put_u8(0); // attributes
-        put_signed(&mut self.before, time - self.first_time);
-        put_signed(&mut self.before, self.count.into());
+        put_signed(&mut self.before, own.first_time - all.first_time);
+        put_signed(&mut self.before, (own.base_offset - all.base_offset) as i64);
         match record.labels().get(self.key_label) {
             Some(key) => put_text(&mut self.before, key),
             None => put_signed(&mut self.before, -1),
@@ -70,7 +105,7 @@ impl<'a> BatchBuilder<'a> {
         put_signed(&mut self.before, data.len() as i64);
         let headers = self.encode_headers(record);
         let length = self.before.len() + data.len() + signed_bytes(headers) + self.headers.len();
-        if self.count > 0 && self.out.len() + signed_bytes(length) + length > limit {
+        if self.pushed.is_some() && self.out.len() + signed_bytes(length) + length > limit {
             return false;
         }
         put_signed(&mut self.out, length as i64);
@@ -78,8 +113,14 @@ impl<'a> BatchBuilder<'a> {
         self.out.extend_from_slice(data);
         put_signed(&mut self.out, headers as i64);
         self.out.extend_from_slice(&self.headers);
-        (self.count, self.max_time) = (self.count + 1, self.max_time.max(time));
+        (self.pushed, self.marker, self.next_offset) = (Some(all), None, self.next_offset + 1);
         true
+    }
+
+    /// Leaves the next record out.
+    pub(crate) fn skip(&mut self, record: &RecordView<'_>) {
+        assert_eq!(record.id().0, self.next_offset, "a feed has no gaps");
+        (self.marker, self.next_offset) = (Some(Contents::of(record)), self.next_offset + 1);
     }
 
     /// Encodes a record's headers, and returns their number.
@@ -112,30 +153,47 @@ impl<'a> BatchBuilder<'a> {
         count
     }
 
-    pub(crate) fn finish(mut self, leader_epoch: i32) -> RecordBatch {
-        let length = self.out.len() - LENGTH_END;
-        let mut header = &mut self.out[..BATCH_HEADER_BYTES];
-        header.put_u64(self.first_offset);
-        header.put_i32(length as i32);
-        header.put_i32(leader_epoch);
-        header.put_i8(2); // magic
-        header.put_u32(0); // the checksum follows below
+    /// Returns the batch of the pushed records, if there are any, and then a marker if the last record was skipped.
+    ///
+    /// Clients advance over a marker without showing it. A higher last offset in the batch's header would not do:
+    /// librdkafka commits only the offsets of records, so its group would keep a lag.
+    pub(crate) fn finish(self, leader_epoch: i32) -> impl Iterator<Item = RecordBatch> + use<> {
         // The attributes say CreateTime. With LogAppendTime, all records of the batch would get one timestamp.
-        header.put_i16(0);
-        header.put_i32(self.count - 1);
-        header.put_i64(self.first_time);
-        header.put_i64(self.max_time);
-        header.put_bytes(0xff, 14); // no producer id, producer epoch or sequence
-        header.put_i32(self.count);
-        let checksum = crc32c(&self.out[CHECKSUM.end..]);
-        self.out[CHECKSUM].copy_from_slice(&checksum.to_be_bytes());
-        // Buffered batches are accounted by their length.
-        if self.out.len() < self.out.capacity() / 2 {
-            self.out.shrink_to_fit();
-        }
-        let next_offset = self.first_offset + self.count as u64;
-        RecordBatch { bytes: self.out.into(), first_offset: self.first_offset, next_offset }
+        let records = self.pushed.map(|pushed| (self.out, pushed, 0));
+        let marker = self.marker.map(|marker| {
+            ([&[0; BATCH_HEADER_BYTES][..], &COMMIT_MARKER].concat(), marker, MARKER_ATTRIBUTES)
+        });
+        let mut next_offset = self.first_offset;
+        records.into_iter().chain(marker).map(move |(out, contents, attributes)| {
+            let first_offset = std::mem::replace(&mut next_offset, contents.last_offset + 1);
+            let bytes = with_header(out, contents, attributes, leader_epoch);
+            RecordBatch { bytes, first_offset, next_offset }
+        })
     }
+}
+
+/// Fills in the header, for which `out` has room before its records.
+fn with_header(mut out: Vec<u8>, contents: Contents, attributes: i16, leader_epoch: i32) -> Bytes {
+    let length = out.len() - LENGTH_END;
+    let mut header = &mut out[..BATCH_HEADER_BYTES];
+    header.put_u64(contents.base_offset);
+    header.put_i32(length as i32);
+    header.put_i32(leader_epoch);
+    header.put_i8(2); // magic
+    header.put_u32(0); // the checksum follows below
+    header.put_i16(attributes);
+    header.put_i32((contents.last_offset - contents.base_offset) as i32);
+    header.put_i64(contents.first_time);
+    header.put_i64(contents.max_time);
+    header.put_bytes(0xff, 14); // no producer id, producer epoch or sequence
+    header.put_i32(contents.count);
+    let checksum = crc32c(&out[CHECKSUM.end..]);
+    out[CHECKSUM].copy_from_slice(&checksum.to_be_bytes());
+    // Buffered batches are accounted by their length.
+    if out.len() < out.capacity() / 2 {
+        out.shrink_to_fit();
+    }
+    out.into()
 }
 
 fn put_signed(out: &mut Vec<u8>, value: i64) {

@@ -9,6 +9,7 @@ use waltz_core::text::secret::Secret;
 use super::reader::{Decoded, Reader};
 use super::{APIS, Api, ByTopic, Malformed};
 use crate::group::{Join, MemberName, Membership, Offset};
+use crate::read::Filter;
 
 #[derive(Debug)]
 pub(crate) struct Header {
@@ -91,6 +92,7 @@ pub(crate) struct FetchPartition {
     pub(crate) epoch: i32,
     pub(crate) offset: i64,
     pub(crate) max_bytes: usize,
+    pub(crate) filter: Filter,
 }
 
 pub(crate) fn decode(frame: &[u8]) -> Decoded<(Header, Request)> {
@@ -129,7 +131,7 @@ fn body(r: &mut Reader<'_>, api: Api, client: String) -> Decoded<Request> {
             r.array(|r| Ok(((r.i8()?, r.string()?), r.nullable_array(Reader::string)?)))?,
         ),
         Api::DescribeLogDirs => Call::DescribeLogDirs,
-        Api::Fetch => Call::Fetch(fetch(r)?),
+        Api::Fetch => Call::Fetch(fetch(r, Filter::of_client(&client))?),
         Api::ListOffsets => {
             let (_replica, _isolation) = (r.i32()?, r.since(2, Reader::i8)?);
             Call::ListOffsets(r.by_topic(|r| {
@@ -205,12 +207,12 @@ fn epoch(r: &mut Reader<'_>, since: i16) -> Decoded<i32> {
     Ok(r.since(since, Reader::i32)?.unwrap_or(-1))
 }
 
-fn fetch(r: &mut Reader<'_>) -> Decoded<Fetch> {
+fn fetch(r: &mut Reader<'_>, filter: Filter) -> Decoded<Fetch> {
     let (_replica, max_wait, min_bytes, max_bytes) = (r.i32()?, r.millis()?, r.size()?, r.size()?);
     let (_isolation, _session, session_epoch) = (r.i8()?, r.since(7, Reader::i32)?, epoch(r, 7)?);
     let topics = r.by_topic(|r| {
         let (epoch, offset, _log_start) = (epoch(r, 9)?, r.i64()?, r.since(5, Reader::i64)?);
-        Ok(FetchPartition { epoch, offset, max_bytes: r.size()? })
+        Ok(FetchPartition { epoch, offset, max_bytes: r.size()?, filter })
     })?;
     Ok(Fetch { max_wait, min_bytes, max_bytes, is_incremental: session_epoch > 0, topics })
 }
