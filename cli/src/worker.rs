@@ -1,29 +1,41 @@
-//! `waltz worker`: lists workers and their parked jobs, and retries or discards those.
+//! `waltz worker`: lists workers and their jobs, parks, retries and discards jobs, and upgrades and removes workers.
 
+use std::collections::BTreeSet;
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
 use waltz_admin::command::connect::{ServerArgs, connect};
 use waltz_admin::command::exit::Exit;
-use waltz_admin::command::output::{Output, Table, complain};
-use waltz_admin::workers::{self, JobChoice};
-use waltz_client::workers::{Unpark, WorkerError};
+use waltz_admin::command::output::{Output, Printable, Table, complain};
+use waltz_admin::operate::operator::{ask_at_terminal, require_confirmation};
+use waltz_admin::workers::{self, DEFAULT_JOB_LIMIT, JobChoice, JobId, JobLine, WorkerLine};
+use waltz_client::workers::{JobState, JobStatus, Unpark, WorkerError};
 use waltz_client::{Client, NoDatabase, Partitions};
 use waltz_core::text::duration::format_duration;
+
+/// `discard all` names each job to the cluster, unless there are more than this. Each such call reads the worker's state.
+const DISCARDED_SINGLY: usize = 1000;
 
 #[derive(Debug, Subcommand)]
 pub enum WorkerCommand {
     /// Show a log's workers and their backlogs
     List(ServerArgs),
+    /// Show a worker's unfinished jobs, timers and messages
+    Jobs(JobsArgs),
     /// Show the jobs that a worker has parked, with their errors
     Parked(NameArgs),
+    /// Give a job no further attempt until it is retried
+    Park(ParkArgs),
     /// Run parked jobs again
     Retry(JobArgs),
-    /// Finish parked jobs without running them
-    Discard(JobArgs),
+    /// Finish a job, or all parked jobs, without a result
+    Discard(DiscardArgs),
+    /// Give a worker of version 0.1.2 the current format; this stops that version's processes
+    Upgrade(ChangeArgs),
     /// Stop retaining the jobs and timers of a worker that no longer runs
-    Remove(NameArgs),
+    Remove(ChangeArgs),
 }
 
 #[derive(Debug, Args)]
@@ -36,6 +48,29 @@ pub struct NameArgs {
 }
 
 #[derive(Debug, Args)]
+pub struct JobsArgs {
+    #[command(flatten)]
+    worker: NameArgs,
+
+    /// Show only jobs in this state: parked, running, retrying, ready, waiting, undelivered or scheduled
+    #[arg(long)]
+    state: Option<JobState>,
+
+    /// Show at most this many jobs
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_JOB_LIMIT)]
+    limit: usize,
+}
+
+#[derive(Debug, Args)]
+pub struct ParkArgs {
+    #[command(flatten)]
+    worker: NameArgs,
+
+    /// An unfinished job as PARTITION/ID
+    job: JobId,
+}
+
+#[derive(Debug, Args)]
 pub struct JobArgs {
     #[command(flatten)]
     worker: NameArgs,
@@ -44,30 +79,104 @@ pub struct JobArgs {
     job: JobChoice,
 }
 
-pub async fn run(command: WorkerCommand) -> anyhow::Result<Exit> {
-    let server = match &command {
-        WorkerCommand::List(server) => server,
-        WorkerCommand::Parked(worker) | WorkerCommand::Remove(worker) => &worker.server,
-        WorkerCommand::Retry(args) | WorkerCommand::Discard(args) => &args.worker.server,
-    };
-    let (client, mut output) =
-        (connect(server.looking(), NoDatabase::newest()).await?, Output::new());
-    let mut exit = Exit::Success;
-    match &command {
-        WorkerCommand::List(_) => exit = list(&client, server.json, &mut output).await?,
-        WorkerCommand::Parked(worker) => parked(&client, worker, &mut output).await?,
-        WorkerCommand::Retry(args) => unpark(&client, args, Unpark::Retry, &mut output).await?,
-        WorkerCommand::Discard(args) => unpark(&client, args, Unpark::Discard, &mut output).await?,
-        WorkerCommand::Remove(worker) => client.remove_worker(&worker.name).await?,
+#[derive(Debug, Args)]
+pub struct ChangeArgs {
+    #[command(flatten)]
+    worker: NameArgs,
+
+    /// Don't ask for confirmation
+    #[arg(long)]
+    yes: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct DiscardArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+
+    /// An unfinished job, timer or message as PARTITION/ID, or `all` for all parked jobs
+    job: JobChoice,
+}
+
+impl WorkerCommand {
+    fn server(&self) -> &ServerArgs {
+        match self {
+            Self::List(server) => server,
+            Self::Parked(worker)
+            | Self::Jobs(JobsArgs { worker, .. })
+            | Self::Park(ParkArgs { worker, .. })
+            | Self::Retry(JobArgs { worker, .. })
+            | Self::Discard(DiscardArgs { change: ChangeArgs { worker, .. }, .. })
+            | Self::Upgrade(ChangeArgs { worker, .. })
+            | Self::Remove(ChangeArgs { worker, .. }) => &worker.server,
+        }
     }
+}
+
+impl ChangeArgs {
+    /// Asks only at a terminal, because scripts for version 0.1.2 run `discard` and `remove` without `--yes`.
+    fn confirm_at_terminal(&self, question: &str) -> anyhow::Result<()> {
+        match !self.yes && io::stdin().is_terminal() {
+            true => ask_at_terminal(question),
+            false => Ok(()),
+        }
+    }
+}
+
+pub async fn run(command: WorkerCommand) -> anyhow::Result<Exit> {
+    let client = connect(command.server().looking(), NoDatabase::newest()).await?;
+    let mut output = Output::new();
+    let exit = dispatch(&client, &command, &mut output).await.map_err(|error| {
+        // The exit code depends on the type of the cause.
+        match error.downcast_ref() {
+            Some(WorkerError::Append(cause)) => cause.clone().into(),
+            _ => error,
+        }
+    })?;
     output.flush()?;
     client.close().await;
     Ok(exit)
 }
 
+async fn dispatch(
+    client: &Client,
+    command: &WorkerCommand,
+    output: &mut Output,
+) -> anyhow::Result<Exit> {
+    match command {
+        WorkerCommand::List(server) => return list(client, server.json, output).await,
+        WorkerCommand::Jobs(args) => jobs(client, args, output).await?,
+        WorkerCommand::Parked(worker) => parked(client, worker, output).await?,
+        WorkerCommand::Park(ParkArgs { worker, job }) => {
+            client.set_partitions(Partitions::All).await?;
+            client.park(&worker.name, job.0, job.1).await?;
+            print_count(worker, "jobs parked", 1, output)?;
+        }
+        WorkerCommand::Retry(JobArgs { worker, job }) => {
+            client.set_partitions(Partitions::All).await?;
+            let jobs = client.unpark(&worker.name, job.0, Unpark::Retry).await?;
+            print_count(worker, "jobs to be retried", jobs, output)?;
+        }
+        WorkerCommand::Discard(args) => {
+            let jobs = discard(client, args).await?;
+            print_count(&args.change.worker, "jobs discarded", jobs, output)?;
+        }
+        WorkerCommand::Upgrade(args) => upgrade(client, args, output).await?,
+        WorkerCommand::Remove(args) => remove(client, args).await?,
+    }
+    Ok(Exit::Success)
+}
+
+fn print_count(worker: &NameArgs, what: &str, jobs: usize, output: &mut Output) -> io::Result<()> {
+    match worker.server.json {
+        true => output.json(&json!({ "jobs": jobs })),
+        false => output.line(format_args!("{what}: {jobs}")),
+    }
+}
+
 async fn list(client: &Client, json: bool, output: &mut Output) -> anyhow::Result<Exit> {
-    let (mut table, mut exit) =
-        (Table::new("worker, processes, backlog, age, parked, timers, events"), Exit::Success);
+    let mut table = Table::new("worker, processes, backlog, age, parked, timers, events");
+    let (mut notes, mut exit) = (Vec::new(), Exit::Success);
     for line in workers::list(client).await? {
         if let Some(error) = &line.error {
             complain(format_args!("worker {}: {error}", line.name));
@@ -75,6 +184,7 @@ async fn list(client: &Client, json: bool, output: &mut Output) -> anyhow::Resul
         } else if json {
             output.json(&line)?;
         } else {
+            notes.extend(notes_on(&line));
             table.row([
                 line.name,
                 line.processes.to_string(),
@@ -88,8 +198,58 @@ async fn list(client: &Client, json: bool, output: &mut Output) -> anyhow::Resul
     }
     if !json {
         output.line(table)?;
+        if !notes.is_empty() {
+            output.line("")?;
+        }
+        notes.into_iter().try_for_each(|note| output.line(note))?;
     }
     Ok(exit)
+}
+
+/// What an operator should know about a worker beside its figures.
+fn notes_on(line: &WorkerLine) -> Vec<String> {
+    let (name, mut notes) = (&line.name, Vec::new());
+    if !line.has_started {
+        notes.push(format!(
+            "{name} has never started. Its timers and messages wait for it; check the spelling of its name."
+        ));
+    }
+    if line.needs_upgrade {
+        notes.push(format!(
+            "{name} has the format of version 0.1.2. Once its processes are upgraded, run `waltz worker upgrade {name}`."
+        ));
+    }
+    if let Some(key) = line.key.as_ref().filter(|_| line.without_key > 0) {
+        notes.push(format!(
+            "{name} has jobs that lack the key {key:?}, and so run one at a time: {}.",
+            line.without_key
+        ));
+    }
+    notes
+}
+
+fn job_table(jobs: impl IntoIterator<Item = JobLine>) -> Table {
+    let mut table = Table::new("job, state, event, key, attempts, next, error");
+    for JobLine { job, state, event, key, attempts, next, error } in jobs {
+        let [event, key, next, error] = [event, key, next, error].map(Option::unwrap_or_default);
+        table.row([job, state, event, key, attempts.to_string(), next, error]);
+    }
+    table
+}
+
+async fn jobs(client: &Client, args: &JobsArgs, output: &mut Output) -> anyhow::Result<()> {
+    let page = workers::jobs(client, &args.worker.name, args.state, args.limit).await?;
+    if page.has_more {
+        complain(format_args!(
+            "showing the first {} jobs; use --limit or --state to see others",
+            args.limit
+        ));
+    }
+    match args.worker.server.json {
+        true => page.jobs.iter().try_for_each(|job| output.json(job))?,
+        false => output.line(job_table(page.jobs))?,
+    }
+    Ok(())
 }
 
 async fn parked(client: &Client, worker: &NameArgs, output: &mut Output) -> anyhow::Result<()> {
@@ -107,22 +267,113 @@ async fn parked(client: &Client, worker: &NameArgs, output: &mut Output) -> anyh
     Ok(output.line(table)?)
 }
 
-async fn unpark(
-    client: &Client,
-    args: &JobArgs,
-    action: Unpark,
-    output: &mut Output,
-) -> anyhow::Result<()> {
-    client.set_partitions(Partitions::All).await?;
-    let jobs = match client.unpark(&args.worker.name, args.job.0, action).await {
-        // The exit code depends on the type of the cause.
-        Err(WorkerError::Append(cause)) => return Err(cause.into()),
-        jobs => jobs?,
+/// Prints the jobs that are about to be lost. Standard output is left to the command's result.
+fn show_loss(jobs: impl IntoIterator<Item = JobLine>) {
+    // As in `complain`, a closed standard error does not stop the command.
+    let _ = job_table(jobs).print(&mut io::stderr().lock());
+}
+
+/// Returns the number of jobs that it has discarded.
+async fn discard(client: &Client, args: &DiscardArgs) -> anyhow::Result<usize> {
+    let name = &args.change.worker.name;
+    let shown = match args.job.0 {
+        Some((partition, id)) => vec![client.worker_job(name, partition, id).await?],
+        None => client.worker_jobs(name, Some(JobState::Parked), usize::MAX).await?,
     };
-    match (args.worker.server.json, action) {
-        (true, _) => output.json(&json!({ "jobs": jobs }))?,
-        (false, Unpark::Retry) => output.line(format_args!("jobs to be retried: {jobs}"))?,
-        (false, Unpark::Discard) => output.line(format_args!("jobs discarded: {jobs}"))?,
+    if shown.is_empty() {
+        return Ok(0);
     }
+    complain(format_args!("these jobs of worker {name} will never get a result:"));
+    show_loss(shown.iter().cloned().map(JobLine::from));
+    args.change.confirm_at_terminal(&format!("Discard the jobs above ({})?", shown.len()))?;
+    client.set_partitions(Partitions::All).await?;
+    Ok(match args.job.0 {
+        Some(job) => client.unpark(name, Some(job), Unpark::Discard).await?,
+        None => discard_parked(client, name, &shown).await?,
+    })
+}
+
+/// Discards the `shown` jobs that are still parked, and spares the jobs that were parked since.
+async fn discard_parked(
+    client: &Client,
+    name: &str,
+    shown: &[JobStatus],
+) -> Result<usize, WorkerError> {
+    let id_of = |job: &JobStatus| (job.partition, job.id);
+    let shown: BTreeSet<_> = shown.iter().map(id_of).collect();
+    let parked = client.worker_jobs(name, Some(JobState::Parked), usize::MAX).await?;
+    let (chosen, spared): (Vec<_>, Vec<_>) =
+        parked.iter().map(id_of).partition(|job| shown.contains(job));
+    if !spared.is_empty() {
+        complain(format_args!("jobs that were parked meanwhile, and are kept: {}", spared.len()));
+    } else if chosen.len() > DISCARDED_SINGLY {
+        let count = client.unpark(name, None, Unpark::Discard).await?;
+        if let unseen @ 1.. = count.saturating_sub(chosen.len()) {
+            complain(format_args!("jobs that were parked meanwhile, and discarded too: {unseen}"));
+        }
+        return Ok(count);
+    }
+    let mut count = 0;
+    for job in chosen {
+        match client.unpark(name, Some(job), Unpark::Discard).await {
+            // Another operator has finished it meanwhile.
+            Err(WorkerError::NotFound(_)) => {}
+            discarded => count += discarded?,
+        }
+    }
+    Ok(count)
+}
+
+async fn upgrade(client: &Client, args: &ChangeArgs, output: &mut Output) -> anyhow::Result<()> {
+    let name = &args.worker.name;
+    let mut upgraded = false;
+    if client.worker_status(name).await?.needs_upgrade {
+        complain(format_args!(
+            "the upgrade stops the processes of version 0.1.2 that run worker {name}, including nodes that run it \
+             over HTTP, and can't be undone; unfinished jobs keep their ids"
+        ));
+        if !args.yes {
+            require_confirmation(&format!("Upgrade worker {name}?"))?;
+        }
+        client.set_partitions(Partitions::All).await?;
+        upgraded = client.upgrade_worker(name).await?;
+    }
+    match (args.worker.server.json, upgraded) {
+        (true, _) => output.json(&json!({ "upgraded": upgraded }))?,
+        (false, true) => output.line(format_args!("worker {name} is upgraded"))?,
+        (false, false) => output.line(format_args!("worker {name} needs no upgrade"))?,
+    }
+    Ok(())
+}
+
+async fn remove(client: &Client, args: &ChangeArgs) -> anyhow::Result<()> {
+    let name = &args.worker.name;
+    match show_unfinished(client, name).await {
+        Ok(()) => {}
+        // Only consumers of this name can be left, and no job.
+        Err(WorkerError::NotFound(_)) => return Ok(client.remove_worker(name).await?),
+        // A worker whose state is damaged must still be removable.
+        Err(error) => complain(format_args!(
+            "worker {name} may have unfinished jobs and timers, but they can't be listed: {error}"
+        )),
+    }
+    args.confirm_at_terminal(&format!("Remove worker {name}?"))?;
+    Ok(client.remove_worker(name).await?)
+}
+
+async fn show_unfinished(client: &Client, name: &str) -> Result<(), WorkerError> {
+    let status = client.worker_status(name).await?;
+    if status.backlog + status.timers == 0 {
+        return Ok(());
+    }
+    let page = workers::jobs(client, name, None, DEFAULT_JOB_LIMIT).await?;
+    complain(format_args!(
+        "without worker {name}, retention may trim its unfinished jobs and messages ({}{}) and its timers ({}){}:",
+        status.backlog,
+        if status.has_more { "+" } else { "" },
+        status.timers,
+        if page.has_more { ", beginning with" } else { "" },
+    ));
+    show_loss(page.jobs);
     Ok(())
 }

@@ -113,7 +113,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The oldest job of {{ $labels.consumer }} in cluster {{ $labels.cluster }} has waited for over 15 minutes"
-          action: "`waltz worker list` shows the backlog. Start the worker, or retry or discard its parked jobs."
+          action: "`waltz worker list` shows the backlog, and `waltz worker jobs NAME` each job's state and error. Start the worker, or retry or discard its parked jobs."
       - alert: WaltzArchiveFails
         expr: sum by (job, instance) (increase(waltz_archive_failed_writes_total[3m])) > 0
         for: 5m

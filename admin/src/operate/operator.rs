@@ -58,13 +58,7 @@ impl Operator {
         if self.yes || self.dry_run {
             return Ok(());
         }
-        if !std::io::stdin().is_terminal() {
-            bail!(
-                "nothing was changed: this needs a confirmation, and standard input is not a \
-                 terminal; add --yes to confirm"
-            );
-        }
-        ask_at_terminal(question)
+        require_confirmation(question)
     }
 
     /// Shows a request in a dry run, makes it otherwise. False: it was refused, which is told.
@@ -243,6 +237,20 @@ impl Operator {
         self.client.close().await;
         Ok(exit)
     }
+}
+
+/// Asks for the confirmation of a command that was not given `--yes`.
+///
+/// # Errors
+/// When the answer is not `yes`, or standard input is not a terminal.
+pub fn require_confirmation(question: &str) -> anyhow::Result<()> {
+    if !std::io::stdin().is_terminal() {
+        bail!(
+            "nothing was changed: this needs a confirmation, and standard input is not a \
+             terminal; add --yes to confirm"
+        );
+    }
+    ask_at_terminal(question)
 }
 
 /// Asks the person at the terminal for a confirmation.

@@ -52,7 +52,7 @@ pub enum Command {
     /// Show, register and remove consumers: readers that trims wait for
     #[command(subcommand)]
     Consumer(consumer::ConsumerCommand),
-    /// Show workers, and retry or discard their parked jobs
+    /// Show workers and their jobs; park, retry or discard jobs
     #[command(subcommand)]
     Worker(waltz_cli::worker::WorkerCommand),
     /// Back up the cluster to a folder, or one partition to a file
