@@ -211,6 +211,9 @@ impl Wanted {
         for (name, text) in self.labels.iter() {
             request = request.label(name, text);
         }
+        if let Some(worker) = self.unlabelled_worker() {
+            request = request.label("worker", worker);
+        }
         for ((kind, _), name) in self.locks.iter().zip(self.lock_names.iter().flat_map(Texts::iter))
         {
             let tag: Tag = name.parse().expect("`new` has parsed it");
@@ -218,6 +221,18 @@ impl Wanted {
                 if self.tags { request.tag(*kind, &tag) } else { request.lock(*kind, tag.lock()) };
         }
         request
+    }
+
+    /// The worker of a timer or message that names it only in its lock. With the label `worker`, the client has the
+    /// record listed and retained even if that worker has never started.
+    fn unlabelled_worker(&self) -> Option<&str> {
+        let [_, _, append_locks] = &self.lock_names;
+        let lacks_label = matches!(self.event.as_str(), "waltz-timer" | "waltz-message")
+            && self.labels.iter().all(|(name, _)| name != "worker");
+        append_locks
+            .iter()
+            .filter(|_| lacks_label)
+            .find_map(|lock| lock.strip_prefix("waltz-worker="))
     }
 
     /// A lock as the caller wrote it.

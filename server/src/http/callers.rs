@@ -21,7 +21,7 @@ use waltz_core::text::secret::Secret;
 use super::ends::SharedEnds;
 use super::overview::Newest;
 use super::refusal::Refusal;
-use super::workers::Hosted;
+use super::writer_check::WriterCheck;
 
 /// How long a client stays whose token nobody uses.
 const IDLE: Duration = Duration::from_secs(600);
@@ -147,9 +147,11 @@ pub(super) struct Caller {
     pub(super) client: Client,
     /// What was told of the whole cluster last.
     pub(super) overview: Newest,
-    pub(super) workers: Hosted,
+    /// The configuration of `client`, with the caller's token.
+    pub(super) config: ClientConfig,
+    writer_check: WriterCheck,
     /// The log's name.
-    name: String,
+    pub(super) name: String,
     /// Whether other logs had it before. It stays so while this client has its log.
     pub(super) had_others: bool,
     /// The largest record that this node takes, in bytes.
@@ -174,7 +176,8 @@ impl Caller {
         Ok(Arc::new(Self {
             client,
             overview: Newest::default(),
-            workers: Hosted::new(config),
+            config,
+            writer_check: WriterCheck::default(),
             name: name.to_owned(),
             had_others,
             record_limit,
@@ -188,6 +191,14 @@ impl Caller {
     /// not the one any more that it followed.
     fn is_lost(&self) -> bool {
         self.client.is_spent() || self.logs.is_lost()
+    }
+
+    /// Checks that the caller's token has the role `writer` in its log right now.
+    ///
+    /// # Errors
+    /// When it has not, or no node answers.
+    pub(super) async fn require_writer(&self) -> Result<(), Refusal> {
+        self.writer_check.run(&self.client).await
     }
 
     /// Makes sure that a mark can't be one of a log that had the name before.
@@ -364,6 +375,6 @@ impl ClientCallbacks for Following {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -8,7 +8,7 @@
 //!                                             ├─ search    the newest transactions that pass a filter
 //!                                             ├─ feed      server-sent events, NDJSON
 //!                                             ├─ operations  admin operations
-//!                                             ├─ workers   taking and completing jobs
+//!                                             ├─ workers   hosted workers, which have a client for each log
 //!                                             └─ overview  the whole cluster, for the console's page
 //! ```
 //!
@@ -44,6 +44,7 @@ mod search;
 mod transaction_json;
 mod trend;
 mod workers;
+mod writer_check;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

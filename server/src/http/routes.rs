@@ -30,6 +30,7 @@ use super::operations::OperationRequest;
 use super::path_params::{Place, log_of};
 use super::query::Query;
 use super::refusal::Refusal;
+use super::workers::Workers;
 use super::{
     attempt, console, consumers, hot_locks, many, overview, reading, search, trend, workers,
 };
@@ -46,6 +47,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct Front {
     pub(super) callers: Callers,
     pub(super) guard: Guard,
+    workers: Workers,
     /// The longest body that appends, in bytes.
     longest: usize,
     /// For requests that append, in KiB.
@@ -60,7 +62,8 @@ type Shared = State<Arc<Front>>;
 impl Front {
     pub(super) fn new(callers: Callers, guard: Guard, longest: usize, feeds: usize) -> Self {
         let (permits, feeds) = (Semaphore::new(BODY_PERMITS as usize), Semaphore::new(feeds));
-        Self { callers, guard, longest, body_permits: Arc::new(permits), feeds: Arc::new(feeds) }
+        let (body_permits, feeds) = (Arc::new(permits), Arc::new(feeds));
+        Self { callers, guard, workers: Workers::start(), longest, body_permits, feeds }
     }
 
     /// The client of who asks about a log.
@@ -122,7 +125,10 @@ fn routes() -> Vec<(String, MethodRouter<Arc<Front>>)> {
             ("/partitions/{partition}/transactions/{id}/data", get(read_data)),
             ("/partitions/{partition}/consumers/{name}", put(advance).delete(remove)),
             ("/workers", get(list_workers)),
+            ("/workers/{name}/jobs", get(list_jobs)),
             ("/workers/{name}/take", post(take_jobs)),
+            ("/workers/{name}/park", post(park_job)),
+            ("/workers/{name}/upgrade", post(upgrade_worker)),
             (
                 "/workers/{name}/retry",
                 post(|front, place, request| unpark(front, place, request, Unpark::Retry)),
@@ -295,21 +301,37 @@ async fn list_workers(State(front): Shared, place: Place, request: Parts) -> Ans
 }
 
 async fn take_jobs(State(front): Shared, place: Place, request: Parts) -> Answer {
-    workers::take(&*front.caller(&request, place.log()?).await?, place.name, &request).await
+    let caller = front.caller(&request, place.log()?).await?;
+    front.workers.take(&caller, place.name, &request).await
+}
+
+async fn list_jobs(State(front): Shared, place: Place, request: Parts) -> Answer {
+    workers::list_jobs(&*front.caller(&request, place.log()?).await?, &place.name, &request).await
+}
+
+async fn park_job(State(front): Shared, place: Place, request: Parts) -> Answer {
+    let caller = front.caller(&request, place.log()?).await?;
+    front.workers.park(&caller, &place.name, &request).await
+}
+
+async fn upgrade_worker(State(front): Shared, place: Place, request: Parts) -> Answer {
+    let caller = front.caller(&request, place.log()?).await?;
+    front.workers.upgrade(&caller, &place.name, &request).await
 }
 
 async fn unpark(State(front): Shared, place: Place, request: Parts, action: Unpark) -> Answer {
-    workers::unpark(&*front.caller(&request, place.log()?).await?, &place.name, action, &request)
-        .await
+    let caller = front.caller(&request, place.log()?).await?;
+    front.workers.unpark(&caller, &place.name, action, &request).await
 }
 
 async fn complete_job(State(front): Shared, place: Place, request: Parts, body: Body) -> Answer {
     let caller = front.caller(&request, place.log()?).await?;
-    workers::complete(&caller, &request, &front.body(&request, body, front.longest).await?).await
+    let body = front.body(&request, body, front.longest).await?;
+    front.workers.complete(&caller, &request, &body).await
 }
 
 async fn fail_job(State(front): Shared, place: Place, request: Parts) -> Answer {
-    workers::fail(&*front.caller(&request, place.log()?).await?, &request).await
+    front.workers.fail(&*front.caller(&request, place.log()?).await?, &request).await
 }
 
 async fn feed_one(State(front): Shared, place: Place, request: Request) -> Answer {

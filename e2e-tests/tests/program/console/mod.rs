@@ -10,6 +10,7 @@ use serde_json::json;
 use waltz_bench::cluster::{ClusterPlan, LocalCluster};
 
 use crate::http::asking::{ask, get, post};
+use crate::http::workers;
 use crate::support::{Node, WALTZ, json_lines, waltz};
 
 /// What a user may call things. It is no element of the page, but a text.
@@ -252,10 +253,10 @@ fn an_operator_retries_and_discards_a_parked_job() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), &["--http=0", "--partitions=1"]);
     let address = node.http.as_deref().unwrap();
-    crate::http::workers::place_order(address, "order");
+    workers::place_order(address, "order");
     for (action, left) in [("Retry", "1 unfinished job"), ("Discard for good", "0 unfinished jobs")]
     {
-        crate::http::workers::park(address, "%3Cimg%20src=x%20onerror=document.title='broken'%3E");
+        workers::park(address, "%3Cimg%20src=x%20onerror=document.title='broken'%3E");
         browser.open(&format!("http://{address}/"));
         browser.until_shown("1 of 1 partition");
         browser.press("6");
@@ -266,5 +267,38 @@ fn an_operator_retries_and_discards_a_parked_job() {
         browser.until_shown("0 parked");
         browser.until_shown(left);
     }
+    browser.assert_untroubled();
+}
+
+#[test]
+fn an_operator_sees_jobs_by_state_and_parks_one() {
+    waltz_databases::needs!(&[("chromium", "chromium")]);
+    let mut browser = Browser::start();
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--http=0", "--partitions=1"]);
+    let address = node.http.as_deref().unwrap();
+    let until_states = |browser: &mut Browser, states: &str| {
+        browser.until(&format!(
+            "[...document.querySelectorAll('.row')].sort((one, other) => one.ariaRowIndex - other.ariaRowIndex)
+                .map((row) => row.firstChild.textContent).join() === '{states}'"
+        ));
+    };
+    workers::schedule(address, "misspelled", "3600000000");
+    browser.open(&format!("http://{address}/#workers"));
+    browser.until_shown("1 timer; it has never started");
+
+    workers::place_order(address, "first");
+    workers::place_order(address, "second");
+    workers::fail_once(address);
+    until_states(&mut browser, "retrying,waiting,scheduled");
+    browser.eval("document.querySelector('.table-body').focus()");
+    browser.press("ArrowDown");
+    browser.press("Enter");
+    browser.click("Park");
+    until_states(&mut browser, "parked,waiting,scheduled");
+    browser.eval(
+        "Object.assign(document.querySelector('.tools select'), { value: 'scheduled' }).dispatchEvent(new Event('change'))",
+    );
+    until_states(&mut browser, "scheduled");
     browser.assert_untroubled();
 }

@@ -10,6 +10,7 @@ mod feeds;
 mod freshness;
 mod handovers;
 mod histories;
+mod hosted_workers;
 mod logs;
 mod names;
 mod roles;

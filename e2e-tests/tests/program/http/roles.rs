@@ -112,8 +112,12 @@ fn every_role_is_allowed_or_refused_on_every_route_as_its_rule_says() {
             let head = (operation.method == "GET").then_some("HEAD");
             for method in [operation.method.as_str()].into_iter().chain(head) {
                 let status = caller.send(address, method, &operation);
-                // No job has the receipt of the example.
-                let allowed = if operation.path.contains("/jobs/") { 409..=409 } else { 200..=204 };
+                // No job has the receipt or the id of the examples.
+                let allowed = match operation.path {
+                    path if path.contains("/jobs/") => 409..=409,
+                    path if path.ends_with("/park") => 404..=404,
+                    _ => 200..=204,
+                };
                 let expected = caller.refusal(&operation).map_or(allowed, |one| one..=one);
                 let Caller { role, log, .. } = caller;
                 let path = operation.path;
