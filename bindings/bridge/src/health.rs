@@ -4,7 +4,8 @@ use waltz_client::Health;
 
 use crate::value::{Value, list};
 
-/// Whether it is healthy and connected, the problem, and a list with the state of each partition.
+/// Whether it is healthy and connected, the problem, the state of each partition, and the problem of each worker that
+/// has one.
 impl From<Health> for Value {
     fn from(health: Health) -> Self {
         let (problem, is_connected) = (health.problem(), health.is_connected());
@@ -12,6 +13,8 @@ impl From<Health> for Value {
             let (state, lag) = (partition.state.to_string(), partition.lag());
             list![id, state, partition.applied, partition.end, lag, partition.problem]
         });
-        list![problem.is_none(), is_connected, problem, partitions.collect::<Self>()]
+        let workers: Self =
+            health.workers.into_iter().map(|(name, problem)| list![name, problem]).collect();
+        list![problem.is_none(), is_connected, problem, partitions.collect::<Self>(), workers]
     }
 }

@@ -1,22 +1,40 @@
-//! Workers for Python and Java. Each thread or task of the binding fetches a job with `next`, runs the handler, and
-//! answers like a decision: with `append`, `done` or `fail`.
+//! Workers for Python and Java.
+//!
+//! A binding asks its [`Worker`] for [`Runner`]s, and starts a thread or task for each. That thread fetches a job with
+//! `next`, runs the handler, and answers like a decision: with `append`, `done` or `fail`. It ends when `next` returns
+//! nothing. So this module alone decides how many threads a worker has.
 
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
+use futures_util::FutureExt;
+use futures_util::future::{poll_fn, select};
+use tokio::sync::watch;
+use tracing::dispatcher::{self, WeakDispatch};
 use waltz_client::Client;
-use waltz_client::workers::{self, WorkerOptions, WorkerStart};
+use waltz_client::workers::{self, JobError, WorkerOptions, WorkerStart};
 
-use crate::call::Call;
+use crate::call::{Call, Ended};
 use crate::draft::Draft;
 use crate::engine::locked;
 use crate::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
 
-struct Worker(workers::Worker);
+/// How many stuck runners of a worker are replaced. Further ones count towards its concurrency.
+const MOST_REPLACED: usize = 64;
 
-/// Takes the name, events, key, start, attempts, backoff, longest backoff, timeout and lease. Returns the worker and
-/// its timeout.
+struct Worker {
+    inner: workers::Worker,
+    concurrency: usize,
+    /// The number of runners, including the stuck ones.
+    runners: watch::Sender<usize>,
+    log: Log,
+}
+
+/// Takes the name, events, key, version, start, attempts, backoff, longest backoff, timeout, lease and concurrency.
+/// Returns the worker and its timeout. It has to run on the client's thread.
 pub(crate) async fn open(client: Client, mut given: Arguments) -> Result<Value, Fault> {
     let mut options = WorkerOptions::new(given.text("the worker's name")?);
     options = given
@@ -25,6 +43,10 @@ pub(crate) async fn open(client: Client, mut given: Arguments) -> Result<Value, 
         .fold(options, WorkerOptions::event);
     options =
         given.optional(|it| it.text("the key"))?.into_iter().fold(options, WorkerOptions::key);
+    options = given
+        .optional(|it| it.number("the version"))?
+        .into_iter()
+        .fold(options, WorkerOptions::version);
     options = options.start(match given.value() {
         Value::Text(word) if word == "beginning" => WorkerStart::Beginning,
         Value::Text(word) if word == "end" => WorkerStart::End,
@@ -46,38 +68,61 @@ pub(crate) async fn open(client: Client, mut given: Arguments) -> Result<Value, 
     ] {
         options = given.optional(|it| it.duration("a duration"))?.into_iter().fold(options, set);
     }
-    let worker = client.worker(options).await?;
-    let timeout = worker.timeout().as_micros() as u64;
-    Ok(list![Arc::new(Worker(worker)), timeout])
+    let concurrency = given.number("the concurrency")?;
+    let inner = client.worker(options).await?;
+    let timeout = inner.timeout().as_micros() as u64;
+    let (runners, log) = (watch::Sender::new(0), Log::of_this_thread());
+    Ok(list![Arc::new(Worker { inner, concurrency, runners, log }), timeout])
+}
+
+impl Worker {
+    fn wanted_runners(&self) -> usize {
+        self.concurrency + self.inner.stuck().min(MOST_REPLACED)
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.inner.more_stuck_than(usize::MAX).now_or_never().is_some()
+    }
+
+    /// Waits until the worker needs another runner. Returns `None` once it has been stopped and has finished closing.
+    async fn next_runner(self: Arc<Self>) -> Option<Runner> {
+        let mut runners = self.runners.subscribe();
+        while !self.is_stopped() {
+            let count = *runners.borrow_and_update();
+            if count < self.wanted_runners() {
+                self.runners.send_modify(|count| *count += 1);
+                return Some(Runner { worker: self, has_retired: AtomicBool::new(false) });
+            }
+            let replaced = count - self.concurrency;
+            let covered = if replaced < MOST_REPLACED { replaced } else { usize::MAX };
+            select(pin!(self.inner.more_stuck_than(covered)), pin!(runners.changed())).await;
+        }
+        self.inner.close().await;
+        None
+    }
 }
 
 impl Target for Worker {
     fn call(self: Arc<Self>, name: &str, _: Arguments) -> Result<Call, Fault> {
+        let log = self.log.clone();
         Ok(match name {
-            "next" => Call::polled(async move {
-                let described = self.0.next().await.map(|job| {
-                    let (transaction, key) =
-                        (vec![job.transaction().clone()], job.key().map(String::from));
-                    list![
-                        transaction,
-                        job.mark(),
-                        job.id(),
-                        key,
-                        job.attempt(),
-                        Arc::new(Job(Mutex::new(Some(job))))
-                    ]
-                });
-                Ok(described.into())
-            }),
+            "next_runner" => {
+                log.polled(async move { Ok(self.next_runner().await.map(Arc::new).into()) })
+            }
             "problems" => Call::answer(
-                self.0
+                self.inner
                     .problems()
                     .into_iter()
                     .map(|(one, error)| list![one, error.to_string()])
                     .collect::<Value>(),
             ),
-            "close" => Call::polled(async move {
-                self.0.close().await;
+            "stop" => {
+                log.during(|| self.inner.stop());
+                Call::answer(())
+            }
+            // Withdrawing this call gives up the running jobs.
+            "close" => log.polled(async move {
+                self.inner.close().await;
                 Ok(Value::Nothing)
             }),
             _ => return Err(Fault::unknown(name)),
@@ -85,27 +130,116 @@ impl Target for Worker {
     }
 }
 
-struct Job(Mutex<Option<workers::Job>>);
+/// One thread or task that runs handlers. If it is dropped before it has retired, the worker asks for another.
+struct Runner {
+    worker: Arc<Worker>,
+    has_retired: AtomicBool,
+}
+
+impl Runner {
+    /// Retires this runner if the worker has too many, because a stuck handler has returned.
+    fn retire_if_surplus(&self) -> bool {
+        let worker = &self.worker;
+        worker.runners.send_if_modified(|count| {
+            let is_surplus = *count > worker.concurrency && *count > worker.wanted_runners();
+            if is_surplus {
+                *count -= 1;
+                self.has_retired.store(true, Ordering::Relaxed);
+            }
+            is_surplus
+        })
+    }
+}
+
+impl Target for Runner {
+    fn call(self: Arc<Self>, name: &str, _: Arguments) -> Result<Call, Fault> {
+        if name != "next" {
+            return Err(Fault::unknown(name));
+        }
+        if self.retire_if_surplus() {
+            return Ok(Call::answer(()));
+        }
+        let worker = self.worker.clone();
+        Ok(self.worker.log.clone().polled(async move {
+            let described = worker.inner.next().await.map(|job| {
+                let (transaction, key) =
+                    (vec![job.transaction().clone()], job.key().map(String::from));
+                list![
+                    transaction,
+                    job.mark(),
+                    job.id(),
+                    key,
+                    job.attempt(),
+                    Arc::new(Job { inner: Mutex::new(Some(job)), log: worker.log.clone() })
+                ]
+            });
+            Ok(described.into())
+        }))
+    }
+}
+
+impl Drop for Runner {
+    fn drop(&mut self) {
+        if !*self.has_retired.get_mut() {
+            self.worker.runners.send_modify(|count| *count -= 1);
+        }
+    }
+}
+
+struct Job {
+    inner: Mutex<Option<workers::Job>>,
+    log: Log,
+}
 
 impl Target for Job {
+    /// `fail` returns whether the attempt still had its job, which it has not after a timeout.
     fn call(self: Arc<Self>, name: &str, mut given: Arguments) -> Result<Call, Fault> {
-        let job = || locked(&self.0).take().ok_or_else(|| Fault::invalid("the job has ended"));
+        let job = || locked(&self.inner).take().ok_or_else(|| Fault::invalid("the job has ended"));
         // The binding does not wait for the commit, so that results are batched.
-        drop(match name {
-            "done" => job()?.complete(None),
-            "append" => {
-                let (at, mut draft) = (given.mark()?, Draft::take(&mut given)?);
-                match (draft.unless.take(), draft.into_request().at(at)) {
-                    (Some(unless), result) => job()?.complete_unless(result, unless),
-                    (None, result) => job()?.complete(Some(result)),
+        self.log.during(|| {
+            drop(match name {
+                "done" => job()?.complete(None),
+                "append" => {
+                    let (at, mut draft) = (given.mark()?, Draft::take(&mut given)?);
+                    match (draft.unless.take(), draft.into_request().at(at)) {
+                        (Some(unless), result) => job()?.complete_unless(result, unless),
+                        (None, result) => job()?.complete(Some(result)),
+                    }
                 }
-            }
-            "fail" => {
-                let (_kind, message) = (given.value(), given.text("a message")?);
-                job()?.fail(message)
-            }
-            _ => return Err(Fault::unknown(name)),
-        });
-        Ok(Call::answer(()))
+                "fail" => {
+                    let (_kind, message) = (given.value(), given.text("a message")?);
+                    let outcome = job()?.fail(message).now_or_never();
+                    return Ok(Call::answer(outcome != Some(Err(JobError::Lost))));
+                }
+                _ => return Err(Fault::unknown(name)),
+            });
+            Ok(Call::answer(()))
+        })
+    }
+}
+
+/// Passes what the client logs on a thread of the binding to the language's logger.
+///
+/// The reference is weak, because the binding's callback threads end only when the subscriber is dropped.
+#[derive(Clone)]
+struct Log(WeakDispatch);
+
+impl Log {
+    fn of_this_thread() -> Self {
+        Self(dispatcher::get_default(dispatcher::Dispatch::downgrade))
+    }
+
+    fn during<T>(&self, work: impl FnOnce() -> T) -> T {
+        match self.0.upgrade() {
+            Some(subscriber) => dispatcher::with_default(&subscriber, work),
+            None => work(),
+        }
+    }
+
+    fn polled(self, call: impl Future<Output = Ended> + Send + 'static) -> Call {
+        Call::polled(async move {
+            let mut call = pin!(call);
+            poll_fn(|cx| self.during(|| call.as_mut().poll(cx))).await
+        })
     }
 }

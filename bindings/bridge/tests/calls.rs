@@ -141,7 +141,7 @@ fn the_end_of_a_submission_says_whether_its_transaction_is_applied() {
     decide_to_append(&execution(&submitted));
     ask(&fixture.task("apply"), "done", values![]);
     assert_eq!(next_step(&submitted), "[end 1 1]");
-    assert_eq!(show(&fixture.ask("health", values![])), "[1 1 none [[0 ready 1 1 0 none]]]");
+    assert_eq!(show(&fixture.ask("health", values![])), "[1 1 none [[0 ready 1 1 0 none]] []]");
 }
 
 #[test]

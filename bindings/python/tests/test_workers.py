@@ -1,8 +1,9 @@
 import asyncio
 import json
+import math
 import queue
 import threading
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, timezone
 
 import pytest
 from prometheus_client import CollectorRegistry
@@ -62,11 +63,190 @@ def test_closing_the_client_commits_running_jobs(cluster, client):
     assert data_of(client, "paid") == [b"1"]
 
 
+def test_closing_the_client_stops_all_workers_before_it_waits(cluster, client):
+    started, finish = threading.Semaphore(0), threading.Event()
+
+    def slow(job):
+        started.release()
+        finish.wait()
+        job.append("1", event="paid")
+
+    service = waltz.connect(cluster, close_timeout=3600)
+    idle = [service.worker(f"idle-{number}", concurrency=1)(print) for number in range(3)]
+    for number in range(3):
+        service.worker(f"slow-{number}", events=["placed"], concurrency=1, timeout=3600)(slow)
+    client.append(0, "", event="placed")
+    waiting = threading.Thread(target=lambda: [worker.wait() for worker in idle])
+    closing = threading.Thread(target=service.close)
+    try:
+        assert all(started.acquire(timeout=60) for _ in range(3))
+        closing.start()
+        waiting.start()
+        waiting.join(60)
+        assert not waiting.is_alive() and closing.is_alive()
+    finally:
+        finish.set()
+    closing.join()
+    assert data_of(client, "paid") == [b"1"] * 3
+
+
+def test_closing_an_async_client_stops_all_workers_before_it_waits(cluster, client):
+    async def main():
+        started, finish = asyncio.Semaphore(0), asyncio.Event()
+
+        async def slow(job):
+            started.release()
+            await finish.wait()
+            job.append(job.data, event="paid")
+
+        service = await waltz.connect_async(cluster, close_timeout=3600)
+        for number in range(3):
+            await service.worker(f"slow-{number}", events=["placed"], timeout=3600)(slow)
+        client.append(0, "running", event="placed")
+        for _ in range(3):
+            await started.acquire()
+        closing = asyncio.create_task(service.close())
+        await asyncio.sleep(0)
+        await service.append(0, "late", event="placed")
+        finish.set()
+        await closing
+
+    asyncio.run(asyncio.wait_for(main(), 60))
+    assert data_of(client, "paid") == [b"running"] * 3
+
+
+def test_leaving_async_with_gives_up_jobs_after_the_timeout(cluster, caplog):
+    async def main():
+        started = asyncio.Event()
+        async with await waltz.connect_async(cluster, close_timeout=0.1) as service:
+
+            @service.worker("slow", events=["placed"], timeout=3600)
+            async def slow(job):
+                started.set()
+                await asyncio.Event().wait()
+
+            await service.append(0, "", event="placed")
+            await started.wait()
+
+    asyncio.run(asyncio.wait_for(main(), 60))
+    assert "unfinished jobs will run again" in caplog.text
+
+
+def test_a_handler_can_close_its_client(cluster, client):
+    service = waltz.connect(cluster, close_timeout=3600)
+    worker = service.worker("blocking", events=["placed"], timeout=3600)(lambda job: service.close())
+    client.append(0, "", event="placed")
+    worker.wait()
+
+    async def main():
+        service = await waltz.connect_async(cluster, close_timeout=3600)
+        await service.worker("async", events=["placed"], timeout=3600)(lambda job: service.close())
+        while service.health.connected:
+            await asyncio.sleep(0.01)
+
+    asyncio.run(asyncio.wait_for(main(), 60))
+
+
+@pytest.mark.parametrize("start", ["serve()", "child = Process(target=serve); child.start(); child.join()"])
+def test_the_exit_of_a_process_stops_all_workers_and_commits_their_jobs(run_program, node, start):
+    source = f"""
+        import threading, waltz
+        from multiprocessing import Process
+
+        def serve():
+            started = threading.Semaphore(0)
+            clients = [waltz.connect("{node}", partitions=[0], close_timeout=3600) for _ in range(2)]
+            idle = [client.worker(f"idle-{{number}}")(print) for number, client in enumerate(clients)]
+
+            def slow(job):
+                started.release()
+                for worker in idle:
+                    worker.wait()
+                job.append("1", event="paid")
+
+            for number, client in enumerate(clients):
+                client.worker(f"slow-{{number}}", events=["placed"], timeout=3600)(slow)
+            clients[0].append(0, "", event="placed")
+            for _ in clients:
+                started.acquire()
+
+        if __name__ == "__main__":
+            {start}
+    """
+    run_program(source)
+    with waltz.connect(node) as client:
+        assert data_of(client, "paid") == [b"1"] * 2
+
+
+def test_an_added_event_repeats_nothing_and_an_older_instance_does_not_revert_it(cluster, client, until):
+    runs = []
+
+    def deploy(events, appends, total):
+        with waltz.connect(cluster) as service:
+            service.worker("charge", events=events, concurrency=1)(lambda job: runs.append(job.data.decode()))
+            for event, data in appends:
+                client.append(0, data, event=event)
+            until(lambda: len(runs) >= total)
+
+    deploy(["placed"], [("renewed", "too early"), ("placed", "a")], 1)
+    deploy(["placed", "renewed"], [("renewed", "b")], 2)
+    deploy(["placed"], [("renewed", "d"), ("placed", "c")], 3)
+    deploy(["placed", "renewed"], [], 4)
+    assert runs == ["a", "b", "c", "d"]
+
+
+def test_a_higher_version_changes_the_key_to_a_nested_field(client, until):
+    keys = []
+
+    def charge(job):
+        keys.append(job.key)
+        if job.key == "ada":
+            raise ValueError("the card has expired")
+
+    client.worker("charge", events=["placed"])(charge).close()
+    with pytest.raises(ValueError, match="version"):
+        client.worker("charge", events=["placed"], key="customer.id")(charge)
+    client.worker("charge", events=["placed"], key="customer.id", version=1, attempts=1, concurrency=1)(charge)
+    for customer in "ada", "ada", "bo":
+        client.append(0, json.dumps({"customer": {"id": customer}}), event="placed")
+    until(lambda: "bo" in keys)
+    assert sorted(keys) == ["ada", "bo"]
+
+
+def test_timers_and_messages_name_their_worker():
+    timer = waltz.Timer("w", "t")
+    drafts = timer.after(1), timer.at(datetime.now()), waltz.message("w", 1, "k", ""), timer.cancel()
+    assert [draft.labels.get("worker") for draft in drafts] == ["w", "w", "w", None]
+
+
+def test_a_time_that_never_comes_is_refused_and_a_past_one_means_now(client, until):
+    timer, east = waltz.Timer("w", "t"), timezone(timedelta(hours=14))
+    for delay in math.inf, math.nan, 10**400, timedelta.max, timedelta(days=1001 * 365):
+        with pytest.raises(ValueError, match="1,000 years"):
+            timer.after(delay)
+    for time in datetime.max, datetime.max.replace(tzinfo=east), datetime.now() + timedelta(days=1001 * 365):
+        with pytest.raises(ValueError, match="1,000 years"):
+            timer.at(time)
+    for schedule, wrong in (timer.after, None), (timer.after, "1"), (timer.at, None), (timer.at, 17):
+        with pytest.raises(TypeError, match="a timer's"):
+            schedule(wrong)
+
+    @client.worker("w")
+    def worker(job):
+        job.append_group([waltz.Timer("w", job.key).after(timedelta(days=1000 * 365))])
+
+    delays, times = (-1, -math.inf, -(10**400), timedelta.min), (datetime.min, datetime.min.replace(tzinfo=east))
+    client.append_group(0, [waltz.Timer("w", f"after-{index}").after(one) for index, one in enumerate(delays)])
+    client.append_group(0, [waltz.Timer("w", f"at-{index}").at(one) for index, one in enumerate(times)])
+    until(lambda: len(data_of(client, "waltz-timer")) == 2 * (len(delays) + len(times)))
+
+
 def test_wrong_options_are_refused(client):
     async def coroutine(job): ...
 
     client.worker("w", events=["a"])(print).close()
-    for options in {"events": ["b"]}, {"events": "a"}, {"start": "now"}, {"concurrency": 0}, {"attempts": -1}:
+    numbers = {"concurrency": 0}, {"attempts": -1}, {"version": -1}
+    for options in {"events": ["b"]}, {"events": "a"}, {"start": "now"}, *numbers:
         with pytest.raises(ValueError):
             client.worker("w", **{"events": ["a"], **options})(print)
     with pytest.raises(TypeError, match="no option 'event'"):
@@ -88,8 +268,8 @@ def test_coroutines_are_cancelled_at_their_timeout(cluster):
                 job.append(str(job.attempt), event="paid")
 
             await charge
-            with pytest.raises(ValueError, match="exists with the events"):
-                await client.worker("charge")(print)
+            with pytest.raises(ValueError, match="version"):
+                await client.worker("charge", events=["placed"], key="customer")(print)
             await client.append(0, "", event="placed")
             assert int((await anext(await client.feed(0, query=waltz.Match(events=["paid"])))).data) >= 3
 

@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from ._callbacks import Callbacks, in_callback, logger
+from ._closing import Deadline
 from ._connection import Connection, Reading, Server, positions_of
 from ._decision import Decided, Decision, Submission, decided, is_lazy_value
 from ._draft import AppendedOnce, Draft
@@ -301,11 +302,17 @@ class AsyncClient(Connection):
             await self._ask("remove_consumer", consumer, partition)
 
     async def close(self) -> None:
-        """Stops the client, its feeds and its threads.
+        """Stops all workers, waits at most `close_timeout` for their jobs, then stops the client and its feeds.
 
         Calls that were sent but not answered raise `InDoubt`, so `flush` first. This method may be called from any
-        event loop. In a forked child it does nothing.
+        event loop, but waits for jobs only in the client's own. In a forked child it does nothing.
         """
+        try:
+            await self._finish_jobs(Deadline(self._closer.timeout))
+        finally:
+            await self._close_now()
+
+    async def _close_now(self) -> None:
         if self._native.inherited:
             return
         if self._calls.is_in_loop():
@@ -325,18 +332,28 @@ class AsyncClient(Connection):
         """Closes the client. Unless the task is cancelled, it first lets jobs and other tasks' appends finish."""
         try:
             if not isinstance(error, asyncio.CancelledError | KeyboardInterrupt | GeneratorExit):
-                await asyncio.gather(*(worker.close() for worker in self._async_workers))
-                await self._finish_appends()
+                deadline = Deadline(self._closer.timeout)
+                await self._finish_jobs(deadline)
+                await self._finish_appends(deadline)
         finally:
-            await self.close()
+            await self._close_now()
 
-    async def _finish_appends(self) -> None:
+    async def _finish_jobs(self, deadline: Deadline) -> None:
+        if self._native.inherited or not self._calls.is_in_loop() or in_callback.get():
+            return
+        workers = list(self._async_workers)
+        for worker in workers:
+            worker._stop()
+        for worker in workers:
+            await worker._drain(deadline.left())
+
+    async def _finish_appends(self, deadline: Deadline) -> None:
         # Tasks that were created but have not started yet begin their calls now.
         await asyncio.sleep(0)
         if not (self._closer.is_open() and self._calls.is_in_loop() and self.pending) or in_callback.get():
             return
         try:
-            await asyncio.wait_for(self.flush(), self._closer.timeout)
+            await asyncio.wait_for(self.flush(), deadline.left())
         except (asyncio.TimeoutError, WaltzError) as error:
             if self.pending:
                 logger.error("closing with %d unfinished appends and decisions, after %r", self.pending, error)

@@ -1,6 +1,5 @@
 """The blocking, thread-safe client."""
 
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
@@ -52,8 +51,8 @@ def connect(
     of a settings file, and `token` is the access token itself. Durations are seconds, or strings such as "2min".
 
     `callbacks` receive every committed transaction, on a pool of `threads` threads. With `lazy`, a transaction's data
-    is fetched only when a callback accesses it. Closing waits at most `close_timeout` seconds for appends started by
-    `append_nowait`.
+    is fetched only when a callback accesses it. Closing waits at most `close_timeout` seconds for running jobs and for
+    appends started by `append_nowait`.
 
     A client belongs to the process that connected it. In a forked child its calls raise `Closed`.
     """
@@ -342,24 +341,17 @@ class Client(Connection):
             self._native.ask("remove_consumer", consumer, partition)
 
     def close(self, timeout: float | None = None) -> None:
-        """Waits for running jobs and for appends started by `append_nowait`, then stops the client and its feeds.
+        """Stops all workers, waits for their jobs and for `append_nowait`, then stops the client and its feeds.
 
-        The wait is limited by `timeout`, which defaults to the `close_timeout` of `connect`, and is skipped inside a
-        callback. Unfinished calls then fail with `InDoubt` if they were sent, and with `Closed` otherwise. Failed
-        appends whose result was never read are logged. In a forked child this method does nothing.
+        The whole wait is limited by `timeout`, which defaults to the `close_timeout` of `connect`, and is skipped
+        inside a callback. Unfinished calls then fail with `InDoubt` if they were sent, and with `Closed` otherwise.
+        Failed appends whose result was never read are logged. In a forked child this method does nothing.
         """
         if self._native.inherited:
             return
         if self._deadlocks.is_in_callback():
             timeout = 0
-        timeout = self._closer.timeout if timeout is None else timeout
-        deadline = time.monotonic() + timeout
-        try:
-            for worker in list(self._workers):
-                worker.close(timeout)
-                timeout = max(0, deadline - time.monotonic())
-        finally:
-            self._closer.close(timeout)
+        self._closer.close(self._closer.timeout if timeout is None else timeout)
         self._join()
 
     def __enter__(self) -> "Client":

@@ -1,4 +1,4 @@
-"""Closes clients without losing appends silently: on request, after garbage collection, and when the process exits."""
+"""Closes clients without losing jobs or appends silently: on request, after garbage collection, and at exit."""
 
 import atexit
 import logging
@@ -6,11 +6,14 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ._errors import AppendsFailed, error_of
 from ._native import Appends, Object
 from ._process import PerProcess
+
+if TYPE_CHECKING:
+    from ._workers import Worker
 
 logger = logging.getLogger("waltz")
 
@@ -60,12 +63,24 @@ def _describe(count: int, example: Exception) -> str:
     )
 
 
+class Deadline:
+    """One timeout that several waits share."""
+
+    def __init__(self, seconds: float) -> None:
+        self._end = time.monotonic() + seconds
+
+    def left(self) -> float:
+        return max(0, self._end - time.monotonic())
+
+
 class Closer:
     """What has to outlive a client that is garbage-collected: its native object and its unfinished appends."""
 
     def __init__(self, native: Object, timeout: float, before_wait: Callable[[int], None]) -> None:
         self._native, self.timeout = native, timeout
         self.failures = Failures()
+        self.workers: set[Worker] = set()
+        """The open workers of a blocking client. They keep it from being garbage-collected."""
         self.appends = Appends(native, self.failures.add, before_wait)
         _open.get().add(self)
 
@@ -74,9 +89,11 @@ class Closer:
         return self in (_open.peek() or ())
 
     def close(self, timeout: float) -> None:
-        """Waits at most `timeout` for the appends, closes the client, and logs the failures that nobody has seen."""
+        """Waits at most `timeout` for jobs and appends, closes the client, and logs failures that nobody has seen."""
+        deadline = Deadline(timeout)
         try:
-            self._wait(timeout)
+            self.close_workers(deadline)
+            self._wait(deadline.left())
         finally:
             self._native.ask("close")
             self._finish()
@@ -91,9 +108,14 @@ class Closer:
         else:
             threading.Thread(target=self.close, args=[self.timeout], name="waltz-close", daemon=True).start()
 
-    def flush_before_exit(self) -> None:
+    def stop_workers(self) -> None:
+        """Keeps all workers from starting further jobs."""
+        for worker in list(self.workers):
+            worker._stop()
+
+    def flush_before_exit(self, deadline: Deadline) -> None:
         """Waits for the appends. The client stays open for threads that still run, unless the time is up."""
-        if self._wait(self.timeout):
+        if self._wait(deadline.left()):
             self._log_all_failures()
         else:
             self.close(0)
@@ -102,6 +124,12 @@ class Closer:
         """Logs the failures of appends whose `Pending` was dropped."""
         self.appends.report_dropped()
         self.failures.log()
+
+    def close_workers(self, deadline: Deadline) -> None:
+        """Stops all workers, and then waits for their running jobs."""
+        self.stop_workers()
+        for worker in list(self.workers):
+            worker.close(deadline.left())
 
     def _wait(self, timeout: float) -> bool:
         try:
@@ -135,12 +163,27 @@ def _new_registry() -> set[Closer]:
 _open = PerProcess(_new_registry)
 
 
+def _begin_exit() -> list[tuple[Closer, Deadline]]:
+    """The open clients, whose timeouts all begin now."""
+    return [(closer, Deadline(closer.timeout)) for closer in list(_open.peek() or ())]
+
+
 def _flush_all() -> None:
-    for closer in list(_open.peek() or ()):
-        closer.flush_before_exit()
+    closers = _begin_exit()
+    # Workers go on as long as another thread keeps the process alive.
+    if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):
+        for closer, _ in closers:
+            closer.stop_workers()
+        for closer, deadline in closers:
+            closer.close_workers(deadline)
+    for closer, deadline in closers:
+        closer.flush_before_exit(deadline)
 
 
 @atexit.register
 def _close_all() -> None:
-    for closer in list(_open.peek() or ()):
-        closer.close(closer.timeout)
+    closers = _begin_exit()
+    for closer, _ in closers:
+        closer.stop_workers()
+    for closer, deadline in closers:
+        closer.close(deadline.left())

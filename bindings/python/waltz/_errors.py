@@ -147,8 +147,12 @@ def error_of(fault: list[Any]) -> Exception:
 
 def failure_of(error: BaseException) -> tuple[str, str]:
     """What the native part is told of an exception of the application."""
-    # What is no Unicode can't cross.
-    message = f"{type(error).__name__}: {error}".encode(errors="replace").decode()
+    try:
+        message = f"{type(error).__name__}: {error}"
+    except BaseException as failure:
+        message = f"{type(error).__name__}: <str() raised {type(failure).__name__}>"
+    # Lone surrogates have no UTF-8 encoding.
+    message = message.encode(errors="replace").decode()
     if isinstance(error, NotYetKnown):
         return "not_yet_known", message
     return "went_back" if isinstance(error, DatabaseWentBack) else "error", message

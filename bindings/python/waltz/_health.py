@@ -1,6 +1,6 @@
 """A client's connection state and lag."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Literal
 
 
@@ -22,20 +22,23 @@ class PartitionHealth:
 
 @dataclass(frozen=True)
 class Health:
-    """A snapshot of a client's connection and partition states. Its truth value is `healthy`."""
+    """A snapshot of a client's connection, partitions and workers. Its truth value is `healthy`."""
 
     healthy: bool
-    """The client is connected, and all its partitions are ready."""
+    """The client is connected, all its partitions are ready, and none of its workers has a problem."""
     connected: bool
     """At least one node answers."""
     problem: str | None
     """Why the client is not healthy."""
     partitions: dict[int, PartitionHealth]
+    workers: dict[str, str] = field(default_factory=dict)
+    """The workers that have a problem in this process, such as handlers that still run after their timeout."""
 
     def __bool__(self) -> bool:
         return self.healthy
 
 
 def health_of(reply: list[Any]) -> Health:
-    healthy, connected, problem, partitions, *_ = reply
-    return Health(bool(healthy), bool(connected), problem, {one[0]: PartitionHealth(*one[1:6]) for one in partitions})
+    healthy, connected, problem, partitions, workers, *_ = reply
+    states = {one[0]: PartitionHealth(*one[1:6]) for one in partitions}
+    return Health(bool(healthy), bool(connected), problem, states, dict(workers))

@@ -1,8 +1,11 @@
 """Jobs as handlers see them, and the transactions that create them: timers and messages."""
 
+import asyncio
+import contextlib
 import json
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, timezone
+from numbers import Real
 from typing import Any
 
 from ._callbacks import logger
@@ -10,8 +13,9 @@ from ._decision import Decision
 from ._draft import Draft
 from ._errors import failure_of
 from ._native import Transaction
-from ._tracing import current_labels
 from ._values import Data, Lock, micros, since_1970
+
+_LONGEST_DELAY = timedelta(days=1000 * 365)
 
 
 class Job(Decision):
@@ -44,14 +48,18 @@ class Job(Decision):
         """Parses the data as JSON."""
         return json.loads(self.data)
 
-    def _complete(self) -> None:
+    def _complete(self, trace: dict[str, str]) -> None:
         self._has_ended = True
-        self._finish(current_labels())
+        self._finish(trace)
 
     def _fail(self, error: BaseException) -> None:
         self._has_ended = True
-        logger.warning("attempt %d of job %s has failed", self.attempt, self.id, exc_info=error)
-        self._asker.ask("fail", *failure_of(error))
+        had_job = self._asker.ask("fail", *failure_of(error))
+        # If a coroutine was cancelled after its attempt had ended, the reason has been logged already.
+        if had_job or not isinstance(error, asyncio.CancelledError):
+            # A logger that raises must not end the handler's thread or event loop.
+            with contextlib.suppress(BaseException):
+                logger.warning("attempt %d of job %s has failed", self.attempt, self.id, exc_info=error)
 
 
 @dataclass(frozen=True)
@@ -66,11 +74,21 @@ class Timer:
     key: str
 
     def after(self, delay: float | timedelta, data: Data = b"") -> Draft:
-        """Schedules the job for `delay` seconds after the commit."""
-        return self._schedule(data, "after", micros(delay.total_seconds() if isinstance(delay, timedelta) else +delay))
+        """Schedules the job for `delay` seconds after the commit, at most 1,000 years. A negative delay means now."""
+        if not isinstance(delay, Real | timedelta):
+            raise TypeError(f"a timer's delay has to be a number of seconds or a `timedelta`, not {delay!r}")
+        seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
+        # This comparison is also false for NaN.
+        if not seconds <= _LONGEST_DELAY.total_seconds():
+            raise ValueError(f"a timer's delay can be at most 1,000 years, not {delay}")
+        return self._schedule(data, "after", micros(max(0, seconds)))
 
     def at(self, time: datetime, data: Data = b"") -> Draft:
-        """Schedules the job for a time on the cluster's clock."""
+        """Schedules the job for a time on the cluster's clock, at most 1,000 years away. A past time means now."""
+        if not isinstance(time, datetime):
+            raise TypeError(f"a timer's time has to be a `datetime`, not {time!r}")
+        if since_1970(time) > since_1970(datetime.now(timezone.utc) + _LONGEST_DELAY):
+            raise ValueError(f"a timer's time can be at most 1,000 years away, not {time}")
         return self._schedule(data, "at", max(0, since_1970(time)))
 
     def cancel(self) -> Draft:
@@ -82,7 +100,7 @@ class Timer:
         return Draft(b"", event="waltz-timer-cancelled", labels=labels, write_locks=[self._lock()], append_locks=locks)
 
     def _schedule(self, data: Data, label: str, time: int | None) -> Draft:
-        labels = {"key": self.key, label: str(time)}
+        labels = {"worker": self.worker, "key": self.key, label: str(time)}
         return Draft(data, event="waltz-timer", labels=labels, append_locks=[_lock_of(self.worker), self._lock()])
 
     def _lock(self) -> Lock:
@@ -96,7 +114,8 @@ def message(worker: str, to: int, key: str, data: Data) -> Draft:
     """
     if not 0 <= to < 2**32:
         raise ValueError(f"a partition can't be {to}")
-    return Draft(data, event="waltz-message", labels={"key": key, "to": f"{to:d}"}, append_locks=[_lock_of(worker)])
+    labels = {"worker": worker, "key": key, "to": f"{to:d}"}
+    return Draft(data, event="waltz-message", labels=labels, append_locks=[_lock_of(worker)])
 
 
 def _lock_of(worker: str) -> Lock:

@@ -2,7 +2,7 @@
 
 import enum
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import datetime, timedelta, timezone
+from datetime import MAXYEAR, MINYEAR, datetime, timedelta, timezone
 from typing import Final, NamedTuple, TypeAlias, TypeVar
 from uuid import UUID
 
@@ -124,7 +124,10 @@ def time_of(microseconds: int) -> datetime:
 
 
 def since_1970(time: datetime) -> int:
-    return (time.astimezone(timezone.utc) - _EPOCH) // _MICROSECOND
+    if time.utcoffset() is None:
+        # Python can't convert local times at the ends of its range, such as `datetime.min`.
+        time = time.astimezone() if MINYEAR < time.year < MAXYEAR else time.replace(tzinfo=timezone.utc)
+    return (time - _EPOCH) // _MICROSECOND
 
 
 def beginning(partition: int | None, after: Start) -> object:

@@ -1,8 +1,14 @@
-"""Runs the handlers of workers on threads or asyncio tasks. The Rust client decides which job runs where."""
+"""Runs the handlers of workers on threads or asyncio tasks.
+
+The native library decides which job runs where, and how many threads or tasks a worker has: it hands out one runner
+for each, and more to replace those that are stuck in a handler that has timed out.
+"""
 
 import asyncio
+import contextlib
 import threading
-from collections.abc import Callable, Generator, Iterable
+import time
+from collections.abc import Callable, Coroutine, Generator, Iterable
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
@@ -10,7 +16,7 @@ from ._callbacks import logger
 from ._functions import awaited, finished, require_function, require_synchronous
 from ._jobs import Job
 from ._native import Object
-from ._tracing import applying
+from ._tracing import applying, current_labels
 from ._values import micros, since_1970
 
 if TYPE_CHECKING:
@@ -19,18 +25,25 @@ if TYPE_CHECKING:
 
 Handler = Callable[[Job], object]
 
+_SECONDS_BETWEEN_THREAD_STARTS = 1
+
 
 class WorkerOptions(TypedDict, total=False):
     """The keyword arguments of `Client.worker`. Durations are in seconds."""
 
     events: Iterable[str]
-    """The events that are jobs. Without any, the worker handles only timers and messages."""
+    """The events that are jobs. Without any, the worker handles only timers and messages.
+
+    An event that is added later makes jobs from then on.
+    """
     key: str
-    """The label, tag or top-level JSON field that orders jobs. By default they are not ordered."""
+    """The label, tag or JSON field that orders jobs, such as "customer.id". By default they are not ordered."""
+    version: int
+    """Increase this to remove an event or to change the key; 0 by default."""
     start: Literal["beginning", "end"] | datetime
     """The first event of a new worker; "beginning" by default."""
     concurrency: int
-    """How many handlers this process runs at a time; 8 by default."""
+    """How many handlers this process runs at a time; 8 by default. Up to 64 that have timed out don't count."""
     attempts: int
     """How many failures park a job; 10 by default."""
     backoff: float
@@ -43,17 +56,25 @@ class WorkerOptions(TypedDict, total=False):
     """How long a silent process keeps its jobs; 3 by default."""
 
 
-def _parse(name: str, options: WorkerOptions) -> tuple[tuple[object, ...], int]:
-    """Returns the arguments of the native call, and the concurrency."""
+def _parse(name: str, options: WorkerOptions) -> tuple[object, ...]:
+    """Returns the arguments of the native call."""
     if unknown := options.keys() - WorkerOptions.__annotations__.keys():
         raise TypeError(f"a worker has no option {min(unknown)!r}; it has {', '.join(WorkerOptions.__annotations__)}")
     concurrency, start = options.get("concurrency", 8), options.get("start", "beginning")
     if not 1 <= concurrency <= 4096:
         raise ValueError(f"`concurrency` has to be from 1 to 4096, not {concurrency}")
+    definition = options.get("events"), options.get("key"), options.get("version")
     first = since_1970(start) if isinstance(start, datetime) else start
     times = options.get("backoff"), options.get("max_backoff"), options.get("timeout"), options.get("lease")
-    arguments = name, options.get("events"), options.get("key"), first, options.get("attempts"), *map(micros, times)
-    return arguments, concurrency
+    return name, *definition, first, options.get("attempts"), *map(micros, times), concurrency
+
+
+def _close_within(native: Object, timeout: float | None) -> None:
+    try:
+        native.ask_within(timeout, "close")
+    except TimeoutError:
+        with contextlib.suppress(Exception):
+            logger.warning("a worker was closed without waiting; its unfinished jobs will run again")
 
 
 class Worker:
@@ -61,15 +82,12 @@ class Worker:
 
     def __init__(self, client: "Client", name: str, options: WorkerOptions, handler: Handler) -> None:
         require_synchronous(handler, "handler")
-        arguments, concurrency = _parse(name, options)
-        self.handler, self._client = handler, client
-        self._native: Object = client._native.ask("worker", *arguments)[0]
-        self._threads = [
-            threading.Thread(target=self._work, name=f"waltz-{name}", daemon=True) for _ in range(concurrency)
-        ]
-        client._workers.add(self)
-        for thread in self._threads:
-            thread.start()
+        self.handler, self._client, self._name = handler, client, name
+        self._native: Object = client._native.ask("worker", *_parse(name, options))[0]
+        self._threads: set[threading.Thread] = set()
+        self._supervisor = threading.Thread(target=self._supervise, name=f"waltz-{name}-supervisor", daemon=True)
+        client._closer.workers.add(self)
+        self._supervisor.start()
 
     @property
     def problems(self) -> dict[int, str]:
@@ -78,31 +96,53 @@ class Worker:
 
     def wait(self) -> None:
         """Blocks until the worker is closed, for a process that has nothing else to do."""
-        for thread in self._threads:
-            thread.join()
+        self._supervisor.join()
 
     def close(self, timeout: float | None = None) -> None:
-        """Waits until the running jobs are committed, and hands this process's share to the others.
+        """Waits until the running jobs are committed or time out, and hands this process's share to the others.
 
         After `timeout`, or at once inside a handler, the running jobs are given up and will run again.
         """
-        if self._native.inherited:
-            return
-        self._client._workers.discard(self)
-        try:
-            self._native.ask_within(0 if threading.current_thread() in self._threads else timeout, "close")
-        except TimeoutError:
-            logger.warning("a worker was closed without waiting; its unfinished jobs will run again")
+        if not self._native.inherited:
+            _close_within(self._native, 0 if threading.current_thread() in self._threads else timeout)
 
-    def _work(self) -> None:
-        while task := self._native.ask_in_background("next"):
-            job = Job(task)
-            try:
-                with applying(job.transaction):
-                    finished(self.handler(job), "handler")
-                    job._complete()
-            except BaseException as error:
-                job._fail(error)
+    def _stop(self) -> None:
+        self._native.ask("stop")
+
+    def _supervise(self) -> None:
+        while self._start_next_thread():
+            pass
+        self._client._closer.workers.discard(self)
+
+    def _start_next_thread(self) -> bool:
+        """Waits until another thread is needed, and starts it. Returns false once the worker is closed."""
+        if (runner := self._native.ask_in_background("next_runner")) is None:
+            return False
+        try:
+            threading.Thread(target=self._work, args=[runner], name=f"waltz-{self._name}", daemon=True).start()
+        except RuntimeError as error:
+            # Dropping the runner makes the native library ask again.
+            with contextlib.suppress(Exception):
+                logger.error("worker %r can't start a thread, and will try again: %s", self._name, str(error))
+            time.sleep(_SECONDS_BETWEEN_THREAD_STARTS)
+        return True
+
+    def _work(self, runner: Object) -> None:
+        self._threads.add(threading.current_thread())
+        try:
+            while task := runner.ask_in_background("next"):
+                self._attempt(Job(task))
+        finally:
+            self._threads.discard(threading.current_thread())
+
+    def _attempt(self, job: Job) -> None:
+        try:
+            with applying(job.transaction):
+                finished(self.handler(job), "handler")
+                trace = current_labels()
+            job._complete(trace)
+        except BaseException as error:
+            job._fail(error)
 
 
 class AsyncWorker:
@@ -113,8 +153,9 @@ class AsyncWorker:
         client._calls.check_loop()
         self.handler, self._client = handler, client
         self._native: Object | None = None
-        self._tasks: list[asyncio.Task[None]] = []
-        self._starting = asyncio.create_task(self._start(*_parse(name, options)))
+        self._supervisor: asyncio.Task[None] | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._starting = asyncio.create_task(self._start(_parse(name, options)))
         client._async_workers.add(self)
 
     def __await__(self) -> Generator[Any, None, "AsyncWorker"]:
@@ -129,40 +170,70 @@ class AsyncWorker:
 
     async def close(self) -> None:
         """See `Worker.close`. Cancelling this gives up the running jobs."""
+        self._client._calls.check_loop()
         try:
-            if self._native is not None:
-                await self._client._calls.ask(self._native, "close")
+            self._stop()
+            await self._drain(None)
         finally:
             self._cancel()
+
+    def _stop(self) -> None:
+        if self._native is None:
+            self._starting.cancel()
+        else:
+            self._native.ask("stop")
+
+    async def _drain(self, timeout: float | None) -> None:
+        """Waits until the stopped worker has closed, and gives up the jobs that are still running then."""
+        if self._native is None or self._supervisor is None:
+            return
+        try:
+            if asyncio.current_task() not in self._tasks:
+                await asyncio.wait([self._supervisor], timeout=timeout)
+        finally:
+            _close_within(self._native, 0)
 
     def _cancel(self) -> None:
         self._client._async_workers.discard(self)
         for task in self._starting, *self._tasks:
             task.cancel()
 
-    async def _start(self, arguments: tuple[object, ...], concurrency: int) -> "AsyncWorker":
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def _start(self, arguments: tuple[object, ...]) -> "AsyncWorker":
         try:
             native, timeout = await self._client._ask("worker", *arguments)
         except Exception as error:
             logger.error("worker %r could not start: %s", arguments[0], error)
             raise
-        self._native = native
-        self._tasks = [asyncio.create_task(self._work(native, timeout / 1e6)) for _ in range(concurrency)]
+        self._native, self._supervisor = native, self._spawn(self._supervise(native, timeout / 1e6))
         return self
 
-    async def _work(self, native: Object, timeout: float) -> None:
-        while task := await self._client._calls.ask(native, "next"):
-            # In a task of its own, a handler that raises `CancelledError` does not end this loop.
-            attempt = asyncio.create_task(self._attempt(Job(task)))
+    async def _supervise(self, native: Object, timeout: float) -> None:
+        while (runner := await self._client._calls.ask(native, "next_runner")) is not None:
+            self._spawn(self._work(runner, timeout))
+
+    async def _work(self, runner: Object, timeout: float) -> None:
+        loop, late = asyncio.get_running_loop(), f"the handler took longer than {timeout} s"
+        while task := await self._client._calls.ask(runner, "next"):
+            # In a task of its own, a handler that is cancelled does not end this loop.
+            attempt = self._spawn(self._attempt(Job(task)))
+            timer = loop.call_later(timeout, attempt.cancel, late)
             try:
-                await asyncio.wait([attempt], timeout=timeout)
+                await asyncio.wait([attempt])
             finally:
-                attempt.cancel(f"the handler took longer than {timeout} s, or its worker was closed")
+                timer.cancel()
 
     async def _attempt(self, job: Job) -> None:
         try:
             with applying(job.transaction):
                 await awaited(self.handler(job), "handler")
-                job._complete()
-        except (Exception, asyncio.CancelledError) as error:
+                trace = current_labels()
+            job._complete(trace)
+        # `SystemExit` and `KeyboardInterrupt` would otherwise stop the event loop.
+        except BaseException as error:
             job._fail(error)

@@ -2,12 +2,15 @@ package waltz.client;
 
 import java.util.List;
 import java.util.Locale;
+import java.util.Map;
 import java.util.OptionalLong;
+import java.util.TreeMap;
 
 /**
  * A snapshot of the state of a client's connections and partitions. See {@link WaltzClient#getHealth}.
  *
- * @param healthy whether the client is connected and every mounted partition is {@link State#READY}
+ * @param healthy whether the client is connected, every mounted partition is {@link State#READY}, and no worker has a
+ *     {@linkplain WaltzClient#getWorkerProblems problem}
  * @param connected whether some node answers
  * @param problem why the client is unhealthy; null if it is healthy
  * @param partitions the mounted partitions, in ascending order
@@ -22,6 +25,15 @@ public record ClientHealth(boolean healthy, boolean connected, String problem, L
         List<?> fields = (List<?>) reply;
         return new ClientHealth((Long) fields.get(0) != 0, (Long) fields.get(1) != 0, (String) fields.get(2),
             ((List<?>) fields.get(3)).stream().map(Partition::parse).toList());
+    }
+
+    /** The problems of workers are no component of this record, because another one would break record patterns. */
+    static Map<String, String> parseWorkers(Object reply) {
+        Map<String, String> problems = new TreeMap<>();
+        for (Object worker : (List<?>) ((List<?>) reply).get(4)) {
+            problems.put((String) ((List<?>) worker).get(0), (String) ((List<?>) worker).get(1));
+        }
+        return problems;
     }
 
     /** The state of a mounted partition. */

@@ -2,6 +2,7 @@ package waltz.client;
 
 import java.time.Duration;
 import java.time.Instant;
+import java.util.Objects;
 
 /**
  * Names a job for a later time. The methods return transactions for {@link Draft#followedBy}. A worker has at most one
@@ -11,13 +12,29 @@ import java.time.Instant;
  * @param key the timer's key, which is stored as text, so keep personal data out of it
  */
 public record JobTimer(String worker, String key) {
-    /** Schedules the job for a delay after the commit. */
+    private static final Duration LONGEST_DELAY = Duration.ofDays(1000 * 365);
+
+    /**
+     * Schedules the job for a delay after the commit. A negative delay means now.
+     *
+     * @throws IllegalArgumentException if the delay is longer than 1,000 years
+     */
     public Draft after(Duration delay, byte[] data) {
+        if (Objects.requireNonNull(delay, "a timer's delay").compareTo(LONGEST_DELAY) > 0) {
+            throw new IllegalArgumentException("a timer's delay can be at most 1,000 years, not " + delay);
+        }
         return schedule("after", delay, data);
     }
 
-    /** Schedules the job for a time on the cluster's clock. */
+    /**
+     * Schedules the job for a time on the cluster's clock. A past time means now.
+     *
+     * @throws IllegalArgumentException if the time is more than 1,000 years away
+     */
     public Draft at(Instant time, byte[] data) {
+        if (Objects.requireNonNull(time, "a timer's time").isAfter(Instant.now().plus(LONGEST_DELAY))) {
+            throw new IllegalArgumentException("a timer's time can be at most 1,000 years away, not " + time);
+        }
         return schedule("at", Duration.between(Instant.EPOCH, time), data);
     }
 
@@ -30,7 +47,7 @@ public record JobTimer(String worker, String key) {
     }
 
     private Draft schedule(String label, Duration time, byte[] data) {
-        Draft draft = Worker.draft(worker, "waltz-timer", key, data);
+        Draft draft = Worker.draft(worker, "waltz-timer", key, data).label("worker", worker);
         return draft.label(label, Long.toString(Request.micros(time))).appendLock(lock());
     }
 

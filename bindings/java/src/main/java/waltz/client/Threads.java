@@ -10,7 +10,7 @@ import java.util.concurrent.TimeUnit;
 
 /** Creates and stops a client's threads. They are daemon threads, so they do not prevent the JVM from exiting. */
 final class Threads {
-    static final System.Logger LOG = System.getLogger("waltz");
+    static final System.Logger LOG = new SafeLogger(System.getLogger("waltz"));
 
     private static final long IDLE_SECONDS = 30;
 
@@ -32,7 +32,7 @@ final class Threads {
         return Thread.currentThread() instanceof Own;
     }
 
-    /** The loop or {@link Pool} that the current thread works for; null on a thread of the application. */
+    /** The loop, {@link Pool} or {@link Worker} that the current thread works for; null for the application's. */
     static Object currentDuty() {
         return Thread.currentThread() instanceof Own own ? own.duty : null;
     }
@@ -72,7 +72,12 @@ final class Threads {
 
     /** Runs work on a new thread that is none of the loops. */
     Thread beside(String name, Runnable work) {
-        Thread thread = new Own(name, work, work, contextLoader);
+        return beside(name, work, work);
+    }
+
+    /** As {@link #beside(String, Runnable)}, with the thread's {@linkplain #currentDuty duty}. */
+    Thread beside(String name, Object duty, Runnable work) {
+        Thread thread = new Own(name, work, duty, contextLoader);
         thread.start();
         return thread;
     }

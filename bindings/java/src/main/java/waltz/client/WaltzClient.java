@@ -255,6 +255,14 @@ public class WaltzClient implements AutoCloseable {
         return ClientHealth.parse(askEvenIfClosed("health"));
     }
 
+    /**
+     * Returns the workers that make this client unhealthy, each with its problem, such as handlers that still run after
+     * their timeout. It never blocks.
+     */
+    public Map<String, String> getWorkerProblems() {
+        return ClientHealth.parseWorkers(askEvenIfClosed("health"));
+    }
+
     /** A snapshot of this client's metrics, sorted by name. It never blocks, and also works after {@link #close}. */
     public List<Metric> getMetrics() {
         return Metric.parseAll(askEvenIfClosed("metrics"));
@@ -321,7 +329,7 @@ public class WaltzClient implements AutoCloseable {
     public Worker worker(WorkerOptions options, JobHandler handler) {
         Objects.requireNonNull(handler, "the handler");
         Handle worker = (Handle) ((List<?>) client.ask(options.toRequest())).get(0);
-        return new Worker(worker, handler, source, workers).start(threads, options);
+        return new Worker(worker, handler, source, workers).start(threads, options.name);
     }
 
     /** Returns a vault that keeps its keys in a store, and its erasures in this client's log. */
@@ -388,10 +396,10 @@ public class WaltzClient implements AutoCloseable {
     }
 
     /**
-     * Waits for the jobs, appends and submissions in flight, then stops the client, its feeds and threads. Calls that
-     * outlast the timeout fail, with {@link InDoubtException} if they were sent, and a warning is logged. Running
-     * callbacks and decisions are awaited without a limit. On a client's own thread, or after an interrupt, this method
-     * returns at once and the client closes in the background.
+     * Stops all workers, waits for the jobs, appends and submissions in flight, then stops the client, its feeds and
+     * threads. Calls that outlast the timeout fail, with {@link InDoubtException} if they were sent, and a warning is
+     * logged. Running callbacks and decisions are awaited without a limit. On a client's own thread, or after an
+     * interrupt, this method returns at once and the client closes in the background.
      */
     public void close(Duration timeout) {
         end(Objects.requireNonNull(timeout, "the timeout"));
@@ -413,6 +421,7 @@ public class WaltzClient implements AutoCloseable {
         Thread closer;
         synchronized (threads) {
             if (closing == null) {
+                workers.forEach(Worker::stop);
                 closing = threads.beside("waltz-close", () -> {
                     long began = System.nanoTime();
                     workers.forEach(worker -> worker.close(timeout.minusNanos(System.nanoTime() - began)));
@@ -441,8 +450,8 @@ public class WaltzClient implements AutoCloseable {
         }
         int left = appends.pending().size() + submissions.pending.size();
         if (left > 0) {
-            Threads.tell(() -> Threads.LOG.log(System.Logger.Level.WARNING, "the client closes with " + left
-                + " appends or submissions in flight, which may not be committed; their futures have the outcome"));
+            Threads.LOG.log(System.Logger.Level.WARNING, "the client closes with " + left
+                + " appends or submissions in flight, which may not be committed; their futures have the outcome");
         }
     }
 

@@ -1,21 +1,23 @@
 package waltz.client;
 
+import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeMap;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
-import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.LockSupport;
 
 /** This process's share of a worker, created by {@link WaltzClient#worker}. It runs until it or its client closes. */
 public final class Worker implements AutoCloseable {
+    private static final long NANOS_BETWEEN_THREAD_STARTS = TimeUnit.SECONDS.toNanos(1);
+
     private final Handle worker;
     private final JobHandler handler;
     private final Transaction.Source source;
     private final Set<Worker> open;
-    private final AtomicInteger running = new AtomicInteger();
-    private final Runnable loop = this::work;
 
     Worker(Handle worker, JobHandler handler, Transaction.Source source, Set<Worker> open) {
         this.worker = worker;
@@ -32,7 +34,8 @@ public final class Worker implements AutoCloseable {
         if (toPartition < 0) {
             throw new IllegalArgumentException("a partition cannot be " + toPartition);
         }
-        return draft(worker, "waltz-message", key, data).label("to", Integer.toString(toPartition));
+        Draft message = draft(worker, "waltz-message", key, data);
+        return message.label("worker", worker).label("to", Integer.toString(toPartition));
     }
 
     /** Returns the errors that currently block this process, by partition. The worker keeps trying. */
@@ -46,23 +49,31 @@ public final class Worker implements AutoCloseable {
     }
 
     /**
-     * Waits until the running jobs are committed, and hands this process's share to the others. Inside a handler it
-     * gives the running jobs up instead, and they will run again.
+     * Waits until the running jobs are committed or time out, and hands this process's share to the others. Inside a
+     * handler it gives the running jobs up instead, and they will run again.
      */
     @Override
     public void close() {
-        close(Threads.currentDuty() == loop ? Duration.ZERO : null);
+        close(Threads.currentDuty() == this ? Duration.ZERO : null);
     }
 
     void close(Duration timeout) {
         try {
             worker.askWithin(timeout, Request.of("close"));
         } catch (TimeoutException late) {
-            Threads.LOG.log(System.Logger.Level.WARNING, "a worker closes with unfinished jobs, which will run again");
+            Threads.LOG.log(Level.WARNING, "a worker closes with unfinished jobs, which will run again");
         } catch (ClientClosedException released) {
-            Threads.LOG.log(System.Logger.Level.DEBUG, "the worker was closed before");
+            Threads.LOG.log(Level.DEBUG, "the worker was closed before");
         }
-        open.remove(this);
+    }
+
+    /** Starts no further jobs. The running ones go on. */
+    void stop() {
+        try {
+            worker.ask("stop");
+        } catch (ClientClosedException released) {
+            Threads.LOG.log(Level.DEBUG, "the worker was closed before");
+        }
     }
 
     static Draft draft(String worker, String event, String key, byte[] data) {
@@ -70,23 +81,40 @@ public final class Worker implements AutoCloseable {
         return new Draft(data).event(event).label("key", key).appendLock(lock);
     }
 
-    Worker start(Threads threads, WorkerOptions options) {
+    Worker start(Threads threads, String name) {
         open.add(this);
-        running.set(options.concurrency);
-        for (int index = 0; index < options.concurrency; index++) {
-            threads.beside("waltz-" + options.name, loop);
-        }
+        threads.beside("waltz-" + name + "-supervisor", () -> supervise(threads, name));
         return this;
     }
 
-    private void work() {
-        while (Completions.nextOf(worker, Request.of("next")) instanceof List<?> task) {
-            Transaction transaction = Transaction.listOf(task.get(0), source).get(0);
-            Job job = new Job((String) task.get(2), (String) task.get(3), ((Long) task.get(4)).intValue(), transaction);
-            attempt(job, new Execution(transaction.getPartitionId(), (Long) task.get(1)), (Handle) task.get(5));
+    /**
+     * Starts a thread for each runner that the native library hands out: first as many as the concurrency, and later
+     * replacements for threads that are stuck in a handler. It ends once the worker is closed.
+     */
+    private void supervise(Threads threads, String name) {
+        while (Completions.nextOf(worker, Request.of("next_runner")) instanceof Handle runner) {
+            try {
+                threads.beside("waltz-" + name, this, () -> work(runner));
+            } catch (OutOfMemoryError error) {
+                // Releasing the runner makes the native library ask again.
+                runner.release();
+                Threads.LOG.log(Level.ERROR, "worker " + name + " can't start a thread, and will try again", error);
+                LockSupport.parkNanos(NANOS_BETWEEN_THREAD_STARTS);
+            }
         }
-        if (running.decrementAndGet() == 0) {
-            worker.release();
+        open.remove(this);
+        worker.release();
+    }
+
+    private void work(Handle runner) {
+        try {
+            while (Completions.nextOf(runner, Request.of("next")) instanceof List<?> task) {
+                Transaction cause = Transaction.listOf(task.get(0), source).get(0);
+                Job job = new Job((String) task.get(2), (String) task.get(3), ((Long) task.get(4)).intValue(), cause);
+                attempt(job, new Execution(cause.getPartitionId(), (Long) task.get(1)), (Handle) task.get(5));
+            }
+        } finally {
+            runner.release();
         }
     }
 
@@ -97,7 +125,7 @@ public final class Worker implements AutoCloseable {
         } catch (Throwable error) {
             result.end();
             asker.fail(error, 0);
-            Threads.tell(() -> Threads.LOG.log(System.Logger.Level.WARNING, "job " + job.id() + " has failed", error));
+            Threads.LOG.log(Level.WARNING, "job " + job.id() + " has failed", error);
         }
     }
 }

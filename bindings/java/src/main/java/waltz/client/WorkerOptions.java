@@ -7,16 +7,17 @@ import java.util.Objects;
 
 /**
  * The settings of a {@link Worker}. The methods modify these options and return them for chaining. The log records the
- * events and the key, which can never change.
+ * events, the key and the version. A deployment can add events freely; other changes need a higher {@link #version}.
  */
 public final class WorkerOptions {
     private static final int MAX_CONCURRENCY = 4096;
 
     final String name;
-    int concurrency = 8;
 
+    private int concurrency = 8;
     private List<String> events;
     private String key;
+    private Integer version;
     private Object start = "beginning";
     private Integer attempts;
     private Duration backoff;
@@ -29,15 +30,21 @@ public final class WorkerOptions {
         this.name = Objects.requireNonNull(name, "the worker's name");
     }
 
-    /** Makes every transaction with one of these event names a job. */
+    /** Makes every transaction with one of these event names a job. An event that is added counts from then on. */
     public WorkerOptions events(String... names) {
         events = List.of(names);
         return this;
     }
 
-    /** Names the label, tag or top-level JSON field that orders jobs. By default they are not ordered. */
+    /** Names the label, tag or JSON field that orders jobs, such as "customer.id". By default they are not ordered. */
     public WorkerOptions key(String field) {
         key = field;
+        return this;
+    }
+
+    /** Sets the version of the events and the key; 0 by default. Increase it to remove an event or change the key. */
+    public WorkerOptions version(int number) {
+        version = number;
         return this;
     }
 
@@ -53,7 +60,7 @@ public final class WorkerOptions {
         return this;
     }
 
-    /** Sets how many threads of this process run handlers; 8 by default. */
+    /** Sets how many threads of this process run handlers; 8 by default. Up to 64 that have timed out don't count. */
     public WorkerOptions concurrency(int threads) {
         if (threads < 1 || threads > MAX_CONCURRENCY) {
             throw new IllegalArgumentException("the concurrency has to be from 1 to 4096, not " + threads);
@@ -80,7 +87,10 @@ public final class WorkerOptions {
         return this;
     }
 
-    /** Fails an attempt that takes longer, and refuses its result; 30 s by default. Its thread is not interrupted. */
+    /**
+     * Fails an attempt that takes longer, and refuses its result; 30 s by default. Its thread is not interrupted, but
+     * another one takes its place until the handler returns.
+     */
     public WorkerOptions timeout(Duration time) {
         timeout = time;
         return this;
@@ -93,6 +103,7 @@ public final class WorkerOptions {
     }
 
     Request toRequest() {
-        return Request.of("worker", name, events, key, start, attempts, backoff, maxBackoff, timeout, lease);
+        return Request.of(
+            "worker", name, events, key, version, start, attempts, backoff, maxBackoff, timeout, lease, concurrency);
     }
 }

@@ -24,6 +24,10 @@ final class WaltzHealthIndicator implements HealthIndicator {
         Map<Integer, Object> partitions = new LinkedHashMap<>();
         client.partitions().forEach(partition -> partitions.put(partition.id(), detailsOf(partition)));
         Health.Builder health = client.healthy() ? Health.up() : Health.down().withDetail("problem", client.problem());
+        Map<String, String> workers = running.client().getWorkerProblems();
+        if (!workers.isEmpty()) {
+            health.withDetail("workers", workers);
+        }
         return health.withDetail("connected", client.connected()).withDetail("partitions", partitions).build();
     }
 
