@@ -47,5 +47,6 @@ pub async fn own_log(node: &str, name: &str) -> anyhow::Result<ClientConfig> {
 #[doc = include_str!("../../docs/guide-failures.md")]
 #[doc = include_str!("../../docs/guide-events.md")]
 #[doc = include_str!("../../docs/guide-workers.md")]
+#[doc = include_str!("../../docs/guide-recurring.md")]
 #[doc = include_str!("../../docs/guide-erasure.md")]
 mod guide {}

@@ -13,6 +13,7 @@ const GUIDE: &str = concat!(
     include_str!("../../docs/guide-carriers.md"),
     include_str!("../../docs/guide-failures.md"),
     include_str!("../../docs/guide-workers.md"),
+    include_str!("../../docs/guide-recurring.md"),
     include_str!("../../docs/guide-erasure.md"),
     include_str!("../../docs/languages.md")
 );

@@ -1,0 +1,125 @@
+package waltz.client;
+
+import static java.time.ZoneOffset.UTC;
+import static java.time.temporal.ChronoUnit.DAYS;
+import static java.time.temporal.ChronoUnit.HOURS;
+import static java.time.temporal.ChronoUnit.MICROS;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.time.Instant;
+import java.time.YearMonth;
+import java.time.ZonedDateTime;
+import java.util.Collections;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.UnaryOperator;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
+/** Recurring jobs. {@code docs/guide-recurring.md} shows parts of this file. */
+class RecurringTest extends OnCluster {
+    static void declare(WaltzClient client, JobHandler sendReport) {
+        recur(client, "hourly", time -> time.truncatedTo(HOURS).plusHours(1));
+        recur(client, "monthly", time -> time.truncatedTo(DAYS).withDayOfMonth(1).plusMonths(1));
+        client.worker(new WorkerOptions("report").events("hourly").startAtEnd(), sendReport);
+    }
+
+    static void recur(WaltzClient client, String name, UnaryOperator<ZonedDateTime> following) {
+        JobTimer timer = new JobTimer(name, "next");
+        client.worker(new WorkerOptions(name).concurrency(1), (job, result) -> {
+            Instant due = Instant.EPOCH.plus(Long.parseLong(job.transaction().getLabels().get("at")), MICROS);
+            Draft next = timer.at(following.apply(due.atZone(UTC)).toInstant(), new byte[0]);
+            result.set(next.followedBy(new Draft(due.toString()).event(name)));
+        });
+        startOnce(client, timer, following.apply(ZonedDateTime.now(UTC)).toInstant());
+    }
+
+    static void startOnce(WaltzClient client, JobTimer timer, Instant first) {
+        PartitionLocalLock lock = new PartitionLocalLock("waltz-timer", timer.worker() + "/" + timer.key());
+        Match query = Match.of(lock, "waltz-timer");
+        long after = -1;
+        while (true) {
+            try {
+                History found = client.history(0, after, query);
+                if (found.transactions().isEmpty()) {
+                    client.append(0, timer.at(first, new byte[0]).unless(query).at(found.mark())).join();
+                }
+                return;
+            } catch (TrimmedException trimmed) {
+                after = trimmed.start;
+            } catch (CompletionException failed) {
+                if (!(failed.getCause() instanceof ConflictException)) {
+                    throw failed;
+                }
+            }
+        }
+    }
+
+    @Test
+    void instancesStartOneChainAndMakeUpForAnOutageWithoutDrift() throws Exception {
+        Set<String> reported = ConcurrentHashMap.newKeySet();
+        JobHandler sendReport = (job, result) -> reported.add(job.id());
+        IntStream.range(0, 3).parallel().forEach(number -> {
+            try (WaltzClient instance = new WaltzClient(cluster.config())) {
+                declare(instance, sendReport);
+            }
+        });
+        Instant first = deadlines(client, "hourly", -1).get(0);
+
+        cluster.advanceClock(Duration.ofHours(5));
+        declare(client, sendReport);
+        until(() -> reported.size() >= 5);
+        assertEquals(IntStream.range(0, 5).mapToObj(hours -> first.plus(hours, HOURS)).toList(),
+            timesOf("hourly").subList(0, 5));
+        assertEquals(1, Collections.frequency(deadlines(client, "hourly", -1), first));
+    }
+
+    @Test
+    void aParkedRunDoesNotEndAMonthlyChain() throws Exception {
+        Set<String> runs = ConcurrentHashMap.newKeySet();
+        client.worker(new WorkerOptions("invoices").events("monthly").attempts(1), (job, result) -> {
+            if (runs.add(job.id()) && runs.size() == 1) {
+                throw new IllegalStateException("the printer is out of paper");
+            }
+        });
+        declare(client, (job, result) -> { });
+        client.append(0, new JobTimer("hourly", "next").cancel()).join();
+        cluster.advanceClock(Duration.ofDays(400));
+        until(() -> runs.size() >= 13);
+        YearMonth first = YearMonth.from(timesOf("monthly").get(0).atZone(UTC));
+        assertEquals(IntStream.range(0, 13).mapToObj(first::plusMonths)
+            .map(month -> month.atDay(1).atStartOfDay(UTC).toInstant()).toList(), timesOf("monthly").subList(0, 13));
+    }
+
+    @Test
+    void aChainStartsOnceInATrimmedLog(@TempDir Path folder) throws Exception {
+        JobTimer timer = new JobTimer("hourly", "next");
+        Instant first = Instant.parse("2020-01-01T00:00:00Z");
+        try (RealNode node = new RealNode(folder); WaltzClient service = RealNode.connect(node.address)) {
+            node.trim(service.append(0, new Draft("old")).join());
+            startOnce(service, timer, first);
+            assertEquals(List.of(first), deadlines(service, "hourly", 0));
+
+            long overdue = service.append(0, timer.at(first.plus(1, HOURS), new byte[0])).join();
+            node.trim(overdue - 1);
+            startOnce(service, timer, Instant.now());
+            assertEquals(List.of(first.plus(1, HOURS)), deadlines(service, "hourly", overdue - 1));
+        }
+    }
+
+    private List<Instant> timesOf(String event) {
+        return client.history(0, -1, new Match(List.of(event), List.of())).transactions().stream()
+            .map(one -> Instant.parse(one.getTransactionData(Serializer.UTF_8))).toList();
+    }
+
+    private static List<Instant> deadlines(WaltzClient reader, String worker, long after) {
+        Match query = Match.of(new PartitionLocalLock("waltz-worker", worker), "waltz-timer");
+        return reader.history(0, after, query).transactions().stream()
+            .map(one -> Instant.EPOCH.plus(Long.parseLong(one.getLabels().get("at")), MICROS)).toList();
+    }
+}
