@@ -9,6 +9,9 @@ from eventsourcing.dcb.api import DCBAppendCondition, DCBEvent, DCBQuery, DCBQue
 from eventsourcing.dcb.application import DCBApplication
 from eventsourcing.persistence import IntegrityError
 
+import waltz
+from waltz.eventsourcing import WaltzRecorder
+
 
 def application(node):
     return DCBApplication({"PERSISTENCE_MODULE": "waltz.eventsourcing", "WALTZ_SERVER": node})
@@ -63,3 +66,26 @@ def test_stopping_a_subscription_ends_it(recorder):
         events = pool.submit(list, subscription)
         subscription.stop()
         assert events.result() == []
+
+
+def test_the_records_of_waltz_are_not_events(client):
+    def append_own_records(count):
+        events = ["waltz-jobs", "waltz-checkpoint", "waltz-timer", waltz.ERASED] * count
+        client.append_group(0, [waltz.Draft(b"\xff", event=event) for event in events])
+
+    recorder, positions = WaltzRecorder(client), []
+    for count in (1, 300, 1):
+        append_own_records(count)
+        positions.append(recorder.append([DCBEvent("joined", b"", [])]))
+    append_own_records(1)
+
+    assert [one.position for one in recorder.read()] == positions
+    for limit in (1, 2, 3, 4):
+        response = recorder.read(limit=limit)
+        assert ([one.position for one in response], response.head) == (positions[:limit], positions[:limit][-1])
+    with recorder.subscribe() as subscription:
+        assert [next(subscription).position for _ in positions] == positions
+
+    with pytest.raises(IntegrityError):
+        recorder.append([DCBEvent("left", b"", [])], DCBAppendCondition(after=positions[0]))
+    recorder.append([DCBEvent("left", b"", [])], DCBAppendCondition(after=positions[-1]))

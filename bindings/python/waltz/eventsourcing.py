@@ -2,10 +2,13 @@
 
 Set `PERSISTENCE_MODULE` to `waltz.eventsourcing`. An application's events are the transactions of one partition. An
 event's position is its transaction id plus one, its type is the event name, and the tag `T` is the lock `tag=T`.
+
+The records that Waltz itself appends, such as those of workers, are not events: reads, subscriptions and append
+conditions ignore them, and they leave gaps in the positions.
 """
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from eventsourcing.dcb.api import (
     DCBAppendCondition,
@@ -31,7 +34,7 @@ __all__ = ["WaltzFactory", "WaltzRecorder"]
 
 _TAG = "tag"
 _PAGE_EVENTS = 1000
-# How often an append that a failover has lost is sent again.
+# How often an append is sent again after a failover has lost it, or a record of Waltz has failed its condition.
 _RETRIES = 10
 
 
@@ -53,26 +56,40 @@ class WaltzRecorder(DCBRecorder):
         self, query: DCBQuery | None = None, *, after: int | None = None, limit: int | None = None
     ) -> DCBReadResponse:
         matches = _matches(query)
-        found, mark = self._history(matches, _mark(after), _PAGE_EVENTS if limit is None else limit)
         if limit is not None:
+            found, _ = self._first_events(matches, _mark(after), limit)
             return _Response(iter(found), found[-1].id if found else -1)
+        found, mark = self._history(matches, _mark(after), _PAGE_EVENTS)
         with _translated_errors():
             end = mark if len(found) < _PAGE_EVENTS else self._client.end_of(self._partition)
-        return _Response(self._pages(matches, History(found, mark), end), end)
+        return _Response(_events_among(self._pages(matches, History(found, mark), end)), end)
 
     def append(self, events: Sequence[DCBEvent], condition: DCBAppendCondition | None = None) -> int:
         if not events or not all(event.type for event in events):
             raise ProgrammingError("an append needs at least one event, and each event needs a type")
         drafts = [Draft(event.data, event=event.type, tags=_locks(event.tags)) for event in events]
-        unless = None if condition is None else _matches(condition.fail_if_events_match)
-        at = None if condition is None else _mark(condition.after)
         with _translated_errors():
+            if condition is None:
+                return self._client.append_group(self._partition, drafts, retries=_RETRIES) + 1
+            return self._append_unless(drafts, condition) + 1
+
+    def _append_unless(self, drafts: list[Draft], condition: DCBAppendCondition) -> int:
+        query, at = condition.fail_if_events_match, _mark(condition.after)
+        unless, retries_left = _matches(query), _RETRIES
+        while True:
             try:
-                return self._client.append_group(self._partition, drafts, unless=unless, at=at, retries=_RETRIES) + 1
+                return self._client.append_group(self._partition, drafts, unless=unless, at=at, retries=_RETRIES)
             except Conflict as conflict:
-                if conflict.exact:
+                if not conflict.exact:
+                    raise
+                if not _matches_everything(query):
                     raise IntegrityError(condition) from conflict
-                raise
+                # The log also matches Waltz's own records against such a query.
+                found, at = self._first_events(unless, at, 1)
+                if found:
+                    raise IntegrityError(condition) from conflict
+                if (retries_left := retries_left - 1) < 0:
+                    raise
 
     def subscribe(self, query: DCBQuery | None = None, *, after: int | None = None) -> DCBSubscription["WaltzRecorder"]:
         with _translated_errors():
@@ -81,6 +98,17 @@ class WaltzRecorder(DCBRecorder):
     def _history(self, matches: list[Match], after: int, limit: int) -> History:
         with _translated_errors():
             return self._client.history(self._partition, matches, after=after, limit=limit)
+
+    def _first_events(self, matches: list[Match], after: int, limit: int) -> tuple[list[Transaction], int]:
+        """Returns the first `limit` events. If there are fewer, the mark says how far the log was searched."""
+        found: list[Transaction] = []
+        size = limit
+        while True:
+            page, after = self._history(matches, after, size)
+            found += _events_among(page)
+            if len(found) >= limit or len(page) < size:
+                return found[:limit], after
+            size = _PAGE_EVENTS
 
     def _pages(self, matches: list[Match], page: History, end: int) -> Iterator[Transaction]:
         yield from page.transactions
@@ -128,7 +156,7 @@ class _Subscription(DCBSubscription[WaltzRecorder]):
     def __init__(self, recorder: WaltzRecorder, query: DCBQuery | None, after: int | None) -> None:
         super().__init__(recorder, query, after)
         self._feed = recorder._client.feed(recorder._partition, _mark(after), query=_matches(query))
-        self._transactions = iter(self._feed)
+        self._transactions = _events_among(self._feed)
 
     def __next__(self) -> DCBSequencedEvent:
         with _translated_errors():
@@ -161,6 +189,14 @@ def _locks(tags: Sequence[str]) -> list[Lock]:
 def _matches(query: DCBQuery | None) -> list[Match]:
     """A query without items matches every event."""
     return [Match(item.types, _locks(item.tags)) for item in query.items] if query and query.items else [Match()]
+
+
+def _matches_everything(query: DCBQuery) -> bool:
+    return not query.items or not all(item.types or item.tags for item in query.items)
+
+
+def _events_among(transactions: Iterable[Transaction]) -> Iterator[Transaction]:
+    return filter(lambda transaction: transaction.event_kind == "application", transactions)
 
 
 def _event(transaction: Transaction) -> DCBSequencedEvent:
