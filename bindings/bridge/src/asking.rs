@@ -17,6 +17,8 @@ use crate::value::{Arguments, Target, Value};
 pub(crate) enum Answer {
     Done,
     Position(FeedStart),
+    /// `None` from callbacks that are not a database integration.
+    StoredMark(Option<Mark>),
     /// With the mark of the state that was read, if it is known.
     Append(Draft, Option<Mark>),
     /// After so many transactions of a batch were applied.
@@ -52,6 +54,7 @@ impl Target for Asker {
                     arguments.optional(Arguments::mark)?.map_or(Start::Newest, Start::After);
                 Answer::Position(FeedStart { start, log: arguments.log()? })
             }
+            "stored_mark" => Answer::StoredMark(arguments.optional(Arguments::mark)?),
             "append" => {
                 let at = arguments.optional(Arguments::mark)?;
                 Answer::Append(Draft::take(&mut arguments)?, at)

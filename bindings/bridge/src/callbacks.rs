@@ -1,5 +1,7 @@
 //! Implements the Rust client's `ClientCallbacks` by queueing each callback as a task for Python or Java.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use waltz_client::{
     CallbackError, ClientCallbacks, CreationId, FeedError, FeedStart, LogFork, Mark, PartitionId,
     Start, Transaction,
@@ -9,7 +11,17 @@ use crate::asking::{Answer, Asking};
 use crate::fault::Fault;
 use crate::value::list;
 
-pub(crate) struct Callbacks(pub(crate) Asking);
+pub(crate) struct Callbacks {
+    asking: Asking,
+    /// False once the language has answered that its callbacks have no stored mark. It is not asked again.
+    has_stored_mark: AtomicBool,
+}
+
+impl Callbacks {
+    pub(crate) fn new(asking: Asking) -> Self {
+        Self { asking, has_stored_mark: true.into() }
+    }
+}
 
 impl ClientCallbacks for Callbacks {
     async fn high_water_mark(&self, partition: PartitionId) -> Result<Mark, CallbackError> {
@@ -20,14 +32,27 @@ impl ClientCallbacks for Callbacks {
     }
 
     async fn feed_start(&self, partition: PartitionId) -> Result<FeedStart, CallbackError> {
-        match self.0.ask(|asker| list!["position", partition, asker]).await {
+        match self.asking.ask(|asker| list!["position", partition, asker]).await {
             Answer::Position(start) => Ok(start),
             other => Err(other.into_error()),
         }
     }
 
+    async fn stored_mark(&self, partition: PartitionId) -> Result<Option<Mark>, CallbackError> {
+        if !self.has_stored_mark.load(Relaxed) {
+            return Ok(None);
+        }
+        match self.asking.ask(|asker| list!["stored_mark", partition, asker]).await {
+            Answer::StoredMark(mark) => {
+                self.has_stored_mark.store(mark.is_some(), Relaxed);
+                Ok(mark)
+            }
+            other => Err(other.into_error()),
+        }
+    }
+
     async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), CallbackError> {
-        self.0.ask(|asker| list!["follow", partition, asker, log, ()]).await.into_result()
+        self.asking.ask(|asker| list!["follow", partition, asker, log, ()]).await.into_result()
     }
 
     /// Applications that store no log are asked for their mark. Others have to compare it as they store the log.
@@ -45,7 +70,7 @@ impl ClientCallbacks for Callbacks {
             return Err(format!("{mark} is applied, and the log forked after {shared}").into());
         }
         let task = |asker| list!["follow", partition, asker, log, list![shared, former]];
-        self.0.ask(task).await.into_result()?;
+        self.asking.ask(task).await.into_result()?;
         match self.feed_start(partition).await?.log {
             Some(stored) if stored != log => {
                 Err(format!("`follow` left the old log id {stored}").into())
@@ -60,14 +85,14 @@ impl ClientCallbacks for Callbacks {
 
     async fn apply_batch(&self, batch: &[Transaction]) -> (usize, Result<(), CallbackError>) {
         let Some(partition) = batch.first().map(Transaction::partition) else { return (0, Ok(())) };
-        match self.0.ask(|asker| list!["apply", partition, asker, batch.to_vec()]).await {
+        match self.asking.ask(|asker| list!["apply", partition, asker, batch.to_vec()]).await {
             Answer::Failed(applied, error) => (applied, Err(error)),
             other => other.into_result().map_or_else(|it| (0, Err(it)), |()| (batch.len(), Ok(()))),
         }
     }
 
     fn on_feed_end(&self, partition: PartitionId, error: &FeedError) {
-        self.0.tell(list!["feed_end", partition, Fault::from(error.clone())]);
+        self.asking.tell(list!["feed_end", partition, Fault::from(error.clone())]);
     }
 
     /// The language has reported its own exception.

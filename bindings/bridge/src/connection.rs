@@ -84,7 +84,7 @@ impl Connection {
 
     async fn connect(self: Arc<Self>) -> Result<(), Fault> {
         let client = match self.has_callbacks {
-            true => self.connect_with(Callbacks(self.asking()?)).await?,
+            true => self.connect_with(Callbacks::new(self.asking()?)).await?,
             false => self.connect_with(NoDatabase::newest()).await?,
         };
         self.client.set(client).map_err(|_| Fault::invalid("the client is connected already"))

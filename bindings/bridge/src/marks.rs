@@ -10,11 +10,11 @@ use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use waltz_client::{LogFork, TransactionId};
+use waltz_client::{EventKind, LogFork, SkipRecords, TransactionId};
 use waltz_core::time::Time;
 use waltz_marks::{
     Applied, Cell, Failure, FailureKind, Guard, Loaded, Marks, Mode, Next, Operation, Options,
-    Position, Refusal, Reply, Rows, Step, TableName,
+    Position, Refusal, Reply, Rows, Skipped, Step, TableName,
 };
 
 use crate::call::Call;
@@ -24,7 +24,7 @@ use crate::value::{Arguments, Target, Value, list};
 
 type Error = waltz_marks::Error<i64>;
 
-/// Takes the dialect, the table's name, `explicit_begin`, `create_table` and the timeout.
+/// Takes the dialect, the table's name, `explicit_begin`, `create_table`, the timeout and the records to skip.
 pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
     let dialect = arguments.text("a dialect")?.parse().map_err(Fault::invalid)?;
     let options = Options {
@@ -35,18 +35,44 @@ pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
         seed: RandomState::new().hash_one(std::process::id()),
         ..Options::new(dialect)
     };
-    Ok(Call::answer(Arc::new(Table(Marks::new(options)))))
+    let skip = arguments.text("`skip`")?.parse().map_err(Fault::invalid)?;
+    Ok(Call::answer(Arc::new(Table { marks: Marks::new(options), skip })))
 }
 
 pub(crate) fn take_table(arguments: &mut Arguments) -> Result<TableName, Fault> {
     arguments.text("the name of a table")?.parse().map_err(Fault::invalid)
 }
 
-struct Table(Marks);
+struct Table {
+    marks: Marks,
+    skip: SkipRecords,
+}
+
+impl Table {
+    /// Takes the partition, the first id, and two lists with an item for each transaction: its event, and whether its
+    /// group continues.
+    fn apply(&self, mut given: Arguments) -> Result<Call, Fault> {
+        let (partition, first) = (given.partition()?, TransactionId(given.number("an id")?));
+        let events = given.each("events", |it| it.optional(|it| it.text("an event")))?;
+        let count = NonZeroUsize::new(events.len());
+        let count = count.ok_or_else(|| Fault::invalid("a batch can't be empty"))?;
+        let mut groups = given.list("which groups continue")?;
+        let (mut selected, mut skipped) = (Vec::new(), Vec::new());
+        for (offset, event) in events.iter().enumerate() {
+            let group_continues = groups.flag("whether a group continues")?;
+            match self.skip.includes(EventKind::of(event.as_deref())) {
+                true => skipped.push(Skipped { offset, group_continues }),
+                false => selected.push(offset as u64),
+            }
+        }
+        let operation = self.marks.apply_except(partition, first, count, skipped);
+        Ok(start_with(operation.map(count_of), selected))
+    }
+}
 
 impl Target for Table {
     fn call(self: Arc<Self>, name: &str, mut given: Arguments) -> Result<Call, Fault> {
-        let marks = &self.0;
+        let marks = &self.marks;
         Ok(match name {
             "has_one_writer" => Call::answer(marks.options().dialect.has_one_writer()),
             "migrate" => start(marks.migrate(given.each("tables", |it| it.text("a statement"))?)),
@@ -55,6 +81,7 @@ impl Target for Table {
                     .position(given.partition()?)
                     .map(|read| read.map(|Position { mark, log }| list![mark, log])),
             ),
+            "stored_mark" => start(marks.stored_mark(given.partition()?)),
             "follow" => {
                 let (partition, log) = (given.partition()?, take_log(&mut given)?);
                 match given.optional(|it| it.list("the former position"))? {
@@ -65,12 +92,7 @@ impl Target for Table {
                     }
                 }
             }
-            "apply" => {
-                let (partition, first) = (given.partition()?, given.number("an id")?);
-                let count = NonZeroUsize::new(given.number("a count")?);
-                let count = count.ok_or_else(|| Fault::invalid("a batch can't be empty"))?;
-                start(marks.apply(partition, TransactionId(first), count).map(count_of))
-            }
+            "apply" => self.apply(given)?,
             "snapshot" => {
                 let partition = given.optional(Arguments::partition)?;
                 let mark = given.optional(Arguments::mark)?.unwrap_or_default();
@@ -92,12 +114,24 @@ fn count_of(Applied { count, error }: Applied<i64>) -> Result<u64, Error> {
 }
 
 fn start<T: Into<Value> + 'static>(operation: Operation<Result<T, Error>, i64>) -> Call {
+    start_with(operation, Vec::new())
+}
+
+fn start_with<T: Into<Value> + 'static>(
+    operation: Operation<Result<T, Error>, i64>,
+    selected: Vec<u64>,
+) -> Call {
     let operation = operation.map(|result| match result {
         Ok(result) => list!["done", result.into()],
         Err(error) => failed(&error),
     });
     let (guard, began) = (operation.guard().clone(), Instant::now());
-    Call::answer(Arc::new(Running { operation: Mutex::new(Some(operation)), guard, began }))
+    Call::answer(Arc::new(Running {
+        operation: Mutex::new(Some(operation)),
+        guard,
+        began,
+        selected,
+    }))
 }
 
 fn failed(error: &Error) -> Value {
@@ -118,6 +152,8 @@ struct Running {
     operation: Mutex<Option<Operation<Value, i64>>>,
     guard: Guard,
     began: Instant,
+    /// For each index of a step, the position of its transaction in the language's batch.
+    selected: Vec<u64>,
 }
 
 impl Running {
@@ -127,7 +163,7 @@ impl Running {
         Ok(match operation.resume(Time::ZERO + self.began.elapsed(), reply) {
             Next::Step(step) => {
                 *slot = Some(operation);
-                value_of(step)
+                value_of(step, &self.selected)
             }
             Next::End(end) => end,
         })
@@ -160,9 +196,9 @@ impl Target for Running {
     }
 }
 
-fn value_of(step: Step) -> Value {
+fn value_of(step: Step, selected: &[u64]) -> Value {
     match step {
-        Step::Load(range) => list!["load", range.start as u64, range.end as u64],
+        Step::Load(range) => list!["load", selected[range].iter().copied().collect::<Value>()],
         Step::Begin { mode, statements } => {
             let mode = match mode {
                 Mode::Autocommit => "autocommit",
@@ -172,7 +208,7 @@ fn value_of(step: Step) -> Value {
             list!["begin", mode, statements.into_iter().collect::<Value>()]
         }
         Step::Execute(statement) => list!["execute", statement.sql],
-        Step::Apply(index) => list!["apply", index as u64],
+        Step::Apply(index) => list!["apply", selected[index]],
         Step::ApplyTogether(_) => unreachable!("`open` leaves `apply_together` off"),
         Step::Commit => list!["commit"],
         Step::Release { discard } => list!["release", discard],

@@ -56,6 +56,20 @@ impl Transaction {
         self.transaction.event()
     }
 
+    /// `"application"`, or the kind of Waltz's own record: `"bookkeeping"` of workers, `"envelope"` for timers and
+    /// messages, or `"maintenance"` such as erasures and repairs.
+    #[getter]
+    fn event_kind(&self) -> &'static str {
+        self.transaction.event_kind().name()
+    }
+
+    /// Whether this is a worker's bookkeeping. Feeds and custom callbacks get these records, and should do nothing
+    /// with them but advance their mark.
+    #[getter]
+    fn is_bookkeeping(&self) -> bool {
+        self.transaction.is_bookkeeping()
+    }
+
     #[getter]
     fn labels(&self) -> BTreeMap<&str, &str> {
         self.transaction.labels().collect()

@@ -32,6 +32,8 @@ class Callbacks:
     The client calls these methods on its own threads: sequentially and in order within a partition, and concurrently
     for different partitions. With an `AsyncClient`, each method may be a coroutine, which runs in the client's loop.
     `connect` rejects coroutines with a `TypeError`, and both clients reject generators.
+
+    Unlike a `Database`, your own callbacks get every transaction, including those for which `is_bookkeeping` is true.
     """
 
     def position(self, partition: int) -> int | Position | _End | Awaitable[int | Position | _End]:
@@ -71,6 +73,14 @@ class Callbacks:
 
     def feed_ended(self, partition: int, error: Exception) -> Awaitable[None] | None:
         """Called when a partition's feed stops permanently, for example after a trim or a log id mismatch."""
+
+
+class DatabaseCallbacks(Callbacks):
+    """The base of the database integrations. Workers read their mark again, to notice a database that went back."""
+
+    def _read_stored_mark(self, partition: int) -> Awaitable[int] | int | None:
+        """Returns the mark in the marks table, or `None` if a subclass gets its `position` from elsewhere."""
+        raise NotImplementedError
 
 
 async def _one_after(transaction: Transaction, applying: Awaitable[None]) -> int:
@@ -143,6 +153,9 @@ class Worker:
         if name == "follow":
             self._call("follow", partition, log, Position(*former) if former else None)
             asker.ask("done")
+        elif name == "stored_mark":
+            is_database = isinstance(self._callbacks, DatabaseCallbacks)
+            asker.ask("stored_mark", self._call("_read_stored_mark", partition) if is_database else None)
         elif (place := self._call("position", partition)) is None:
             raise TypeError("`position` has returned None; return -1 if nothing was applied")
         else:

@@ -7,7 +7,7 @@ from typing import Any
 from ._decision import Decision
 from ._drivers import dialect_of, disable_autocommit, unwrapped
 from ._functions import finished, require_synchronous
-from ._marks import Lease, Marks, MarksCallbacks, Mode, execute_on
+from ._marks import Lease, Marks, MarksCallbacks, Mode, SkipRecords, execute_on
 from ._native import Transaction, library
 from ._pool import Limits, Pool, Pooled
 from ._process import PerProcess
@@ -87,6 +87,9 @@ class Database(MarksCallbacks[_Lease]):
     inside the serializable database transaction that advances the mark. It may be retried, so it must have no other
     side effects, and it can't be a coroutine. The constructor creates the marks table and the application's `tables`.
 
+    `skip` names the records of Waltz that `apply` does not get: the "bookkeeping" of workers, all records of "workers"
+    including timers and messages, or "nothing". Erasures and repairs are always applied.
+
     Deadlocks and lost connections are retried for `patience` seconds before they are reported.
 
     Each process opens at most `pool_size` connections, one of which is reserved for `apply`. A connection is replaced
@@ -103,6 +106,7 @@ class Database(MarksCallbacks[_Lease]):
         marks: str = "waltz_marks",
         dialect: str | None = None,
         patience: float = 10,
+        skip: SkipRecords = "bookkeeping",
         pool_size: int = 10,
         pool_lifetime: float = 1800,
         pool_idle: float = 300,
@@ -134,6 +138,7 @@ class Database(MarksCallbacks[_Lease]):
             explicit_begin=dialect == "sqlite",
             create_table=False,
             patience=patience,
+            skip=skip,
         )
         has_one_writer = self._marks.has_one_writer
         try:

@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Generic, Literal, TypeVar
 
-from ._callbacks import Callbacks, logger
+from ._callbacks import DatabaseCallbacks, logger
 from ._decision import Decision
 from ._drivers import describe
 from ._errors import DatabaseError, DatabaseWentBack
@@ -22,6 +22,7 @@ from ._tracing import applying
 from ._values import Position, micros
 
 Mode = Literal["autocommit", "write", "read"]
+SkipRecords = Literal["nothing", "bookkeeping", "workers"]
 
 # Stands in for an infinite `patience`.
 _A_CENTURY = 100 * 365 * 86400
@@ -90,8 +91,9 @@ class Marks(Generic[L]):
         explicit_begin: bool,
         create_table: bool,
         patience: float,
+        skip: SkipRecords,
     ) -> None:
-        settings = dialect, table, explicit_begin, create_table, micros(min(patience, _A_CENTURY))
+        settings = dialect, table, explicit_begin, create_table, micros(min(patience, _A_CENTURY)), skip
         self._machine: PerProcess[Object] = PerProcess(lambda: library.ask("marks", *settings))
         self._new_lease = new_lease
         self.has_one_writer = bool(self._machine.get().ask("has_one_writer"))
@@ -110,11 +112,16 @@ class Marks(Generic[L]):
     def position(self, partition: int) -> Position:
         return Position(*self._run("position", partition))
 
+    def stored_mark(self, partition: int) -> int:
+        mark: int = self._run("stored_mark", partition)
+        return mark
+
     def follow(self, partition: int, log: str, former: Position | None) -> None:
         self._run("follow", partition, log, former)
 
     def apply_some(self, ready: Sequence[Transaction]) -> int:
-        count: int = self._run("apply", ready[0].partition, ready[0].id, len(ready), ready=ready)
+        events, groups = [one.event for one in ready], [one.group_continues for one in ready]
+        count: int = self._run("apply", ready[0].partition, ready[0].id, events, groups, ready=ready)
         return count
 
     @contextlib.contextmanager
@@ -192,8 +199,8 @@ class _Operation(Generic[L]):
                 self.lease.commit()
             case ["release", discard]:
                 self.close(bool(discard))
-            case ["load", start, end]:
-                some = ready[start:end]
+            case ["load", indexes]:
+                some = [ready[index] for index in indexes]
                 return self._marks.load(some), [transaction.group_continues for transaction in some]
             case ["sleep", microseconds]:
                 self._marks.sleep(microseconds / 1e6)
@@ -204,13 +211,16 @@ class _Operation(Generic[L]):
         return ()
 
 
-class MarksCallbacks(Callbacks, Generic[L]):
+class MarksCallbacks(DatabaseCallbacks, Generic[L]):
     """Synchronous callbacks that keep their position in a marks table."""
 
     _marks: Marks[L]
 
     def position(self, partition: int) -> Position:
         return self._marks.position(partition)
+
+    def _read_stored_mark(self, partition: int) -> int | None:
+        return self._marks.stored_mark(partition) if type(self).position is MarksCallbacks.position else None
 
     def follow(self, partition: int, log: str, former: Position | None) -> None:
         self._marks.follow(partition, log, former)

@@ -67,6 +67,14 @@ class Transaction:
     @property
     def event(self) -> str | None: ...
     @property
+    def event_kind(self) -> Literal["application", "bookkeeping", "envelope", "maintenance"]:
+        """Whose record this is. Timers and messages are envelopes; erasures and repairs are maintenance."""
+
+    @property
+    def is_bookkeeping(self) -> bool:
+        """Whether this is a worker's bookkeeping, with which a reader should do nothing but advance its mark."""
+
+    @property
     def labels(self) -> dict[str, str]: ...
     @property
     def locks(self) -> list[tuple[Literal["write", "read", "append"], int]]:

@@ -6,7 +6,7 @@
 
 use bytes::{Buf, Bytes};
 use waltz_bridge::{Arguments, Ended, Fault, Value, lock_kind_name, mark_number, micros};
-use waltz_client::Transaction;
+use waltz_client::{EventKind, Transaction};
 
 use crate::held::{Held, hold};
 
@@ -109,8 +109,8 @@ fn put_bytes(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(bytes);
 }
 
-/// Its numbers, and then values: its event, its labels and locks in turns of name and content, its tags,
-/// whether its group continues, and its data.
+/// Its numbers, and then values: its event, the event's kind unless it is the application's, its labels and locks in
+/// turns of name and content, its tags, whether its group continues, and its data.
 fn put_transaction(transaction: &Transaction, out: &mut Vec<u8>) {
     let req_id = transaction.req_id();
     let numbers = [
@@ -127,6 +127,10 @@ fn put_transaction(transaction: &Transaction, out: &mut Vec<u8>) {
     match transaction.event() {
         Some(event) => put_bytes(TEXT, event.as_bytes(), out),
         None => out.push(NOTHING),
+    }
+    match transaction.event_kind() {
+        EventKind::Application => out.push(NOTHING),
+        kind => put_bytes(TEXT, kind.name().as_bytes(), out),
     }
     let labels: Vec<_> = transaction.labels().collect();
     put_count(LIST, 2 * labels.len(), out);

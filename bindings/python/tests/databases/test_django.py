@@ -200,6 +200,16 @@ def test_the_consumer_catches_up(orm, cluster, transactions):
 
 
 @only_sqlite
+@pytest.mark.parametrize(("setting", "ids"), [({}, [1, 2]), ({"SKIP": "workers"}, [2])])
+def test_the_setting_chooses_the_skipped_records(orm, cluster, client, setting, ids):
+    for event in ["waltz-jobs", "waltz-timer", waltz.ERASED, "waltz-checkpoint"]:
+        client.append(0, "", event=event)
+    with override_settings(WALTZ={"APPLY": then(), "CLIENT": {"server": cluster}, **setting}):
+        call_command("waltz_consume", until_now=True)
+    assert state(orm) == (ids, 4)
+
+
+@only_sqlite
 def test_the_consumer_runs_until_sigterm(orm, cluster, transactions):
     def stop():
         db_transaction.on_commit(lambda: os.kill(os.getpid(), signal.SIGTERM))

@@ -8,7 +8,7 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from .._decision import Decision
 from .._errors import DatabaseError
 from .._functions import require_synchronous
-from .._marks import Marks, MarksCallbacks
+from .._marks import Marks, MarksCallbacks, SkipRecords
 from .._native import Transaction
 from .._pool import Limits, Pool
 from .._process import PerProcess
@@ -23,6 +23,9 @@ class Database(MarksCallbacks[OrmLease]):
     `apply` uses the ORM as usual, inside the serializable database transaction of the alias `using` that moves the
     mark. It may be called again, so any other effect belongs in `transaction.on_commit`.
 
+    `skip` names the records of Waltz that `apply` does not get: the "bookkeeping" of workers, all records of "workers"
+    including timers and messages, or "nothing". Erasures and repairs are always applied.
+
     Deadlocks and lost connections are retried for `patience` seconds before they are reported. The constructor does
     no I/O. Each process opens at most `pool_size` connections of its own.
     """
@@ -33,6 +36,7 @@ class Database(MarksCallbacks[OrmLease]):
         *,
         using: str = DEFAULT_DB_ALIAS,
         patience: float = 10,
+        skip: SkipRecords = "bookkeeping",
         pool_size: int = 10,
     ) -> None:
         require_synchronous(apply, "apply")
@@ -50,6 +54,7 @@ class Database(MarksCallbacks[OrmLease]):
             explicit_begin=False,
             create_table=False,
             patience=patience,
+            skip=skip,
         )
         has_one_writer: bool = self._marks.has_one_writer
 

@@ -10,7 +10,7 @@ from ._database import Database
 
 D = TypeVar("D", bound=Database)
 
-_DATABASE_ARGUMENTS = {"DATABASE": "using", "PATIENCE": "patience", "POOL_SIZE": "pool_size"}
+_DATABASE_ARGUMENTS = {"DATABASE": "using", "PATIENCE": "patience", "POOL_SIZE": "pool_size", "SKIP": "skip"}
 _KEYS = ("APPLY", "CLIENT", *_DATABASE_ARGUMENTS)
 
 

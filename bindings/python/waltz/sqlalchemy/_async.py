@@ -13,10 +13,10 @@ from sqlalchemy import Table
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession
 from sqlalchemy.util import await_only, greenlet_spawn
 
-from .._callbacks import Callbacks
+from .._callbacks import DatabaseCallbacks
 from .._decision import Decision
 from .._functions import awaited
-from .._marks import Marks
+from .._marks import Marks, SkipRecords
 from .._native import Transaction
 from .._values import Position
 from ._lease import SESSION_OPTIONS, SessionLease, new_marks
@@ -32,7 +32,7 @@ class _GreenletMarks(Marks[SessionLease]):
         return await_only(asyncio.to_thread(super().load, transactions))
 
 
-class AsyncDatabase(Callbacks):
+class AsyncDatabase(DatabaseCallbacks):
     """`Database` for an `AsyncEngine` and a client of `connect_async`. `apply` is a coroutine function.
 
     `sessions` is the application's `async_sessionmaker`.
@@ -46,12 +46,13 @@ class AsyncDatabase(Callbacks):
         marks: str | Table = "waltz_marks",
         sessions: Callable[..., AsyncSession] | None = None,
         patience: float = 10,
+        skip: SkipRecords = "bookkeeping",
     ) -> None:
         if not isinstance(engine, AsyncEngine):
             raise TypeError(f"`AsyncDatabase` needs an `AsyncEngine`, not {engine!r}; otherwise use `Database`")
         self._engine, self._apply, self._sessions = engine, apply, sessions or AsyncSession
         self._pools = pools_for(engine.sync_engine)
-        self._marks = new_marks(_GreenletMarks, engine.sync_engine, self._pools, self._apply_on, marks, patience)
+        self._marks = new_marks(_GreenletMarks, engine.sync_engine, self._pools, self._apply_on, marks, patience, skip)
 
     @contextlib.asynccontextmanager
     async def snapshot(self, decision: Decision | None = None) -> AsyncIterator[AsyncSession]:
@@ -71,6 +72,10 @@ class AsyncDatabase(Callbacks):
 
     async def position(self, partition: int) -> Position:
         return await greenlet_spawn(self._marks.position, partition)
+
+    def _read_stored_mark(self, partition: int) -> Awaitable[int] | None:
+        is_in_table = type(self).position is AsyncDatabase.position
+        return greenlet_spawn(self._marks.stored_mark, partition) if is_in_table else None
 
     async def follow(self, partition: int, log: str, former: Position | None) -> None:
         await greenlet_spawn(self._marks.follow, partition, log, former)

@@ -16,7 +16,7 @@ from sqlalchemy.orm import Session
 from .._drivers import NoConnection, disable_autocommit, is_autocommit, sqlite_access
 from .._errors import DatabaseError
 from .._guard import refused_call
-from .._marks import Lease, Marks, Mode, execute_on
+from .._marks import Lease, Marks, Mode, SkipRecords, execute_on
 from .._native import Transaction
 from .._process import PerProcess
 from ._pools import Pools
@@ -179,7 +179,13 @@ class SessionLease(Lease):
 
 
 def new_marks(
-    kind: type[M], engine: Engine, pools: PerProcess[Pools], apply: Apply, table: str | Table, patience: float
+    kind: type[M],
+    engine: Engine,
+    pools: PerProcess[Pools],
+    apply: Apply,
+    table: str | Table,
+    patience: float,
+    skip: SkipRecords,
 ) -> M:
     """Creates the `Marks` of an engine. A `Table` is one that the application's migrations create."""
     if (dialect := _DIALECTS.get(engine.dialect.name)) is None:
@@ -192,6 +198,7 @@ def new_marks(
         explicit_begin=dialect == "sqlite",
         create_table=isinstance(table, str),
         patience=patience,
+        skip=skip,
     )
 
 

@@ -8,7 +8,7 @@ from sqlalchemy.orm import Session
 
 from .._decision import Decision
 from .._functions import finished, require_synchronous
-from .._marks import Marks, MarksCallbacks
+from .._marks import Marks, MarksCallbacks, SkipRecords
 from .._native import Transaction
 from ._lease import SESSION_OPTIONS, SessionLease, new_marks
 from ._pools import pools_for
@@ -24,6 +24,9 @@ class Database(MarksCallbacks[SessionLease]):
     `marks_table`. `sessions` is the application's `sessionmaker`. Deadlocks and lost connections are retried for
     `patience` seconds before they are reported.
 
+    `skip` names the records of Waltz that `apply` does not get: the "bookkeeping" of workers, all records of "workers"
+    including timers and messages, or "nothing". Erasures and repairs are always applied.
+
     The constructor does no I/O. Each process opens its own connections, with the engine's pool settings.
     """
 
@@ -35,13 +38,14 @@ class Database(MarksCallbacks[SessionLease]):
         marks: str | Table = "waltz_marks",
         sessions: Callable[..., Session] | None = None,
         patience: float = 10,
+        skip: SkipRecords = "bookkeeping",
     ) -> None:
         if not isinstance(engine, Engine) or engine.dialect.is_async:
             raise TypeError(f"`Database` needs a synchronous `Engine`, not {engine!r}; for asyncio use `AsyncDatabase`")
         require_synchronous(apply, "apply")
         self._apply, self._sessions = apply, sessions or Session
         self._pools = pools_for(engine)
-        self._marks = new_marks(Marks, engine, self._pools, self._apply_on, marks, patience)
+        self._marks = new_marks(Marks, engine, self._pools, self._apply_on, marks, patience, skip)
 
     @contextlib.contextmanager
     def snapshot(self, decision: Decision | None = None) -> Iterator[Session]:

@@ -23,6 +23,8 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
     private final Map<Integer, Position> positions = new ConcurrentHashMap<>();
     /** A subclass that has its own {@link #applyTransaction(Transaction)} gets every transaction there. */
     private final boolean appliesOneByOne;
+    /** False for a subclass that overrides where the mark comes from. */
+    private final boolean readsMarkFromTable;
 
     /** Stores the marks in the table {@code waltz_marks}, like the clients for other languages. */
     public AbstractClientCallbacksForJDBC(DataSource dataSource) {
@@ -37,9 +39,13 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
     /** Takes all settings from the options. Later changes to the options have no effect. */
     public AbstractClientCallbacksForJDBC(DataSource dataSource, JdbcOptions options) {
         this.marks = new MarksTable(dataSource, options);
+        appliesOneByOne = overrides("applyTransaction", Transaction.class);
+        readsMarkFromTable = !overrides("getClientHighWaterMark", int.class) && !overrides("getPosition", int.class);
+    }
+
+    private boolean overrides(String method, Class<?> parameter) {
         try {
-            Class<?> owner = getClass().getMethod("applyTransaction", Transaction.class).getDeclaringClass();
-            appliesOneByOne = owner != AbstractClientCallbacksForJDBC.class;
+            return getClass().getMethod(method, parameter).getDeclaringClass() != AbstractClientCallbacksForJDBC.class;
         } catch (NoSuchMethodException impossible) {
             throw new AssertionError(impossible);
         }
@@ -48,7 +54,8 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
     /**
      * Updates the database for one transaction, inside the serializable database transaction that advances the mark.
      * This method may be retried, so it must have no other side effects. The connection refuses {@code commit} and
-     * anything else that would end the database transaction; savepoints are allowed.
+     * anything else that would end the database transaction; savepoints are allowed. It is not called for the records
+     * that {@link JdbcOptions#skip} names, so ids can have gaps.
      */
     protected abstract void applyTransaction(Transaction transaction, Connection connection) throws SQLException;
 
@@ -104,6 +111,15 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
         return appliesOneByOne ? WaltzClientCallbacks.super.applySome(ready) : applyBatch(ready);
     }
 
+    /** Reads the mark for a worker, which checks that the database has not gone back. Null turns that check off. */
+    final Long storedMark(int partition) {
+        if (!readsMarkFromTable) {
+            return null;
+        }
+        return (Long) run("read the mark of partition " + partition,
+            new MarksOperation(marks, "stored_mark", partition));
+    }
+
     private Position readPosition(int partition) {
         AtomicInteger attempts = new AtomicInteger();
         MarksOperation operation = new MarksOperation(marks, "position", partition)
@@ -116,8 +132,9 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
 
     private int applyBatch(List<Transaction> ready) {
         Transaction first = ready.get(0);
-        MarksOperation operation =
-            new MarksOperation(marks, "apply", first.getPartitionId(), first.transactionId, ready.size());
+        MarksOperation operation = new MarksOperation(marks, "apply", first.getPartitionId(), first.transactionId,
+            ready.stream().map(Transaction::getEvent).toList(),
+            ready.stream().map(Transaction::groupContinues).toList());
         return ((Long) run("apply " + first, operation.applying(ready, this::applyTransaction))).intValue();
     }
 

@@ -8,6 +8,7 @@ public final class JdbcOptions {
     String table = "waltz_marks";
     boolean createTable = true;
     Duration retryTimeout = Duration.ofSeconds(10);
+    SkipRecords skip = SkipRecords.BOOKKEEPING;
     TransactionFramework framework;
 
     /** Starts from the defaults. */
@@ -32,6 +33,12 @@ public final class JdbcOptions {
             throw new IllegalArgumentException("the retry timeout must not be negative, but is " + timeout);
         }
         retryTimeout = timeout;
+        return this;
+    }
+
+    /** Which of Waltz's own records the application does not get. The default is the bookkeeping of workers. */
+    public JdbcOptions skip(SkipRecords records) {
+        skip = Objects.requireNonNull(records, "the records to skip");
         return this;
     }
 

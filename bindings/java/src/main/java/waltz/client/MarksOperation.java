@@ -141,7 +141,8 @@ final class MarksOperation implements AutoCloseable {
         String name = (String) step.get(0);
         switch (name) {
             case "load" -> {
-                List<Transaction> some = ready.subList(intAt(step, 1), intAt(step, 2));
+                List<Transaction> some =
+                    ((List<?>) step.get(1)).stream().map(index -> ready.get(((Long) index).intValue())).toList();
                 return Request.of("next", some.stream().map(one -> one.getData().length).toList(),
                     some.stream().map(Transaction::groupContinues).toList());
             }

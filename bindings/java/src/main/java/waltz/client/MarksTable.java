@@ -4,6 +4,7 @@ import java.lang.ref.Cleaner;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.Locale;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
@@ -26,6 +27,7 @@ final class MarksTable {
     private final String name;
     private final boolean createTable;
     private final Duration retryTimeout;
+    private final String skip;
     private final AtomicReference<Machine> machine = new AtomicReference<>();
     /**
      * Taken by operations on a database without a dialect, until one has succeeded. The first operation may create or
@@ -44,6 +46,7 @@ final class MarksTable {
         this.name = options.table;
         this.createTable = options.createTable;
         this.retryTimeout = options.retryTimeout;
+        this.skip = options.skip.name().toLowerCase(Locale.ROOT);
     }
 
     boolean knowsDialect() {
@@ -100,6 +103,6 @@ final class MarksTable {
     }
 
     private Handle create(String dialect) {
-        return (Handle) Native.LIBRARY.ask("marks", dialect, name, false, createTable, retryTimeout);
+        return (Handle) Native.LIBRARY.ask("marks", dialect, name, false, createTable, retryTimeout, skip);
     }
 }

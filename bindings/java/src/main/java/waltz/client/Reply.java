@@ -98,8 +98,8 @@ final class Reply {
         long id = buffer.getLong();
         ReqId reqId = new ReqId(buffer.getLong(), buffer.getLong(), (int) buffer.getLong(), buffer.getLong());
         return new Transaction(id, reqId, (int) buffer.getLong(), buffer.getLong(), buffer.getLong(),
-            (String) value(), (List<?>) value(), (List<?>) value(), (List<?>) value(), value().equals(1L),
-            (byte[]) value());
+            (String) value(), (String) value(), (List<?>) value(), (List<?>) value(), (List<?>) value(),
+            value().equals(1L), (byte[]) value());
     }
 
     /** A context has thrown something, which its caller gets in the place of this. */

@@ -53,6 +53,9 @@ final class Tasks implements Runnable {
             if (task.get(0).equals("position")) {
                 Position at = callbacks.getPosition(partition);
                 asker.answer(at == null ? Request.of("position") : Request.of("position", at.mark(), at.log()));
+            } else if (task.get(0).equals("stored_mark")) {
+                Long mark = callbacks instanceof AbstractClientCallbacksForJDBC own ? own.storedMark(partition) : null;
+                asker.answer(Request.of("stored_mark", mark));
             } else {
                 Position former =
                     task.get(4) instanceof List<?> was ? new Position((Long) was.get(0), (String) was.get(1)) : null;

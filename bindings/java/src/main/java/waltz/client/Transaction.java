@@ -5,6 +5,7 @@ import java.time.temporal.ChronoUnit;
 import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 
 /** A committed transaction. */
@@ -18,6 +19,7 @@ public final class Transaction {
     private final long computedAt;
     private final long micros;
     private final String event;
+    private final EventKind eventKind;
     /** Names and texts, in turns. */
     private final List<?> labels;
     /** Kinds and hashes, in turns. */
@@ -36,13 +38,15 @@ public final class Transaction {
     }
 
     Transaction(long transactionId, ReqId reqId, int header, long computedAt, long micros, String event,
-        List<?> labels, List<?> locks, List<?> tags, boolean groupContinues, byte[] fed) {
+        String eventKind, List<?> labels, List<?> locks, List<?> tags, boolean groupContinues, byte[] fed) {
         this.transactionId = transactionId;
         this.reqId = reqId;
         this.header = header;
         this.computedAt = computedAt;
         this.micros = micros;
         this.event = event;
+        this.eventKind =
+            eventKind == null ? EventKind.APPLICATION : EventKind.valueOf(eventKind.toUpperCase(Locale.ROOT));
         this.labels = labels;
         this.locks = locks;
         this.tags = tags;
@@ -83,6 +87,19 @@ public final class Transaction {
     /** Returns the event name, or null if there is none. */
     public String getEvent() {
         return event;
+    }
+
+    /** Returns whether this is one of the application's events, or which kind of Waltz's own records it is. */
+    public EventKind getEventKind() {
+        return eventKind;
+    }
+
+    /**
+     * Returns whether this is a worker's bookkeeping. Feeds and custom callbacks get these records, and should do
+     * nothing with them but advance their mark.
+     */
+    public boolean isBookkeeping() {
+        return eventKind == EventKind.BOOKKEEPING;
     }
 
     /** Returns the labels: named strings that are stored with the data. */

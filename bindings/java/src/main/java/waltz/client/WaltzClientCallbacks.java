@@ -4,7 +4,8 @@ import java.util.List;
 
 /**
  * Applies committed transactions to the application's state. The client calls these methods on its own threads:
- * sequentially and in order within a partition, and concurrently for different partitions.
+ * sequentially and in order within a partition, and concurrently for different partitions. They get every transaction,
+ * including {@linkplain Transaction#isBookkeeping the bookkeeping of workers}.
  */
 public interface WaltzClientCallbacks {
     /** Returns the id of the partition's last applied transaction, or -1. The feed resumes after that id. */

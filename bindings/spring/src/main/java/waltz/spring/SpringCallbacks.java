@@ -29,7 +29,7 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
     SpringCallbacks(TransactionApplier applier, NamedBeanHolder<DataSource> dataSource,
         PlatformTransactionManager manager, WaltzProperties.Database properties) {
         super(dataSource.getBeanInstance(), new JdbcOptions().table(properties.table())
-            .createTable(properties.createTable()).retryTimeout(properties.retryTimeout())
+            .createTable(properties.createTable()).retryTimeout(properties.retryTimeout()).skip(properties.skip())
             .framework(connection -> new JoinedTransaction(manager, dataSource.getBeanName(), connection, false)));
         refuseAsync(AopUtils.getTargetClass(applier));
         this.applier = applier;

@@ -7,7 +7,9 @@ import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
 import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
+import waltz.client.SkipRecords;
 import waltz.client.WaltzClientConfig;
 
 /**
@@ -35,9 +37,21 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
      * @param createTable whether the marks table is created on first use; false leaves it to a migration
      * @param retryTimeout how long deadlocks and lost connections are retried before they are reported
      * @param unguardedDataSources names of other DataSource beans that may be used while a transaction is applied
+     * @param skip which of Waltz's own records the TransactionApplier does not get
      */
     public record Database(@DefaultValue("waltz_marks") String table, @DefaultValue("true") boolean createTable,
-        @DefaultValue("10s") Duration retryTimeout, @DefaultValue Set<String> unguardedDataSources) {
+        @DefaultValue("10s") Duration retryTimeout, @DefaultValue Set<String> unguardedDataSources,
+        @DefaultValue("bookkeeping") SkipRecords skip) {
+
+        /** The constructor that Spring binds the properties to. */
+        @ConstructorBinding
+        public Database {
+        }
+
+        /** Skips the bookkeeping of workers. */
+        public Database(String table, boolean createTable, Duration retryTimeout, Set<String> unguardedDataSources) {
+            this(table, createTable, retryTimeout, unguardedDataSources, SkipRecords.BOOKKEEPING);
+        }
     }
 
     WaltzClientConfig clientConfig() {

@@ -22,6 +22,7 @@ import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.scheduling.annotation.Async;
 import waltz.client.Draft;
+import waltz.client.SkipRecords;
 import waltz.client.TestCluster;
 import waltz.client.Transaction;
 import waltz.client.WaltzClientConfig;
@@ -72,6 +73,20 @@ class ConfigurationTest {
             WaltzTemplate waltz = context.getBean(WaltzTemplate.class);
             assertEquals(0, waltz.append(0, new Draft("first")));
             assertMentions("waltz.partitions", assertThrows(IllegalStateException.class, () -> waltz.partitionOf("a")));
+        }
+    }
+
+    @Test
+    void bookkeepingIsSkippedUnlessThePropertyChoosesOtherRecords() throws IOException {
+        Map<String, SkipRecords> choices =
+            Map.of("", SkipRecords.BOOKKEEPING, "waltz.database.skip: workers", SkipRecords.WORKERS);
+        for (String yaml : choices.keySet()) {
+            try (TestCluster cluster = new TestCluster();
+                AnnotationConfigApplicationContext context = configured(yaml, Map.of())) {
+                context.registerBean(WaltzClientConfig.class, () -> cluster.config());
+                context.refresh();
+                assertEquals(choices.get(yaml), context.getBean(WaltzProperties.class).database().skip());
+            }
         }
     }
 

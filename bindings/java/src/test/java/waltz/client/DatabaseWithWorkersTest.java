@@ -1,0 +1,136 @@
+package waltz.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+
+import com.zaxxer.hikari.HikariDataSource;
+import java.nio.file.Path;
+import java.sql.Connection;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+
+/** Callbacks on SQLite, on a log that has workers. */
+class DatabaseWithWorkersTest extends OnCluster {
+    private static final String APPLIED = "SELECT id FROM applied ORDER BY id";
+
+    @TempDir
+    Path folder;
+
+    private final HikariDataSource pool = new HikariDataSource();
+    private final long heldWithCluster = Native.held();
+
+    private final class Ids extends AbstractClientCallbacksForJDBC {
+        Ids(JdbcOptions options) {
+            super(pool, options);
+        }
+
+        @Override
+        protected void applyTransaction(Transaction transaction, Connection connection) throws SQLException {
+            try (Statement statement = connection.createStatement()) {
+                statement.execute("INSERT INTO applied VALUES (" + transaction.transactionId + ")");
+            }
+        }
+    }
+
+    @BeforeEach
+    void makeDatabase() throws SQLException {
+        pool.setJdbcUrl("jdbc:sqlite:" + folder.resolve("test.db"));
+        commit("CREATE TABLE applied (id INTEGER PRIMARY KEY)");
+    }
+
+    @AfterEach
+    void closePool() throws Exception {
+        pool.close();
+        // Callbacks release their state machine when they are collected.
+        until(() -> {
+            System.gc();
+            return Native.held() <= heldWithCluster;
+        });
+    }
+
+    @ParameterizedTest
+    @CsvSource({", '[1, 2, 3, 4]'", "WORKERS, '[1, 3, 4]'", "NOTHING, '[0, 1, 2, 3, 4, 5]'"})
+    void theMarkAdvancesOverSkippedRecords(SkipRecords skip, String ids) throws Exception {
+        client.append(0, event("waltz-jobs").followedBy(event("charged")).followedBy(event("waltz-timer"))).join();
+        Stream.of(Vault.ERASED, null, "waltz-checkpoint")
+            .forEach(name -> client.append(0, name == null ? new Draft("") : event(name)).join());
+        JdbcOptions options = skip == null ? new JdbcOptions() : new JdbcOptions().skip(skip);
+        Ids callbacks = new Ids(options);
+        try (WaltzClient service = new WaltzClient(callbacks, cluster.config())) {
+            until(() -> callbacks.getClientHighWaterMark(0) == 5);
+            assertEquals(ids, numbers(APPLIED).toString());
+        }
+    }
+
+    @Test
+    void transactionsTellTheirKind() {
+        List<Transaction> all = Stream.of("waltz-lessons-booked", "waltz-jobs", "waltz-message", Vault.ERASED)
+            .map(name -> Transaction.of(0, 0, event(name))).toList();
+        assertEquals(List.of(EventKind.values()), all.stream().map(Transaction::getEventKind).toList());
+        assertEquals(List.of(false, true, false, false), all.stream().map(Transaction::isBookkeeping).toList());
+    }
+
+    @Test
+    void noJobStartsOrCommitsWithoutItsRowAfterTheDatabaseWentBack() throws Exception {
+        int jobs = 10;
+        for (int order = 0; order < jobs; order++) {
+            client.append(0, event("ordered")).join();
+        }
+        List<Boolean> rowsAtStart = new CopyOnWriteArrayList<>();
+        try (WaltzClient service = new WaltzClient(new Ids(new JdbcOptions()), cluster.config())) {
+            service.worker(new WorkerOptions("charge").events("ordered").concurrency(1), (job, result) -> {
+                long id = job.transaction().transactionId;
+                rowsAtStart.add(numbers(APPLIED).contains(id));
+                if (rowsAtStart.size() == 1) {
+                    commit("UPDATE waltz_marks SET next_id = 0", "DELETE FROM applied");
+                }
+                result.set(new Draft(numbers(APPLIED).contains(id) ? "found" : "missed").event("charged"));
+            });
+            until(() -> results().size() == jobs);
+        }
+        assertEquals(Collections.nCopies(jobs, "found"), results());
+        assertFalse(rowsAtStart.contains(false), rowsAtStart.toString());
+    }
+
+    private static Draft event(String name) {
+        return new Draft("").event(name);
+    }
+
+    private List<String> results() {
+        return client.history(0, -1, new Match(List.of("charged"), List.of())).transactions().stream()
+            .map(one -> one.getTransactionData(Serializer.UTF_8)).toList();
+    }
+
+    private void commit(String... statements) throws SQLException {
+        try (Connection connection = pool.getConnection(); Statement statement = connection.createStatement()) {
+            connection.setAutoCommit(false);
+            for (String sql : statements) {
+                statement.execute(sql);
+            }
+            connection.commit();
+        }
+    }
+
+    private List<Long> numbers(String query) throws SQLException {
+        try (Connection connection = pool.getConnection(); Statement statement = connection.createStatement();
+            ResultSet rows = statement.executeQuery(query)) {
+            List<Long> numbers = new ArrayList<>();
+            while (rows.next()) {
+                numbers.add(rows.getLong(1));
+            }
+            return numbers;
+        }
+    }
+}

@@ -1,0 +1,167 @@
+"""The database integrations on a log that has workers."""
+
+import asyncio
+import contextlib
+import threading
+
+import pytest
+from sqlalchemy import create_engine, text
+from sqlalchemy.ext.asyncio import create_async_engine
+
+import waltz
+import waltz.sqlalchemy
+
+TABLE = "CREATE TABLE applied (id INTEGER PRIMARY KEY)"
+# The events of a log, in atomic groups.
+GROUPS = [
+    ["waltz-jobs", "charged"],
+    ["waltz-checkpoint"],
+    ["reserved", "waltz-timer"],
+    ["waltz-timer-cancelled", "waltz-message", "waltz-delivery"],
+    [waltz.ERASED],
+    ["waltz-repair", "waltz-lessons-booked"],
+    ["waltz-jobs"],
+]
+EVENTS = [event for group in GROUPS for event in group]
+APPLIED = {"nothing": list(range(12)), None: [1, 3, 4, 5, 6, 7, 8, 9, 10], "workers": [1, 3, 8, 9, 10]}
+
+
+def insert(transaction):
+    return f"INSERT INTO applied VALUES ({transaction.id})"
+
+
+def applied(store):
+    return [id for (id,) in store.execute("SELECT id FROM applied ORDER BY id")]
+
+
+@contextlib.contextmanager
+def dbapi_service(cluster, store, handler=None, lazy=False, **options):
+    database = waltz.Database(store.connect, lambda one, rows: rows.execute(insert(one)), **options)
+    with contextlib.closing(database), blocking_client(cluster, database, handler, lazy):
+        yield
+
+
+@contextlib.contextmanager
+def sqlalchemy_service(cluster, store, handler=None, lazy=False, **options):
+    engine = create_engine(f"sqlite:///{store.name}")
+    database = waltz.sqlalchemy.Database(engine, lambda one, session: session.execute(text(insert(one))), **options)
+    with contextlib.closing(database), blocking_client(cluster, database, handler, lazy):
+        yield
+
+
+@contextlib.contextmanager
+def blocking_client(cluster, database, handler, lazy):
+    with waltz.connect(cluster, callbacks=database, lazy=lazy) as client:
+        client.flush()
+        if handler:
+            client.worker("charge", events=["ordered"], concurrency=1)(handler)
+        yield
+
+
+@contextlib.contextmanager
+def async_service(cluster, store, handler=None, lazy=False, **options):
+    async def apply(transaction, session):
+        await session.execute(text(insert(transaction)))
+
+    async def handle(job):
+        handler(job)
+
+    async def start():
+        engine = create_async_engine(f"sqlite+aiosqlite:///{store.name}")
+        database = waltz.sqlalchemy.AsyncDatabase(engine, apply, **options)
+        opened.push_async_callback(database.close)
+        client = await opened.enter_async_context(await waltz.connect_async(cluster, callbacks=database, lazy=lazy))
+        await client.flush()
+        if handler:
+            await client.worker("charge", events=["ordered"], concurrency=1)(handle)
+
+    opened, loop = contextlib.AsyncExitStack(), asyncio.new_event_loop()
+    thread = threading.Thread(target=loop.run_forever)
+    thread.start()
+    try:
+        asyncio.run_coroutine_threadsafe(start(), loop).result()
+        yield
+    finally:
+        asyncio.run_coroutine_threadsafe(opened.aclose(), loop).result()
+        loop.call_soon_threadsafe(loop.stop)
+        thread.join()
+        loop.close()
+
+
+@pytest.fixture(params=[dbapi_service, sqlalchemy_service, async_service])
+def service(request, sqlite):
+    sqlite.execute(TABLE)
+    return request.param
+
+
+@pytest.mark.parametrize("lazy", [False, True])
+@pytest.mark.parametrize("skip", APPLIED)
+def test_the_mark_advances_over_skipped_records(cluster, client, sqlite, service, skip, lazy):
+    for group in GROUPS:
+        client.append_group(0, [waltz.Draft(b"\xff", event=event) for event in group])
+    with service(cluster, sqlite, lazy=lazy, **({"skip": skip} if skip else {})):
+        assert applied(sqlite) == APPLIED[skip]
+        assert sqlite.execute("SELECT next_id FROM waltz_marks WHERE partition_id = 0") == [(len(EVENTS),)]
+
+
+def test_an_unknown_choice_of_skipped_records_is_refused(sqlite):
+    with pytest.raises(ValueError, match=r'`skip` has to be .* not "timers"'):
+        waltz.Database(sqlite.connect, print, skip="timers")
+
+
+def test_custom_callbacks_get_every_record_and_can_classify_it(cluster, client, until):
+    class Custom(waltz.Callbacks):
+        def position(self, partition):
+            return -1
+
+        def apply(self, transaction):
+            seen.append(transaction)
+
+    seen = []
+    with waltz.connect(cluster, callbacks=Custom()) as service:
+        # A constant position must not look like a database that went back.
+        with contextlib.closing(service.worker("expire")(lambda job: job.append("", event="expired"))):
+            client.append_group(0, [waltz.Draft("", event=waltz.ERASED), waltz.Timer("expire", "a").after(0)])
+            until(lambda: any(one.event == "expired" for one in seen))
+        service.flush()
+    seen = [one for one in seen if one.partition == 0]
+    assert [one.id for one in seen] == list(range(len(seen)))
+    kinds = [(one.event, one.event_kind) for one in seen if not one.is_bookkeeping]
+    assert kinds == [(waltz.ERASED, "maintenance"), ("waltz-timer", "envelope"), ("expired", "application")]
+    assert {one.event_kind for one in seen if one.is_bookkeeping} == {"bookkeeping"}
+
+
+def test_no_job_starts_or_commits_without_its_row_after_the_database_went_back(cluster, client, sqlite, service, until):
+    orders = [client.append(0, "", event="ordered") for _ in range(10)]
+    rows_at_start = []
+
+    def charge(job):
+        rows_at_start.append(job.transaction.id in applied(sqlite))
+        if len(rows_at_start) == 1:
+            sqlite.execute("UPDATE waltz_marks SET next_id = 0", "DELETE FROM applied")
+        job.append("found" if job.transaction.id in applied(sqlite) else "missed", event="charged")
+
+    def results():
+        return [one.data for one in client.history(0, waltz.Match(events=["charged"])).transactions]
+
+    with service(cluster, sqlite, charge):
+        until(lambda: len(results()) == len(orders))
+    assert results() == [b"found"] * len(orders)
+    assert all(rows_at_start)
+
+
+def test_a_failure_keeps_the_mark_before_the_skipped_records_of_its_group(client, sqlite):
+    def apply(transaction, rows):
+        rows.execute(insert(transaction))
+        if transaction.event == "refused":
+            raise LookupError
+
+    for group in [["waltz-jobs", "charged", "waltz-timer"], ["waltz-jobs", "charged", "waltz-timer", "refused"]]:
+        client.append_group(0, [waltz.Draft("", event=event) for event in group])
+    ready = [client.fetch(0, id) for id in range(7)]
+    with contextlib.closing(waltz.Database(sqlite.connect, apply, tables=[TABLE], skip="workers")) as database:
+        database.position(0)
+        assert database.apply_some(ready) == 3
+        with pytest.raises(LookupError):
+            database.apply_some(ready[3:])
+        assert (applied(sqlite), database.position(0).mark) == ([1], 2)
