@@ -15,13 +15,13 @@ from .models import engine, key_engine
 async def apply(transaction: waltz.Transaction, session: AsyncSession) -> None:
     if transaction.event in ("registered", waltz.ERASED):
         await customers.apply(transaction, session, vault)
-    elif not (transaction.event or "").startswith("waltz-"):
+    else:
         await ledger.apply(transaction, session)
 
 
 # Plumbing
 
-database = AsyncDatabase(engine, apply)
+database = AsyncDatabase(engine, apply, skip="workers")
 client: waltz.AsyncClient
 vault: waltz.AsyncVault
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
 use serde_json::Value;
-use waltz_client::{Client, ClientConfig, FeedOptions, Json, Marks, NoDatabase};
+use waltz_client::{Client, ClientConfig, EventKind, FeedOptions, Json, Marks, NoDatabase};
 use waltz_sql::sqlx::{self, PgPool};
 
 use super::Service;
@@ -37,7 +37,7 @@ pub(super) async fn check_log<S: Service>(
     while let Some(transaction) = feed.next().await {
         let transaction = transaction?;
         let (id, event) = (transaction.id().0, transaction.event().context("no event")?.to_owned());
-        if event.starts_with("waltz-") {
+        if transaction.event_kind() != EventKind::Application {
             continue;
         }
         let data: Value = transaction.data(&Json).await?;

@@ -5,7 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail, ensure};
 use serde_json::Value;
-use waltz_client::{Client, HistoryOptions, Json, Marks, PartitionId, Query, Transaction};
+use waltz_client::{
+    Client, EventKind, HistoryOptions, Json, Marks, PartitionId, Query, Transaction,
+};
 
 use super::provider::CHARGES;
 
@@ -45,8 +47,9 @@ impl Books {
                     !String::from_utf8_lossy(&one.record().await?).contains("@example.com"),
                     "the log has an address"
                 );
-                if let Some(event) =
-                    one.event().filter(|it| !it.starts_with("waltz-") && *it != "registered")
+                if let Some(event) = one
+                    .event()
+                    .filter(|it| one.event_kind() == EventKind::Application && *it != "registered")
                 {
                     let data = one.data(&Json).await?;
                     self.add(one, event, &data).with_context(|| format!("{event} {data}"))?;
