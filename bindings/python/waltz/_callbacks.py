@@ -131,7 +131,9 @@ class Worker:
         # No exception may end the thread: partitions would wait for it.
         except BaseException:
             self._native.check_process()
-            logger.exception("a callback failed")
+            # The logger itself may be what has failed.
+            with contextlib.suppress(BaseException):
+                logger.exception("a callback failed")
         finally:
             del self._deadlocks.callbacks[caller]
 

@@ -49,7 +49,6 @@ class Connection:
         self._native: Object = opener.ask("open", pairs, callbacks is not None, bool(lazy))
         self._deadlocks = Deadlocks(loop, has_one_worker=callbacks is not None and threads == 1)
         self._closer = Closer(self._native, close_timeout, self._deadlocks.before_applied)
-        self._workers: set[_workers.Worker] = set()
         self._async_workers: set[_workers.AsyncWorker] = set()
         # A client that is forgotten must not keep its threads.
         weakref.finalize(self, self._closer.close_forgotten).atexit = False
