@@ -1,4 +1,5 @@
-//! The step in which a parked job, a timer, a message and an erasure have to survive a blackout.
+//! The step in which a parked job, a timer, a message and an erasure have to survive a blackout. Then an operator
+//! lists, parks, retries and discards jobs.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -6,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use waltz_client::erasure::KeyStore;
-use waltz_client::workers::{Timer, WorkerOptions, message};
+use waltz_client::workers::{JobState, Timer, WorkerOptions, message};
 use waltz_client::{
     AppendRequest, CallbackError, Client, NoDatabase, PartitionId, Query, RequestName,
 };
@@ -50,7 +51,8 @@ impl Day {
         let order = AppendRequest::new("")
             .event("placed")
             .followed_by(Timer::new("pay", "t").after(Duration::from_secs(2), ""))
-            .followed_by(message("pay", PartitionId(1), "m", ""));
+            .followed_by(message("pay", PartitionId(1), "m", ""))
+            .followed_by(Timer::new("pay", "unwanted").after(Duration::from_secs(86_400), ""));
         until(async || {
             client
                 .append_once(PartitionId(0), order.clone(), RequestName::new("order"), None)
@@ -65,6 +67,29 @@ impl Day {
             until(async || self.site.waltz(&format!("worker {words} --log={log}")).await).await
         };
         command("parked pay").await?;
+        command("retry pay all").await?;
+        command("upgrade pay --yes").await?;
+        command("jobs pay").await?;
+        let jobs =
+            async |state| until(async || Ok(client.worker_jobs("pay", state, 10).await?)).await;
+        // A repeated `discard` would fail if the first one had only lost its answer.
+        until(async || {
+            for job in client.worker_jobs("pay", Some(JobState::Scheduled), 10).await? {
+                if job.key.as_deref() == Some("unwanted") {
+                    self.site
+                        .waltz(&format!("worker discard pay 0/{} --yes --log={log}", job.id))
+                        .await?;
+                }
+            }
+            Ok(())
+        })
+        .await?;
+        let placed =
+            jobs(None).await?.into_iter().find(|job| job.event.as_deref() == Some("placed"));
+        let placed = placed.context("the order's job is not listed")?;
+        command(&format!("park pay 0/{}", placed.id)).await?;
+        let parked = jobs(Some(JobState::Parked)).await?;
+        ensure!(parked.iter().map(|job| job.id).eq([placed.id]), "the parked jobs are {parked:?}");
         command("retry pay all").await?;
         let worker = until(async || Ok(client.worker(options.clone()).await?)).await?;
         let finished = async {
