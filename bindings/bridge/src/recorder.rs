@@ -111,7 +111,7 @@ fn health_gauges(client: &Client) -> [(&'static str, &'static str, Value); 3] {
         ),
         (
             "waltz_client_healthy",
-            "1 while the client is connected and all of its partitions are ready, otherwise 0",
+            "1 while the client is connected, all partitions are ready and no handler is stuck, otherwise 0",
             unlabelled(health.is_healthy()),
         ),
         (
