@@ -4,9 +4,6 @@ waltz:
   client:
     server: 127.0.0.1:7400
     log: shop
-  database:
-    # The timers and messages of workers never reach apply.
-    skip: workers
 
 spring:
   datasource:
