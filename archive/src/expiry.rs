@@ -49,13 +49,14 @@ impl Archive {
     /// transactions from before it. Returns `None` if the archive has nothing that old.
     ///
     /// # Errors
-    /// When a name is unknown, the store fails, or that time has a gap and `accept_gap` is not set.
+    /// When a name is unknown, the archive has moved, the store fails, or that time has a gap and `accept_gap` is not set.
     pub async fn plan_expiry(
         &self,
         before: WallTime,
         shorten: &[String],
         accept_gap: bool,
     ) -> anyhow::Result<Option<Expiry>> {
+        self.successor().await?;
         let newest = self.newest_catalog().await?.with_context(|| {
             format!(
                 "{} has no restore point; only archives that nodes write can expire",

@@ -39,12 +39,13 @@ impl Archive {
     /// The logs that were deleted at least `grace` before `now`, and before the newest restore point.
     ///
     /// # Errors
-    /// When the store can't be read, or has no manifest.
+    /// When the store can't be read, or the archive has moved or has no manifest.
     pub async fn deleted_logs(
         &self,
         now: WallTime,
         grace: Duration,
     ) -> anyhow::Result<Vec<DeletedLog>> {
+        self.successor().await?;
         let (newest, mut logs) = (self.newest_catalog().await?, Vec::new());
         for (id, Known { name, names, deleted }) in known_logs(self).await? {
             let Some(deleted) = deleted.filter(|time| now.since(*time) >= grace) else { continue };

@@ -39,15 +39,23 @@ pub fn archives_keep_up(
     check
 }
 
-/// The archive can be reached, is one of this cluster's, and no other cluster has taken over from it.
+/// The archive can be reached, this cluster writes it at this address, and no other cluster has taken over from it.
 pub async fn archive_is_own(holds: &RetentionHolds, archive: &Archive) -> Check {
     let mut check = Check::new("archive is this cluster's");
     let of_default = holds.archives(LogId::DEFAULT).into_values().map(|claim| claim.archive);
     let claimed: Vec<_> = of_default.chain(holds.new_logs().values().copied()).collect();
     match archive.identity().await {
         Ok(Some(id)) if claimed.contains(&id) => {
-            if let Err(error) = archive.clone().expecting(id).confirm().await {
-                check.fail(error.to_string());
+            let confirmed = archive.clone().expecting(id).confirm().await;
+            match confirmed.and(archive.is_incoming().await) {
+                Ok(false) => {}
+                Ok(true) => check.fail(format!(
+                    "the archive has moved to {}, and nothing writes it there: restart the nodes with \
+                     that address. If they have it and run version 0.1.2, remove the object \
+                     `archive-incoming`",
+                    archive.url()
+                )),
+                Err(error) => check.fail(error.to_string()),
             }
         }
         Ok(_) => check.fail(format!(

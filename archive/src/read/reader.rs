@@ -243,12 +243,17 @@ impl<A: ObjectSource> ArchiveReader<A> {
             return Ok(known);
         }
         let objects = self.archive.list(log, TransactionId::FIRST).await?;
+        let objects = Resolver::of(log, objects);
+        let holding = objects.holding(id);
+        if holding.is_empty() {
+            self.archive.confirm_gap().await?;
+        }
         let mut memory = self.lock();
         if memory.listed.len() >= LISTED {
             memory.listed.clear();
         }
-        memory.listed.insert(log, Resolver::of(log, objects));
-        Ok(memory.holding(log, id))
+        memory.listed.insert(log, objects);
+        Ok(holding)
     }
 
     fn lock(&self) -> MutexGuard<'_, Memory> {
@@ -416,6 +421,34 @@ mod tests {
         let (name, bytes) = test_object(10..12);
         reader.archive.write(LOG, name, bytes).await.unwrap();
         assert_eq!(all(&reader, 20).await.0, records(0..20));
+    }
+
+    #[tokio::test]
+    async fn neither_end_of_a_move_has_a_gap() {
+        let (_directory, old) = rig(std::slice::from_ref(&(0..10))).await;
+        let (directory, new) = rig(&[]).await;
+        old.archive.identify().await.unwrap();
+        old.archive.move_to(&new.archive, &|_, _| {}).await.unwrap();
+        let (read, error) = all(&old, 20).await;
+        assert!(read == records(0..10) && matches!(error, Some(ArchiveError::Moved { .. })));
+
+        // A move writes the id last.
+        std::fs::remove_file(directory.path().join("archive-id")).unwrap();
+        assert!(all(&new, 20).await.1.unwrap().to_string().contains("archive-id"));
+    }
+
+    #[tokio::test]
+    async fn an_empty_place_is_a_gap_only_if_the_archive_was_never_written() {
+        let (directory, reader) = rig(&[]).await;
+        assert!(all(&reader, 10).await.1.is_none());
+        let of_writer = ArchiveReader::new(reader.archive.clone().in_use());
+        assert!(all(&of_writer, 10).await.1.is_some());
+
+        let (name, bytes) = test_object(0..10);
+        reader.archive.write(LOG, name, bytes).await.unwrap();
+        assert!(all(&reader, 20).await.1.is_none());
+        std::fs::remove_dir_all(directory.path().join(&LOG.folders()[0])).unwrap();
+        assert!(all(&reader, 20).await.1.is_some());
     }
 
     #[tokio::test]

@@ -62,7 +62,7 @@ impl Archive {
     /// The same archive as another process would open it, with nothing cached.
     #[must_use]
     pub fn reopened(&self) -> Self {
-        Self { batches: Arc::default(), ..self.clone() }
+        Self { batches: Arc::default(), is_in_use: Arc::default(), ..self.clone() }
     }
 
     /// The same archive, which lists and reads only the objects in the partitions' folders.

@@ -55,7 +55,7 @@ impl Archive {
         }
         let proposals = self.notes(PROPOSALS).await?;
         if proposals.contains(&id.to_string()) {
-            self.create(IDENTITY, format!("{id}\n")).await?;
+            self.create(IDENTITY, id).await?;
             for name in proposals {
                 let _ = self.delete(&self.beside(&format!("{PROPOSALS}/{name}"))).await;
             }
@@ -74,10 +74,10 @@ impl Archive {
         archived: &[(LogName, Mark)],
     ) -> Result<bool, ArchiveError> {
         let Some((log, object)) = witness(archived, &self.logs().await?) else { return Ok(false) };
-        let text = format!("{id}\n");
         let Some(directory) = self.in_place()? else {
-            return self.create(IDENTITY, text).await.map(|()| true);
+            return Ok(self.create(IDENTITY, id).await? == id.to_string());
         };
+        let text = format!("{id}\n");
         // The volume may have been unmounted since the listing, so check and write through one handle.
         let witness = self.below(&self.holder(log, object));
         let written = on_disk(move || {

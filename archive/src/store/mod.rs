@@ -20,10 +20,12 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::{Component, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use object_store::local::LocalFileSystem;
@@ -39,6 +41,7 @@ use crate::format::stream::StreamError;
 use crate::statistics::ArchiveStatistics;
 use crate::store::batches::BatchCache;
 use crate::store::credentials::parse_without_credentials;
+use crate::store::deadline::ATTEMPTS;
 use crate::store::directory::{Directory, IfExists};
 use crate::store::objects::ObjectSource;
 use crate::store::requests::of_disk;
@@ -65,6 +68,8 @@ pub struct Archive {
     directory: Option<PathBuf>,
     /// Which archive it has to be.
     expected: Option<ArchiveId>,
+    /// Whether an empty place would mean that the archive is unmounted or removed, rather than not written yet.
+    is_in_use: Arc<AtomicBool>,
     batches: Arc<BatchCache>,
     /// Whether the sections of batches count as objects.
     reads_batches: bool,
@@ -149,6 +154,7 @@ impl Archive {
             url,
             directory: None,
             expected: None,
+            is_in_use: Arc::default(),
             batches: Arc::default(),
             reads_batches: true,
             random,
@@ -181,6 +187,12 @@ impl Archive {
     #[must_use]
     pub fn expecting(self, identity: ArchiveId) -> Self {
         Self { expected: Some(identity), ..self }
+    }
+
+    /// The same archive, of which the caller knows that it is written. Its readers don't take an empty place for a gap.
+    #[must_use]
+    pub fn in_use(self) -> Self {
+        Self { is_in_use: Arc::new(true.into()), ..self }
     }
 
     /// Where it is, for people.
@@ -245,7 +257,11 @@ impl Archive {
 
     /// Fails if the bucket or directory does not exist or can't be listed.
     pub(crate) async fn check_listable(&self) -> Result<(), ArchiveError> {
-        self.select(&self.folder, None, 1, |_| Some(())).await.map(drop)
+        self.is_empty().await.map(drop)
+    }
+
+    async fn is_empty(&self) -> Result<bool, ArchiveError> {
+        Ok(self.select(&self.folder, None, 1, |_| Some(())).await?.is_empty())
     }
 
     /// Parses a path as the name of an archive object.
@@ -283,7 +299,7 @@ impl Archive {
         if let Some(identity) = self.identity().await? {
             return Ok(identity);
         }
-        self.create(IDENTITY, format!("{}\n", ArchiveId((self.random)()))).await?;
+        self.create(IDENTITY, ArchiveId((self.random)())).await?;
         self.read_identity().await
     }
 
@@ -300,7 +316,7 @@ impl Archive {
     /// # Errors
     /// When the store takes nothing.
     pub async fn take_over(&self, when: &str) -> Result<(), ArchiveError> {
-        self.create(SUCCESSOR, format!("{when}\n")).await
+        self.create(SUCCESSOR, when).await.map(drop)
     }
 
     async fn text(&self, name: &str) -> Result<Option<String>, ArchiveError> {
@@ -346,12 +362,25 @@ impl Archive {
     /// # Errors
     /// When the store takes nothing.
     pub async fn own(&self, cluster: &str) -> Result<(), ArchiveError> {
-        self.create(OWNER, format!("{cluster}\n")).await
+        self.create(OWNER, cluster).await.map(drop)
     }
 
-    /// Writes an object beside the logs, unless there is one of this name.
-    async fn create(&self, name: &str, text: String) -> Result<(), ArchiveError> {
-        self.put_object(&self.beside(name), text.into(), IfExists::Stays).await
+    /// Writes a line into an object beside the logs, unless there is one of this name. Returns the line that the object
+    /// has afterwards.
+    ///
+    /// Only that read shows who has won. S3 also refuses the write while another one is in flight, which may then fail.
+    async fn create(&self, name: &str, line: impl Display) -> Result<String, ArchiveError> {
+        let (object, bytes) = (self.beside(name), Bytes::from(format!("{line}\n")));
+        for attempt in 0..ATTEMPTS {
+            self.put_object(&object, bytes.clone(), IfExists::Stays).await?;
+            match self.text(name).await? {
+                Some(stored) => return Ok(stored),
+                None => self.requests.back_off(attempt).await,
+            }
+        }
+        let reason = "it keeps reporting a conflicting write, and has no such object";
+        let source = object_store::Error::Generic { store: "archive", source: reason.into() };
+        Err(self.failed("write", &object, source))
     }
 
     async fn read_identity(&self) -> Result<ArchiveId, ArchiveError> {
@@ -432,7 +461,9 @@ impl ObjectSource for Archive {
         log: LogName,
         from: TransactionId,
     ) -> Result<Vec<ArchiveObject>, ArchiveError> {
-        Ok(self.objects_from(log, from).await?.into_keys().collect())
+        let objects = self.objects_from(log, from).await?;
+        self.is_in_use.fetch_or(!objects.is_empty(), Ordering::Relaxed);
+        Ok(objects.into_keys().collect())
     }
 
     async fn get(
@@ -473,6 +504,17 @@ impl ObjectSource for Archive {
         }
         let taken_over = self.successor().await?;
         taken_over.map_or(Ok(()), |when| Err(ArchiveError::TakenOver { url, when }))
+    }
+
+    async fn confirm_gap(&self) -> Result<(), ArchiveError> {
+        self.successor().await?;
+        let missing = match self.required_note(IDENTITY).await {
+            Err(missing @ ArchiveError::Missing { .. }) => missing,
+            read => return read.map(drop),
+        };
+        // 0.1.0 (01b2313) wrote archives without an id.
+        let is_gone = self.is_in_use.load(Ordering::Relaxed) && self.is_empty().await?;
+        if is_gone || self.is_incoming().await? { Err(missing) } else { Ok(()) }
     }
 
     fn damaged(&self, log: LogName, object: ArchiveObject, source: StreamError) -> ArchiveError {

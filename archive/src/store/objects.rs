@@ -49,6 +49,12 @@ pub trait ObjectSource: Send + Sync + 'static {
     /// Makes sure that it is still the archive that it was, and not an empty directory in its place.
     fn confirm(&self) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
+    /// Checks that a transaction which the last listing lacks is missing from the archive. It fails if the archive has
+    /// moved or is not mounted, because the transaction may then be in another place.
+    fn confirm_gap(&self) -> impl Future<Output = Result<(), Self::Error>> + Send {
+        async { Ok(()) }
+    }
+
     /// Builds the error for a damaged object.
     fn damaged(&self, log: LogName, object: ArchiveObject, source: StreamError) -> Self::Error;
 

@@ -3,9 +3,11 @@
 //! Invariant: the new place gets the archive's id only once it has every transaction that counts as archived. Writers
 //! check `archive-successor` after each write and before they advance their retention hold. So the move copies most
 //! objects first, then writes `moved to URL` into that object, and then copies the rest. Meanwhile the object
-//! `archive-incoming` in the new place has the id, so that an interrupted move can go on.
+//! `archive-incoming` in the new place has the id, so that an interrupted move can go on. The first writer that is
+//! started with the new address removes it.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
@@ -51,16 +53,23 @@ impl Archive {
             .with_context(|| format!("{} has no `{IDENTITY}`: check the address", self.url))?;
         let source = self.clone().expecting(id);
         if source.has_moved_to(target).await? && target.identity().await? == Some(id) {
-            return Ok(target.remove_note(INCOMING).await?);
+            return Ok(());
         }
-        if target.text(INCOMING).await? != Some(id.to_string()) {
-            let is_empty = target.select(&target.folder, None, 1, |_| Some(())).await?.is_empty();
-            ensure!(is_empty, "{} is not empty: name a new folder", target.url);
-            target.create(INCOMING, format!("{id}\n")).await?;
-        }
+        ensure!(
+            !self.contains(target),
+            "{} is inside {}, and would be removed with it: name a folder outside of it",
+            target.url,
+            self.url
+        );
+        let occupied = || format!("{} is not empty: name a new folder", target.url);
+        let incoming = match target.is_empty().await? {
+            true => Some(target.create(INCOMING, id).await?),
+            false => target.text(INCOMING).await?,
+        };
+        ensure!(incoming == Some(id.to_string()) && target.identity().await?.is_none(), occupied());
         source.copy_missing(target, progress).await?;
         if !self.planted.has(PlantedBug::MoveWithoutFence) && !source.has_moved_to(target).await? {
-            source.create(SUCCESSOR, format!("{MOVED_TO}{}\n", target.url)).await?;
+            source.create(SUCCESSOR, format!("{MOVED_TO}{}", target.url)).await?;
             ensure!(source.has_moved_to(target).await?, "{} has lost its `{SUCCESSOR}`", self.url);
         }
         for _ in 0..MAX_PASSES {
@@ -73,14 +82,45 @@ impl Archive {
                 if let Some(newest) = newest {
                     target.put_checked(NEWEST, newest).await?;
                 }
-                target.create(IDENTITY, format!("{id}\n")).await?;
-                return Ok(target.remove_note(INCOMING).await?);
+                ensure!(target.create(IDENTITY, id).await? == id.to_string(), occupied());
+                return Ok(());
             }
         }
         bail!(
             "{} keeps changing: stop the commands that write to it, and run this one again",
             self.url
         )
+    }
+
+    /// Whether the archive is moving or has moved here, and nothing has written to it at this address yet.
+    ///
+    /// # Errors
+    /// When the store can't be read.
+    pub async fn is_incoming(&self) -> Result<bool, ArchiveError> {
+        Ok(self.note(INCOMING).await?.is_some())
+    }
+
+    /// Records that a writer uses this address.
+    pub(crate) async fn finish_move(&self) -> Result<(), ArchiveError> {
+        if self.is_incoming().await?
+            && let Err(error) = self.remove_note(INCOMING).await
+        {
+            // Commands need no right to delete.
+            tracing::warn!(
+                "{error}. `waltz admin cluster verify --archive` fails until it is removed"
+            );
+        }
+        Ok(())
+    }
+
+    /// Whether another archive is in a subfolder of this one.
+    fn contains(&self, other: &Self) -> bool {
+        let place = |archive: &Self| {
+            let resolved = archive.directory.as_ref().and_then(|path| path.canonicalize().ok());
+            resolved.unwrap_or_else(|| PathBuf::from(&archive.url))
+        };
+        let (own, other) = (place(self), place(other));
+        other != own && other.starts_with(own)
     }
 
     /// Fails if the archive has moved elsewhere, or another cluster has taken over from it.

@@ -6,11 +6,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use object_store::GetResult;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::ArchiveError;
 use crate::statistics::ArchiveStatistics;
 use crate::store::deadline::{ATTEMPTS, Deadlines};
+
+/// The pause before the first repetition of a write that has met a conflicting one. It doubles each time.
+const CONFLICT_PAUSE: Duration = Duration::from_millis(100);
 
 /// An attempt was not answered within this time.
 #[derive(Debug)]
@@ -47,6 +50,13 @@ impl Requests {
             );
         }
         Err(ArchiveError::Stalled { action, object, attempts: ATTEMPTS })
+    }
+
+    /// Gives a conflicting write time to end. Only stores over the network have such conflicts.
+    pub(crate) async fn back_off(&self, attempt: u32) {
+        if self.deadlines.is_some() {
+            sleep(CONFLICT_PAUSE * (1 << attempt)).await;
+        }
     }
 }
 

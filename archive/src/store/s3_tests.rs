@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use waltz_core::id::{Mark, TransactionId};
+use waltz_core::id::{CreationId, Mark, TransactionId};
+use waltz_core::log::lineage::Lineage;
 use waltz_s3_server::{Quirks, S3Server};
 
 use crate::error::ArchiveError;
@@ -71,6 +72,40 @@ async fn a_folder_of_a_bucket_gets_one_identity_for_good() {
     assert_eq!(open(&server).identify().await.unwrap(), identity);
     let missing = Archive::open_with("s3://nowhere", server.variables()).unwrap();
     assert!(matches!(missing.identity().await, Err(ArchiveError::NoBucket { .. })));
+}
+
+#[tokio::test]
+async fn a_conflict_of_conditional_writes_lets_only_one_cluster_take_over() {
+    let server = server();
+    let (archive, [first, second]) =
+        (open(&server), [1, 2].map(|id| Lineage::unforked(CreationId(id))));
+    server.set_quirks(Quirks { conflicts: u32::MAX, ..Quirks::default() });
+    let error = archive.claim_takeover(&second, "Sunday").await.unwrap_err();
+    assert!(error.to_string().contains("conflicting write"), "{error}");
+
+    server.set_quirks(Quirks { conflicts: 2, ..Quirks::default() });
+    archive.claim_takeover(&first, "Monday").await.unwrap();
+    let error = archive.claim_takeover(&second, "Tuesday").await.unwrap_err();
+    assert!(error.to_string().contains("Monday"), "{error}");
+}
+
+#[tokio::test]
+async fn an_id_an_owner_and_a_move_are_written_despite_conflicts() {
+    let server = server();
+    let conflict = || server.set_quirks(Quirks { conflicts: 1, ..Quirks::default() });
+    let [archive, inside, beside] = ["of/waltz", "of/waltz/inside", "of/waltz-2"].map(|folder| {
+        Archive::open_with(&format!("s3://backups/{folder}"), server.variables()).unwrap()
+    });
+    conflict();
+    let id = archive.identify().await.unwrap();
+    conflict();
+    archive.own("bank").await.unwrap();
+    let error = archive.move_to(&inside, &|_, _| {}).await.unwrap_err();
+    assert!(error.to_string().contains("is inside"), "{error}");
+    conflict();
+    archive.move_to(&beside, &|_, _| {}).await.unwrap();
+    assert_eq!(beside.identity().await.unwrap(), Some(id));
+    assert_eq!(beside.owner().await.unwrap().as_deref(), Some("bank"));
 }
 
 #[tokio::test]

@@ -73,6 +73,7 @@ impl Claim<'_> {
             }
         }
         archive.settle_identity(identity).await?;
+        archive.finish_move().await?;
         Ok(identity)
     }
 }

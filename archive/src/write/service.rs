@@ -138,19 +138,24 @@ impl ArchiveService {
             None if is_legacy => ARCHIVE_CONSUMER,
             _ => holds.archive_hold(),
         };
+        let foreign = |owner: &str| {
+            format!(
+                "{} belongs to another cluster, which is called {owner:?}: name another folder, or \
+                 remove the object `archive-owner` there if that cluster no longer writes it",
+                archive.url()
+            )
+        };
         if let Some(owner) = owner {
             let (found, known) = (archive.identity().await?, claimed(consumer));
-            ensure!(
-                known.is_some() && known == found,
-                "{} belongs to another cluster, which is called {owner:?}: name another folder, or \
-                 remove the object `archive-owner` there if that cluster writes it no more",
-                archive.url()
-            );
+            ensure!(known.is_some() && known == found, foreign(&owner));
         }
         let log = Some(ALL_LOGS);
         let identity =
             Claim { client: &client, archive, consumer, log, is_whole: true }.make().await?;
         archive.clone().expecting(identity).own(cluster).await?;
+        // Another cluster may have claimed the empty archive at the same time.
+        let owner = archive.owner().await?.unwrap_or_default();
+        ensure!(owner == cluster.trim(), foreign(&owner));
         Ok((client, identity))
     }
 }

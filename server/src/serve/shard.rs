@@ -151,9 +151,7 @@ impl Opened {
         is_watched: bool,
     ) -> anyhow::Result<(Ready, Option<Watched>)> {
         let settings = &self.shard.settings;
-        let cache_bytes = settings.archive.read_memory.0;
-        let archive =
-            settings.archive.url.as_ref().map(|url| archive(url, cache_bytes)).transpose()?;
+        let archive = archive(settings)?;
         if let Some(port) = &archive {
             archiver::start(&self.shard, listen, port.statistics())
                 .context("could not start to write the archive")?;
@@ -238,10 +236,13 @@ impl Shard {
     }
 }
 
-/// How the node reads what was trimmed.
-fn archive(ArchiveUrl(url): &ArchiveUrl, cache_bytes: u64) -> anyhow::Result<StorePort> {
-    StorePort::start(Archive::open(url.expose())?, cache_bytes)
-        .context("could not start to read the archive")
+/// Starts the reader of trimmed transactions, if the node has an archive.
+fn archive(Settings { archive: settings, .. }: &Settings) -> anyhow::Result<Option<StorePort>> {
+    let Some(ArchiveUrl(url)) = &settings.url else { return Ok(None) };
+    let archive = Archive::open(url.expose())?;
+    let archive = if settings.keep.is_some() { archive.in_use() } else { archive };
+    let port = StorePort::start(archive, settings.read_memory.0);
+    port.map(Some).context("could not start to read the archive")
 }
 
 /// What bounds a shard's connections, and secures them.

@@ -12,6 +12,8 @@ use s3s::{S3Request, S3Result, s3_error};
 pub struct Quirks {
     /// What it does with `If-None-Match` on a PUT.
     pub conditional_put: ConditionalPut,
+    /// So many conditional PUTs are answered with 409 `ConditionalRequestConflict`, and write nothing.
+    pub conflicts: u32,
     /// Whether it rejects `DeleteObjects`.
     pub rejects_bulk_delete: bool,
     /// The keys whose objects are in Glacier.
@@ -41,6 +43,11 @@ impl SharedQuirks {
     pub(crate) fn lock(&self) -> MutexGuard<'_, Quirks> {
         self.0.lock().expect("nothing panics with the lock held")
     }
+
+    fn take_conflict(&self) -> bool {
+        let conflicts = &mut self.lock().conflicts;
+        std::mem::replace(conflicts, conflicts.saturating_sub(1)) > 0
+    }
 }
 
 fn take_delay(delays: &mut Vec<(&str, Duration)>, key: &str) -> Option<Duration> {
@@ -65,6 +72,9 @@ impl S3Access for SharedQuirks {
             }
             ConditionalPut::Ignored => input.if_none_match = None,
             _ => {}
+        }
+        if input.if_none_match.is_some() && self.take_conflict() {
+            return Err(s3_error!(ConditionalRequestConflict));
         }
         let delay = take_delay(&mut self.lock().put_delays, &input.key);
         wait(delay).await;
