@@ -1,13 +1,13 @@
-//! Waits for the nodes' archive before a log is deleted, so that a restore to just before the deletion is complete.
+//! Waits for a log's archives before it is deleted, so that a restore to just before the deletion is complete.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::bail;
 use waltz_client::tools::survey::{Survey, terms};
-use waltz_client::{Client, Log, LogId, Mark, PartitionId};
-use waltz_core::cluster::listed_archive_hold;
-use waltz_core::log::archiving::ARCHIVE_HOLD;
+use waltz_client::{ArchiveHold, Client, Log, LogId, Mark, PartitionId};
+
+use super::claim::progress_of;
 
 /// How often the archive's progress is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -20,7 +20,7 @@ struct Progress {
     archived: Mark,
 }
 
-/// Returns once the nodes have archived everything that the log had committed when this was called. Warns about
+/// Returns once all archives of the log have everything that the log had committed when this was called. Warns about
 /// transactions that were committed later and are not archived.
 ///
 /// # Errors
@@ -30,13 +30,15 @@ pub async fn wait_for_archive(
     (id, log): (LogId, &Log),
     limit: Duration,
 ) -> anyhow::Result<()> {
-    if !terms(client).await?.archives(id).contains_key(ARCHIVE_HOLD) {
+    let holds = terms(client).await?;
+    let archives = holds.archives(id);
+    if archives.is_empty() {
         return Ok(());
     }
     let clock = client.clock();
     let (started, mut ends, mut has_announced) = (clock.now(), BTreeMap::new(), false);
     loop {
-        let all = progress(client, id).await?;
+        let all = progress(client, id, &archives).await?;
         for (number, one) in &all {
             ends.entry(*number).or_insert(one.committed);
         }
@@ -54,8 +56,8 @@ pub async fn wait_for_archive(
         };
         if clock.now().since(started) >= limit {
             bail!(
-                "log {} is not deleted, because {obstacle}; the nodes' logs say why. Try again, or \
-                 add --without-archive to delete the log with whatever is not archived",
+                "log {} is not deleted, because {obstacle}; the log of the nodes or of `waltz archive \
+                 follow` says why. Try again, or add --without-archive to delete the log with whatever is not archived",
                 log.name
             );
         }
@@ -68,11 +70,19 @@ pub async fn wait_for_archive(
 }
 
 /// The progress of the log's partitions that are served, by their numbers.
-async fn progress(client: &Client, log: LogId) -> anyhow::Result<BTreeMap<u32, Progress>> {
+async fn progress(
+    client: &Client,
+    log: LogId,
+    archives: &BTreeMap<&str, ArchiveHold>,
+) -> anyhow::Result<BTreeMap<u32, Progress>> {
     let survey = Survey::take(client).await?;
     let served = survey.served().into_iter().filter(|(id, one)| id.log() == log && one.open);
     let progress = served.map(|(id, status)| {
-        let held = listed_archive_hold(&status.consumers).map_or(Mark::NONE, |(_, mark)| *mark);
+        let marks = archives.iter().filter_map(|(name, hold)| {
+            let registered = progress_of(status, name).map(|(_, mark)| *mark);
+            registered.or(hold.is_whole.then_some(Mark::NONE))
+        });
+        let held = marks.min().unwrap_or(status.committed);
         let PartitionId(number) = id.within_log();
         (number, Progress { committed: status.committed, archived: held.max(status.start) })
     });
